@@ -20,7 +20,7 @@ import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { OwnProblems } from "../../src/sidecar/own-problems.js";
 import type { KeptObservation } from "../../src/sidecar/disk/observation-file.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "./kv-store.js";
 import { ManualProbeClock } from "./probe-clock.js";
 import { firstUsePins, identity, verifiedState } from "./records.js";
@@ -93,7 +93,7 @@ export class ProbingNode {
         },
         clock,
         self,
-        states: new StateReader(
+        states: new StateStore(
           {
             kvKeys: (...args) => this.#ask(() => this.#store.kvKeys(...args)),
             kvList: (...args) => this.#ask(() => this.#store.kvList(...args)),

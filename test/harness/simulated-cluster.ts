@@ -45,7 +45,7 @@ import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { RecordIntake } from "../../src/sidecar/watch/record-intake.js";
 import { RotationReader } from "../../src/sidecar/watch/rotation-reader.js";
 import { Sources } from "../../src/sidecar/watch/sources.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { Watcher } from "../../src/sidecar/watch/watcher.js";
 import { ModelConsul } from "./model-consul.js";
 import { VirtualTime } from "./virtual-time.js";
@@ -288,7 +288,7 @@ export class SimulatedCluster {
       onLook: nothing,
       onError: nothing,
     });
-    const states = new StateReader(reader, clock);
+    const states = new StateStore(reader, clock);
     const rotations = new RotationReader();
     const learnPin = async (of: { node: string; datacenter: string }) =>
       void (await learnPinOf(reader, of, { pins, rotations }, { consistency: "stale" }));

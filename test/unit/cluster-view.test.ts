@@ -6,7 +6,7 @@ import { sidecarNodes } from "../../src/sidecar/watch/catalog.js";
 import { ClusterView } from "../../src/sidecar/view/cluster-view.js";
 import type { CatalogNode, Member, ServiceInstance } from "../../src/agents/consul/api.js";
 import type { PeerReach } from "../../src/sidecar/probe/links/reach-history.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../harness/kv-store.js";
 import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../harness/records.js";
 
@@ -64,7 +64,7 @@ function fixture() {
     registry,
     pins,
     clock,
-    states: new StateReader(kv, clock),
+    states: new StateStore(kv, clock),
     self: { node: node("n1"), joined: true, newest: undefined, steppedDown: false, cadence: { catalogReadMs: 1_000 } },
     sources: {
       get knowsNodes() {

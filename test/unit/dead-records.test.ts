@@ -8,7 +8,7 @@ import {
 } from "../../src/beacon/records/consul-documents.js";
 import { digestKey } from "../../src/beacon/records/record-digest.js";
 import { MOST_HOSTS, removeDeadRecords } from "../../src/sidecar/watch/dead-records.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
 
@@ -61,15 +61,11 @@ test.each([1, 40])(
     for (const node of there) await kv.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
     for (let i = 0; i < dead; i += 1) await leave(kv, `dead-${String(i)}`, 8);
     const refused: string[] = [];
-    const reader = new StateReader(kv, { nowMs: () => NOW_MS } as never, (node) => refused.push(node));
-    const states = await reader.read("dc1", { only: new Set(there) });
-    expect(
-      [...states]
-        .filter(([, { ok }]) => ok)
-        .map(([node]) => node)
-        .sort(),
-    ).toEqual([...there].sort());
-    expect([states.size, refused]).toEqual([there.length, []]);
+    const reader = new StateStore(kv, { nowMs: () => NOW_MS } as never, (node) => refused.push(node));
+    await reader.read("dc1", { only: new Set(there) });
+    expect(there.filter((node) => reader.get(node)?.ok)).toEqual(there);
+    expect(Array.from({ length: dead }, (_, i) => reader.get(`dead-${String(i)}`) ?? []).flat()).toEqual([]);
+    expect(refused).toEqual([]);
     // Many are not sent at all: then each host that is there is read by itself.
     expect(kv.lists).toBe(dead > 1 ? there.length : 1);
   },

@@ -5,7 +5,7 @@ import { systemClock } from "../../src/runtime/clock.js";
 import { ConsulError } from "../../src/agents/consul/api.js";
 import { nodeFolders } from "../../src/agents/consul/complete-read.js";
 import { RotationReader } from "../../src/sidecar/watch/rotation-reader.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../harness/kv-store.js";
 import { NOW_MS, verifiedState } from "../harness/records.js";
 import { rotation } from "../harness/rotations.js";
@@ -21,11 +21,16 @@ async function fill(store: KvStore, prefix: string): Promise<void> {
 test("states: who has too much is rejected as oversized, the rest are read; when it is gone, all", async () => {
   const store = new KvStore();
   const rejected: string[] = [];
-  const states = new StateReader(store, { ...systemClock, nowMs: () => NOW_MS }, (node, { reason }) =>
+  const states = new StateStore(store, { ...systemClock, nowMs: () => NOW_MS }, (node, { reason }) =>
     rejected.push(`${node} ${reason}`),
   );
-  const outcomes = async () =>
-    [...(await states.read("dc1"))].map(([node, verdict]) => [node, verdict.ok ? "ok" : verdict.reason]);
+  const outcomes = async () => {
+    await states.read("dc1");
+    return NODES.map((node) => {
+      const result = states.get(node);
+      return [node, result?.ok === true ? "ok" : result?.reason];
+    });
+  };
   for (const node of NODES) await store.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
   const all = NODES.map((node) => [node, "ok"]);
   expect(await outcomes()).toEqual(all);

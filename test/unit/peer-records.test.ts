@@ -8,7 +8,7 @@ import { DigestWriter } from "../../src/sidecar/publish/digest-writer.js";
 import { learnPinOf } from "../../src/sidecar/watch/catalog.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { RotationReader } from "../../src/sidecar/watch/rotation-reader.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, placedWorkloads, verifiedState } from "../harness/records.js";
 
@@ -29,6 +29,7 @@ function cluster() {
     kvList: (prefix: string, options = {}) => (reads.push(prefix), store.kvList(prefix, options)),
   };
   const rotations = new RotationReader();
+  const states = new StateStore(consul, clock);
   const records = new PeerRecords({
     consul: {
       kvKeys: consul.kvKeys,
@@ -37,7 +38,7 @@ function cluster() {
     },
     clock,
     self: { place: { node: "n0", datacenter: "dc1" } },
-    states: new StateReader(consul, clock),
+    states,
     trust: pins,
     learnPin: async (of) => void (await learnPinOf(consul, of, { pins, rotations })),
   });
@@ -78,7 +79,7 @@ function cluster() {
       .records()
       .map(({ record: { node } }) => node)
       .sort();
-  return { store, members, addresses, pins, records, write, look, trusted };
+  return { store, members, addresses, pins, states, clock, records, write, look, trusted };
 }
 
 test("a record is read once, however often its node writes it, and again if its key, its contact or its draws change", async () => {
@@ -93,6 +94,42 @@ test("a record is read once, however often its node writes it, and again if its 
   expect(await look()).toEqual(["n1"]);
   await write("n2", 2, { draws: ["00112233445566ff"] });
   expect(await look()).toEqual(["n2"]);
+});
+
+describe("the store of states, which listings feed too", () => {
+  test("what one feeder read, the other has", async () => {
+    const { write, look, states, records } = cluster();
+    await write("n1", 1);
+    await look();
+    expect(states.get("n1")).toMatchObject({ ok: true, verified: records.records()[0] });
+    await write("n1", 1, { zone: "west" });
+    await states.read("dc1");
+    expect(records.records().map(({ record }) => record.zone)).toEqual(["west"]);
+  });
+
+  test.each<[string, string | undefined, (made: ReturnType<typeof cluster>) => unknown]>([
+    ["has expired", "expired", ({ clock }) => (clock.ms += 3_600_000)],
+    ["was overwritten", "malformed-envelope", ({ store }) => store.kvPut(stateKey("n1"), "{}")],
+    ["is gone", undefined, ({ store }) => store.kvDelete(stateKey("n1"))],
+  ])("a peer whose record %s is in no listing, and is still probed", async (_, reason, happen) => {
+    const made = cluster();
+    await made.write("n1", 1);
+    await made.look();
+    await happen(made);
+    await made.states.read("dc1");
+    expect(made.states.get("n1")).toEqual(reason && expect.objectContaining({ ok: false, reason }));
+    expect(made.trusted()).toEqual(["n1"]);
+  });
+
+  test("a record that is gone from KV is forgotten when it has expired", async () => {
+    const { write, states, store, clock } = cluster();
+    await write("n1", 1);
+    await states.read("dc1");
+    await store.kvDelete(stateKey("n1"));
+    clock.ms += 3_600_000;
+    await states.read("dc1");
+    expect(states.lastGood("n1")).toBeUndefined();
+  });
 });
 
 test("host ports of workloads count for nodes with a link only", async () => {

@@ -5,7 +5,7 @@ import { takeIn } from "../../src/sidecar/watch/catalog.js";
 import { ibrl } from "../../src/proto/messages.js";
 import type { KvEntry, ServiceInstance } from "../../src/agents/consul/api.js";
 import { RecordIntake, type Place } from "../../src/sidecar/watch/record-intake.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { listing } from "../harness/kv-store.js";
 import {
   beacon,
@@ -191,12 +191,13 @@ describe("states in KV", () => {
   });
   const read = async (entries: KvEntry[], oversized: string[] = []) => {
     const rejected: string[] = [];
-    const states = new StateReader(
+    const states = new StateStore(
       listing(() => entries, oversized),
       new TestClock(),
       (node, { reason }) => rejected.push(`${node} ${reason}`),
     );
-    return { states: await states.read("dc1"), rejected };
+    await states.read("dc1");
+    return { states, rejected };
   };
 
   test("an honest document opens; under another node's path it does not", async () => {
@@ -212,12 +213,12 @@ describe("states in KV", () => {
     let entries = [entry(newer.record.node, stateDocument(newer))];
     const clock = new TestClock();
     const rejected: string[] = [];
-    const states = new StateReader(
+    const states = new StateStore(
       listing(() => entries),
       clock,
       (_, { reason }) => rejected.push(reason),
     );
-    const read = async () => (await states.read("dc1")).get(newer.record.node);
+    const read = () => states.read("dc1").then(() => states.get(newer.record.node));
     expect(await read()).toMatchObject({ ok: true });
     entries = [entry(newer.record.node, stateDocument(older))];
     for (let times = 0; times < 2; times += 1)
@@ -231,7 +232,7 @@ describe("states in KV", () => {
     const kept = entry("kept", "no state");
     const gone = entry("gone", "no state either");
     const rejected: string[] = [];
-    const states = new StateReader(
+    const states = new StateStore(
       listing(() => [kept, gone]),
       new TestClock(),
       (node) => rejected.push(node),
@@ -315,7 +316,7 @@ describe("states in KV", () => {
     expect(states.get("noise")).toMatchObject({ reason: "malformed-envelope" });
     expect(states.get("huge")).toMatchObject({ reason: "oversized" });
     expect(states.get(state().node)).toMatchObject({ ok: true });
-    expect([...states.keys()]).not.toContain("deep/er");
+    expect([states.get("deep/er"), states.get("deep")]).toEqual([undefined, undefined]);
   });
 });
 

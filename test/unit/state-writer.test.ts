@@ -3,7 +3,7 @@ import { batchesPrefix, batchKey, stateKey } from "../../src/beacon/records/cons
 import { type Beacon, type Workload } from "../../src/beacon/records/record.js";
 import { systemClock } from "../../src/runtime/clock.js";
 import { ConsulError } from "../../src/agents/consul/api.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { StateWriter } from "../../src/sidecar/publish/state-writer.js";
 import { KvStore } from "../harness/kv-store.js";
 import { beacon, NOW_MS, placedWorkloads, verifiedState } from "../harness/records.js";
@@ -22,7 +22,9 @@ function written() {
 }
 /** As another node reads that starts now. */
 async function read(store: KvStore) {
-  const verdict = (await new StateReader(store, { ...systemClock, nowMs: () => NOW_MS }).read("dc1")).get(NODE);
+  const states = new StateStore(store, { ...systemClock, nowMs: () => NOW_MS });
+  await states.read("dc1");
+  const verdict = states.get(NODE);
   if (verdict?.ok === false) throw new Error(`${verdict.reason}: ${verdict.detail}`);
   return verdict?.verified.record.workloads;
 }

@@ -17,7 +17,7 @@ import { batchHash, batchesOf } from "../../src/beacon/records/workload-codec.js
 import { ibrl } from "../../src/proto/messages.js";
 import { systemClock } from "../../src/runtime/clock.js";
 import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
-import { StateReader } from "../../src/sidecar/watch/state-reader.js";
+import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { listing } from "../harness/kv-store.js";
 import { context, identity, NOW_MS, placedWorkloads, state, verifiedState } from "../harness/records.js";
 
@@ -201,10 +201,10 @@ describe("in KV", () => {
       () => [...values].map(([key, value]) => ({ key, value: Buffer.from(value), modifyIndex: "1" })),
       oversized,
     );
-    const states = new StateReader(consul, { ...systemClock, nowMs: () => clock.wallMs }, (node, { reason }) =>
+    const states = new StateStore(consul, { ...systemClock, nowMs: () => clock.wallMs }, (node, { reason }) =>
       rejected.push(`${node} ${reason}`),
     );
-    return { values, oversized, clock, rejected, read: async () => (await states.read("dc1")).get(NODE) };
+    return { values, oversized, clock, rejected, read: () => states.read("dc1").then(() => states.get(NODE)) };
   }
   const accepted = (workloads: readonly Workload[] = whole.record.workloads ?? []) =>
     expect.objectContaining({

@@ -14,7 +14,7 @@ import { systemClock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { RecordIntake } from "../../sidecar/watch/record-intake.js";
 import { RotationReader } from "../../sidecar/watch/rotation-reader.js";
-import { StateReader } from "../../sidecar/watch/state-reader.js";
+import { StateStore } from "../../sidecar/watch/state-store.js";
 import { readAllowListDocument } from "./trust-records.js";
 import { viewsOf } from "../../sidecar/view/cluster-view.js";
 import { requireComplete } from "../../agents/consul/complete-read.js";
@@ -60,10 +60,11 @@ export async function readCluster(
   };
   const nodes = await requireComplete(consul.nodes(call), "catalog.nodes", "node:read");
   const only = new Set(nodes.value.map(({ node }) => node));
-  const [instances, list, states] = await Promise.all([
+  const states = new StateStore(consul, systemClock);
+  const [instances, list] = await Promise.all([
     readRecords(),
     lists.hasOperator ? readAllowListDocument(consul, datacenter, call) : null,
-    new StateReader(consul, systemClock).read(datacenter, { ...call, only }),
+    states.read(datacenter, { ...call, only }),
   ]);
   for (const document of [trust.file, list?.document]) if (document !== undefined) lists.offer(document, datacenter);
   onProgress(`verifying ${instances.value.length} beacons`);

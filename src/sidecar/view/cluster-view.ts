@@ -1,8 +1,8 @@
 /**
  * The cluster as this sidecar shows it. The first question makes the watcher read it (watch/audience.ts), and waits for
- * that. Beacons come from the registry, which the watcher fills. States are read here: all at first, then those of the
- * nodes that wrote something. If Consul does not answer, the last answer is shown; without any, this node and its peers
- * are. `sources` names what does not answer.
+ * that. Beacons come from the registry, which the watcher fills. States come from their store, which is fed here: all at
+ * first, then those of the nodes that wrote something. If Consul does not answer, the last answer is shown; without any,
+ * this node and its peers are. `sources` names what does not answer.
  */
 import { joinedLinks } from "../../beacon/quality/judged.js";
 import { isPast } from "../../beacon/records/record.js";
@@ -19,16 +19,14 @@ import type { Cadence } from "../publish/cadence.js";
 import type { Self } from "../self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
-import type { StateReader, StateResult } from "../watch/state-reader.js";
+import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { Sources } from "../watch/sources.js";
-import { expiry } from "../../beacon/records/envelope.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
   /** Those of `nodes` that Consul no longer lists. */
   removed: ReadonlyMap<string, NodeFault>;
-  states: ReadonlyMap<string, StateResult>;
   /** What was wrong with them then. */
   sidecars: SidecarNodes;
   atMs: number;
@@ -43,7 +41,6 @@ const REMOVED_SHOWN_MS = 600_000;
 const NOTHING: Snapshot = {
   nodes: [],
   removed: new Map(),
-  states: new Map(),
   sidecars: new Map(),
   atMs: Number.NEGATIVE_INFINITY,
 };
@@ -69,7 +66,7 @@ export class ClusterView {
       peerRecords: Pick<PeerRecords, "records" | "servers">;
       registry: Registry;
       pins: PinStore;
-      states: StateReader;
+      states: StateStore;
       clock: Clock;
       self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
       sources: Pick<Sources, "knowsNodes" | "look" | "silent">;
@@ -102,14 +99,9 @@ export class ClusterView {
     const { node: self, joined } = this.deps.self;
     if (self === undefined) return [];
     if (joined) await this.#refresh(self.datacenter);
-    const { registry, pins, clock, reach } = this.deps;
-    const { removed, nodes, states } = this.#known();
-    // This node's own state: newer than the one in KV, and the only one without Consul.
-    const { newest, steppedDown } = this.deps.self;
-    if (newest !== undefined && !steppedDown) {
-      const { knownUntilMs } = states.get(self.node) ?? {};
-      states.set(self.node, withoutUnknown({ ok: true as const, verified: newest.state, knownUntilMs }));
-    }
+    const { registry, pins, clock, reach, peerRecords } = this.deps;
+    const { removed } = this.#snapshot;
+    const nodes = this.#snapshot === NOTHING ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
     const { knowsNodes } = this.deps.sources;
     const views = viewsOf({
@@ -120,7 +112,7 @@ export class ClusterView {
       reach: reach(),
       registry,
       pins,
-      states,
+      states: { get: (node) => this.#stateOf(node) },
       clock,
     });
     const local = this.deps.score(views);
@@ -153,23 +145,12 @@ export class ClusterView {
     over.abort();
   }
 
-  /** The last answer. A state in it may have expired since. */
-  #known(): Pick<Snapshot, "nodes" | "removed"> & { states: Map<string, StateResult> } {
-    if (this.#snapshot === NOTHING) {
-      const records = this.deps.peerRecords.records();
-      return {
-        nodes: records.map(({ record }) => record),
-        removed: NOTHING.removed,
-        states: new Map(records.map((verified) => [verified.record.node, { ok: true, verified }])),
-      };
-    }
-    const states = new Map([...this.#snapshot.states].map(([node, state]) => [node, this.#orExpired(state)]));
-    return { ...this.#snapshot, states };
-  }
-
-  #orExpired(state: StateResult): StateResult {
-    const over = state.ok ? expiry(state.verified.record, this.deps.clock.nowMs()) : undefined;
-    return over === undefined ? state : withoutUnknown({ ...over, knownUntilMs: state.knownUntilMs });
+  /** This node's own is newer than the one in KV, and the only one without Consul. */
+  #stateOf(node: string): StateResult | undefined {
+    const { states, self } = this.deps;
+    const stored = states.get(node);
+    if (node !== self.node?.node || self.newest === undefined || self.steppedDown) return stored;
+    return withoutUnknown({ ok: true as const, verified: self.newest.state, knownUntilMs: stored?.knownUntilMs });
   }
 
   async #read(datacenter: string): Promise<void> {
@@ -179,8 +160,9 @@ export class ClusterView {
     const gone = this.#goneServers(listed, datacenter);
     const nodes = [...listed, ...gone];
     const before = this.#snapshot;
-    const isNews = ({ node }: CatalogNode): boolean => before.states.has(node) && !before.removed.has(node);
-    const changed = new Set([...watcher.takeChanged(), ...gone.filter(isNews).map(({ node }) => node)]);
+    const hasState = ({ node }: CatalogNode): boolean => states.get(node) !== undefined;
+    const justGone = gone.filter((server) => hasState(server) && !before.removed.has(server.node));
+    const changed = new Set([...watcher.takeChanged(), ...justGone.map(({ node }) => node)]);
     const allReadMs = this.#allReadMs;
     // If this read fails, the next one is of all.
     this.#allReadMs = Number.NEGATIVE_INFINITY;
@@ -188,24 +170,12 @@ export class ClusterView {
     const isFresh =
       clock.monoMs() - allReadMs < Math.max(ALL_MIN_MS, nodes.length * ALL_PER_NODE_MS) &&
       changed.size <= Math.max(1, nodes.length * MANY);
-    const read = isFresh
-      ? new Map(before.states)
-      : await states.read(datacenter, { ...options, only: new Set(nodes.map(({ node }) => node)) });
-    if (isFresh) {
-      await forEachOf(changed, READS_AT_ONCE, async (node) => {
-        const state = await states.readNode(node, datacenter, options);
-        if (state === undefined) read.delete(node);
-        else read.set(node, state);
-      });
-    }
+    if (isFresh) await forEachOf(changed, READS_AT_ONCE, (node) => states.readNode(node, datacenter, options));
+    else await states.read(datacenter, { ...options, only: new Set(nodes.map(({ node }) => node)) });
     if (this.#snapshot !== before) return; // forgotten meanwhile
     this.#allReadMs = isFresh ? allReadMs : clock.monoMs();
     this.#snapshot = {
-      ...this.#withRemoved(
-        listed,
-        gone.filter(({ node }) => read.has(node)),
-      ),
-      states: read,
+      ...this.#withRemoved(listed, gone.filter(hasState)),
       sidecars: registry.sidecars ?? new Map(),
       atMs: clock.monoMs(),
     };
@@ -261,7 +231,7 @@ export interface ViewSources {
   reach?: ReadonlyMap<string, PeerReach>;
   registry: Registry;
   pins: Pick<PinStore, "rotationsOf">;
-  states: ReadonlyMap<string, StateResult>;
+  states: Pick<StateStore, "get">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 

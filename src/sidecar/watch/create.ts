@@ -39,14 +39,14 @@ import { OwnPlace } from "./own-place.js";
 import { PeerRecords } from "./peer-records.js";
 import { RecordIntake } from "./record-intake.js";
 import { RotationReader } from "./rotation-reader.js";
-import { StateReader } from "./state-reader.js";
+import { StateStore } from "./state-store.js";
 import { Watcher } from "./watcher.js";
 
 export interface Watch {
   registry: Registry;
   pins: PinStore;
   trust: TrustPolicy;
-  states: StateReader;
+  states: StateStore;
   audience: Audience;
   peerRecords: PeerRecords;
   duplicates: DuplicateKeyGuard;
@@ -113,7 +113,7 @@ export function createWatch({
   const clocks = new ClockWatch(clock, self);
   const clockTelemetry = new ClockTelemetry({ metrics, logger, clocks, problems: self.problems });
   const timed = (beacon: Signed<Beacon>) => clocks.observe(beacon, trust.trustOf(beacon).by !== undefined);
-  const states = new StateReader(
+  const states = new StateStore(
     consul,
     clock,
     (node, rejection) => telemetry.rejected("kv", node, rejection),

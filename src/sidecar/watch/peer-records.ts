@@ -1,9 +1,8 @@
 /**
- * The signed records of the nodes that this sidecar has to do with: those that it probes, and those that probe it. Each
- * is read once, and again only if the node's digest key says that something changed (beacon/records/record-digest.ts).
- * So a sidecar costs Consul's servers the same in a cluster of any size. Not the whole cluster: that is read by
- * watcher.ts, while somebody asks for it. These records are apart from what a listing shows, because a peer that answers
- * is probed by its last good record, also when that has expired.
+ * Feeds state-store.ts with the nodes that this sidecar has to do with: those that it probes, and those that probe it.
+ * Each is read once, and again only if the node's digest key says that something changed
+ * (beacon/records/record-digest.ts). So a sidecar costs Consul's servers the same in a cluster of any size. Not the whole
+ * cluster: that is read while somebody asks for it (audience.ts).
  *
  *   digest keys, and the local agent's members ─▶ who is there ─▶ whose record is new ─▶ record and pinned key of each ─▶ trusted?
  */
@@ -18,12 +17,13 @@ import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/ap
 import { forEachOf } from "../../agents/for-each-of.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self.js";
-import type { StateReader, StateResult } from "./state-reader.js";
+import type { StateStore } from "./state-store.js";
 
 interface Held {
   /** As it was when the record was read. */
   digest: RecordDigest;
-  state: StateResult | undefined;
+  /** Why that read found no record to use. */
+  refused: TrustState | undefined;
   /** When it is read again if nothing changes, on the monotonic clock; doubled each time. */
   againMs: number;
   waitMs: number;
@@ -33,7 +33,7 @@ export interface PeerRecordsDeps {
   consul: Pick<ConsulApi, "kvKeys" | "members">;
   clock: Pick<Clock, "monoMs">;
   self: Pick<Self, "place">;
-  states: Pick<StateReader, "readNode">;
+  states: Pick<StateStore, "readNode" | "get" | "lastGood">;
   trust: Pick<TrustPolicy, "trustOf" | "firstUse">;
   /** Compares the node's pinned key with the one in KV. Rejects with ConsulError. */
   learnPin: (of: { node: string; datacenter: string }, signal: AbortSignal) => Promise<void>;
@@ -125,7 +125,7 @@ export class PeerRecords {
       return (
         hasChanged ||
         (linked(node) && held.digest.ports !== digest.ports) ||
-        ((!this.#isUsable(held.state) || silent(node)) && this.deps.clock.monoMs() >= held.againMs)
+        ((this.#usable(node) === undefined || silent(node)) && this.deps.clock.monoMs() >= held.againMs)
       );
     });
     await forEachOf(due, READS_AT_ONCE, (node) => this.#read(node, signal));
@@ -134,7 +134,7 @@ export class PeerRecords {
 
   /** A record that could not be used before may be good now. */
   retry(): void {
-    for (const held of this.#held.values()) if (!this.#isUsable(held.state)) Object.assign(held, AT_ONCE);
+    for (const [node, held] of this.#held) if (this.#usable(node) === undefined) Object.assign(held, AT_ONCE);
   }
 
   /** Whether the node's record was read, and is still wanted. */
@@ -144,14 +144,14 @@ export class PeerRecords {
 
   /** The trusted ones, as read last. */
   records(): Verified<NodeState>[] {
-    return [...this.#held.values()].flatMap(({ state }) => (this.#isUsable(state) ? state.verified : []));
+    return [...this.#held.keys()].flatMap((node) => this.#usable(node) ?? []);
   }
 
   /** Of each node whose record was read. */
   trust(): TrustState[] {
-    return [...this.#held.values()].map(({ state }) => {
-      if (state?.ok === true) return this.deps.trust.trustOf(state.verified).trust;
-      return state === undefined ? "unverified" : trustAfter(state.reason);
+    return [...this.#held].map(([node, { refused }]) => {
+      const state = this.deps.states.lastGood(node);
+      return refused ?? (state === undefined ? "unverified" : this.deps.trust.trustOf(state).trust);
     });
   }
 
@@ -186,18 +186,21 @@ export class PeerRecords {
     const { clock, self, states, trust, learnPin } = this.deps;
     const [digest, datacenter] = [this.#digests?.get(node), self.place?.datacenter];
     if (digest === undefined || datacenter === undefined) return;
-    const state = await states.readNode(node, datacenter, { consistency: "stale", signal });
+    await states.readNode(node, datacenter, { consistency: "stale", signal });
+    const state = states.get(node);
     if (state?.ok === true) {
       await learnPin({ node, datacenter }, signal);
       if (trust.trustOf(state.verified).trust === "first-use") trust.firstUse(state.verified);
     }
     const waitMs = Math.min(MAX_WAIT_MS, 2 * (this.#held.get(node)?.waitMs ?? FIRST_WAIT_MS / 2));
-    this.#held.set(node, { digest, state, againMs: clock.monoMs() + waitMs, waitMs });
+    const refused = state === undefined ? "unverified" : state.ok ? undefined : trustAfter(state.reason);
+    this.#held.set(node, { digest, refused, againMs: clock.monoMs() + waitMs, waitMs });
   }
 
-  #isUsable(state: StateResult | undefined): state is StateResult & { ok: true } {
-    if (state?.ok !== true) return false;
-    const { trust, refused } = this.deps.trust.trustOf(state.verified);
-    return isShown(trust) && refused !== "unpinned";
+  #usable(node: string): Verified<NodeState> | undefined {
+    const state = this.deps.states.lastGood(node);
+    if (state === undefined || this.#held.get(node)?.refused !== undefined) return undefined;
+    const { trust, refused } = this.deps.trust.trustOf(state);
+    return isShown(trust) && refused !== "unpinned" ? state : undefined;
   }
 }

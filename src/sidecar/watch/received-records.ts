@@ -1,5 +1,5 @@
 /**
- * How a record of another node is verified, wherever it was read. Beacons (record-intake.ts), states (state-reader.ts)
+ * How a record of another node is verified, wherever it was read. Beacons (record-intake.ts), states (state-store.ts)
  * and key rotations (rotation-reader.ts) go the same way:
  *
  *   1. The same contents at the same place keep their result, until time or trust can change it.

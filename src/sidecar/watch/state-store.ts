@@ -1,7 +1,12 @@
 /**
- * Reads the states of nodes from KV: of all, or of one. States are large and seldom needed, so they are read on demand
- * and not watched. A node's state and the batches of its workloads are read at one moment, so that they belong
- * together.
+ * The states of other nodes, as they were read from KV last. It is the only place that has them. Two feeders say when
+ * one is read, because states are too large to be watched:
+ *
+ *   peer-records.ts: of the peers, when a digest key changes ──┐             ┌─▶ lastGood(): for probes
+ *                                                              ├─▶ the store ┤
+ *   view/cluster-view.ts: of all, while somebody asks ─────────┘             └─▶ get(): for listings
+ *
+ * A node's state and the batches of its workloads are read at one moment, so that they belong together.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
@@ -19,11 +24,12 @@ import {
 import { expiry, orderFault, STATE, type Verified, verifyRecord } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import { ReceivedRecords } from "./received-records.js";
 
 /** Consul's own limit for a value; a larger one under our prefix is not ours. */
-const MAX_DOCUMENT_BYTES = 512 * 1024;
+const LIMIT = { maxValueBytes: 512 * 1024 };
 /** Verified between two turns of the event loop. */
 const BATCH = 32;
 
@@ -36,7 +42,9 @@ interface AcceptedState {
 /** `knownUntilMs`: the operator's note beside it (knownKey). */
 export type StateResult = (AcceptedState | Rejection) & { knownUntilMs?: number };
 
-export class StateReader {
+export class StateStore {
+  /** By node. `result` is undefined if KV had no state at the last read. */
+  readonly #held = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
   /** By node. */
   readonly #records = new ReceivedRecords<AcceptedState>();
   /**
@@ -52,46 +60,57 @@ export class StateReader {
     private readonly onEquivocation: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void = () => {},
   ) {}
 
-  /** By node name. `only`: of these nodes, which Consul's catalog has. Rejects with ConsulError. */
-  async read(
-    datacenter: string,
-    options: ReadOptions & { only?: ReadonlySet<string> } = {},
-  ): Promise<Map<string, StateResult>> {
-    const states = new Map<string, StateResult>();
-    for await (const folders of nodeFolders(this.consul, NODES_PREFIX, {
-      ...options,
-      maxValueBytes: MAX_DOCUMENT_BYTES,
-    }))
-      await this.#take(folders, datacenter, states);
-    this.keepOnly(states);
-    return states;
+  /** What the last read found, as it counts now. Undefined if the node has no state, or none was read. */
+  get(node: string): StateResult | undefined {
+    const result = this.#held.get(node)?.result;
+    const over = result?.ok === true ? expiry(result.verified.record, this.clock.nowMs()) : undefined;
+    if (over === undefined || result?.ok !== true) return result;
+    return withoutUnknown({ ...(result.fault ?? over), knownUntilMs: result.knownUntilMs });
+  }
+
+  /** Also if it has expired since, or KV has lost it: a peer that answers is probed while Consul is away. */
+  lastGood(node: string): Verified<NodeState> | undefined {
+    return this.#held.get(node)?.good;
+  }
+
+  /** Reads all. `only`: of these nodes, which Consul's catalog has. Rejects with ConsulError. */
+  async read(datacenter: string, options: ReadOptions & { only?: ReadonlySet<string> } = {}): Promise<void> {
+    const found = new Set<string>();
+    for await (const folders of nodeFolders(this.consul, NODES_PREFIX, { ...options, ...LIMIT }))
+      for (const node of await this.#take(folders, datacenter)) found.add(node);
+    for (const [node, { good }] of this.#held) {
+      if (found.has(node)) continue;
+      this.#hold(node, undefined);
+      if (good !== undefined && expiry(good.record, this.clock.nowMs()) === undefined) found.add(node);
+    }
+    this.keepOnly(found);
+  }
+
+  /** Reads one. Rejects with ConsulError. */
+  async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<void> {
+    const folder = await readFolder(this.consul, NODES_PREFIX, node, { ...options, ...LIMIT });
+    if (!(await this.#take(folder, datacenter)).includes(node)) this.#hold(node, undefined);
   }
 
   /** Forgets all others; which state was their newest, only once that has expired. */
   keepOnly(nodes: { has(node: string): boolean }): void {
     this.#records.keepOnly(nodes);
+    for (const node of this.#held.keys()) if (!nodes.has(node)) this.#held.delete(node);
     for (const [of, { signed }] of this.#newest)
       if (expiry(signed.record, this.clock.nowMs()) !== undefined) this.#newest.delete(of);
   }
 
-  /** Undefined if the node has none. Rejects with ConsulError. */
-  async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<StateResult | undefined> {
-    const states = new Map<string, StateResult>();
-    await this.#take(
-      await readFolder(this.consul, NODES_PREFIX, node, { ...options, maxValueBytes: MAX_DOCUMENT_BYTES }),
-      datacenter,
-      states,
-    );
-    return states.get(node);
+  #hold(node: string, result: StateResult | undefined): void {
+    this.#held.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
   }
 
-  async #take(folders: NodeFolders, datacenter: string, states: Map<string, StateResult>): Promise<void> {
-    if (folders.excessive !== undefined) {
-      states.set(
-        folders.excessive,
-        reject("oversized", `more is stored below ${NODES_PREFIX}${folders.excessive}/ than is read for one node`),
-      );
-      return;
+  /** Returns the nodes that have a state there. */
+  async #take(folders: NodeFolders, datacenter: string): Promise<string[]> {
+    const { excessive } = folders;
+    if (excessive !== undefined) {
+      const detail = `more is stored below ${NODES_PREFIX}${excessive}/ than is read for one node`;
+      this.#hold(excessive, reject("oversized", detail));
+      return [excessive];
     }
     const { value: entries, oversized } = await requireComplete(folders, "kv.list", `key:read below "${NODES_PREFIX}"`);
     const ofNode = new Map<string, Map<string, Stored>>();
@@ -104,24 +123,23 @@ export class StateReader {
     const stored = [...ofNode].filter(([node, folder]) => node !== "" && folder.has(stateKey(node)));
     for (const [i, [node, folder]] of stored.entries()) {
       if (i % BATCH === BATCH - 1) await nextTurn();
-      states.set(node, withNote(this.#resultOf(node, datacenter, folder), folder.get(knownKey(node))));
+      this.#hold(node, withNote(this.#resultOf(node, datacenter, folder), folder.get(knownKey(node))));
     }
+    return stored.map(([node]) => node);
   }
 
   /** `stored` is what is in KV below the node's path. */
   #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, Stored>): StateResult {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
-      return reject("oversized", `${stateKey(node)} has more than ${String(MAX_DOCUMENT_BYTES)} bytes`);
+      return reject("oversized", `${stateKey(node)} has more than ${String(LIMIT.maxValueBytes)} bytes`);
     const contents = [...stored].filter(([key]) => key.startsWith(batchesPrefix(node))).flat();
     const { result, isNew } = this.#records.read(node, [value, ...contents], () =>
       this.#verify(value, node, datacenter, stored),
     );
     const fault = result.ok ? result.fault : result;
     if (isNew && fault !== undefined) this.onRejected(node, fault);
-    if (!result.ok) return result;
-    const over = expiry(result.verified.record, this.clock.nowMs());
-    return over === undefined ? result : (result.fault ?? over);
+    return result;
   }
 
   #verify(
