@@ -1,36 +1,49 @@
 /**
  * The first complete answer of a sidecar that nobody has asked before, and what an open page costs it then: one real
- * Consul agent whose catalog and KV have many nodes, each with a key of its own, and a real sidecar process.
+ * Consul agent whose catalog and KV have many nodes, and a real sidecar process.
  */
 import { spawn } from "node:child_process";
-import { generateKeyPairSync, type KeyObject, verify } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
-import { serviceMeta, SERVICE_NAME, stateDocument, stateKey, pinKey } from "../src/beacon/records/consul-documents.js";
-import {
-  BEACON,
-  type Purpose,
-  signRecord,
-  STATE,
-  type Verified,
-  verifyRecord,
-} from "../src/beacon/records/envelope.js";
-import type { RecordHeader } from "../src/beacon/records/record.js";
-import { formatPin } from "../src/beacon/trust/pins.js";
-import { connectConsul } from "../src/agents/consul/connect.js";
-import { consulSettingsFrom } from "../src/agents/consul/settings.js";
-import { type LocalNode, startLocalCluster } from "../src/dev/local-cluster.js";
+import { generateKeyPairSync, verify } from "node:crypto";
+import { pinKey, SERVICE_NAME } from "../src/beacon/records/consul-documents.js";
+import { startLocalCluster } from "../src/dev/local-cluster.js";
 import { createProgress } from "../src/dev/progress.js";
 import { RunFolder } from "../src/dev/run-folder.js";
-import { beacon, state } from "../test/harness/records.js";
 import { startSidecars } from "../test/harness/some-sidecars.js";
-import { cadenceFor } from "../src/sidecar/publish/cadence.js";
+import { makeNodes } from "./made-cluster.js";
 import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
-import { median, type Report, runBench } from "./report.js";
+import { median, runBench } from "./report.js";
 
 const FIRST_SHIFT = 14;
-const WRITES_AT_ONCE = 50;
+/** After its start, until a sidecar is at rest; then it is measured so long. */
+const REST_S = 15;
 
-await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async ({ nodes, runs, seconds }, signal) => {
+await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async (options, signal) => ({
+  title: `The first answer of a sidecar, ${String(options.nodes)} nodes`,
+  method:
+    `Method: ${String(options.runs)} sidecars, each started on a new folder and asked for /list once. Medians.\n` +
+    "The ratio is to one read of the catalog just before, and one bare call of node:crypto's verify for each node.\n" +
+    "Verified: nodes that the answer has as pinned, the sidecar's own included.\n" +
+    "Memory: the sidecar's RSS right after the answer, as a ratio to that of an idle `node -e`.\n" +
+    `Page: until its first state is there, and what the sidecar takes in ${String(options.seconds)} s beyond what ` +
+    "it took at rest,\nwhile all nodes write as often as real ones.",
+  columns: [
+    { key: "records", heading: "Records" },
+    { key: "ms", heading: "Answer ms" },
+    { key: "ratio", heading: "Ratio", digits: 1 },
+    { key: "verified", heading: "Verified" },
+    { key: "memory", heading: "Memory", digits: 2 },
+    { key: "pageMs", heading: "Page ms" },
+    { key: "restPercent", heading: "At rest, % of a core", digits: 2 },
+    { key: "pagePercent", heading: "Page, % more", digits: 2 },
+  ],
+  rows: [await measure(options, false, signal), await measure(options, true, signal)],
+}));
+
+async function measure(
+  { nodes, runs, seconds }: Record<"nodes" | "runs" | "seconds", number>,
+  hasLinks: boolean,
+  signal: AbortSignal,
+) {
   const progress = createProgress();
   const cluster = await startLocalCluster({
     nodes: 1,
@@ -44,161 +57,83 @@ await runBench({ nodes: 1_000, runs: 3, seconds: 60 }, async ({ nodes, runs, sec
   });
   const folders: RunFolder[] = [];
   const bare = spawn(process.execPath, ["-e", "setInterval(()=>{},1e3)"], { stdio: "ignore" });
-  const consul = connectConsul(consulSettingsFrom(cluster.environment()));
+  let made: Awaited<ReturnType<typeof makeNodes>> | undefined;
   try {
     progress.note(`Writing ${String(nodes)} nodes to Consul`);
-    const [agent] = cluster.nodes;
-    if (agent === undefined) throw new Error("no agent");
-    const made = Array.from({ length: nodes }, (_, i) => newNode(`made-${String(i).padStart(5, "0")}`));
-    for (let i = 0; i < made.length; i += WRITES_AT_ONCE) {
-      const batch = made.slice(i, i + WRITES_AT_ONCE);
-      await consul.kvTxn(
-        batch.flatMap(({ node, key, state: record }) => [
-          {
-            set: pinKey("dc1", node),
-            value: formatPin({ node, datacenter: "dc1", publicKey: key, origin: "cluster" }),
-          },
-          { set: stateKey(node), value: stateDocument(record) },
-        ]),
-        { signal },
-      );
-      await Promise.all(batch.map((one) => register(agent.consul.httpAddr, one)));
-    }
-    const bareVerifyMs = bareVerify(nodes);
-    const measured: ({ ms: number; ratio: number; verified: number; memory: number } & Partial<PageCost>)[] = [];
-    for (let run = 0; run < runs; run += 1) {
+    const { consul, keepWriting } = (made = await makeNodes(cluster, nodes, hasLinks, signal));
+    const newSidecar = async () => {
+      await cluster.nodes[0]?.sidecar?.stop();
+      await consul.kvDelete(pinKey("dc1", "node-1")); // the next one has a new key
       const home = RunFolder.create("hypercore-bench");
       folders.push(home);
       await startSidecars(cluster, [0], home);
+      const sidecar = cluster.nodes[0]?.sidecar;
+      if (!sidecar) throw new Error("no sidecar");
+      return sidecar;
+    };
+    const answers: Record<"ms" | "ratio" | "verified" | "memory", number>[] = [];
+    for (let run = 0; run < runs; run += 1) {
+      const sidecar = await newSidecar();
       const fromMs = performance.now();
       await consul.serviceInstances(SERVICE_NAME, { consistency: "stale", signal });
-      const readMs = performance.now() - fromMs;
+      const bareMs = performance.now() - fromMs + bareVerifyMs(nodes);
       const askedMs = performance.now();
-      const answer = await agent.sidecar?.getJson<{ response: { states?: { trust?: string }[] } }>("/list", signal);
+      const text = await (await fetch(`http://${sidecar.httpAddr}/list`, { signal })).text();
       const ms = performance.now() - askedMs;
-      const verified = answer?.response.states?.filter(({ trust }) => trust === "pinned").length ?? 0;
-      const memoryRatio = memory(agent.sidecar?.pid ?? 0).rssMb / memory(bare.pid ?? 0).rssMb;
-      const page = run === 0 ? await openPage(agent, made, seconds, signal) : undefined;
-      measured.push({ ms, ratio: ms / (readMs + bareVerifyMs), verified, memory: memoryRatio, ...page });
-      await agent.sidecar?.stop();
+      const { states = [] } = (JSON.parse(text) as { response: { states?: { trust?: string }[] } }).response;
+      answers.push({
+        ms,
+        ratio: ms / bareMs,
+        verified: states.filter(({ trust }) => trust === "pinned").length,
+        memory: memory(sidecar.pid ?? 0).rssMb / memory(bare.pid ?? 0).rssMb,
+      });
     }
-    const report: Report = {
-      title: `The first answer of a sidecar, ${String(nodes)} nodes`,
-      method:
-        `Method: ${String(runs)} sidecars, each started on a new folder and asked for /list once. Medians. The ratio is to one read of the catalog\n` +
-        "just before, and as many bare calls of node:crypto's verify. Verified: nodes that the answer has as pinned, the sidecar's own included.\n" +
-        "Memory: the sidecar's RSS right after the answer, as a ratio to that of an idle `node -e`.\n" +
-        `Page: until its first state is there, and what it costs the sidecar in ${String(seconds)} s, ` +
-        "while all nodes write as often as real ones.",
-      columns: [
-        { key: "nodes", heading: "Nodes" },
-        { key: "ms", heading: "Answer ms" },
-        { key: "ratio", heading: "Ratio", digits: 1 },
-        { key: "verified", heading: "Verified" },
-        { key: "memory", heading: "Memory", digits: 2 },
-        { key: "pageMs", heading: "Page ms" },
-        { key: "pagePercent", heading: "Page, % of a core", digits: 2 },
-      ],
-      rows: [
-        {
-          nodes,
-          ms: median(measured.map(({ ms }) => ms)),
-          ratio: median(measured.map(({ ratio }) => ratio)),
-          verified: Math.min(...measured.map(({ verified }) => verified)),
-          memory: median(measured.map((one) => one.memory)),
-          pageMs: measured[0]?.pageMs ?? null,
-          pagePercent: measured[0]?.pagePercent ?? null,
-        },
-      ],
+
+    const { pid = 0, httpAddr } = await newSidecar();
+    const percentIn = async (forS: number): Promise<number> => {
+      const [fromMs, before] = [performance.now(), cpuTicks(pid)];
+      await keepWriting(forS);
+      return (100 * (cpuTicks(pid) - before)) / clockTicksPerSecond() / ((performance.now() - fromMs) / 1_000);
     };
-    return report;
+    await keepWriting(REST_S);
+    const restPercent = await percentIn(REST_S);
+    const closing = new AbortController();
+    const pageMs = await openPage(httpAddr, closing.signal);
+    const pagePercent = (await percentIn(seconds)) - restPercent;
+    closing.abort();
+    return {
+      records: hasLinks ? "with links" : "without links",
+      ms: median(answers.map(({ ms }) => ms)),
+      ratio: median(answers.map(({ ratio }) => ratio)),
+      verified: Math.min(...answers.map(({ verified }) => verified)),
+      memory: median(answers.map((one) => one.memory)),
+      pageMs,
+      restPercent,
+      pagePercent,
+    };
   } finally {
     bare.kill();
-    consul.close();
+    made?.consul.close();
     await cluster.stop();
     for (const folder of folders) await folder.remove();
   }
-});
-
-interface PageCost {
-  pageMs: number;
-  pagePercent: number;
 }
 
-async function openPage(
-  { sidecar, consul }: LocalNode,
-  nodes: readonly MadeNode[],
-  seconds: number,
-  signal: AbortSignal,
-): Promise<PageCost> {
-  const [closing, pid] = [new AbortController(), sidecar?.pid ?? 0];
+/** Milliseconds until the first state is there. The page reads on until the signal aborts. */
+async function openPage(address: string, signal: AbortSignal): Promise<number> {
   const fromMs = performance.now();
-  const { body } = await fetch(`http://${sidecar?.httpAddr ?? ""}/page/live`, { signal: closing.signal });
-  let text = "";
-  const end = new Promise<void>((resolve) => {
+  const { body } = await fetch(`http://${address}/page/live`, { signal });
+  return new Promise((resolve, reject) => {
     const read = async () => {
       for await (const part of (body ?? []) as AsyncIterable<Uint8Array>)
-        if (!text.endsWith("\n\n") && (text += Buffer.from(part).toString("latin1")).endsWith("\n\n")) resolve();
+        if (part.includes(10)) resolve(performance.now() - fromMs); // a state is one line
     };
-    read().catch(() => {}); // it is closed
+    read().catch(reject);
   });
-  await end;
-  const pageMs = performance.now() - fromMs;
-  const [beganMs, before] = [performance.now(), cpuTicks(pid)];
-  const everyMs = cadenceFor(nodes.length, 180).publishIntervalMs / nodes.length;
-  for (let i = 0; performance.now() - beganMs < seconds * 1_000; i += 1) {
-    await sleep(Math.max(0, beganMs + i * everyMs - performance.now()), undefined, { signal });
-    const next = nodes[i % nodes.length];
-    if (next !== undefined) await register(consul.httpAddr, newNode(next.node, next.by, i + 1));
-  }
-  const ticks = cpuTicks(pid) - before;
-  closing.abort();
-  return { pageMs, pagePercent: (100 * ticks) / clockTicksPerSecond() / ((performance.now() - beganMs) / 1_000) };
 }
 
-async function register(consulAddr: string, { node, beacon: record }: MadeNode): Promise<void> {
-  const answer = await fetch(`http://${consulAddr.replace("http://", "")}/v1/catalog/register`, {
-    method: "PUT",
-    body: JSON.stringify({
-      Node: node,
-      Address: "192.0.2.1",
-      Service: { ID: SERVICE_NAME, Service: SERVICE_NAME, Meta: serviceMeta(record) },
-      Check: { CheckID: `service:${SERVICE_NAME}`, Name: "made", ServiceID: SERVICE_NAME, Status: "passing" },
-    }),
-  });
-  if (!answer.ok) throw new Error(await answer.text());
-}
-
-type MadeNode = ReturnType<typeof newNode>;
-
-function newNode(node: string, by = newKey(), sequence = 0) {
-  const fields = { node, sequence, issuedAtMs: Date.now(), validityMs: 3_600_000 };
-  return {
-    node,
-    by,
-    key: Buffer.from(by.publicKey).toString("hex"),
-    beacon: signed(BEACON, beacon(fields), by),
-    state: signed(STATE, state(fields), by),
-  };
-}
-
-function newKey() {
-  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
-  return { publicKey: publicKey.export({ format: "der", type: "spki" }).subarray(-32), privateKey };
-}
-
-function signed<R extends RecordHeader>(
-  purpose: Purpose<R>,
-  record: R,
-  by: { publicKey: Uint8Array; privateKey: KeyObject },
-): Verified<R> {
-  const opened = verifyRecord(purpose, signRecord(purpose, record, by), { nowMs: Date.now(), datacenter: "dc1" });
-  if (!opened.ok) throw new Error(opened.detail);
-  return opened.verified;
-}
-
-/** Milliseconds for one signature of each node. */
-function bareVerify(nodes: number): number {
+/** For one signature of each node. */
+function bareVerifyMs(nodes: number): number {
   const { publicKey } = generateKeyPairSync("ed25519");
   const fromMs = performance.now();
   for (let i = 0; i < nodes; i += 1) verify(null, Buffer.alloc(133), publicKey, Buffer.alloc(64));

@@ -18,11 +18,12 @@ import { ClusterServiceDefinition } from "../src/api/messages/service-definition
 import { GrpcApi } from "../src/api/server/grpc-server.js";
 import { projectRoot } from "../src/dev/project-root.js";
 import { PlacementError } from "../src/sidecar/placement/placement-error.js";
-import { bothEnds, type Fate, halfAbout, keyOf, linkedView, recordOf, reflecting } from "../test/harness/links.js";
+import { linkedView } from "../test/harness/links.js";
 import { fullView } from "../test/harness/node-views.js";
 import { identity, verifiedBeacon } from "../test/harness/records.js";
 import { someGuard } from "../test/harness/some-guard.js";
 import { someWorkloads } from "../test/harness/some-workloads.js";
+import { linksIn } from "./linked-nodes.js";
 import { median, quantile, type Report, runBench } from "./report.js";
 
 const { List } = ClusterServiceDefinition;
@@ -31,11 +32,6 @@ const { NodesStateResponse } = cluster.services.api;
 const limits = { open: 1_000, openPerClient: 1_000, perS: 1e6, burst: 1e6 };
 const COMMANDS = ["metrics", "links", "list"];
 const SIZES = [10, 100, 1_000];
-/** How far after a node those stand that it probes. */
-const PEERS = [1, 2, 4, 8, 16, 32, 64, 128];
-/** Five minutes of them, and those that the exchanges are about: as `publishedChunks` of sidecar/probe/probing.ts. */
-const PROBES = 304;
-const PUBLISHED = 224;
 
 await runBench({ nodes: 1_000, rounds: 30, callers: 50, runs: 11 }, async ({ nodes, rounds, callers, runs }) => {
   const views: NodeView[] = Array.from({ length: nodes }, (_, i) =>
@@ -173,28 +169,11 @@ function bareVerifyMs(views: readonly NodeView[]): number {
   return performance.now() - fromMs;
 }
 
-/** As in a real cluster, each probes eight others, and is probed by as many. All links are agreed. */
 function linkedNodes(count: number): NodeView[] {
-  const issuedAtMs = Date.now();
-  const { sender, reflector } = bothEnds(Array.from<Fate>({ length: PUBLISHED }).fill("back"));
-  const [outgoing, incoming] = [recordOf(sender, PUBLISHED), recordOf(reflector, PUBLISHED)];
-  const window = { startMs: issuedAtMs - 300_000, endMs: issuedAtMs };
-  const probed = halfAbout(1, { ...window, sent: PROBES, outgoing, faults: [] });
-  const answered = reflecting(1, incoming, window);
-  const keys = Array.from({ length: count }, (_, i) => keyOf(i + 1));
-  return keys.map((_, own) => {
-    const at = (step: number): number => (own + step + 128 * count) % count;
-    const [peers, observers] = [new Set(PEERS.map(at)), new Set(PEERS.map((step) => at(-step)))];
-    const links = [...new Set([...peers, ...observers])]
-      .filter((i) => i !== own)
-      .map((i) => ({
-        ...(peers.has(i) ? probed : answered),
-        ...(observers.has(i) ? { incoming } : {}),
-        peer: `node-${String(i + 1)}`,
-        peerKey: keys[i] ?? "",
-      }));
-    const header = { node: `node-${String(own + 1)}`, issuedAtMs, validityMs: 3_600_000 };
-    return linkedView(own + 1, links, header, { beacon: verifiedBeacon(header, identity(own + 1)) });
+  const [issuedAtMs, linksOf] = [Date.now(), linksIn(count)];
+  return Array.from({ length: count }, (_, i) => {
+    const header = { node: `node-${String(i + 1)}`, issuedAtMs, validityMs: 3_600_000 };
+    return linkedView(i + 1, linksOf(i + 1, issuedAtMs), header, { beacon: verifiedBeacon(header, identity(i + 1)) });
   });
 }
 

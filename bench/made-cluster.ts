@@ -1,0 +1,56 @@
+/** Many nodes in the catalog and KV of one real Consul agent, each with a key of its own. No sidecar runs for them. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { connectConsul } from "../src/agents/consul/connect.js";
+import { consulSettingsFrom } from "../src/agents/consul/settings.js";
+import { forEachOf } from "../src/agents/for-each-of.js";
+import { pinKey, serviceMeta, SERVICE_NAME, stateDocument, stateKey } from "../src/beacon/records/consul-documents.js";
+import { formatPin } from "../src/beacon/trust/pins.js";
+import type { LocalCluster } from "../src/dev/local-cluster.js";
+import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/publish/cadence.js";
+import { keyOf } from "../test/harness/links.js";
+import { identity, verifiedBeacon, verifiedState } from "../test/harness/records.js";
+import { linksIn } from "./linked-nodes.js";
+
+const WRITES_AT_ONCE = 50;
+
+export async function makeNodes(cluster: LocalCluster, count: number, hasLinks: boolean, signal: AbortSignal) {
+  const consul = connectConsul(consulSettingsFrom(cluster.environment()));
+  const address = cluster.nodes[0]?.consul.httpAddr.replace("http://", "");
+  const linksOf = linksIn(count);
+  /** As a sidecar does: its state, then its beacon. */
+  const write = async (number: number): Promise<void> => {
+    const [node, by, issuedAtMs] = [`node-${String(number)}`, identity(number), Date.now()];
+    const header = { node, issuedAtMs, sequence: Math.floor(issuedAtMs / 1_000), validityMs: 3_600_000 };
+    const state = verifiedState({ ...header, ...(hasLinks && { links: linksOf(number, issuedAtMs) }) }, by);
+    await consul.kvPut(stateKey(node), stateDocument(state), { signal });
+    const answer = await fetch(`http://${address}/v1/catalog/register`, {
+      method: "PUT",
+      body: JSON.stringify({
+        Node: node,
+        Address: "192.0.2.1",
+        Service: { ID: SERVICE_NAME, Service: SERVICE_NAME, Meta: serviceMeta(verifiedBeacon(header, by)) },
+        Check: { CheckID: `service:${SERVICE_NAME}`, Name: "made", ServiceID: SERVICE_NAME, Status: "passing" },
+      }),
+    });
+    if (!answer.ok) throw new Error(await answer.text());
+  };
+  // The agent is node-1. Its sidecar has another key than these links name.
+  const numbers = Array.from({ length: count }, (_, i) => i + 1).slice(1);
+  await forEachOf(numbers, WRITES_AT_ONCE, async (number) => {
+    const pin = { node: `node-${String(number)}`, datacenter: "dc1", publicKey: keyOf(number) };
+    await consul.kvPut(pinKey("dc1", pin.node), formatPin({ ...pin, origin: "cluster" }), { signal });
+    await write(number);
+  });
+  return {
+    consul,
+    /** All nodes write as often as real ones whose values do not change. */
+    async keepWriting(seconds: number): Promise<void> {
+      const everyMs = cadenceFor(count, TYPICAL_BEACON_BYTES).publishIntervalMs / count;
+      const beganMs = performance.now();
+      for (let i = 0; performance.now() - beganMs < seconds * 1_000; i += 1) {
+        await sleep(Math.max(0, beganMs + i * everyMs - performance.now()), undefined, { signal });
+        await write(numbers[i % numbers.length] ?? 0);
+      }
+    },
+  };
+}
