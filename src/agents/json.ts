@@ -94,7 +94,8 @@ export function stringMap(from: Json, name: string): Record<string, string> {
 export function base64(from: Json, name: string): Uint8Array {
   const value = from[name];
   if (value === null) return new Uint8Array(0);
-  if (typeof value !== "string" || value.length % 4 !== 0 || !/^[A-Za-z0-9+/]*={0,2}$/.test(value))
-    throw new ShapeError(`${name} is not base64`);
-  return new Uint8Array(Buffer.from(value, "base64"));
+  const bytes = Buffer.from(typeof value === "string" ? value : "", "base64");
+  // Node skips what is not base64. To write it again is quicker than to look at each character.
+  if (bytes.toString("base64") !== value) throw new ShapeError(`${name} is not base64`);
+  return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -150,9 +150,7 @@ function kvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry; isOv
   const { Value, Session } = stored;
   const [key, modifyIndex] = [text(stored, "Key"), text(stored, "ModifyIndex")];
   if (!/^\d+$/.test(modifyIndex)) throw new ShapeError("ModifyIndex is not an index");
-  // Base64 has 4 characters for 3 bytes, and "=" for each that is missing.
-  const isOversized =
-    typeof Value === "string" && (Value.length / 4) * 3 - (/=*$/.exec(Value)?.[0].length ?? 0) > maxValueBytes;
+  const isOversized = typeof Value === "string" && Buffer.byteLength(Value, "base64") > maxValueBytes;
   const value = isOversized ? new Uint8Array(0) : base64(stored, "Value");
   const isLocked = typeof Session === "string" && Session !== "";
   return { entry: { key, value, modifyIndex, ...(isLocked && { session: Session }) }, isOversized };

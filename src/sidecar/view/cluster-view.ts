@@ -44,8 +44,8 @@ const NOTHING: Snapshot = {
   sidecars: new Map(),
   atMs: Number.NEGATIVE_INFINITY,
 };
-/** If more of the nodes wrote something, all states are read at once. */
-const MANY = 1 / 8;
+/** If more of the nodes wrote something, all states are read at once. An eighth write between two states of a page. */
+const MANY = 1 / 3;
 /** They are also read again after this time, because anybody may have changed one in KV. */
 const ALL_MIN_MS = 5_000;
 const ALL_PER_NODE_MS = 1_000;

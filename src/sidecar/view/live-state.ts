@@ -136,16 +136,18 @@ export class LiveView {
 }
 
 function liveLink(link: LinkView, places: ReadonlyMap<string, number>): LiveLink {
-  const { a, b, fromA, fromB, estimateUs: _, ...values } = link;
-  return {
-    ...values,
-    a: places.get(a.name) ?? -1,
-    b: places.get(b.name) ?? -1,
-    ends: [fromA, fromB].map((end) => {
+  return withoutUnknown({
+    ends: [link.fromA, link.fromB].map((end) => {
       const { sent = 0, received = 0, rtt } = end?.half ?? {};
       return withoutUnknown({ sent, received, ageMs: end?.ageMs, p50Us: rtt?.p50Us });
     }),
-  };
+    ...link,
+    a: places.get(link.a.name) ?? -1,
+    b: places.get(link.b.name) ?? -1,
+    fromA: undefined,
+    fromB: undefined,
+    estimateUs: undefined,
+  });
 }
 
 function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {

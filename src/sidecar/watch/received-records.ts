@@ -6,7 +6,7 @@
  *   2. verifyRecord() checks size, key, signature, payload, place and age (beacon/records/envelope.ts).
  *   3. The reader checks what else must agree: readable copies, order, trust.
  */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { parseSignedDocument } from "../../beacon/records/consul-documents.js";
 import { STATE, verifyRecord, type VerifyResult } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -41,14 +41,13 @@ export class ReceivedRecords<T extends { ok: true }> {
 
   /** `contents` is all that the result depends on. `isNew` is false if the same contents had the same result before. */
   read(place: string, contents: Contents, verify: () => T | Rejection): { result: T | Rejection; isNew: boolean } {
-    const now = { contents: hashOf(contents), trust: this.trustVersion() };
+    const now = { contents: contents.map((part) => hash("sha256", part, "base64")).join(), trust: this.trustVersion() };
     const before = this.#results.get(place);
     const isSame = before?.contents === now.contents;
     const result = isSame && !this.#canChange(before.result, before.trust !== now.trust) ? before.result : verify();
     this.#results.delete(place);
     this.#results.set(place, { result, ...now });
-    const [oldest] = this.#results.keys();
-    if (this.#results.size > this.maxPlaces && oldest !== undefined) this.#results.delete(oldest);
+    if (this.#results.size > this.maxPlaces) this.#results.delete(this.#results.keys().next().value ?? "");
     return { result, isNew: !isSame || reasonOf(before.result) !== reasonOf(result) };
   }
 
@@ -76,10 +75,4 @@ export function readStored(
 
 function reasonOf(result: { ok: true } | Rejection): string {
   return result.ok ? "" : result.reason;
-}
-
-function hashOf(contents: Contents): string {
-  const hash = createHash("sha256");
-  for (const part of contents) hash.update(`${String(part.length)} `).update(part);
-  return hash.digest("base64");
 }

@@ -58,10 +58,7 @@ export class RecordIntake {
       node === undefined
         ? [this.#records.events, Buffer.from(keyIn(BEACON, bytes) ?? "").toString("hex")]
         : [this.#records.catalog, node];
-    const copies = Object.entries(meta ?? {})
-      .map((entry) => JSON.stringify(entry))
-      .sort((a, b) => (a < b ? -1 : 1));
-    const { result, isNew } = records.read(at, [bytes, ...copies], () => this.#verify(bytes, place));
+    const { result, isNew } = records.read(at, [bytes, JSON.stringify(meta ?? {})], () => this.#verify(bytes, place));
     if (result.ok && !isNew) return undefined;
     if (node !== undefined) this.registry.noteResult(node, result);
     if (result.ok) {
