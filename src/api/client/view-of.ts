@@ -253,7 +253,8 @@ function differingField(received: BeaconMessage | null | undefined, expected: Be
 /** As text, because 64-bit integers arrive as Long or number. */
 function comparable(value: BeaconMessage[keyof BeaconMessage]): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("hex");
-  return Array.isArray(value) ? JSON.stringify(value) : String(value ?? "");
+  if (Array.isArray(value)) return JSON.stringify(value);
+  return String(typeof value === "object" ? (value?.toNumber() ?? "") : (value ?? ""));
 }
 
 /** Replaces control and direction characters, because the server's text is printed on terminals. */

@@ -31,8 +31,8 @@ type Tested = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">;
 
 /** Undefined if there was none within a week, or if the subject does not take part in tests. */
 export function testOf(subject: Tested, tester: Tested): TestedLink | undefined {
-  const sent = (subject.bandwidthTests ?? []).filter(({ hasSent }) => hasSent);
-  if (sent.length === 0) return undefined;
+  const sent = subject.bandwidthTests?.filter(({ hasSent }) => hasSent);
+  if (sent === undefined || sent.length === 0) return undefined;
   const signed = new Map(sent.filter(({ peer }) => peer === tester.node).map((test) => [test.id, test]));
   const own = recentTests(tester).filter(({ peer, hasSent }) => !hasSent && peer === subject.node);
   // The other end may not have published the newest one yet.

@@ -63,9 +63,11 @@ export function compareExchanges(
   if (last < first) return undefined;
   const sent = (last - first + 1) * CHUNK_PROBES;
   const loss: JoinedLoss = { sent, forwardLost: sent, backwardLost: 0, compared: 0 };
-  let [isFalseClaim, isMismatch] = [false, false];
+  let isFalseClaim = false;
+  let isMismatch = false;
   for (let index = first; index <= last; index += 1) {
-    const [back, there] = [bitmapOf(sender, index), bitmapOf(reflector, index)];
+    const back = bitmapOf(sender, index);
+    const there = bitmapOf(reflector, index);
     loss.forwardLost -= bitCount(there);
     loss.backwardLost += bitCount(there & ~back);
     if ((back & ~there) !== 0) isFalseClaim = true;
@@ -83,7 +85,8 @@ function bitmapOf({ firstChunk, chunks }: ExchangeRecord, index: number): number
 }
 
 function isSameChunk(a: ExchangeRecord, b: ExchangeRecord, index: number): boolean {
-  const [ofA, ofB] = [(index - a.firstChunk) * CHUNK_BYTES, (index - b.firstChunk) * CHUNK_BYTES];
+  const ofA = (index - a.firstChunk) * CHUNK_BYTES;
+  const ofB = (index - b.firstChunk) * CHUNK_BYTES;
   for (let i = 0; i < CHUNK_BYTES; i += 1) if (a.chunks[ofA + i] !== b.chunks[ofB + i]) return false;
   return true;
 }

@@ -46,13 +46,13 @@ const LEAST_ANSWERS = 20;
 export function joinHalves(a: LinkHalf, b: LinkHalf, areApart = rttsApart): JoinedLink {
   const fromA = compareExchanges(a.outgoing, b.incoming);
   const fromB = compareExchanges(b.outgoing, a.incoming);
-  const link: JoinedLink = { state: "unconfirmed" };
-  if (fromA?.loss !== undefined) link.fromA = fromA.loss;
-  if (fromB?.loss !== undefined) link.fromB = fromB.loss;
   const reason = fromA?.dispute ?? fromB?.dispute ?? (areApart(a, b) ? "rtt-apart" : undefined);
-  if (reason !== undefined) return { ...link, state: "disputed", reason };
-  const compared = (link.fromA?.compared ?? 0) + (link.fromB?.compared ?? 0);
-  return compared > 0 ? { ...link, state: "agreed" } : link;
+  const compared = (fromA?.loss.compared ?? 0) + (fromB?.loss.compared ?? 0);
+  const link: JoinedLink = { state: reason !== undefined ? "disputed" : compared > 0 ? "agreed" : "unconfirmed" };
+  if (fromA !== undefined) link.fromA = fromA.loss;
+  if (fromB !== undefined) link.fromB = fromB.loss;
+  if (reason !== undefined) link.reason = reason;
+  return link;
 }
 
 export function rttsApart(

@@ -5,7 +5,7 @@
  */
 import { isTrusted, type NetworkValues, type NodeView } from "../trust/node-view.js";
 import { withCapacities } from "./capacity.js";
-import { type LinkView, measuredLinks } from "./links.js";
+import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
 import { median } from "./statistics.js";
 import { withoutUnknown } from "../without-unknown.js";
@@ -15,11 +15,12 @@ export const SETTLED_PROBES = 20;
 
 /** A fault that an end signs rests on enough probes. */
 export function isSettled({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): boolean {
-  return [fromA, fromB].some(
-    (end) =>
-      (end?.half.sent ?? 0) >= SETTLED_PROBES ||
-      end?.half.faults?.some(({ untilMs }) => untilMs === undefined) === true,
-  );
+  return hasEnough(fromA) || hasEnough(fromB);
+}
+
+function hasEnough(end: LinkEnd | undefined): boolean {
+  const { sent = 0, faults } = end?.half ?? {};
+  return sent >= SETTLED_PROBES || faults?.some(({ untilMs }) => untilMs === undefined) === true;
 }
 
 /** How long a link still needs that is not settled, at the pace of its probes. */
@@ -56,15 +57,16 @@ export function judged(views: readonly NodeView[], nowMs: number): NodeView[] {
 
 /** New views, each with the values of its links or without any; values from elsewhere do not stay. */
 export function withNetworks(views: readonly NodeView[], nowMs: number): NodeView[] {
-  const byNode = new Map<string, LinkView[]>();
+  const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
   const links = joinedLinks(views, nowMs);
   for (const link of links.filter(isSettled)) {
-    for (const { name } of [link.a, link.b]) byNode.set(name, [...(byNode.get(name) ?? []), link]);
+    byNode.get(link.a.name)?.push(link);
+    byNode.get(link.b.name)?.push(link);
   }
   const judgedViews = views.map((shown): NodeView => {
     const { network: _elsewhere, ...view } = shown;
-    const own = isTrusted(view.trust) ? byNode.get(view.name) : undefined;
-    return own === undefined ? view : { network: valuesOf(own), ...view };
+    const own = (isTrusted(view.trust) && byNode.get(view.name)) || [];
+    return own.length === 0 ? view : { network: valuesOf(own), ...view };
   });
   keepJoined(judgedViews, links);
   return judgedViews;

@@ -94,19 +94,17 @@ export function countPairs(views: readonly NodeView[], node?: NodeView): number 
 
 function measuredBetween(speakers: readonly Speaker[]): LinkView[] {
   const places = new Map(speakers.flatMap(({ node, isTwin }, place) => (isTwin ? [] : [[node.publicKey, place]])));
-  const pairs = new Map<string, [Speaker, Speaker]>();
+  const links: LinkView[] = [];
   speakers.forEach((speaker, own) => {
     for (const peer of speaker.halves.keys()) {
-      const place = places.get(peer);
-      const other = speakers[place ?? -1];
-      if (place === undefined || other === undefined) continue;
-      pairs.set(
-        `${String(Math.min(own, place))} ${String(Math.max(own, place))}`,
-        own < place ? [speaker, other] : [other, speaker],
-      );
+      const place = places.get(peer) ?? -1;
+      const other = speakers[place];
+      // If both ends have a half, the earlier one has made the link.
+      if (other === undefined || (place < own && other.halves.has(speaker.node.publicKey))) continue;
+      links.push(own < place ? linkOf(speaker, other) : linkOf(other, speaker));
     }
   });
-  return [...pairs.values()].map(([a, b]) => linkOf(a, b)).filter(({ probedBy }) => probedBy !== undefined);
+  return links.filter(({ probedBy }) => probedBy !== undefined);
 }
 
 /** By node name: of how many of its links one end does not tell the truth. Only believed nodes stand in it. */
@@ -124,7 +122,7 @@ interface Speaker {
   node: LinkNode;
   /** By the peer's key. */
   halves: ReadonlyMap<string, LinkEnd>;
-  coordinate?: Coordinate;
+  coordinate?: Coordinate | undefined;
   /** Infinite without one that counts. */
   stateAgeMs: number;
   tests: Parameters<typeof testOf>[0];
@@ -181,18 +179,17 @@ function speakerOf(view: NodeView, nowMs: number): Speaker | undefined {
     const other = halves.get(half.peerKey);
     if (other === undefined || half.endMs > other.half.endMs) halves.set(half.peerKey, { half, ageMs });
   }
-  return {
-    ...speaker,
-    halves,
-    tests: state,
-    stateAgeMs: nowMs - state.issuedAtMs,
-    ...(state.coordinate === undefined ? {} : { coordinate: state.coordinate }),
-  };
+  speaker.halves = halves;
+  speaker.tests = state;
+  speaker.stateAgeMs = nowMs - state.issuedAtMs;
+  speaker.coordinate = state.coordinate;
+  return speaker;
 }
 
 function linkOf(a: Speaker, b: Speaker): LinkView {
   const link: LinkView = { a: a.node, b: b.node, state: "unknown" };
-  const [ofA, ofB] = [halfAbout(b, a), halfAbout(a, b)];
+  const ofA = halfAbout(b, a);
+  const ofB = halfAbout(a, b);
   const joined: JoinedLink =
     ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinHalves(ofA.half, ofB.half);
   if (ofA !== undefined) link.fromA = withLoss(ofA, joined.fromA);
@@ -201,11 +198,13 @@ function linkOf(a: Speaker, b: Speaker): LinkView {
     a.coordinate === undefined || b.coordinate === undefined ? undefined : signedDistanceUs(a.coordinate, b.coordinate);
   if (estimateUs !== undefined) link.estimateUs = estimateUs;
 
-  const [aToBTest, bToATest] = [testOf(a.tests, b.tests), testOf(b.tests, a.tests)];
+  const aToBTest = testOf(a.tests, b.tests);
+  const bToATest = testOf(b.tests, a.tests);
   if (aToBTest !== undefined) link.aToBTest = aToBTest;
   if (bToATest !== undefined) link.bToATest = bToATest;
 
-  const [aProbes, bProbes] = [link.fromA?.loss !== undefined, link.fromB?.loss !== undefined];
+  const aProbes = link.fromA?.loss !== undefined;
+  const bProbes = link.fromB?.loss !== undefined;
   if (!aProbes && !bProbes) {
     if (estimateUs === undefined) return link;
     return Object.assign(link, { state: "estimated", ageMs: Math.max(a.stateAgeMs, b.stateAgeMs) });
@@ -225,21 +224,21 @@ function withLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): Lin
 }
 
 function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): Partial<LinkView> {
-  const [a, b] = [fromA?.half, fromB?.half];
+  const a = fromA?.half;
+  const b = fromB?.half;
   const p50Us = larger(a?.rtt?.p50Us, b?.rtt?.p50Us);
   const p95Us = larger(a?.rtt?.p95Us, b?.rtt?.p95Us);
   const lossRatio = larger(fromA?.loss?.ratio, fromB?.loss?.ratio);
-  const [aToBLossRatio, bToALossRatio] = [
-    larger(fromA?.loss?.out, fromB?.loss?.back),
-    larger(fromA?.loss?.back, fromB?.loss?.out),
-  ];
+  const aToB = larger(fromA?.loss?.out, fromB?.loss?.back);
+  const bToA = larger(fromA?.loss?.back, fromB?.loss?.out);
   // One end may have lost much and not know where, and the other, with a few probes of its own, nothing.
-  const isExplained = explains(1 - (1 - (aToBLossRatio ?? 0)) * (1 - (bToALossRatio ?? 0)), lossRatio ?? 0);
+  const isExplained = explains(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
   return withoutUnknown({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
     jitterUs: larger(a?.jitterUs, b?.jitterUs),
     lossRatio,
-    ...(isExplained ? { aToBLossRatio, bToALossRatio } : {}),
+    aToBLossRatio: isExplained ? aToB : undefined,
+    bToALossRatio: isExplained ? bToA : undefined,
     ageMs: larger(fromA?.ageMs, fromB?.ageMs),
   });
 }
@@ -278,7 +277,8 @@ export function explains(explained: number, ratio: number): boolean {
 export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss | undefined {
   if (half.sent === 0) return undefined;
   const claimed = (half.sent - half.received) / half.sent;
-  const [own, shown] = [ownSplit(half), joined === undefined ? NO_LOSS : splitOf(joined, joined.sent)];
+  const own = ownSplit(half);
+  const shown = joined === undefined ? NO_LOSS : splitOf(joined, joined.sent);
   const split = own.out + own.back > shown.out + shown.back ? own : shown;
   const explained = split.out + split.back;
   const ratio = Math.max(claimed, explained);

@@ -167,13 +167,13 @@ function votesBy(
     if (subject !== undefined && subject !== observer) votes.set(subject, ppm);
   };
   for (const { peer, scorePpm } of observer.state.record.observations ?? []) vote(byName.get(peer), scorePpm);
-  for (const [peer, half] of observer.halves) {
+  observer.halves.forEach((half, peer) => {
+    if (!hasProbed(half)) return;
     const subject = byIdentity.get(peer);
     const answer = subject?.halves.get(observer.identity);
-    if (!hasProbed(half)) continue;
     const state = answer === undefined ? "unconfirmed" : joinHalves(half, answer, areApart).state;
     if (state !== "unconfirmed") vote(subject, state === "agreed" ? measuredBy(half) : 0);
-  }
+  });
   for (const [peer, work] of observer.works) {
     const subject = byIdentity.get(peer);
     const link = subject === undefined ? undefined : votes.get(subject);

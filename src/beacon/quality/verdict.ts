@@ -164,8 +164,7 @@ export function verdictOf({
     for (const end of ends) if (!known.has(end.node)) known.set(end.node, end);
     return ends.length === 0;
   });
-  const all = neighbours(settled.map(({ a, b }) => [a, b]));
-  const suspects = suspectsOf(bad, all).map((suspect) => ({
+  const suspects = suspectsOf(bad, settled).map((suspect) => ({
     ...suspect,
     ...recordOf(byName.get(suspect.node)),
   }));
@@ -306,8 +305,9 @@ type Pair = Pick<Trouble, "from" | "to">;
 /** By host: the others that it has a link with. */
 type Neighbours = ReadonlyMap<string, ReadonlySet<string>>;
 
-function suspectsOf(bad: readonly Trouble[], all: Neighbours): Omit<SuspectHost, keyof HostRecord>[] {
-  return suspectNames(bad, all).flatMap((node) => {
+function suspectsOf(bad: readonly Trouble[], links: readonly LinkView[]): Omit<SuspectHost, keyof HostRecord>[] {
+  if (bad.length === 0) return [];
+  return suspectNames(bad, neighbours(links.map(({ a, b }) => [a, b]))).flatMap((node) => {
     const own = bad.filter(touches(node));
     const [worst] = own;
     const times = own.flatMap(({ sinceMs }) => sinceMs ?? []);

@@ -10,7 +10,8 @@ import { type Field, int, MAX_U32, message, RecordError } from "./fields.js";
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;
 /** Here, because an imported constant takes longer to read than a chunk. */
-const [SIZE, FULL] = [CHUNK_BYTES, 2 ** CHUNK_PROBES - 1];
+const SIZE = CHUNK_BYTES;
+const FULL = 2 ** CHUNK_PROBES - 1;
 const HASH_BYTES = SIZE - BITMAP_BYTES;
 const chunkIndex = int(Math.floor(MAX_U32 / CHUNK_PROBES));
 const chunks: Field<Uint8Array> = { read: (value) => value as Uint8Array, write: (value) => value };
@@ -42,18 +43,17 @@ function writeExchanges(found: Exchanges, writer: Writer): Writer {
 function readExchanges(reader: Reader, length: number): Exchanges {
   const { buf } = reader;
   const end = reader.pos + length;
-  const found = {
-    session: next(reader, 8, end),
-    first_chunk: next(reader, 16, end),
-    last_chunk: next(reader, 24, end),
-  };
-  const count = Math.min(MAX_CHUNKS, found.last_chunk - found.first_chunk + 1);
-  const all = new Uint8Array(Math.max(0, count) * SIZE);
+  const session = next(reader, 8, end);
+  const first = next(reader, 16, end);
+  const last = next(reader, 24, end);
+  // From Node's pool: memory of its own would take longer to get than all its chunks to read.
+  const pooled = Buffer.allocUnsafe(Math.max(0, Math.min(MAX_CHUNKS, last - first + 1)) * SIZE);
+  const all = new Uint8Array(pooled.buffer, pooled.byteOffset, pooled.length).fill(0);
   let place = 0;
   while (reader.pos < end && buf[reader.pos] === 34) {
     const size = next(reader, 34, end);
     const chunkEnd = reader.pos + size;
-    const at = (next(reader, 8, chunkEnd) - found.first_chunk) * SIZE;
+    const at = (next(reader, 8, chunkEnd) - first) * SIZE;
     const bitmap = next(reader, 16, chunkEnd);
     const isWhole = next(reader, 26, chunkEnd) === HASH_BYTES && reader.pos + HASH_BYTES <= chunkEnd && chunkEnd <= end;
     if (!isWhole || bitmap === 0 || bitmap > FULL || at < place || at >= all.length)
@@ -65,7 +65,7 @@ function readExchanges(reader: Reader, length: number): Exchanges {
     reader.pos = chunkEnd;
   }
   reader.pos = end; // after fields of a later release
-  return { ...found, chunks: all };
+  return { session, first_chunk: first, last_chunk: last, chunks: all };
 }
 
 /** The number in the next field, or its length. 0 if the next one before `end` has another tag. */

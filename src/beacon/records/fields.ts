@@ -156,7 +156,7 @@ export function bytes(length: number, max = length): Field<Uint8Array> {
 export function hex(length: number, max = length): Field<string> {
   return as(
     bytes(length, max),
-    (found) => Buffer.from(found).toString("hex"),
+    (found) => Buffer.from(found.buffer, found.byteOffset, found.length).toString("hex"),
     (value) => Buffer.from(value, "hex"),
   );
 }
@@ -259,10 +259,10 @@ export function together<F extends Fields>(
     ...all,
     wire: "",
     read(value) {
-      const missing = names.filter((wire) => !isSent(value as Message, wire));
-      if (missing.length === names.length) return undefined;
-      if (missing[0] !== undefined) throw new RecordError(missing[0], `is missing beside ${names.join(", ")}`);
-      return all.read(value);
+      const has = (wire: string): boolean => isSent(value as Message, wire);
+      if (!names.some(has)) return undefined;
+      if (names.every(has)) return all.read(value);
+      throw new RecordError(names.find((wire) => !has(wire)) ?? "", `is missing beside ${names.join(", ")}`);
     },
   } as Field<Of<F> | undefined>;
 }
