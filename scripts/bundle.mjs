@@ -215,6 +215,11 @@ function licencesOf(inputs) {
     .join("\n\n");
 }
 
+/** esbuild puts two getters before each export, and defines them one by one. One object with a getter each is quicker. */
+const EXPORTS =
+  /var stdin_exports=\{\};__export\d*\(stdin_exports,\{(.*?)\}\);module\.exports=__toCommonJS\d*\(stdin_exports\);/;
+const EXPORTED = /([\w$]+):\(\)=>([\w$.]+)/g;
+
 /**
  * A function, as bin/load.js calls it. Other parts are loaded by `require` too, by file and name. V8 cannot import from
  * code that it kept: bin/load.js does that.
@@ -223,6 +228,7 @@ async function commonJs(text, scripts) {
   const options = { format: "cjs", platform: "node", target: "node20.19", minifyWhitespace: true, minifySyntax: true };
   const { code } = await transform(text, options);
   const own = code
+    .replace(EXPORTS, (_, names) => `module.exports={__esModule:!0,${names.replace(EXPORTED, "get $1(){return $2}")}};`)
     .replace(/\bimport\(("\.\/[\w-]+\.cjs")\)/g, "Promise.resolve().then(() => require($1))")
     .replace(/\bimport\((?!\))/g, "importModule(")
     .replace(/\brequire\("\.\/([\w-]+\.cjs)"\)/g, (_, name) => `require("./${scripts.get(name)}/${name}")`);
