@@ -3,12 +3,8 @@
  * a failure, and never delays local work.
  */
 import type { NodeView } from "../beacon/trust/node-view.js";
-import type { Base } from "../runtime/base.js";
 import { every } from "../runtime/loops.js";
-import type { SidecarSettings } from "../runtime/settings.js";
-import type { Agents } from "../sidecar/agents.js";
-import type { Inputs } from "../sidecar/inputs.js";
-import type { Self } from "../sidecar/self.js";
+import type { Shared } from "../sidecar/shared.js";
 import type { Attestor } from "../sidecar/view/attestor.js";
 import { connectNetwork } from "./client.js";
 import { connectionTo, reachability } from "./endpoint.js";
@@ -23,15 +19,7 @@ export function createMembership({
   agents,
   self,
   attestor,
-}: {
-  settings: SidecarSettings;
-  inputs: Pick<Inputs, "networkKeys">;
-  url: URL | undefined;
-  base: Base;
-  agents: Agents;
-  self: Self;
-  attestor: Attestor;
-}) {
+}: Shared & { url: URL | undefined; attestor: Attestor }) {
   const { clock, metrics, logger, backoff } = base;
   metrics.beaconConfigured.set(url !== undefined);
   metrics.beaconConnected.set(false);

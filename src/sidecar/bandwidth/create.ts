@@ -1,28 +1,17 @@
 /** Bandwidth, put together: what this node sends, and what it and others can send. */
 import { ownCapacityOf } from "../../beacon/quality/capacity.js";
-import type { BandwidthTest } from "../../beacon/records/record.js";
-import type { Base } from "../../runtime/base.js";
 import type { Loops } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
 import { readBandwidthTests, writeBandwidthTests } from "../disk/bandwidth-file.js";
 import { readInterfaces } from "../measure/interfaces.js";
 import { Uplink } from "../measure/uplink.js";
 import type { Probe } from "../probe/create.js";
 import type { Proofs } from "../proofs/create.js";
-import type { Self } from "../self.js";
+import type { Shared } from "../shared.js";
 import { receive } from "./receive.js";
 import { BandwidthSender } from "./sender.js";
 import { BandwidthTesting } from "./testing.js";
 
-export interface Bandwidth {
-  uplink: Uplink;
-  /** What other nodes measured of this one; undefined: unknown. */
-  capacityKbit: () => number | undefined;
-  /** For the signed state. */
-  tests: () => readonly BandwidthTest[];
-  loops: Loops;
-}
+export type Bandwidth = ReturnType<typeof createBandwidth>;
 
 const MB = 1_000_000;
 
@@ -34,14 +23,7 @@ export function createBandwidth({
   self,
   probe,
   proofs,
-}: {
-  settings: SidecarSettings;
-  base: Base;
-  agents: Agents;
-  self: Self;
-  probe: Probe;
-  proofs: Pick<Proofs, "traffic">;
-}): Bandwidth {
+}: Shared & { probe: Probe; proofs: Proofs }) {
   const { clock, random, metrics, logger } = base;
   const { health } = agents.sources;
   const { port, peers, prober } = probe.pairs;
@@ -77,8 +59,10 @@ export function createBandwidth({
   });
   return {
     uplink,
+    /** What other nodes measured of this one; undefined: unknown. */
     capacityKbit,
+    /** For the signed state. */
     tests: () => (isOn ? testing.tests() : []), // without its own tests, nobody counts a test that it does not take part in
-    loops: { "bandwidth tests": isOn ? (until) => testing.run(until) : undefined },
+    loops: { "bandwidth tests": isOn ? (until) => testing.run(until) : undefined } satisfies Loops,
   };
 }

@@ -166,11 +166,11 @@ export function signNext<R>(
 export function openOwn<R>(
   { purpose }: Pick<Series<R, never>, "purpose">,
   sealed: Uint8Array,
-  isOwnKey: (hex: string) => boolean,
+  self: { isOwnKey(hex: string): boolean },
 ): Signed<R> {
   const one = verifyStatement(purpose, sealed);
   if (!one.ok) throw new Error(`${one.reason}: ${one.detail}`);
-  if (isOwnKey(one.signed.key.hex)) return one.signed;
+  if (self.isOwnKey(one.signed.key.hex)) return one.signed;
   throw new Error(`signed by key ${one.signed.key.hex}, which is not this node's`);
 }
 

@@ -54,7 +54,7 @@ export class AllocationChain {
     private readonly write: (kept: RunLog) => void,
   ) {
     if (kept === null) return;
-    const opened = kept.segments.map((sealed) => openOwn(RUN_LOGS, sealed, (key) => trust.isOwnKey(key)));
+    const opened = kept.segments.map((sealed) => openOwn(RUN_LOGS, sealed, trust));
     const verdict = checkChain(opened);
     if (!verdict.ok)
       throw new Error(`segment ${String(verdict.position)} of ${String(opened.length)}: ${verdict.detail}`);
@@ -95,11 +95,9 @@ export class AllocationChain {
     this.#run = run;
     const ended = ENDED.has(run.clientStatus);
     const finishedAtMs = run.tasks.flatMap(({ finishedAtMs: at }) => at ?? []);
-    if (ended) this.#cover(finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
-    else if (run.clientStatus === "running" && usage !== undefined) this.#cover(nowMs, usage, watched);
-    const told = run.tasks.some(({ name, events }) =>
-      events.some(({ atNs }) => atNs > (this.#log.eventsUntilNs[name] ?? 0)),
-    );
+    if (ended) this.#cover(run, finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
+    else if (run.clientStatus === "running" && usage !== undefined) this.#cover(run, nowMs, usage, watched);
+    const told = this.#newEvents(run).length > 0;
     if (this.#last === undefined || told || ended || this.#spans.length >= SEGMENT_SAMPLES)
       this.#seal(run, nowMs, signing);
   }
@@ -113,8 +111,8 @@ export class AllocationChain {
     return this.#spans.at(-1)?.endMs ?? (this.#last === undefined ? undefined : endOf(this.#last.record));
   }
 
-  #cover(untilMs: number, usage: AllocationUsage, watched: boolean): void {
-    const fromMs = this.#endMs ?? startOf(this.#run);
+  #cover(run: AllocationRun, untilMs: number, usage: AllocationUsage, watched: boolean): void {
+    const fromMs = this.#endMs ?? startOf(run);
     if (untilMs <= fromMs) return; // the clock went back, or the allocation ended before the last sample
     const late = untilMs - fromMs > GAP_PERIODS * this.sampleMs;
     const traffic =
@@ -196,11 +194,10 @@ function sha256(bytes: Uint8Array): string {
 }
 
 /** The first task's start, as far as Nomad remembers it. */
-function startOf(run: AllocationRun | undefined): number {
-  const started = run?.tasks.flatMap(({ startedAtMs }) => startedAtMs ?? []) ?? [];
-  const told =
-    run?.tasks.flatMap(({ events }) =>
-      events.filter(({ type }) => type === "Started").map(({ atNs }) => Math.floor(atNs / 1e6)),
-    ) ?? [];
-  return Math.min(...started, ...told);
+function startOf({ tasks }: AllocationRun): number {
+  const told = tasks.flatMap(({ events }) => events).filter(({ type }) => type === "Started");
+  return Math.min(
+    ...tasks.flatMap(({ startedAtMs }) => startedAtMs ?? []),
+    ...told.map(({ atNs }) => Math.floor(atNs / 1e6)),
+  );
 }

@@ -1,33 +1,21 @@
 /** Run records and traffic reports of this node's workloads, put together. */
-import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
-import type { Traffic } from "../../beacon/records/record.js";
-import type { Loops } from "../../runtime/loops.js";
-import { storedIn } from "../placement/choose/stored-records.js";
-import { ProofRecorder } from "./recorder.js";
-import { RootPublisher } from "./root-publisher.js";
+import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { destinationOf, priceTo } from "../../beacon/records/prices.js";
-import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
-import type { Base } from "../../runtime/base.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
-import { openOwn, RUN_LOGS, SeriesFolder, TRAFFIC_REPORTS } from "../disk/signed-series.js";
+import type { Traffic } from "../../beacon/records/record.js";
+import type { Loops } from "../../runtime/loops.js";
+import { openOwn, SeriesFolder, TRAFFIC_REPORTS } from "../disk/signed-series.js";
 import type { Probe } from "../probe/create.js";
-import type { Self } from "../self.js";
-import { trafficHealth } from "../telemetry/traffic-telemetry.js";
+import type { Shared } from "../shared.js";
 import type { Watch } from "../watch/create.js";
 import { addressesOf, type PeerNode } from "./counters.js";
-import { NftTable } from "./nft-table.js";
+import { ProofRecorder } from "./recorder.js";
 import { TrafficMeter } from "./traffic-meter.js";
 import { UsageLedger } from "./usage-ledger.js";
-import { type Publishing, UsagePublisher } from "./usage-publisher.js";
+import { UsagePublisher } from "./usage-publisher.js";
 
-interface Deps {
-  settings: SidecarSettings;
-  base: Base;
-  agents: Agents;
-  self: Self;
-  watch: Pick<Watch, "peerRecords">;
+interface Deps extends Shared {
+  watch: Watch;
   probe: Probe;
 }
 
@@ -35,57 +23,42 @@ export type Proofs = ReturnType<typeof createProofs>;
 
 /** Throws StateError. */
 export function createProofs(deps: Deps) {
-  const { settings, base, agents, self } = deps;
-  const { clock, logger, metrics } = base;
-  const { consul, sources, nomad } = agents;
-  const publishing = (what: string) => ({
-    consul,
-    clock,
-    everyMs: () => self.cadence.publishIntervalMs,
-    mayWrite: () => self.writes.tryTake(clock.monoMs()),
-    health: sources.health(what),
-  });
-  const traffic = settings.countTraffic ? createTraffic(deps, publishing("usage statements")) : undefined;
+  const meter = deps.settings.countTraffic ? createTraffic(deps) : undefined;
   /** What each allocation sent and received since this process started. Empty if that is not counted. */
-  const totals = async (until: AbortSignal): Promise<ReadonlyMap<string, Traffic>> =>
-    (await traffic?.totals(until)) ?? new Map();
-  const folder = new SeriesFolder(settings.stateDir, RUN_LOGS);
-  const proofs = new ProofRecorder({
-    clock,
-    logger,
-    metrics,
-    folder,
-    nomad,
-    self,
-    sampleMs: settings.proofIntervalMs,
-    traffic: totals,
-    decision: async (id, until) =>
-      sealedDecisionIn((await storedIn(consul).decision(id, { signal: until })) ?? new Uint8Array()),
-    root: new RootPublisher(settings.stateDir, folder, publishing("proof root")),
-  });
+  const traffic = async (until: AbortSignal): Promise<ReadonlyMap<string, Traffic>> =>
+    (await meter?.totals(until)) ?? new Map();
+  const recorder = new ProofRecorder(deps, traffic);
   return {
     /** Newest run record of an allocation. */
-    proofOf: (allocation: string) => proofs.proofOf(allocation),
-    traffic: totals,
+    proofOf: (allocation: string) => recorder.proofOf(allocation),
+    traffic,
     loops: {
-      "run records": (until) => proofs.run(until),
-      "traffic meter": (until) => traffic?.run(until),
+      "run records": (until) => recorder.run(until),
+      "traffic meter": (until) => meter?.run(until),
     } satisfies Loops,
   };
 }
 
 /** The traffic meter and the traffic reports. */
-function createTraffic({ settings, base, agents, self, watch, probe }: Deps, publishing: Publishing): TrafficMeter {
-  const { clock, logger, metrics } = base;
+function createTraffic(deps: Deps): TrafficMeter {
+  const { settings, base, agents, self, watch, probe } = deps;
+  const { clock, logger } = base;
   const keep = () => self.cadence.usagePeriods;
-  const publisher = new UsagePublisher({ ...publishing, keep });
+  const publisher = new UsagePublisher({
+    consul: agents.consul,
+    clock,
+    everyMs: () => self.cadence.publishIntervalMs,
+    mayWrite: () => self.writes.tryTake(clock.monoMs()),
+    keep,
+    health: agents.sources.health("usage statements"),
+  });
   const folder = new SeriesFolder(settings.stateDir, TRAFFIC_REPORTS);
   let last: Signed<UsageStatement> | null = null;
   try {
     for (const name of folder.list().slice(-keep())) {
       const sealed = folder.read(name) ?? new Uint8Array();
       try {
-        last = openOwn(TRAFFIC_REPORTS, sealed, (hex) => self.isOwnKey(hex));
+        last = openOwn(TRAFFIC_REPORTS, sealed, self);
         publisher.take(last);
       } catch (error) {
         logger.error({ name, err: error }, "ignoring a traffic report on disk that this node did not sign");
@@ -115,38 +88,15 @@ function createTraffic({ settings, base, agents, self, watch, probe }: Deps, pub
       folder.prune();
     },
   });
-  const meter: TrafficMeter = new TrafficMeter({
-    table: new NftTable(`ibrl_${self.identity.beaconId}_${String(process.pid)}`, process.env),
-    nomad: agents.nomad,
-    self,
-    // The nodes that this one has a link with.
-    peers: () => {
-      const [linked, reach] = [probe.linked(), probe.reach()];
-      return probe.peers().map(({ key, record }): PeerNode => ({
-        key: key.hex,
-        node: record.node,
-        ...addressesOf(record, watch.peerRecords.addressOf(record.node), reach.get(key.hex)),
-        ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
-      }));
-    },
-    clock,
-    sampleMs: settings.proofIntervalMs,
-    periodMs: settings.usagePeriodMs,
-    onCounted: (added, fromMs, toMs) => {
-      for (const { of, bytesIn, bytesOut } of added) {
-        if (!("allocation" in of) || of.peer !== undefined) continue;
-        metrics.carried("in", bytesIn);
-        metrics.carried("out", bytesOut);
-      }
-      ledger.add(added, fromMs, toMs);
-    },
-    onError: (error) =>
-      logger.error({ err: error }, "could not write traffic counts to disk: trying again with the next ones"),
-    afterRead: async (signal) => {
-      metrics.trafficMetered.set(meter.isCounting);
-      if (self.signing !== undefined) await publisher.offer(self.signing, signal);
-    },
-    health: trafficHealth(agents.sources.health("traffic meter"), logger),
-  });
-  return meter;
+  // The nodes that this one has a link with.
+  const peers = () => {
+    const [linked, reach] = [probe.linked(), probe.reach()];
+    return probe.peers().map(({ key, record }): PeerNode => ({
+      key: key.hex,
+      node: record.node,
+      ...addressesOf(record, watch.peerRecords.addressOf(record.node), reach.get(key.hex)),
+      ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
+    }));
+  };
+  return new TrafficMeter(deps, peers, ledger, publisher);
 }

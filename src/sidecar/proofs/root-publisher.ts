@@ -7,21 +7,22 @@ import { proofRootKey } from "../../beacon/records/consul-documents.js";
 import { signRecord } from "../../beacon/records/envelope.js";
 import { merkleRoot } from "../../beacon/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
-import type { Clock } from "../../runtime/clock.js";
+import type { HealthLog } from "../../runtime/health-log.js";
 import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "../disk/signed-series.js";
-import type { Publishing } from "./usage-publisher.js";
+import type { Shared } from "../shared.js";
 
 export class RootPublisher {
   /** By allocation, the hash of its newest segment on the disk. */
   readonly #newest: Map<string, string>;
+  readonly #health: HealthLog;
   #changed = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly stateDir: string,
+    private readonly shared: Shared,
     logs: SeriesFolder<RunLog>,
-    private readonly deps: Publishing & { clock: Pick<Clock, "nowMs"> },
   ) {
+    this.#health = shared.agents.sources.health("proof root");
     this.#newest = new Map(logs.list().flatMap((allocation) => newestIn(logs, allocation)));
   }
 
@@ -37,23 +38,25 @@ export class RootPublisher {
 
   /** Never rejects. After an error, the next root is written instead. */
   async offer({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
-    const { consul, clock, everyMs, mayWrite, health } = this.deps;
-    if (!this.#changed || clock.monoMs() - this.#writtenAtMs < everyMs() || !mayWrite()) return;
+    const { settings, base, agents, self } = this.shared;
+    const monoMs = base.clock.monoMs();
+    const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
+    if (!isDue || !self.writes.tryTake(monoMs)) return;
     const leaves = [...this.#newest].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
     const root = Buffer.from(merkleRoot(leaves.map((hash) => Buffer.from(hash, "hex")))).toString("hex");
     const count = leaves.length;
     this.#changed = false;
-    this.#writtenAtMs = clock.monoMs();
+    this.#writtenAtMs = monoMs;
     try {
-      const aggregate = { node, datacenter, epoch, issuedAtMs: clock.nowMs(), count, root };
+      const aggregate = { node, datacenter, epoch, issuedAtMs: base.clock.nowMs(), count, root };
       const sealed = signRecord(PROOF_AGGREGATE, aggregate, identity);
-      writeRoot(this.stateDir, { sealed, leaves });
+      writeRoot(settings.stateDir, { sealed, leaves });
       const document = { v: 1, count, root, sealed: Buffer.from(sealed).toString("base64") };
-      await consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
-      health.up();
+      await agents.consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
+      this.#health.up();
     } catch (error) {
       this.#changed = true;
-      health.down(error);
+      this.#health.down(error);
     }
   }
 }

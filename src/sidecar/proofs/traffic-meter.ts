@@ -5,31 +5,15 @@
  */
 import type { Traffic } from "../../beacon/records/record.js";
 import { childOf } from "../../runtime/child-signal.js";
-import type { Clock } from "../../runtime/clock.js";
 import { every, follow, type Following } from "../../runtime/loops.js";
-import type { HealthLog } from "../../runtime/health-log.js";
-import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
+import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { type Added, TrafficAccounts } from "./accounts.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
-import type { NftTable } from "./nft-table.js";
-import type { Self } from "../self.js";
-
-export interface TrafficMeterDeps {
-  table: NftTable;
-  nomad: Pick<NomadApi, "allocations">;
-  self: Pick<Self, "node" | "nomadNode">;
-  peers: () => readonly PeerNode[];
-  clock: Clock;
-  sampleMs: number;
-  /** Of the ledger. */
-  periodMs: number;
-  /** Unix milliseconds. Can throw if it could not be written to disk. */
-  onCounted: (added: readonly Added[], fromMs: number, toMs: number) => void;
-  /** After each read, whether or not it could be counted. */
-  afterRead: (signal: AbortSignal) => Promise<void>;
-  onError: (error: unknown) => void;
-  health: Pick<HealthLog, "up" | "down">;
-}
+import { NftTable } from "./nft-table.js";
+import type { Shared } from "../shared.js";
+import { trafficHealth } from "../telemetry/traffic-telemetry.js";
+import type { UsageLedger } from "./usage-ledger.js";
+import type { UsagePublisher } from "./usage-publisher.js";
 
 /** Time before trying to create the table again. */
 const RETRY_MS = 60_000;
@@ -38,6 +22,8 @@ const SETTLE_MS = 50;
 const MIN_SLEEP_MS = 20;
 
 export class TrafficMeter {
+  readonly #table: NftTable;
+  readonly #health: ReturnType<typeof trafficHealth>;
   readonly #accounts = new TrafficAccounts();
   #allocations: readonly LocalAllocation[] = [];
   /** What the kernel's sets contain. */
@@ -48,10 +34,15 @@ export class TrafficMeter {
   #wake: () => void = () => {};
   #changed = false;
 
-  constructor(private readonly deps: TrafficMeterDeps) {}
-
-  get isCounting(): boolean {
-    return this.deps.table.isOpen;
+  constructor(
+    private readonly shared: Shared,
+    private readonly peers: () => readonly PeerNode[],
+    private readonly ledger: UsageLedger,
+    private readonly publisher: UsagePublisher,
+  ) {
+    const { self, agents, base } = shared;
+    this.#table = new NftTable(`ibrl_${self.identity.beaconId}_${process.pid}`, process.env);
+    this.#health = trafficHealth(agents.sources.health("traffic meter"), base.logger);
   }
 
   /** By allocation, since this process started. */
@@ -64,32 +55,34 @@ export class TrafficMeter {
   async run(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#watch(signal), this.#loop(signal)]);
     await this.#read(new AbortController().signal);
-    await this.deps.table.close();
+    await this.#table.close();
   }
 
   #loop(signal: AbortSignal): Promise<void> {
-    const { clock, sampleMs, periodMs, afterRead } = this.deps;
+    const { settings, base, self } = this.shared;
+    const { proofIntervalMs: sampleMs, usagePeriodMs: periodMs } = settings;
     const pause = { sleep: (ms: number) => this.#sleep(ms, signal) };
-    const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleMs, periodMs - (clock.nowMs() % periodMs)));
+    const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleMs, periodMs - (base.clock.nowMs() % periodMs)));
     return every(pause, pauseMs, async () => {
       await this.#read(signal);
       if (this.#changed) {
         this.#changed = false;
-        await clock.sleep(SETTLE_MS, signal);
+        await base.clock.sleep(SETTLE_MS, signal);
         await this.#read(signal); // the first read of new counters starts their time
       }
-      await afterRead(signal);
+      base.metrics.trafficMetered.set(this.#table.isOpen);
+      if (self.signing !== undefined) await this.publisher.offer(self.signing, signal);
     })(signal);
   }
 
   /** Wakes the loop when an allocation starts or ends, so that all its packets are counted. */
   #watch(signal: AbortSignal): Promise<void> {
-    const { clock, nomad, self, sampleMs } = this.deps;
+    const { settings, base, agents, self } = this.shared;
     let isAway = false;
     const ask = async (options: Following) => {
       const nodeId = self.nomadNode;
       if (nodeId === undefined) throw new Error("no Nomad client answers");
-      return nomad.allocations(nodeId, options);
+      return agents.nomad.allocations(nodeId, options);
     };
     const take = ({ value }: { value: NodeAllocation[] }) => {
       const allocations = value
@@ -102,7 +95,8 @@ export class TrafficMeter {
     };
     // Other parts report that Nomad is away; counting continues.
     const ended = (error: unknown) => void (isAway = error !== undefined);
-    return follow(clock, () => (isAway ? Math.min(sampleMs, 5_000) : 200), ask, take, { ended })(signal);
+    const apartMs = () => (isAway ? Math.min(settings.proofIntervalMs, 5_000) : 200);
+    return follow(base.clock, apartMs, ask, take, { ended })(signal);
   }
 
   #read(signal: AbortSignal): Promise<void> {
@@ -111,49 +105,54 @@ export class TrafficMeter {
   }
 
   async #readOnce(signal: AbortSignal): Promise<void> {
-    const { table, clock, self, health } = this.deps;
-    const own = self.node;
+    const { clock } = this.shared.base;
+    const own = this.shared.self.node;
     if (own === undefined) return; // it has not joined
     try {
-      if (!table.isOpen) {
+      if (!this.#table.isOpen) {
         if (clock.monoMs() < this.#retryAtMs) return;
         this.#retryAtMs = clock.monoMs() + RETRY_MS;
         this.#accounts.lost();
         this.#asked.clear();
         this.#readAtMs = undefined;
-        await table.open(signal);
-        health.up();
+        await this.#table.open(signal);
+        this.#health.up();
       }
       // Each read starts a process: not without counters.
-      const counts = this.#asked.size === 0 ? new Map<string, number>() : await table.read(signal);
+      const counts = this.#asked.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
       // Elements that the kernel does not have are added again.
       for (const id of this.#asked.keys()) if (!counts.has(id)) this.#asked.delete(id);
       this.#tell(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
     } catch (error) {
-      if (!signal.aborted) health.down(error);
+      if (!signal.aborted) this.#health.down(error);
       return;
     }
     this.#follow(own.address);
   }
 
   #tell(added: readonly Added[], nowMs: number): void {
-    const { onCounted, onError } = this.deps;
+    const { metrics, logger } = this.shared.base;
+    for (const { of, bytesIn, bytesOut } of added) {
+      if (!("allocation" in of) || of.peer !== undefined) continue;
+      metrics.carried("in", bytesIn);
+      metrics.carried("out", bytesOut);
+    }
     try {
-      onCounted(added, this.#readAtMs ?? nowMs, nowMs);
+      this.ledger.add(added, this.#readAtMs ?? nowMs, nowMs);
     } catch (error) {
-      onError(error);
+      logger.error({ err: error }, "could not write traffic counts to disk: trying again with the next ones");
     }
     this.#readAtMs = nowMs;
   }
 
   #follow(address: string): void {
-    const counted = countersFor({ address, allocations: this.#allocations, peers: this.deps.peers() });
+    const counted = countersFor({ address, allocations: this.#allocations, peers: this.peers() });
     const wanted = new Map(
       counted.flatMap(({ counters }) => counters.map((counter) => [counterId(counter), counter] as const)),
     );
     const added = [...wanted].filter(([id]) => !this.#asked.has(id)).map(([, counter]) => counter);
     const removed = [...this.#asked].filter(([id]) => !wanted.has(id)).map(([, counter]) => counter);
-    if (added.length + removed.length > 0) this.deps.table.change(added, removed);
+    this.#table.change(added, removed);
     this.#asked = wanted;
     this.#accounts.follow(counted);
   }
@@ -162,7 +161,7 @@ export class TrafficMeter {
     const woken = childOf(signal);
     this.#wake = () => woken.abort();
     if (this.#changed) woken.abort();
-    await this.deps.clock.sleep(ms, woken.signal);
+    await this.shared.base.clock.sleep(ms, woken.signal);
     woken.abort();
   }
 }

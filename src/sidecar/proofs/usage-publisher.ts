@@ -15,8 +15,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 
-/** Of both series. */
-export interface Publishing {
+export interface UsagePublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
   clock: Pick<Clock, "monoMs">;
   /** The publish interval. */
@@ -24,9 +23,6 @@ export interface Publishing {
   /** Within the node's share of Raft writes. */
   mayWrite: () => boolean;
   health: Pick<HealthLog, "up" | "down">;
-}
-
-export interface UsagePublisherDeps extends Publishing {
   /** Periods to keep in KV. */
   keep: () => number;
 }
