@@ -63,7 +63,8 @@ export default class Dev extends Command {
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Dev);
-    if (flags.kill !== undefined) return this.#kill(flags.kill);
+    if (flags.kill !== undefined)
+      return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
     if (flags.slow !== undefined) return this.#disturb(flags.slow, "slow");
     if (flags.lossy !== undefined) return this.#disturb(flags.lossy, "lossy");
     const progress = createProgress();
@@ -109,7 +110,8 @@ export default class Dev extends Command {
       }
     } catch (error) {
       // Ctrl-C is the normal end. With --once it is a failure, because the node list was not printed.
-      if (!ending.signal.aborted || flags.once) this.#fail(error, ending.signal.aborted);
+      if (!ending.signal.aborted) throw error;
+      if (flags.once) this.exit(130);
     } finally {
       await stopCluster(cluster, progress);
       for (const signal of ENDING_SIGNALS) process.removeListener(signal, onSignal);
@@ -128,22 +130,9 @@ export default class Dev extends Command {
     }
   }
 
-  #kill(name: string): void {
-    try {
-      const killed = killNode(name, DEV_FOLDER_PREFIX);
-      this.log(`${name}: killed ${killed.length} processes`);
-    } catch (error) {
-      this.#fail(error, false);
-    }
-  }
-
   async #disturb(name: string, how: keyof typeof DISTURBANCES): Promise<void> {
-    try {
-      this.log(`${name} is ${how} until you press Ctrl-C`);
-      await untilEnded((signal) => disturbNode(name, how, DEV_FOLDER_PREFIX, signal));
-    } catch (error) {
-      this.#fail(error, false);
-    }
+    this.log(`${name} is ${how} until you press Ctrl-C`);
+    await untilEnded((signal) => disturbNode(name, how, DEV_FOLDER_PREFIX, signal));
   }
 
   /** How to call this program in the printed commands: a path if it runs from a clone. */
@@ -152,10 +141,9 @@ export default class Dev extends Command {
     return fromHere.startsWith("..") ? this.config.bin : fromHere;
   }
 
-  #fail(error: unknown, interrupted: boolean): never {
-    if (interrupted) this.exit(130);
+  override async catch(error: Error): Promise<void> {
     if (error instanceof DevError) this.error(error.message, { exit: error.code === "bad-option" ? 2 : 1 });
-    throw error;
+    await super.catch(error);
   }
 }
 
@@ -223,7 +211,7 @@ async function printListing(cluster: LocalCluster, signal: AbortSignal): Promise
     signal,
   });
   const [code] = (await once(child, "close", { signal })) as [number | null];
-  if (code !== 0) throw new DevError("command-failed", `\`cluster metrics\` ended with code ${code}`, { code });
+  if (code !== 0) throw new DevError("command-failed", `\`cluster metrics\` ended with code ${code}`);
 }
 
 /** The timer keeps the process alive. A signal listener alone does not. */

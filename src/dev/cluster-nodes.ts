@@ -1,5 +1,4 @@
 /** Creates the programs of each node of a local cluster, without starting them. */
-import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { ConsulAgent } from "./agents/consul-agent.js";
 import type { ConsulRules, ConsulSecurity } from "./agents/consul-security.js";
@@ -7,17 +6,15 @@ import type { HttpsAccess } from "./agents/https-access.js";
 import type { NodeHost } from "./agents/managed-service.js";
 import { NomadAgent } from "./agents/nomad-agent.js";
 import type { Program } from "./binaries/program.js";
-import type { NodeEndpoints, NodePorts } from "./ports.js";
+import type { NodeEndpoints } from "./ports.js";
 import type { RunFolder } from "./run-folder.js";
 import { nodeEnvironment } from "./disturb-node.js";
 import { SidecarProcess } from "./agents/sidecar-process.js";
 
 /** For nodes in a network namespace instead of on loopback. */
-export interface Placement {
+export interface Placement extends Pick<NodeHost, "prefix" | "forward"> {
   /** Bare; local to where `prefix` runs its programs. */
   address: string;
-  prefix?: readonly string[];
-  forward?: (address: string) => Promise<string>;
 }
 
 /** Functions of a node get its index, from 0. */
@@ -60,13 +57,10 @@ export interface NomadSetup {
   chroot?: Readonly<Record<string, string>> | undefined;
 }
 
-export interface LocalNode {
+export interface LocalNode extends NodeEndpoints {
   /** From 0. */
   index: number;
   name: string;
-  /** Bare. */
-  address: string;
-  ports: NodePorts;
   consul: ConsulAgent;
   /** Null without Nomad, or if it is not there yet. */
   nomad: NomadAgent | null;
@@ -82,6 +76,7 @@ export interface NodeContext {
   /** Of this process; what points at other clusters is taken out. */
   env: NodeJS.ProcessEnv;
   consulBinary: Program;
+  gossipKey: string;
   /** Where the cluster is secured. */
   security: ConsulSecurity | null;
 }
@@ -92,23 +87,13 @@ const DEV_DRIVERS = ["docker", "exec", "raw_exec", "java"].map((driver) => `--jo
 /** Loopback has no limit that means anything. With one, promises of bandwidth can be tried. */
 const DEV_BANDWIDTH = { IBRL_BANDWIDTH_LIMIT: "1000" };
 
-export async function assembleNodes(settings: NodeSettings, context: NodeContext): Promise<LocalNode[]> {
-  const gossipKey = randomBytes(32).toString("base64");
-  return Promise.all(context.endpoints.map((_, index) => assembleNode(settings, context, index, gossipKey)));
-}
-
 /** Without the variables that would lead our programs to another cluster, or give them its tokens. */
 export function withoutClusterVariables(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => !/^(CONSUL|NOMAD|IBRL)_/.test(name)));
 }
 
-async function assembleNode(
-  settings: NodeSettings,
-  context: NodeContext,
-  index: number,
-  gossipKey: string,
-): Promise<LocalNode> {
-  const { endpoints, run, env, consulBinary } = context;
+export async function assembleNode(settings: NodeSettings, context: NodeContext, index: number): Promise<LocalNode> {
+  const { endpoints, run, env, consulBinary, gossipKey } = context;
   const { servers = 1, sidecars = true, nomad = false, datacenter = "dc1", nodeName, placement } = settings;
   const { address, ports } = endpoints[index] as NodeEndpoints;
   const name = nodeName?.(index) ?? `node-${index + 1}`;

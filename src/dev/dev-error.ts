@@ -12,13 +12,12 @@ export type DevErrorCode =
   | "command-failed";
 
 export class DevError extends Error {
+  override readonly name = "DevError";
   constructor(
     readonly code: DevErrorCode,
     message: string,
-    readonly fields: Readonly<Record<string, unknown>> = {},
   ) {
     super(message);
-    this.name = "DevError";
   }
 }
 

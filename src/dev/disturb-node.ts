@@ -1,6 +1,6 @@
 /** What can be done to a node of a running local cluster, to see what happens. */
 import { basename, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { systemClock } from "../runtime/clock.js";
 import { DevError } from "./dev-error.js";
 import { taskPids } from "./agents/nomad-leftovers.js";
 import { pidsWithVariable, signalIfAlive } from "./agents/process-identity.js";
@@ -39,14 +39,14 @@ export async function disturbNode(
 ): Promise<void> {
   const { run, folder } = findNode(node, prefix);
   const pids = run.recordedWithin(join(folder, "sidecar"));
-  if (pids.length === 0) throw new DevError("bad-option", `The sidecar of ${basename(folder)} does not run`, { node });
+  if (pids.length === 0) throw new DevError("bad-option", `The sidecar of ${basename(folder)} does not run`);
   const { stopMs, runMs } = DISTURBANCES[how];
   const send = (name: "SIGSTOP" | "SIGCONT"): void => pids.forEach((pid) => signalIfAlive(pid, name));
   while (!signal.aborted) {
     send("SIGSTOP");
-    await sleep(stopMs, undefined, { signal }).catch(() => {});
+    await systemClock.sleep(stopMs, signal);
     send("SIGCONT");
-    await sleep(runMs, undefined, { signal }).catch(() => {});
+    await systemClock.sleep(runMs, signal);
   }
 }
 
@@ -60,14 +60,11 @@ function findNode(node: string, prefix: string): { run: RunFolder; folder: strin
     .filter(({ folder }) => folder === node || basename(folder) === node);
   const [only] = found;
   if (only === undefined)
-    throw new DevError("bad-option", `None of your running local clusters has a node ${JSON.stringify(node)}`, {
-      node,
-    });
+    throw new DevError("bad-option", `None of your running local clusters has a node ${JSON.stringify(node)}`);
   if (found.length > 1)
     throw new DevError(
       "bad-option",
       `Several clusters have a node ${JSON.stringify(node)}. Use one of these paths instead: ${found.map(({ folder }) => folder).join(", ")}`,
-      { node },
     );
   return only;
 }

@@ -12,38 +12,35 @@ import type { ProcessExit } from "./agents/managed-process.js";
 export function guide(cluster: LocalCluster, program: string, workloads: boolean): string {
   const first = cluster.nodes[0] as LocalNode;
   const last = cluster.nodes.at(-1) as LocalNode;
-  const page = `${first.address}:${String(first.ports.sidecarHttp)}`;
+  const port = first.ports.sidecarHttp;
+  const page = `${first.address}:${port}`;
   const lines = [
     `Open this page:     http://${page}`,
-    `From another computer, run \`ssh -L ${String(first.ports.sidecarHttp)}:${page} THIS-HOST\` there first, and open http://localhost:${String(first.ports.sidecarHttp)}`,
+    `From another computer, run \`ssh -L ${port}:${page} THIS-HOST\` there first, and open http://localhost:${port}`,
     "",
     `To see something happen on it, run one of these in another terminal:`,
-    ...(cluster.nodes.length < 2 ? [] : [`  ${program} dev --slow ${last.name}     until Ctrl-C. Or --lossy`]),
+    cluster.nodes.length > 1 && `  ${program} dev --slow ${last.name}     until Ctrl-C. Or --lossy`,
     `  ${program} dev --kill ${last.name}`,
-    ...(!workloads
-      ? []
-      : [
-          "  Its workloads restart on another node. The answer to `spawn` says how soon: with --allow-overlap in about 8 s.",
-        ]),
-    ...(serversOf(cluster).length > 1
-      ? ["  You can kill any one node, also the leader. This terminal then shows how to ask another node."]
-      : []),
+    workloads &&
+      "  Its workloads restart on another node. The answer to `spawn` says how soon: with --allow-overlap in about 8 s.",
+    serversOf(cluster).length > 1 &&
+      "  You can kill any one node, also the leader. This terminal then shows how to ask another node.",
     "",
     "Also in another terminal:",
     ...exportLines(cluster),
     `  ${program} cluster metrics`,
     `  ${program} cluster top`,
-    ...(cluster.consulBinary.source === "path" ? ["  consul catalog nodes -service=ibrl-beacon"] : []),
+    cluster.consulBinary.source === "path" && "  consul catalog nodes -service=ibrl-beacon",
     `  curl '${first.consul.httpUrl}/v1/catalog/service/ibrl-beacon'`,
     `  dig @${first.address} -p ${first.consul.dnsPort} ibrl-beacon.service.consul`,
     `Consul's web page:  ${first.consul.httpUrl}/ui/dc1/services/ibrl-beacon/instances`,
-    `Sidecar's metrics:  http://${first.address}:${first.ports.sidecarHttp}/metrics`,
+    `Sidecar's metrics:  http://${page}/metrics`,
     `Logs and state:     ${cluster.folder}`,
     "",
     ...(workloads ? workLines(cluster, program) : []),
     "Ctrl-C stops the cluster and deletes all its data.",
   ];
-  return lines.join("\n");
+  return lines.filter((line) => line !== false).join("\n");
 }
 
 export function startedLine(cluster: LocalCluster, elapsedMs: number): string {

@@ -6,11 +6,12 @@
  *   `nomad: "later"`: all ready without Nomad → addNomad(): found, fetched or built → Nomad agents
  *   any failure, abort or stop(): sidecars by SIGTERM → everything else by SIGKILL → folder removed → ports released
  */
+import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { childOf } from "../runtime/child-signal.js";
 import { type Binary, findBinary } from "./binaries/binaries.js";
 import { ConsulSecurity } from "./agents/consul-security.js";
-import { assembleNodes, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
+import { assembleNode, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
 export { type LocalNode, withoutClusterVariables } from "./cluster-nodes.js";
 import { type Death, DeathWatch, programsOf } from "./deaths.js";
 import { execChroot } from "./agents/exec-chroot.js";
@@ -41,9 +42,8 @@ const SIDECAR_GRACE_MS = 10_000;
  */
 export async function startLocalCluster(options: LocalClusterOptions): Promise<LocalCluster> {
   const { env, progress, signal, folderPrefix = DEV_FOLDER_PREFIX } = options;
-  const binaryOptions = { env, progress, ...(signal && { signal }) };
-  const consulBinary = await findBinary("consul", binaryOptions);
-  const nomadBinary = options.nomad === true ? await findBinary("nomad", binaryOptions) : null;
+  const consulBinary = await findBinary("consul", { env, progress, signal });
+  const nomadBinary = options.nomad === true ? await findBinary("nomad", { env, progress, signal }) : null;
   // Before the ports, because processes of an earlier run can use them.
   for (const folder of await RunFolder.cleanStale(folderPrefix))
     progress.note(`Cleaned up after an earlier run: ${folder}`);
@@ -52,11 +52,11 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
   let cluster: LocalCluster | undefined;
   try {
     const { secured, datacenter = "dc1" } = options;
-    const security =
-      secured === undefined
-        ? null
-        : await ConsulSecurity.create(consulBinary, join(run.path, "security"), datacenter, secured);
-    const nodes = await assembleNodes(options, { endpoints: portSet.endpoints, run, env, consulBinary, security });
+    const security = secured ? new ConsulSecurity(consulBinary, join(run.path, "security"), datacenter, secured) : null;
+    await security?.create();
+    const { endpoints } = portSet;
+    const context = { endpoints, run, env, consulBinary, security, gossipKey: randomBytes(32).toString("base64") };
+    const nodes = await Promise.all(endpoints.map((_, index) => assembleNode(options, context, index)));
     if (nomadBinary !== null) createNomads(nodes, nomadBinary);
     cluster = new LocalCluster(nodes, run, portSet, consulBinary, nomadBinary, security, env);
     await cluster.start(progress, signal);
@@ -118,7 +118,7 @@ export class LocalCluster {
     const nomads = this.nodes.flatMap(({ nomad }) => nomad ?? []);
     const sidecars = this.nodes.flatMap(({ sidecar }) => sidecar ?? []);
     const start = (title: string, services: readonly ManagedService[]) =>
-      this.#startKind(title, services, progress, signal);
+      startTogether(title, services, progress, signal);
     if (this.security === null) await start("Consul agents", agents);
     else {
       await start("Consul servers", servers);
@@ -130,23 +130,6 @@ export class LocalCluster {
     }
     const kinds = [...(nomads.length > 0 ? ["Nomad agents"] : []), ...(sidecars.length > 0 ? ["sidecars"] : [])];
     await start(kinds.join(" and "), [...nomads, ...sidecars]);
-  }
-
-  async #startKind(
-    title: string,
-    services: readonly ManagedService[],
-    progress: Progress,
-    signal: AbortSignal | undefined,
-  ): Promise<void> {
-    if (services.length === 0) return;
-    const step = progress.step(`Starting ${services.length} ${title}`);
-    try {
-      await startTogether(services, signal, (ready) => step.update(`${ready} ready`));
-      step.done(`${services.length} ${title} ready`);
-    } catch (error) {
-      step.fail(`Starting the ${title} failed`);
-      throw error;
-    }
   }
 
   /**
@@ -181,7 +164,7 @@ export class LocalCluster {
     createNomads(nodes, binary);
     const nomads = nodes.flatMap(({ nomad }) => nomad ?? []);
     try {
-      await this.#startKind("Nomad agents", nomads, progress, signal);
+      await startTogether("Nomad agents", nomads, progress, signal);
     } catch (error) {
       for (const node of nodes) node.nomad = null;
       await Promise.all(nomads.map((nomad) => nomad.stop(0)));
@@ -224,27 +207,33 @@ export class LocalCluster {
 
 /** The first failure stops the waiting for the others. It is thrown when none of them can start anything more. */
 async function startTogether(
+  title: string,
   services: readonly ManagedService[],
+  progress: Progress,
   signal: AbortSignal | undefined,
-  onReady: (ready: number) => void,
 ): Promise<void> {
+  if (services.length === 0) return;
+  const step = progress.step(`Starting ${services.length} ${title}`);
   const starting = childOf(signal);
-  const either = starting.signal;
   let ready = 0;
-  onReady(ready);
+  step.update("0 ready");
   await Promise.all(
     services.map(async (service) => {
       try {
         await service.start();
-        await service.waitReady({ signal: either });
-        onReady((ready += 1));
+        await service.waitReady({ signal: starting.signal });
+        step.update(`${(ready += 1)} ready`);
       } catch (error) {
-        if (!either.aborted) starting.abort(error);
+        starting.abort(error);
       }
     }),
   );
-  either.throwIfAborted();
+  if (starting.signal.aborted) {
+    step.fail(`Starting the ${title} failed`);
+    throw starting.signal.reason;
+  }
   starting.abort();
+  step.done(`${services.length} ${title} ready`);
 }
 
 async function choosePorts({

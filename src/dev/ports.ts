@@ -10,23 +10,13 @@ import { DevError } from "./dev-error.js";
 
 export type Addressing = "addresses" | "ports";
 
-export interface NodePorts {
-  consulHttp: number;
-  consulDns: number;
-  consulRpc: number;
-  consulSerf: number;
-  sidecarGrpc: number;
-  sidecarHttp: number;
-  /** UDP: the STAMP reflector. */
-  sidecarProbe: number;
-  nomadHttp: number;
-  nomadRpc: number;
-  nomadSerf: number;
+export interface NodePorts extends Record<keyof typeof DEFAULTS, number> {
   /** Given to workloads; no other node's range overlaps. Inclusive. */
   nomadDynamic: { from: number; to: number };
 }
 
 export interface NodeEndpoints {
+  /** Without a port. */
   address: string;
   ports: NodePorts;
 }
@@ -39,6 +29,7 @@ const DEFAULTS = {
   consulSerf: 8301,
   sidecarGrpc: 8000,
   sidecarHttp: 8001,
+  /** UDP: the STAMP reflector. */
   sidecarProbe: 8862,
   nomadHttp: 4646,
   nomadRpc: 4647,
@@ -59,8 +50,8 @@ const DYNAMIC_PER_SET = 150;
 /** Held open on 127.0.0.1 by the owner of a set: the kernel's own lock, released when the owner dies. */
 const GUARD = 8_999;
 
-export function defaultAddressing(platform: NodeJS.Platform = process.platform): Addressing {
-  return platform === "linux" ? "addresses" : "ports";
+export function defaultAddressing(): Addressing {
+  return process.platform === "linux" ? "addresses" : "ports";
 }
 
 /**
@@ -73,7 +64,6 @@ export function nodeEndpoints(nodes: number, addressing: Addressing, shift = 0):
     throw new DevError(
       "bad-option",
       `With --addressing ${addressing}, a local cluster has 1 to ${most} nodes, not ${nodes}`,
-      { nodes, addressing },
     );
   }
   const width = Math.floor(DYNAMIC_PER_SET / nodes);
@@ -118,7 +108,7 @@ export async function reservePorts(nodes: number, addressing: Addressing, firstS
     guard.close();
     taken.push(busy);
   }
-  throw new DevError("no-free-ports", `No set of ports is free. In use: ${taken.join(", ")}`, { taken });
+  throw new DevError("no-free-ports", `No set of ports is free. In use: ${taken.join(", ")}`);
 }
 
 async function firstBusy(endpoints: readonly NodeEndpoints[]): Promise<string | null> {

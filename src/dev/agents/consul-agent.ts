@@ -1,5 +1,4 @@
 /** A real Consul agent with production timings. Not -dev, which has much faster gossip. */
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isAtLeast, type Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./consul-security.js";
@@ -51,11 +50,7 @@ export class ConsulAgent extends ManagedService {
     return known?.Node.ID === Config.NodeID;
   }
 
-  protected override async configure(): Promise<void> {
-    await writeFile(join(this.spec.folder, "config.json"), JSON.stringify(this.#config(), null, 2), { mode: 0o600 });
-  }
-
-  #config(): Record<string, unknown> {
+  protected override configFiles() {
     const { address, ports, bootstrapExpect, security, binary, extraConfig = {} } = this.spec;
     const config: Record<string, unknown> = {
       node_name: this.nodeName,
@@ -95,7 +90,7 @@ export class ConsulAgent extends ManagedService {
     for (const [key, value] of Object.entries(extraConfig)) {
       config[key] = isObject(value) && isObject(config[key]) ? { ...config[key], ...value } : value;
     }
-    return config;
+    return { "config.json": config };
   }
 }
 

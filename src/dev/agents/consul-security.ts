@@ -5,12 +5,10 @@
  *
  *   create: CA, the clients' certificate → issue: each agent's → servers start → provision: policies, tokens → the rest
  */
-import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { promisify } from "node:util";
-import { isAtLeast, type Program } from "../binaries/program.js";
+import { execute, isAtLeast, type Program } from "../binaries/program.js";
 import type { ConsulAgent } from "./consul-agent.js";
 import type { HttpsAccess } from "./https-access.js";
 
@@ -47,26 +45,19 @@ export class ConsulSecurity {
   readonly #tokens = new Map<string, NodeTokens>();
   readonly #shared = { management: randomUUID(), reader: randomUUID(), dns: randomUUID(), nomad: randomUUID() };
 
-  private constructor(
+  constructor(
     private readonly binary: Program,
     private readonly folder: string,
     private readonly datacenter: string,
     private readonly rules: ConsulRules,
   ) {}
 
-  /** Makes the certificate authority in `folder`. */
-  static async create(
-    binary: Program,
-    folder: string,
-    datacenter: string,
-    rules: ConsulRules,
-  ): Promise<ConsulSecurity> {
-    const security = new ConsulSecurity(binary, folder, datacenter, rules);
-    await mkdir(folder, { mode: 0o700 });
-    await security.#consul(folder, "tls", "ca", "create");
-    await security.#consul(folder, "tls", "cert", "create", "-cli");
-    await writeFile(security.#file("reader.token"), security.#shared.reader, { mode: 0o600 });
-    return security;
+  /** Makes the certificate authority in its folder, before anything else. */
+  async create(): Promise<void> {
+    await mkdir(this.folder, { mode: 0o700 });
+    await this.#consulTls(this.folder, "ca", "create");
+    await this.#consulTls(this.folder, "cert", "create", "-cli");
+    await writeFile(this.#file("reader.token"), this.#shared.reader, { mode: 0o600 });
   }
 
   /** Certificate and tokens of a node. The tokens work after `provision`. */
@@ -76,9 +67,8 @@ export class ConsulSecurity {
     await mkdir(this.#file(node), { mode: 0o700 });
     const kind = isServer ? "server" : "client";
     const authority = ["-ca", this.#file("consul-agent-ca.pem"), "-key", this.#file("consul-agent-ca-key.pem")];
-    await this.#consul(
+    await this.#consulTls(
       this.#file(node),
-      "tls",
       "cert",
       "create",
       `-${kind}`,
@@ -179,8 +169,8 @@ export class ConsulSecurity {
   }
 
   /** The program writes its files to its working directory. */
-  async #consul(cwd: string, ...args: string[]): Promise<void> {
-    await promisify(execFile)(this.binary.path, args, { cwd, env: {} });
+  async #consulTls(cwd: string, ...args: string[]): Promise<void> {
+    await execute(this.binary.path, ["tls", ...args], { cwd, env: {} });
   }
 }
 

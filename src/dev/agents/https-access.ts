@@ -33,13 +33,9 @@ export function fetchOverTls(
       "X-Consul-Token": token ?? access.token,
       ...(body !== undefined && { "Content-Length": Buffer.byteLength(body) }),
     };
-    const asked = request(
-      url,
-      { method, ca, cert, key, headers, agent: false, ...(signal && { signal }) },
-      (answer) => {
-        text(answer).then((content) => resolve(new Response(content, { status: answer.statusCode ?? 500 })), reject);
-      },
-    );
+    const asked = request(url, { method, ca, cert, key, headers, agent: false, signal }, (answer) => {
+      text(answer).then((content) => resolve(new Response(content, { status: answer.statusCode ?? 500 })), reject);
+    });
     asked.once("error", reject);
     asked.end(body);
   });

@@ -3,6 +3,7 @@
  * which then stops it in order. It can be started again.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { DevError } from "../dev-error.js";
 import type { RunFolder } from "../run-folder.js";
@@ -74,12 +75,9 @@ export class ManagedProcess {
       child.once("exit", (code, signal) => resolve({ code, signal }));
       child.once("error", () => resolve({ code: null, signal: null }));
     });
-    await new Promise<void>((resolve, reject) => {
-      child.once("spawn", resolve);
-      child.once("error", (error) => {
-        this.#child = null;
-        reject(new DevError("process-exited", `${name} could not be started: ${error.message}`, { command }));
-      });
+    await once(child, "spawn").catch((error: Error) => {
+      this.#child = null;
+      throw new DevError("process-exited", `${name} could not be started: ${error.message}`);
     });
   }
 

@@ -2,7 +2,7 @@
  * What Consul agent, Nomad agent and sidecar have in common: a process with a configuration, a data directory and an
  * HTTP address. It can be restarted with or without its data.
  */
-import { mkdir, rm } from "node:fs/promises";
+import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fetchOverTls, type HttpsAccess, type HttpsRequest } from "./https-access.js";
 import { ManagedProcess } from "./managed-process.js";
@@ -81,8 +81,10 @@ export abstract class ManagedService extends ManagedProcess {
 
   /** True if it works. Can also throw for "not yet". */
   protected abstract isReady(signal: AbortSignal): Promise<boolean>;
-  /** Writes what it reads at start, if that is more than its flags and variables. */
-  protected async configure(): Promise<void> {}
+  /** By name, the JSON files that it reads at start, beside its flags and variables. */
+  protected configFiles(): Record<string, object> {
+    return {};
+  }
 
   get httpUrl(): string {
     return `${this.service.access === undefined ? "http" : "https"}://${this.httpAddr}`;
@@ -91,7 +93,8 @@ export abstract class ManagedService extends ManagedProcess {
   /** Resolves when the process runs, not yet ready. */
   override async start(): Promise<void> {
     await mkdir(this.dataFolder, { recursive: true, mode: 0o700 });
-    await this.configure();
+    for (const [name, content] of Object.entries(this.configFiles()))
+      await writeFile(join(this.service.folder, name), JSON.stringify(content, null, 2), { mode: 0o600 });
     await super.start();
   }
 

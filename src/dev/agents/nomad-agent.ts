@@ -1,7 +1,6 @@
 /**
  * A real Nomad agent: server, client or both. Its unusual settings let several agents run on one machine, without root.
  */
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { HttpsAccess } from "./https-access.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
@@ -46,10 +45,8 @@ export class NomadAgent extends ManagedService {
     return nodes.some(({ Name, Status }) => Name === this.spec.nodeName && Status === "ready");
   }
 
-  protected override async configure(): Promise<void> {
-    const { folder, extraConfig = {} } = this.spec;
-    await writeFile(join(folder, "config.json"), JSON.stringify(this.#config(), null, 2), { mode: 0o600 });
-    await writeFile(join(folder, "extra.json"), JSON.stringify(extraConfig), { mode: 0o600 });
+  protected override configFiles() {
+    return { "config.json": this.#config(), "extra.json": this.spec.extraConfig ?? {} };
   }
 
   /** A Nomad that was built from source only answers that it has no web page. */

@@ -28,18 +28,12 @@ export async function waitFor<T>(
     if (process && !process.running) {
       const { code, signal: by } = await process.exited;
       const ended = by === null ? `with code ${code}` : `by ${by}`;
-      throw new DevError(
-        "process-exited",
-        `${process.name} ended ${ended}. Last lines of its log:\n${process.tail()}`,
-        { code, by },
-      );
+      throw new DevError("process-exited", `${process.name} ended ${ended}. Last lines of its log:\n${process.tail()}`);
     }
     const leftMs = deadline - performance.now();
     if (leftMs <= 0) {
       const log = process ? `\nLast lines of the log of ${process.name}:\n${process.tail()}` : "";
-      throw new DevError("not-ready", `${what}: not within ${timeoutMs / 1000} s${reason && ` (${reason})`}${log}`, {
-        timeoutMs,
-      });
+      throw new DevError("not-ready", `${what}: not within ${timeoutMs / 1000} s${reason && ` (${reason})`}${log}`);
     }
     const attempting = childOf(signal, Math.ceil(Math.min(leftMs, 10_000)));
     try {

@@ -35,7 +35,7 @@ export interface FindOptions {
   root?: string;
   /** Default: HashiCorp's. */
   releases?: Releases;
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
 }
 
 /** Rejects with `binary-unusable`, `binary-missing` or `bad-option`; each message says what to do. */
@@ -47,7 +47,7 @@ export async function findBinary(name: BinaryName, options: FindOptions): Promis
     const found = await probe(name, resolve(own));
     if (typeof found !== "string") return { ...found, source: "environment" };
     const message = `${variable} is ${resolve(own)}, which cannot be used: ${found}. Correct or unset it.`;
-    throw new DevError("binary-unusable", message, { variable });
+    throw new DevError("binary-unusable", message);
   }
   // For this project's own tests, which say what holds for these versions.
   const exactly = env["IBRL_AGENTS_PINNED"] === "1";
@@ -57,7 +57,7 @@ export async function findBinary(name: BinaryName, options: FindOptions): Promis
     const found = await SOURCES[source](wanted, releases);
     if (found !== null) return { ...found, source };
   }
-  throw new DevError("binary-missing", missingMessage(name, variable, sources), { name });
+  throw new DevError("binary-missing", missingMessage(name, variable, sources));
 }
 
 /** Of the program that testbed/NAME/go.mod requires, without the `v`. */
@@ -76,7 +76,7 @@ function chosenSources(env: NodeJS.ProcessEnv): SourceName[] {
   const unknown = chosen.find((name) => !names.some((known) => known === name));
   if (unknown === undefined) return chosen as SourceName[];
   const message = `IBRL_AGENTS has ${JSON.stringify(unknown)}, which is not a source. Use some of these, in your order: ${names.join(",")}`;
-  throw new DevError("bad-option", message, { unknown });
+  throw new DevError("bad-option", message);
 }
 
 async function fromPath(wanted: Wanted): Promise<Program | null> {

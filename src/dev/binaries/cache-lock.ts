@@ -6,19 +6,14 @@
 import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { identify, isSameProcess, type ProcessIdentity } from "../agents/process-identity.js";
-import type { Progress } from "../progress.js";
+import type { Wanted } from "./program.js";
 
 const LOOK_EVERY_MS = 500;
-
-export interface LockOptions {
-  progress: Progress;
-  signal?: AbortSignal | undefined;
-}
 
 /** Runs `work` while holding `lockFile`. `waited`: another process had it before. */
 export async function withCacheLock<T>(
   lockFile: string,
-  { progress, signal }: LockOptions,
+  { progress, signal }: Wanted,
   work: (waited: boolean) => Promise<T>,
 ): Promise<T> {
   let waited = false;
@@ -29,8 +24,7 @@ export async function withCacheLock<T>(
       continue;
     }
     const step = progress.step(`Waiting for process ${holder.pid}, which gets the same program`);
-    while (existsSync(lockFile) && isSameProcess(holder))
-      await sleep(LOOK_EVERY_MS, undefined, signal ? { signal } : {});
+    while (existsSync(lockFile) && isSameProcess(holder)) await sleep(LOOK_EVERY_MS, undefined, { signal });
     step.done("The other process has ended");
     waited = true;
   }

@@ -52,7 +52,7 @@ export async function addToCache(
     );
     return null;
   }
-  return withCacheLock(join(folder, `.${name}.lock`), { progress, signal }, async (waited) => {
+  return withCacheLock(join(folder, `.${name}.lock`), wanted, async (waited) => {
     const madeByOther = waited ? await findInCache(wanted) : null;
     if (madeByOther !== null) return madeByOther;
     const step = progress.step(`${title} (${takes})`);

@@ -2,11 +2,9 @@
  * Consul or Nomad from conda-forge, with the conda tool that the user has. Nothing stays but the program, and the
  * tool's own cache.
  */
-import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { addToCache } from "./cache.js";
-import { findOnPath, type Program, TITLES, type Wanted } from "./program.js";
+import { execute, findOnPath, type Program, TITLES, type Wanted } from "./program.js";
 
 const TOOLS = ["micromamba", "mamba", "conda", "pixi"];
 /** conda-forge has the open-source versions of both for no other system. */
@@ -27,7 +25,7 @@ export async function fromConda(wanted: Wanted): Promise<Program | null> {
         tool === "pixi"
           ? ["global", "install", "--channel", "conda-forge", version]
           : ["create", "--yes", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", version];
-      await run(tool, args, { ...env, PIXI_HOME: folder }, signal);
+      await execute(tool, args, { env: { ...env, PIXI_HOME: folder }, maxBuffer: 1 << 26, signal }).catch(explain);
       return join(prefix, "bin", name);
     },
   );
@@ -38,19 +36,9 @@ export function hasConda(): boolean {
   return `${process.platform}-${process.arch}` === SYSTEM;
 }
 
-/** Rejects with the line of its output that says why. */
-async function run(
-  tool: string,
-  args: readonly string[],
-  env: NodeJS.ProcessEnv,
-  signal: AbortSignal | undefined,
-): Promise<void> {
-  try {
-    await promisify(execFile)(tool, args, { env, maxBuffer: 1 << 26, ...(signal && { signal }) });
-  } catch (error) {
-    const { stdout = "", stderr = "", message } = error as Error & { stdout?: string; stderr?: string };
-    const lines = `${stderr}\n${stdout}`.split("\n").map((line) => line.replace(/^[\s×└─│]+/u, "").trim());
-    const reason = lines.find((line) => /download error|does not exist|not available|^failed to|error: ./i.test(line));
-    throw new Error(reason ?? lines.find((line) => line !== "") ?? message);
-  }
+/** Throws the line of the tool's output that says why it failed. */
+function explain({ stdout = "", stderr = "", message }: Error & { stdout?: string; stderr?: string }): never {
+  const lines = `${stderr}\n${stdout}`.split("\n").map((line) => line.replace(/^[\s×└─│]+/u, "").trim());
+  const reason = lines.find((line) => /download error|does not exist|not available|^failed to|error: ./i.test(line));
+  throw new Error(reason ?? lines.find((line) => line !== "") ?? message);
 }

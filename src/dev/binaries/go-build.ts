@@ -1,13 +1,13 @@
 /** Consul or Nomad built with Go from the modules that testbed/ pins. */
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { copyFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { promisify } from "node:util";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
-import { findOnPath, type Program, TITLES, type Wanted } from "./program.js";
+import { execute, findOnPath, type Program, TITLES, type Wanted } from "./program.js";
 
 export async function fromGo(wanted: Wanted): Promise<Program | null> {
   const { name, pinned, env } = wanted;
@@ -27,12 +27,12 @@ export async function fromGo(wanted: Wanted): Promise<Program | null> {
  * `-overlay` for downloaded modules.)
  */
 async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise<string[]> {
-  const { name, pinned, root, signal } = wanted;
+  const { name, pinned, root } = wanted;
   const pins = join(root, "testbed", name);
   const ours = join(pins, "replaced");
   if (!existsSync(ours)) return [];
-  const options = { ...placeOf(wanted), ...(signal && { signal }) };
-  const { stdout } = await promisify(execFile)(
+  const options = optionsOf(wanted);
+  const { stdout } = await execute(
     go,
     ["mod", "download", "-json", `github.com/hashicorp/${name}@v${pinned}`],
     options,
@@ -40,7 +40,7 @@ async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise
   const { Dir: module } = JSON.parse(stdout) as { Dir: string };
   const copy = join(folder, "module");
   // Downloaded modules are read-only.
-  await promisify(execFile)(
+  await execute(
     "sh",
     ["-c", 'cp -R "$1" "$2" && chmod -R u+w "$2" && cp -R "$3/." "$2"', "sh", module, copy, ours],
     options,
@@ -53,8 +53,8 @@ async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise
 }
 
 /** The module is only read. A go.work file in a directory above is ignored. */
-function placeOf({ name, root, env }: Wanted): { cwd: string; env: NodeJS.ProcessEnv } {
-  return { cwd: join(root, "testbed", name), env: { ...env, GOWORK: "off" } };
+function optionsOf({ name, root, env, signal }: Wanted) {
+  return { cwd: join(root, "testbed", name), env: { ...env, GOWORK: "off" }, signal };
 }
 
 /** Rejects with the end of the compiler's output. */
@@ -65,25 +65,9 @@ async function build(
   flags: readonly string[],
   step: ProgressStep,
 ): Promise<void> {
-  const { name, signal } = wanted;
-  const args = [
-    "build",
-    "-v",
-    "-p",
-    "2",
-    "-trimpath",
-    "-ldflags",
-    "-s -w",
-    ...flags,
-    "-o",
-    output,
-    `github.com/hashicorp/${name}`,
-  ];
-  const child = spawn(go, args, { ...placeOf(wanted), stdio: ["ignore", "ignore", "pipe"], ...(signal && { signal }) });
-  const ended = new Promise<number | null>((resolve, reject) => {
-    child.once("error", reject);
-    child.once("close", resolve);
-  });
+  const lean = ["-p", "2", "-trimpath", "-ldflags", "-s -w"];
+  const args = ["build", "-v", ...lean, ...flags, "-o", output, `github.com/hashicorp/${wanted.name}`];
+  const child = spawn(go, args, { ...optionsOf(wanted), stdio: ["ignore", "ignore", "pipe"] });
   let downloaded = 0;
   let compiled = 0;
   const words: string[] = [];
@@ -93,6 +77,6 @@ async function build(
     else words.push(line);
     step.update(compiled > 0 ? `${compiled} packages compiled` : `${downloaded} modules downloaded`);
   });
-  const code = await ended;
+  const [code] = (await once(child, "close")) as [number | null];
   if (code !== 0) throw new Error(words.slice(-2).join(" ") || `\`go build\` ended with code ${code}`);
 }

@@ -28,6 +28,9 @@ export interface Wanted {
   signal?: AbortSignal | undefined;
 }
 
+/** Runs a program to its end. Rejects if it fails. */
+export const execute = promisify(execFile);
+
 /** For messages. */
 export const TITLES = { consul: "Consul", nomad: "Nomad" } as const;
 
@@ -35,7 +38,7 @@ export const TITLES = { consul: "Consul", nomad: "Nomad" } as const;
 export async function probe(name: BinaryName, path: string): Promise<Program | string> {
   if (!isExecutable(path)) return "it is not an executable file";
   try {
-    const { stdout } = await promisify(execFile)(path, ["version"], { timeout: 20_000 });
+    const { stdout } = await execute(path, ["version"], { timeout: 20_000 });
     const version = new RegExp(`^${TITLES[name]} v(\\S+)`, "m").exec(stdout)?.[1];
     if (version === undefined)
       return `\`version\` does not answer as ${name}: ${stdout.slice(0, 80).trim() || "nothing"}`;
