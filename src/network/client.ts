@@ -76,7 +76,7 @@ export class NetworkClient extends GrpcConnection {
   }
 
   /** Resolves with the nonce for the next statement. An empty one only asks for it. Rejects with NetworkError. */
-  async state(statement: StatementMessage): Promise<Uint8Array> {
+  async send(statement: StatementMessage): Promise<Uint8Array> {
     const timer = setTimeout(
       () => this.#end(new NetworkError("timeout", true, "the beacon network did not answer within 10 s")),
       ANSWER_WITHIN_MS,

@@ -6,37 +6,18 @@ import type { NodeView } from "../beacon/trust/node-view.js";
 import { every } from "../runtime/loops.js";
 import type { Shared } from "../sidecar/shared.js";
 import type { Attestor } from "../sidecar/view/attestor.js";
-import { connectNetwork } from "./client.js";
 import { connectionTo, reachability } from "./endpoint.js";
 import { Federation } from "./federation.js";
 
 /** `url`: the endpoint; undefined if none is set. */
-export function createMembership({
-  settings,
-  inputs,
-  url,
-  base,
-  agents,
-  self,
-  attestor,
-}: Shared & { url: URL | undefined; attestor: Attestor }) {
-  const { clock, metrics, logger, backoff } = base;
+export function createMembership(deps: Shared & { url: URL | undefined; attestor: Attestor }) {
+  const { url, base, agents } = deps;
+  const { clock, metrics, backoff } = base;
   metrics.beaconConfigured.set(url !== undefined);
   metrics.beaconConnected.set(false);
   metrics.setFederatedNodes(0);
   if (url === undefined) return { state: () => undefined, views: () => [], loops: {} };
-  const federation = !url.protocol.startsWith("grpc")
-    ? undefined
-    : new Federation({
-        attestor,
-        clock,
-        self,
-        connect: (until) => connectNetwork(url, settings.beaconTls, until),
-        measureIntervalMs: settings.measureIntervalMs,
-        networkKeys: [...inputs.networkKeys],
-        metrics,
-        logger,
-      });
+  const federation = url.protocol.startsWith("grpc") ? new Federation(deps) : undefined;
   const health = agents.sources.health("beacon endpoint");
   const own = backoff();
   const connected = () => {
@@ -50,7 +31,7 @@ export function createMembership({
     health.down(error);
   };
   const session = (until: AbortSignal) =>
-    federation === undefined ? reachability(url, clock, until, connected) : federation.session(until, connected);
+    federation?.session(url, until, connected) ?? reachability(url, clock, until, connected);
   return {
     state: () => connectionTo(health),
     /** Nodes of other clusters, without those whose names are in `local`. */

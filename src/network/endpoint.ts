@@ -2,6 +2,7 @@
  * The URL of `--beacon-endpoint`. With grpc and grpcs this node is a member of the beacon network there (federation.ts).
  * With http, https and tcp only reachability is checked: an answer below 500, or a connection.
  */
+import { once } from "node:events";
 import { createConnection } from "node:net";
 import { childOf } from "../runtime/child-signal.js";
 import type { Clock } from "../runtime/clock.js";
@@ -59,13 +60,7 @@ async function reach(url: URL, signal: AbortSignal): Promise<void> {
     if (response.status >= 500) throw new Error(`${url.origin} answers ${String(response.status)}`);
     return;
   }
-  await new Promise<void>((resolve, reject) => {
-    const host = url.hostname.replace(/^\[|\]$/g, "");
-    const socket = createConnection({ host, port: Number(url.port), signal });
-    socket.once("connect", () => {
-      socket.destroy();
-      resolve();
-    });
-    socket.once("error", reject);
-  });
+  const socket = createConnection({ host: url.hostname.replace(/^\[|\]$/g, ""), port: Number(url.port), signal });
+  await once(socket, "connect");
+  socket.destroy();
 }

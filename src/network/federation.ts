@@ -6,15 +6,12 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expiry, type Verified, verifyStatement } from "../beacon/records/envelope.js";
 import { isIncluded } from "../beacon/merkle.js";
-import type { NetworkClient, NetworkListing } from "./client.js";
+import { connectNetwork, type NetworkListing } from "./client.js";
 import { leafOf, NETWORK_ROOT, verifyMember, viewOf } from "./record.js";
 import { federatedName, type NodeView } from "../beacon/trust/node-view.js";
 import { type Beacon, isPast } from "../beacon/records/record.js";
 import type { Attestor } from "../sidecar/view/attestor.js";
-import type { Clock } from "../runtime/clock.js";
-import type { HealthLogger } from "../runtime/health-log.js";
-import type { Metrics } from "../runtime/metrics.js";
-import type { Self } from "../sidecar/self.js";
+import type { Shared } from "../sidecar/shared.js";
 
 /** Statements between two lists. */
 const LIST_EVERY = 3;
@@ -25,35 +22,22 @@ export class Federation {
   #nodes: readonly Verified<Beacon>[] = [];
   #networkKey: string | undefined;
 
-  constructor(
-    private readonly deps: {
-      /** Throws if the endpoint cannot be used. */
-      connect: (signal: AbortSignal) => NetworkClient;
-      self: Pick<Self, "records">;
-      attestor: Pick<Attestor, "attest">;
-      clock: Pick<Clock, "nowMs" | "sleep">;
-      measureIntervalMs: number;
-      /** Keys that the network can sign with, in hex. If empty, the first one seen is expected from then on. */
-      networkKeys: readonly string[];
-      metrics: Pick<Metrics, "networkStatements" | "setFederatedNodes" | "networkRefused">;
-      logger: Pick<HealthLogger, "info">;
-    },
-  ) {}
+  constructor(private readonly deps: Shared & { attestor: Attestor }) {}
 
   /** Until the connection fails or the signal aborts. `connected` is called after each accepted statement. */
-  async session(signal: AbortSignal, connected: () => void): Promise<void> {
-    const { connect, self, attestor, clock, measureIntervalMs, metrics } = this.deps;
-    const network = connect(signal);
+  async session(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
+    const { settings, base, self, attestor } = this.deps;
+    const network = connectNetwork(url, settings.beaconTls, signal);
     try {
-      let nonce = await network.state({});
+      let nonce = await network.send({});
       let last = "";
-      for (let beat = 0; !signal.aborted; await clock.sleep(measureIntervalMs, signal)) {
+      for (let beat = 0; !signal.aborted; await base.clock.sleep(settings.measureIntervalMs, signal)) {
         const own = self.records;
         if (own === undefined || own.beacon.hash === last) continue;
         const { sealed: attestation } = attestor.attest({ nodeId: "", type: "STATE_HASH", nonce, workload: "" });
-        nonce = await network.state({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
+        nonce = await network.send({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
         last = own.beacon.hash;
-        metrics.networkStatements.inc();
+        base.metrics.networkStatements.inc();
         connected();
         const listing = beat++ % LIST_EVERY === 0 ? await network.list().catch(unlessBusy) : undefined;
         if (listing !== undefined) await this.take(listing, own.beacon.record.datacenter);
@@ -65,15 +49,13 @@ export class Federation {
 
   /** Rejects if the root is not valid: nothing of that list is used. */
   async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
-    const { clock, metrics, logger } = this.deps;
+    const { clock, metrics, logger } = this.deps.base;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
     if (!result.ok) throw new Error(`the beacon network's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
-    if (
-      this.deps.networkKeys.length > 0
-        ? !this.deps.networkKeys.includes(key.hex)
-        : key.hex !== (this.#networkKey ?? key.hex)
-    ) {
+    // Without --beacon-network-key, the first key that is seen is expected from then on.
+    const { networkKeys } = this.deps.inputs;
+    if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#networkKey ?? key.hex)) {
       throw new Error(`the beacon network's root is signed by ${key.hex}, which is not the key that is expected`);
     }
     if (this.#networkKey === undefined) logger.info({ key: key.hex }, "the beacon network signs with this key");
@@ -95,7 +77,7 @@ export class Federation {
   /** Without nodes whose names are taken in this cluster. */
   views(local: readonly NodeView[]): NodeView[] {
     const names = new Set(local.map(({ name }) => name));
-    const nowMs = this.deps.clock.nowMs();
+    const nowMs = this.deps.base.clock.nowMs();
     return this.#nodes
       .filter(
         ({ record }) =>

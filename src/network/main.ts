@@ -5,7 +5,7 @@
  */
 import { status } from "@grpc/grpc-js";
 import type { Logger } from "pino";
-import { Counter, Gauge, Registry } from "prom-client";
+import { Registry } from "prom-client";
 import { every, runAll } from "../runtime/loops.js";
 import { formatHostPort } from "../api/guard/bind-address.js";
 import { CallerGuard } from "../api/guard/caller.js";
@@ -20,6 +20,7 @@ import { systemClock } from "../runtime/clock.js";
 import { connectConsul } from "../agents/consul/connect.js";
 import { consulSettingsFrom } from "../agents/consul/settings.js";
 import { HealthLog } from "../runtime/health-log.js";
+import { metricsIn } from "../runtime/metrics.js";
 import { MemberLists } from "./member-lists.js";
 import { MemberStore, NETWORK_REFUSALS } from "./member-store.js";
 import { NetworkStore } from "./store.js";
@@ -42,10 +43,7 @@ const STREAMS = { open: CONNECTIONS.total, openPerClient: CONNECTIONS.perClient 
 const MAX_REQUEST_BYTES = 1024 * 1024;
 const DRAIN_MS = 2_000;
 
-export type NetworkSettings = Pick<
-  SidecarSettings,
-  "stateDir" | "grpcBind" | "httpBind" | "insecureBind" | "tls" | "operatorKeys" | "consulEnv"
-> & {
+export type NetworkSettings = SidecarSettings & {
   /** Paths of signed allow-lists, one of each member cluster. */
   admit: readonly string[];
 };
@@ -68,7 +66,24 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
   const identity = loadOrCreateIdentity(settings.stateDir);
   const nonces = new Nonces(() => clock.monoMs());
   const memberStore = new MemberStore({ lists: members.held, nonces, identity, clock });
-  const { registry, accepted, refused, calls } = createNetworkMetrics(() => memberStore.list().members.length);
+  const registry = new Registry();
+  const { counter, countBy, scraped } = metricsIn(registry);
+  const accepted = counter("hypercore_ibrl_network_statements_total", "Statements of nodes that this server took.");
+  const onRefused = countBy(
+    "hypercore_ibrl_network_refused_total",
+    "Statements that it refused, by reason.",
+    "reason",
+    NETWORK_REFUSALS,
+  );
+  scraped("hypercore_ibrl_network_nodes", "Nodes whose beacon is within its validity.", [], function () {
+    this.set(memberStore.list().members.length);
+  });
+  const calls = counter(
+    "hypercore_ibrl_network_calls_total",
+    "Calls by method and gRPC status; one whose message is too large to be read counts as CANCELLED.",
+    "method",
+    "code",
+  );
   const health = new HealthLog({ dependency: "consul", logger, clock });
   const store = new NetworkStore({ consul, memberStore, clock });
   const guard = new CallerGuard({
@@ -101,7 +116,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
         accepted.inc();
         store.offer(member);
       },
-      onRefused: (reason) => refused.inc({ reason }),
+      onRefused,
     }),
   );
   const http = new HttpApi({
@@ -146,38 +161,6 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     await Promise.all([grpc.close(DRAIN_MS), http.close(DRAIN_MS)]);
     consul.close();
   }
-}
-
-function createNetworkMetrics(live: () => number) {
-  const registry = new Registry();
-  const registers = [registry];
-  const accepted = new Counter({
-    name: "hypercore_ibrl_network_statements_total",
-    help: "Statements of nodes that this server took.",
-    registers,
-  });
-  const refused = new Counter({
-    name: "hypercore_ibrl_network_refused_total",
-    help: "Statements that it refused, by reason.",
-    labelNames: ["reason"],
-    registers,
-  });
-  for (const reason of NETWORK_REFUSALS) refused.inc({ reason }, 0);
-  new Gauge({
-    name: "hypercore_ibrl_network_nodes",
-    help: "Nodes whose beacon is within its validity.",
-    registers,
-    collect() {
-      this.set(live());
-    },
-  });
-  const calls = new Counter({
-    name: "hypercore_ibrl_network_calls_total",
-    help: "Calls by method and gRPC status; one whose message is too large to be read counts as CANCELLED.",
-    labelNames: ["method", "code"],
-    registers,
-  });
-  return { registry, accepted, refused, calls };
 }
 
 const refuse = (): Promise<never> =>

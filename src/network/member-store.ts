@@ -3,16 +3,16 @@
  * which node. Statements are verified here, and the newest of each node is kept. Pure but for its memory, which those
  * lists limit.
  */
-import type { KeyObject } from "node:crypto";
 import type { NodeView } from "../beacon/trust/node-view.js";
 import { ATTESTATION } from "../beacon/trust/attestation.js";
 import type { AllowList } from "../beacon/trust/allow-list.js";
 import { BEACON, expiry, keyIn, orderFault, signRecord } from "../beacon/records/envelope.js";
 import { merkleTree } from "../beacon/merkle.js";
-import { leafOf, type Member, NETWORK_ROOT, verifyMember, type Statement, viewOf } from "./record.js";
+import { type KeyPair, leafOf, type Member, NETWORK_ROOT, verifyMember, type Statement, viewOf } from "./record.js";
 import { compareOrder } from "../beacon/records/record.js";
 import type { RejectReason } from "../beacon/records/rejection.js";
 import type { Clock } from "../runtime/clock.js";
+import type { Place } from "../sidecar/self.js";
 import type { Nonces } from "./nonces.js";
 
 /** `flood` is found by service.ts, all others here. */
@@ -35,7 +35,7 @@ export const NETWORK_REFUSALS = [
 ] as const satisfies readonly (RejectReason | "wrong-nonce" | "replay" | "flood")[];
 export type NetworkRefusal = (typeof NETWORK_REFUSALS)[number];
 
-export type Stated = { ok: true; member: Member } | { ok: false; reason: NetworkRefusal; detail: string };
+type Accepted = { ok: true; member: Member } | { ok: false; reason: NetworkRefusal; detail: string };
 
 export interface ListedMembers {
   sealedRoot: Uint8Array;
@@ -46,11 +46,6 @@ export interface ListedMembers {
 /** A list is signed once for all requests within this time. */
 const LIST_FOR_MS = 1_000;
 
-interface Place {
-  node: string;
-  datacenter: string;
-}
-
 export class MemberStore {
   /** By the whole key's hex: the node that it signs for. */
   #places: ReadonlyMap<string, Place> = new Map();
@@ -60,8 +55,8 @@ export class MemberStore {
   constructor(
     private readonly deps: {
       lists: readonly AllowList[];
-      nonces: Pick<Nonces, "isFresh">;
-      identity: { publicKey: Uint8Array; privateKey: KeyObject };
+      nonces: Nonces;
+      identity: KeyPair;
       clock: Pick<Clock, "nowMs" | "monoMs">;
     },
   ) {
@@ -89,7 +84,7 @@ export class MemberStore {
   }
 
   /** Takes a node's statement, with a nonce of this server. Never throws. */
-  state(statement: Statement): Stated {
+  accept(statement: Statement): Accepted {
     const result = this.#open(statement);
     if (!result.ok) return result;
     const { member } = result;
@@ -139,8 +134,7 @@ export class MemberStore {
   }
 
   /** The allow-lists are checked first, so that other keys cost no verification. */
-  #open(statement: Statement): Stated {
-    const { clock } = this.deps;
+  #open(statement: Statement): Accepted {
     const { sealedBeacon, sealedAttestation } = statement;
     if (sealedBeacon.length > BEACON.maxBytes || sealedAttestation.length > ATTESTATION.maxBytes) {
       return refuse(
@@ -152,13 +146,13 @@ export class MemberStore {
     if (key === null) return refuse("malformed-envelope", "not a signed beacon");
     const place = this.#places.get(Buffer.from(key).toString("hex"));
     if (place === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");
-    const result = verifyMember(statement, { nowMs: clock.nowMs(), ...place });
+    const result = verifyMember(statement, { nowMs: this.deps.clock.nowMs(), ...place });
     // Its reasons are all among NETWORK_REFUSALS.
     return result.ok ? result : refuse(result.reason as NetworkRefusal, result.detail);
   }
 }
 
-function refuse(reason: NetworkRefusal, detail: string): Extract<Stated, { ok: false }> {
+function refuse(reason: NetworkRefusal, detail: string): Accepted {
   return { ok: false, reason, detail };
 }
 

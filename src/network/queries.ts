@@ -4,15 +4,14 @@
  * replayed anywhere.
  */
 import { once } from "node:events";
-import type { KeyObject } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { status } from "@grpc/grpc-js";
 import type { BeaconNetworkDefinition } from "../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../api/server/calls.js";
 import { registryHash } from "../beacon/trust/node-view.js";
 import { Turns } from "../sidecar/placement/choose/turns.js";
-import type { MemberStore, NetworkRefusal } from "./member-store.js";
 import type { PolicyAnswer, PolicyQuestion, ProofAnswer, ProofQuestion } from "./query-worker.js";
+import type { NetworkDeps } from "./service.js";
 
 const WASM_MAGIC = Buffer.from("\0asm");
 /** More than the longest valid policy file. */
@@ -22,19 +21,12 @@ const MAX_PROOF_BYTES = 512 * 1024;
 /** Questions that wait for each thread. */
 const MAX_WAITING = 16;
 
-export interface QueryDeps {
-  memberStore: Pick<MemberStore, "views" | "admitted">;
-  identity: { publicKey: Uint8Array; privateKey: KeyObject };
-  clock: { nowMs: () => number };
-  onRefused: (reason: NetworkRefusal) => void;
-}
-
 export function queryCalls({
   memberStore,
   identity,
   clock,
   onRefused,
-}: QueryDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
+}: NetworkDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
   const policies = new QueryThread<PolicyQuestion, PolicyAnswer>("policies are being applied");
   const proofs = new QueryThread<ProofQuestion, ProofAnswer>("run records are being verified");
   // Their keys are on an allow-list, so the network itself trusts them.

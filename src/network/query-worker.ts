@@ -2,7 +2,6 @@
  * The thread that works for queries.ts: it orders a network's nodes by a policy, and verifies files of run records.
  * Anybody can ask, and an answer takes a tenth of a second for 1,000 nodes.
  */
-import type { KeyObject } from "node:crypto";
 import { constants, setPriority } from "node:os";
 import { parentPort } from "node:worker_threads";
 import { verifyProofFile } from "../beacon/proofs/proof-file.js";
@@ -13,11 +12,12 @@ import { openDecision, signDecision } from "../policy/decision/decision-document
 import { openPolicy } from "../policy/open-policy.js";
 import { problemText } from "../policy/wording.js";
 import type { ibrl } from "../proto/messages.js";
+import type { KeyPair } from "./record.js";
 
 export interface PolicyQuestion {
   policy: Uint8Array;
   nodes: readonly NodeView[];
-  identity: { publicKey: Uint8Array; privateKey: KeyObject };
+  identity: KeyPair;
   nowMs: number;
 }
 export type PolicyAnswer = ibrl.v1.StoredDocument.$Properties | { problems: string };

@@ -3,7 +3,7 @@
  * over all of them, which the network signs. A leaf is the SHA-256 of two hashes: that of the signed beacon, and that of
  * the signed attestation. Pure.
  */
-import { createHash } from "node:crypto";
+import { createHash, type KeyObject } from "node:crypto";
 import { ibrl } from "../proto/messages.js";
 import { ATTESTATION, type Attestation } from "../beacon/trust/attestation.js";
 import { bytes, int, MAX_U32, message, type Of, payload, time } from "../beacon/records/fields.js";
@@ -33,6 +33,12 @@ export const NETWORK_ROOT: Purpose<NetworkRoot> = {
   ...payload(() => wire.NetworkRoot, message(root)),
 };
 
+/** The network's own, with which it signs roots and decisions. */
+export interface KeyPair {
+  publicKey: Uint8Array;
+  privateKey: KeyObject;
+}
+
 export interface Statement {
   sealedBeacon: Uint8Array;
   sealedAttestation: Uint8Array;
@@ -44,10 +50,11 @@ export interface Member {
   attestation: Signed<Attestation>;
 }
 
-export type VerifiedMember = { ok: true; member: Member } | Rejection;
-
 /** Checks the age of the beacon only: whoever made the attestation's nonce checks that it is fresh. Never throws. */
-export function verifyMember({ sealedBeacon, sealedAttestation }: Statement, context: VerifyContext): VerifiedMember {
+export function verifyMember(
+  { sealedBeacon, sealedAttestation }: Statement,
+  context: VerifyContext,
+): { ok: true; member: Member } | Rejection {
   const beacon = verifyRecord(BEACON, sealedBeacon, context);
   if (!beacon.ok) return beacon;
   const attestation = verifyStatement(ATTESTATION, sealedAttestation);

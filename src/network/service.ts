@@ -8,10 +8,10 @@ import { CallError, type Handlers } from "../api/server/calls.js";
 import type { ibrl } from "../proto/messages.js";
 import type { Clock } from "../runtime/clock.js";
 import { TokenBucket } from "../runtime/token-bucket.js";
-import type { ListedMembers, MemberStore } from "./member-store.js";
+import type { ListedMembers, MemberStore, NetworkRefusal } from "./member-store.js";
 import type { Nonces } from "./nonces.js";
-import { queryCalls, type QueryDeps } from "./queries.js";
-import type { Member } from "./record.js";
+import { queryCalls } from "./queries.js";
+import type { KeyPair, Member } from "./record.js";
 
 /** A node sends one every measurement interval: 5 s by default, at least 200 ms. */
 const STATEMENTS_PER_S = 5;
@@ -22,11 +22,13 @@ export const NetworkCallsDefinition = {
   ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...AS_BYTES },
 };
 
-export interface NetworkDeps extends QueryDeps {
-  memberStore: Pick<MemberStore, "state" | "list" | "views" | "admitted">;
-  nonces: Pick<Nonces, "issue">;
+export interface NetworkDeps {
+  memberStore: MemberStore;
+  identity: KeyPair;
+  nonces: Nonces;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   onAccepted: (member: Member) => void;
+  onRefused: (reason: NetworkRefusal) => void;
 }
 
 export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDefinition> {
@@ -39,14 +41,14 @@ export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDef
     const sealedBeacon = statement.sealed_beacon ?? new Uint8Array();
     const sealedAttestation = statement.sealed_attestation ?? new Uint8Array();
     if (sealedBeacon.length + sealedAttestation.length > 0) {
-      const stated = memberStore.state({ sealedBeacon, sealedAttestation });
-      if (!stated.ok) {
-        const { reason, detail } = stated;
+      const result = memberStore.accept({ sealedBeacon, sealedAttestation });
+      if (!result.ok) {
+        const { reason, detail } = result;
         onRefused(reason);
         const code = reason === "unknown-node" ? status.PERMISSION_DENIED : status.INVALID_ARGUMENT;
         throw new CallError(`${reason}: ${detail}`, code);
       }
-      onAccepted(stated.member);
+      onAccepted(result.member);
     }
     return { nonce: nonces.issue() };
   };

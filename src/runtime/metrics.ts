@@ -36,9 +36,8 @@ const CONSUL_ERRORS = keysOf<ConsulErrorCode>({
 
 const WASM_FAULTS = keysOf<WasmFault>({ refused: 0, "no-start": 0, deadline: 0, trap: 0, "bad-answer": 0 });
 const CLOCK_OWNERS = ["own", "fleet", "peer"] as const;
-type ClockOwner = (typeof CLOCK_OWNERS)[number];
-/** `failed`: there were no verdicts, and so no decision. */
 const VERIFICATION_RESULTS = ["newest", "not-newest", "not-found"] as const;
+/** `failed`: there were no verdicts, and so no decision. */
 const EVALUATION_RESULTS = ["match", "no-match", "failed"] as const;
 
 /** As probe/stamp/reflector.ts counts them; a test compares. */
@@ -106,43 +105,54 @@ function addNodeMetrics(registry: Registry): void {
     registry.removeSingleMetric(`nodejs_eventloop_lag_${value}_seconds`);
 }
 
+/** How each kind of metric is declared. What is declared is in the registry. */
+export function metricsIn(registry: Registry) {
+  const registers = [registry];
+  const counter = (name: string, help: string, ...labelNames: string[]) =>
+    new Counter({ name, help, labelNames, registers });
+  return {
+    counter,
+    gauge: (name: string, help: string) => new KnownGauge(new Gauge({ name, help, registers })),
+    /** A counter for each value of a label. */
+    countBy: <V extends string>(name: string, help: string, label: string, values: readonly V[]) => {
+      const counts = counter(name, help, label);
+      for (const value of values) counts.inc({ [label]: value }, 0);
+      return (value: V, count = 1) => counts.inc({ [label]: value }, count);
+    },
+    gaugeBy: (name: string, help: string, ...labelNames: string[]) => new Gauge({ name, help, labelNames, registers }),
+    /** A gauge that `collect` sets at each scrape. */
+    scraped: (name: string, help: string, labelNames: string[], collect: (this: Gauge) => void | Promise<void>) =>
+      new Gauge({ name, help, labelNames, registers, collect }),
+    histogram: (name: string, help: string) => new Histogram({ name, help, buckets: RTT_BUCKETS_S, registers }),
+  };
+}
+
 export type Metrics = ReturnType<typeof createMetrics>;
 
 export function createMetrics({ defaults = true, interfaces }: MetricsOptions = {}) {
   const registry = new Registry();
   if (defaults) addNodeMetrics(registry);
-  const registers = [registry];
-  const gauge = (name: string, help: string) => new KnownGauge(new Gauge({ name, help, registers }));
-  const counter = (name: string, help: string) => new Counter({ name, help, registers });
-  /** A counter for each value of a label. */
-  const countBy = <V extends string>(name: string, help: string, label: string, values: readonly V[]) => {
-    const counts = new Counter({ name, help, labelNames: [label], registers });
-    for (const value of values) counts.inc({ [label]: value }, 0);
-    return (value: V, count = 1) => counts.inc({ [label]: value }, count);
-  };
-  const gaugeBy = (name: string, help: string, ...labelNames: string[]) =>
-    new Gauge({ name, help, labelNames, registers });
-  const histogram = (name: string, help: string) => new Histogram({ name, help, buckets: RTT_BUCKETS_S, registers });
+  const { counter, countBy, gauge, gaugeBy, scraped, histogram } = metricsIn(registry);
   /** Each scrape shows the kernel's present values. */
-  const interfaceBytes = (name: string, help: string, bytesOf: (counters: InterfaceCounters) => number) =>
+  const interfaceBytes = (name: string, help: string, figure: "receiveBytes" | "transmitBytes") =>
     new Counter({
       name,
       help,
       labelNames: ["interface"],
-      registers,
+      registers: [registry],
       async collect() {
         const counters = (await interfaces?.()) ?? [];
         this.reset();
-        for (const each of counters) this.inc({ interface: each.name }, bytesOf(each));
+        for (const each of counters) this.inc({ interface: each.name }, each[figure]);
       },
     });
 
-  const recordsRejected = new Counter({
-    name: "hypercore_ibrl_records_rejected_total",
-    help: "Records that were rejected, by reason and source.",
-    labelNames: ["reason", "carrier"],
-    registers,
-  });
+  const recordsRejected = counter(
+    "hypercore_ibrl_records_rejected_total",
+    "Records that were rejected, by reason and source.",
+    "reason",
+    "carrier",
+  );
   for (const reason of REJECT_REASONS) for (const carrier of CARRIERS) recordsRejected.inc({ reason, carrier }, 0);
   countBy(
     "hypercore_ibrl_records_waiting_total",
@@ -160,12 +170,13 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "code",
     CONSUL_ERRORS,
   );
-  const apiRequests = new Counter({
-    name: "hypercore_ibrl_api_requests_total",
-    help: "Answered requests, by api (http, grpc), call and status code of that api.",
-    labelNames: ["api", "call", "code"],
-    registers,
-  });
+  const apiRequests = counter(
+    "hypercore_ibrl_api_requests_total",
+    "Answered requests, by api (http, grpc), call and status code of that api.",
+    "api",
+    "call",
+    "code",
+  );
   const nodes = gaugeBy("hypercore_ibrl_nodes", "Nodes that this sidecar lists, by trust state.", "trust");
   const clockFaults = gaugeBy(
     "hypercore_ibrl_clock_faults",
@@ -194,37 +205,35 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "direction",
   );
   let troubles: Troubles | undefined;
-  new Gauge({
-    name: "hypercore_ibrl_link_fault",
-    help: "1 while this node signs that a link has this fault (no-answer, loss or slow), otherwise 0.",
-    labelNames: ["peer", "fault"],
-    registers,
-    collect() {
+  scraped(
+    "hypercore_ibrl_link_fault",
+    "1 while this node signs that a link has this fault (no-answer, loss or slow), otherwise 0.",
+    ["peer", "fault"],
+    function () {
       this.reset();
       for (const { peer, found } of troubles?.links() ?? [])
         for (const fault of LINK_FAULTS) this.set({ peer, fault }, found.includes(fault) ? 1 : 0);
     },
-  });
-  new Gauge({
-    name: "hypercore_ibrl_faults",
-    help: "What the first sentence of the page counts, by kind (hosts-down, hosts-bad, links-bad). Only from sidecars that read the whole cluster: those that place jobs, and others while somebody looks.",
-    labelNames: ["kind"],
-    registers,
-    async collect() {
+  );
+  scraped(
+    "hypercore_ibrl_faults",
+    "What the first sentence of the page counts, by kind (hosts-down, hosts-bad, links-bad). Only from sidecars that read the whole cluster: those that place jobs, and others while somebody looks.",
+    ["kind"],
+    async function () {
       const counts = await troubles?.cluster();
       this.reset();
       for (const [kind, count] of Object.entries(counts ?? {})) this.set({ kind }, count);
     },
-  });
+  );
   interfaceBytes(
     "hypercore_ibrl_interface_receive_bytes_total",
     "Bytes that each network interface received, without loopback.",
-    ({ receiveBytes }) => receiveBytes,
+    "receiveBytes",
   );
   interfaceBytes(
     "hypercore_ibrl_interface_transmit_bytes_total",
     "Bytes that each network interface sent, without loopback.",
-    ({ transmitBytes }) => transmitBytes,
+    "transmitBytes",
   );
 
   const proofVerifications = countBy(
@@ -313,7 +322,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_clock_offset_seconds",
       "How far this node's clock is behind the median of all clocks; no sample with fewer than two peers.",
     ),
-    clockFaults: (counts: Record<ClockOwner, number>) => {
+    clockFaults: (counts: Record<(typeof CLOCK_OWNERS)[number], number>) => {
       for (const whose of CLOCK_OWNERS) clockFaults.set({ whose }, counts[whose]);
     },
     duplicateProcess: gauge(
@@ -553,7 +562,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       MOVE_CAUSES,
     ),
     /** Undefined: another sidecar knows. */
-    setStuck: (counts: Readonly<Record<StuckState, number>> | undefined) => {
+    setStuck: (counts: Readonly<Record<(typeof STUCK_STATES)[number], number>> | undefined) => {
       stuck.reset();
       if (counts !== undefined) for (const state of STUCK_STATES) stuck.set({ state }, counts[state]);
     },
@@ -584,4 +593,3 @@ export type MoveCause = (typeof MOVE_CAUSES)[number];
  * person.
  */
 export const STUCK_STATES = ["moved-too-often", "may-live", "no-node"] as const;
-export type StuckState = (typeof STUCK_STATES)[number];

@@ -30,12 +30,12 @@ import { proofFileText } from "../../src/beacon/proofs/proof-file.js";
 import { registryHash } from "../../src/beacon/trust/node-view.js";
 
 const { signal } = new AbortController();
-const reasonOf = (stated: ReturnType<MemberStore["state"]>) => (stated.ok ? "taken" : stated.reason);
+const reasonOf = (stated: ReturnType<MemberStore["accept"]>) => (stated.ok ? "taken" : stated.reason);
 
 describe("the members", () => {
   test("takes a listed node's word over a nonce of its own, and lists it under the root that it signs", () => {
     const { memberStore, nonces } = someNetwork();
-    expect([1, 2].map((by) => reasonOf(memberStore.state(statement(nonces.issue(), by))))).toEqual(["taken", "taken"]);
+    expect([1, 2].map((by) => reasonOf(memberStore.accept(statement(nonces.issue(), by))))).toEqual(["taken", "taken"]);
     const { members } = memberStore.list();
     expect(members.map(({ member }) => member.beacon.record.datacenter)).toEqual(["dc1", "dc2"]);
   });
@@ -65,7 +65,7 @@ describe("the members", () => {
     ],
   ])("refuses as %s", (reason, make) => {
     const { memberStore, nonces } = someNetwork();
-    expect(reasonOf(memberStore.state(make(nonces.issue())))).toBe(reason);
+    expect(reasonOf(memberStore.accept(make(nonces.issue())))).toBe(reason);
     expect(memberStore.list().members).toEqual([]);
   });
 
@@ -73,21 +73,21 @@ describe("the members", () => {
     const { memberStore, nonces, at } = someNetwork();
     const first = statement(nonces.issue(), 1, { sequence: 5 });
     const old = nonces.issue();
-    expect(reasonOf(memberStore.state(first))).toBe("taken");
-    expect(reasonOf(memberStore.state(first))).toBe("replay");
-    expect(reasonOf(memberStore.state(statement(nonces.issue(), 1, { sequence: 4 })))).toBe("superseded");
-    expect(reasonOf(memberStore.state(statement(nonces.issue(), 1, { sequence: 5, queueDepth: 77 })))).toBe(
+    expect(reasonOf(memberStore.accept(first))).toBe("taken");
+    expect(reasonOf(memberStore.accept(first))).toBe("replay");
+    expect(reasonOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 4 })))).toBe("superseded");
+    expect(reasonOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 5, queueDepth: 77 })))).toBe(
       "equivocation",
     );
     at.monoMs += 60_001;
-    expect(reasonOf(memberStore.state(statement(old, 1, { sequence: 6 })))).toBe("wrong-nonce");
-    expect(reasonOf(memberStore.state(statement(nonces.issue(), 1, { sequence: 6 })))).toBe("taken");
+    expect(reasonOf(memberStore.accept(statement(old, 1, { sequence: 6 })))).toBe("wrong-nonce");
+    expect(reasonOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 6 })))).toBe("taken");
     expect(memberStore.list().members.map(({ member }) => member.beacon.record.sequence)).toEqual([6]);
   });
 
   test("a node that is over its validity is not listed", () => {
     const { memberStore, nonces, at } = someNetwork();
-    memberStore.state(statement(nonces.issue()));
+    memberStore.accept(statement(nonces.issue()));
     expect(memberStore.list().members).toHaveLength(1);
     at.nowMs += 300_001;
     at.monoMs += 300_001;
@@ -141,7 +141,7 @@ describe("in KV", () => {
     const one = someNetwork();
     const store = storeOf(consul, one);
     const tell = async (sequence: number) => {
-      const stated = one.memberStore.state(statement(one.nonces.issue(), 1, { sequence }));
+      const stated = one.memberStore.accept(statement(one.nonces.issue(), 1, { sequence }));
       if (stated.ok) store.offer(stated.member);
       await store.write(signal);
       return JSON.parse(kept.get("ibrl/v1/network/nodes/dc1/node-1") ?? "{}") as { sequence?: number };
@@ -169,7 +169,7 @@ describe("in KV", () => {
   test("what stands there unchanged is verified once; whom a list names again is found again", async () => {
     const { consul } = someKv();
     const one = someNetwork();
-    const stated = one.memberStore.state(statement(one.nonces.issue()));
+    const stated = one.memberStore.accept(statement(one.nonces.issue()));
     if (!stated.ok) throw new Error(stated.reason);
     const writer = storeOf(consul, one);
     writer.offer(stated.member);
@@ -191,24 +191,15 @@ describe("in KV", () => {
 describe("a member", () => {
   function listed(): { listing: NetworkListing; network: ReturnType<typeof someNetwork> } {
     const network = someNetwork();
-    for (const by of [1, 2]) network.memberStore.state(statement(network.nonces.issue(), by));
+    for (const by of [1, 2]) network.memberStore.accept(statement(network.nonces.issue(), by));
     return { network, listing: listingOf(network.memberStore) };
   }
   function someFederation(networkKeys: string[] = []) {
     const metrics = createMetrics({ defaults: false });
-    const refuse = () => {
-      throw new Error("not asked here");
-    };
     const federation = new Federation({
-      connect: refuse,
-      self: { records: undefined },
-      attestor: { attest: refuse },
-      measureIntervalMs: 1_000,
-      networkKeys,
-      clock: { nowMs: () => NOW_MS, sleep: async () => {} },
-      metrics,
-      logger: { info: () => {} },
-    });
+      inputs: { networkKeys: new Set(networkKeys) },
+      base: { clock: { nowMs: () => NOW_MS }, metrics, logger: { info: () => {} } },
+    } as never);
     return { federation, metrics };
   }
 
@@ -303,8 +294,8 @@ describe("the service", () => {
   test("a node states its beacons over a stream, each over the nonce of the answer before, and is listed with its proof", async () => {
     const { connect } = await serve();
     const session = connect();
-    let nonce = await session.state({});
-    for (const sequence of [1, 2, 3]) nonce = await session.state(message(statement(nonce, 1, { sequence })));
+    let nonce = await session.send({});
+    for (const sequence of [1, 2, 3]) nonce = await session.send(message(statement(nonce, 1, { sequence })));
     const { nodes } = await session.list();
     expect(nodes).toHaveLength(1);
     expect(Buffer.from(nodes[0]?.sealedBeacon ?? "")).toEqual(
@@ -315,8 +306,8 @@ describe("the service", () => {
   test("streams and other calls have limits of their own, and neither takes the other's place", async () => {
     const { connect, address } = await serve();
     const streams = Array.from({ length: 5 }, connect);
-    for (const stream of streams) await stream.state({});
-    await expect(connect().state({})).rejects.toMatchObject({ code: "RESOURCE_EXHAUSTED" });
+    for (const stream of streams) await stream.send({});
+    await expect(connect().send({})).rejects.toMatchObject({ code: "RESOURCE_EXHAUSTED" });
     // Two who ask for the list and read no answer.
     const slow = http2.connect(`http://${address}`, { settings: { initialWindowSize: 1 } });
     ending.push(() => slow.destroy());
@@ -332,7 +323,7 @@ describe("the service", () => {
       await once(request, "response");
     }
     await expect(streams[0]?.list()).rejects.toMatchObject({ code: "RESOURCE_EXHAUSTED" });
-    for (const stream of streams) await stream.state({});
+    for (const stream of streams) await stream.send({});
   });
 
   test("all who ask get one encoding of the list, until it changes", async () => {
@@ -340,7 +331,7 @@ describe("the service", () => {
     const asked = () => calls.ListNodes({}, { signal });
     const first = await asked();
     expect(await asked()).toBe(first);
-    memberStore.state(statement(nonces.issue(), 1));
+    memberStore.accept(statement(nonces.issue(), 1));
     at.monoMs += 1_000;
     const second = await asked();
     expect(second.length).toBeGreaterThan(first.length);
@@ -373,37 +364,37 @@ describe("the service", () => {
   test("what is refused ends the stream with the reason, and is counted; others go on", async () => {
     const { connect, refused } = await serve();
     const [stranger, member] = [connect(), connect()];
-    const [first, second] = [await stranger.state({}), await member.state({})];
-    await expect(stranger.state(message(statement(first, 3)))).rejects.toMatchObject({
+    const [first, second] = [await stranger.send({}), await member.send({})];
+    await expect(stranger.send(message(statement(first, 3)))).rejects.toMatchObject({
       code: "PERMISSION_DENIED",
       transient: false,
       message: expect.stringContaining("unknown-node"),
     });
-    await expect(stranger.state({})).rejects.toThrow("unknown-node");
-    await member.state(message(statement(second, 1)));
+    await expect(stranger.send({})).rejects.toThrow("unknown-node");
+    await member.send(message(statement(second, 1)));
     expect(refused).toEqual(["unknown-node"]);
   });
 
   test("a fault of ours in the middle of a stream ends that stream, and nothing else", async () => {
     const { connect, nonces } = await serve();
     const [session, other] = [connect(), connect()];
-    await session.state({});
+    await session.send({});
     const issue = jest.spyOn(nonces, "issue").mockImplementationOnce(() => {
       throw new Error("no entropy");
     });
-    await expect(session.state({})).rejects.toMatchObject({
+    await expect(session.send({})).rejects.toMatchObject({
       code: "INTERNAL",
       message: expect.stringContaining("no entropy"),
     });
-    expect((await other.state({})).length).toBeGreaterThan(0);
+    expect((await other.send({})).length).toBeGreaterThan(0);
     issue.mockRestore();
   });
 
   test("a flood ends the stream, and is counted", async () => {
     const { connect, refused } = await serve();
     const session = connect();
-    for (let i = 0; i < 10; i++) await session.state({});
-    await expect(session.state({})).rejects.toMatchObject({
+    for (let i = 0; i < 10; i++) await session.send({});
+    await expect(session.send({})).rejects.toMatchObject({
       code: "RESOURCE_EXHAUSTED",
       message: expect.stringContaining("flood"),
     });
@@ -444,7 +435,7 @@ describe("the service", () => {
       [1, 30_000],
       [2, 10_000],
     ] as const)
-      expect(reasonOf(memberStore.state(statement(nonces.issue(), by, { priceMicroUsdPerGb: price })))).toBe("taken");
+      expect(reasonOf(memberStore.accept(statement(nonces.issue(), by, { priceMicroUsdPerGb: price })))).toBe("taken");
     const ask = (policy: string | Uint8Array) =>
       callSidecar(BeaconNetworkDefinition.QueryPolicy, { policy: Buffer.from(policy) }, { address });
     const neutral = { latency: "neutral", reputation: "neutral", queue_depth: "neutral" };
