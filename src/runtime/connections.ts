@@ -30,10 +30,6 @@ export class Connections {
     private readonly onDropped: () => void = () => {},
   ) {}
 
-  get size(): number {
-    return this.#open.size;
-  }
-
   /** False: refused and closed. */
   admit(socket: Socket): boolean {
     const { remoteAddress, remotePort } = socket;

@@ -53,31 +53,23 @@ export class HealthLog {
   /** Errors with `transient: false` (as in ConsulError) are refusals. Errors with the code `aborted` are ignored. */
   down(error: unknown): void {
     const { dependency, logger, clock } = this.deps;
-    const facts = factsOf(error);
-    if (facts.code === "aborted" || this.deps.explained?.(error) === true) return;
+    const { code, permission, message, transient } = factsOf(error);
+    if (code === "aborted" || this.deps.explained?.(error) === true) return;
     if (this.#failures === 0) this.#sinceMs = clock.monoMs();
     this.#failures += 1;
-    const state = facts.transient ? "down" : "refused";
-    const reason = facts.transient ? "" : `${facts.code} ${facts.permission}`;
+    const state = transient ? "down" : "refused";
+    const reason = transient ? "" : `${code} ${permission}`;
     if (this.#state === state && this.#reason === reason) return;
     this.#state = state;
     this.#reason = reason;
-    const { code, permission, message } = facts;
     const logged = { dependency, reason: message, ...(code && { code }), ...(permission && { permission }) };
     if (state === "down") logger.warn(logged, "Dependency is down");
     else logger.error(logged, "Dependency refuses us");
   }
 }
 
-interface ErrorFacts {
-  code: string;
-  permission: string;
-  message: string;
-  transient: boolean;
-}
-
-function factsOf(error: unknown): ErrorFacts {
-  const { code, fields, transient } = (typeof error === "object" && error !== null ? error : {}) as {
+function factsOf(error: unknown) {
+  const { code, fields, transient } = (error ?? {}) as {
     code?: unknown;
     fields?: { permission?: unknown };
     transient?: unknown;

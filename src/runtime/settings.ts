@@ -23,18 +23,12 @@ import {
   textOf,
 } from "./setting-values.js";
 
-export {
-  type HostPort,
-  parseDuration,
-  type RawSettings,
-  type SettingSpec,
-  SettingsError,
-  type SettingSources,
-} from "./setting-values.js";
+export { type HostPort, type SettingSpec, SettingsError };
+export type { RawSettings } from "./setting-values.js";
 
 /** Each has the variable of its name, if `more` names no other. */
 const group =
-  (group: SettingSpec["group"], prefix = "IBRL_") =>
+  (group: string, prefix = "IBRL_") =>
   <N extends string>(
     name: N,
     kind: SettingSpec["kind"],
@@ -326,7 +320,7 @@ export const SETTINGS = [
 
 /** Variables to hide from other programs. */
 export const SECRET_VARIABLES: ReadonlySet<string> = new Set(
-  (SETTINGS as readonly SettingSpec[]).filter(({ secret }) => secret === true).map(({ env }) => env),
+  SETTINGS.filter(({ secret }) => secret === true).map(({ env }) => env),
 );
 
 export type SettingName = (typeof SETTINGS)[number]["name"];
@@ -350,14 +344,14 @@ export function resolveSettings(sources: SettingSources) {
   const isOn = (name: SettingName): boolean => text(name) === "true";
   const advertiseAddr = publicAddressOf(at("advertise-addr"));
   /** By the names of the variables CONSUL_* and NOMAD_*, also if they came from flags or the file. */
-  const agentEnv = (group: SettingSpec["group"], more: readonly string[] = []): Record<string, string | undefined> =>
+  const agentEnv = (group: string, more: readonly string[] = []): Record<string, string | undefined> =>
     Object.fromEntries([
       ...[...more, ...GENERAL_VARIABLES].map((name) => [name, sources.env[name]]),
       ...SETTINGS.filter((spec) => spec.group === group).map(({ name, env }) => [env, text(name)]),
     ]);
   const settings = {
     /** Those that nobody set. */
-    defaults: new Set(SETTINGS.map(({ name }) => name).filter((name) => !given.some(({ spec }) => spec.name === name))),
+    defaults: new Set([...found.keys()].filter((name) => at(name).isDefault)),
     /** By flag and by variable: where the value is really from, for `messageOf`. */
     places: new Map(
       given.flatMap(({ spec, where }) => [`--${spec.name}`, spec.env].map((name) => [name, where] as const)),
@@ -401,7 +395,7 @@ export function resolveSettings(sources: SettingSources) {
     },
     beaconPrice: text("beacon-price"),
     beaconPriceTo: text("beacon-price-to"),
-    /** At most one of the two is set. */
+    /** At most one of this and the script is set. */
     beaconPriceSchedule: text("beacon-price-schedule"),
     beaconPriceScript: text("beacon-price-script"),
     beaconReputation: number("beacon-reputation"),

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { parseBeaconEndpoint } from "../../src/network/endpoint.js";
+import { parseDuration } from "../../src/runtime/setting-values.js";
 import {
-  parseDuration,
   resolveSettings,
   type RawSettings,
   SETTINGS,

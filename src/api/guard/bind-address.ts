@@ -2,6 +2,7 @@
  * Where the servers listen: on loopback with or without mTLS, on other addresses only with mTLS or with
  * --insecure-bind, which is logged.
  */
+import { once } from "node:events";
 import { isIP, type Server } from "node:net";
 import type { Logger } from "pino";
 import { isLoopback } from "../../runtime/loopback.js";
@@ -50,15 +51,10 @@ export function checkBind(
 
 /** Rejects with BindError. Later errors of the server are logged. */
 export async function listen(kind: "grpc" | "http", server: Server, bind: HostPort, logger: Logger): Promise<void> {
-  await new Promise<void>((resolve, reject) => {
-    const failed = (error: Error) => reject(bindErrorOf(kind, bind, error));
-    server.once("error", failed);
-    server.listen(bind.port, bind.host, () => {
-      server.off("error", failed);
-      server.on("error", (error) => logger.error({ err: error, server: kind }, "server failed"));
-      resolve();
-    });
+  await once(server.listen(bind.port, bind.host), "listening").catch((error: Error) => {
+    throw bindErrorOf(kind, bind, error);
   });
+  server.on("error", (error) => logger.error({ err: error, server: kind }, "server failed"));
 }
 
 /** A failed listen as a BindError that says what to do. */

@@ -8,13 +8,17 @@ import type { PeerCertificate } from "node:tls";
 /**
  * Node quotes a value that could be taken for two (CVE-2021-44532), so entries are read one by one, never searched for.
  */
-const ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/y;
+const ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/gy;
 
 /** Empty without a certificate. */
 export function identitiesOf(certificate: Pick<PeerCertificate, "subject" | "subjectaltname"> | undefined): string[] {
   if (certificate === undefined) return [];
-  const names = [...alternativeNames(certificate.subjectaltname ?? "")];
-  const of = (kind: string) => names.filter((name) => name.kind === kind).map(({ value }) => value);
+  const text = certificate.subjectaltname ?? "";
+  const entries = [...text.matchAll(ENTRY)];
+  // None counts if the text is not as expected. A quoted one holds what no name of ours has.
+  const isUnderstood = entries.map(([entry]) => entry).join("") === text;
+  const of = (wanted: string) =>
+    entries.flatMap(([, kind, value = ""]) => (isUnderstood && kind === wanted && !value.startsWith('"') ? value : []));
   const found = [...of("URI"), ...of("DNS")];
   const commonName: unknown = certificate.subject?.CN;
   return found.length > 0 || typeof commonName !== "string" || commonName === "" ? found : [commonName];
@@ -25,17 +29,4 @@ export function certificateHash(certificate: Buffer | undefined): string | undef
   return certificate === undefined
     ? undefined
     : createHash("sha256").update(new X509Certificate(certificate).raw).digest("hex");
-}
-
-/** Empty if the text is not as expected. */
-function alternativeNames(text: string): { kind: string; value: string }[] {
-  const names: { kind: string; value: string }[] = [];
-  ENTRY.lastIndex = 0;
-  let end = 0;
-  for (let match = ENTRY.exec(text); match !== null; match = ENTRY.exec(text)) {
-    end = ENTRY.lastIndex;
-    const [, kind = "", value = ""] = match;
-    if (!value.startsWith('"')) names.push({ kind, value }); // a quoted one holds what no name of ours has
-  }
-  return end === text.length ? names : [];
 }

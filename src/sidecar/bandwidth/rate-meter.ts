@@ -72,7 +72,7 @@ export class RateMeter {
       if (fastest - slowest > SPREAD * fastest) continue;
       // With those between them: if one was late, the next one is too fast.
       const between = windows.filter((window) => alike.includes(window));
-      return spanOf((between[0] ?? windows[0])?.begin as Mark, between.at(-1)?.end as Mark, true);
+      return spanOf(between[0]?.begin as Mark, between.at(-1)?.end as Mark, true);
     }
     return undefined;
   }

@@ -2,7 +2,8 @@
  * The tested node's end of tests: sends to nodes that it knows, one at a time, and measures by what they acknowledge.
  */
 import { randomBytes } from "node:crypto";
-import { createServer, type Server, type Socket } from "node:net";
+import { once } from "node:events";
+import { createServer, type Socket } from "node:net";
 import { CONNECTION_LIMITS, Connections } from "../../runtime/connections.js";
 import type { HostPort } from "../../runtime/settings.js";
 import { kbitBetween } from "./rate-meter.js";
@@ -43,24 +44,16 @@ const OCTETS_AT_ONCE = 256 * 1024;
 const MOST_LINES = 500;
 
 export class BandwidthSender {
-  readonly #server: Server;
+  readonly #server = createServer({ noDelay: true }, (socket) => this.#greet(socket));
   readonly #connections = new Connections(CONNECTION_LIMITS);
   #running: Running | undefined;
 
-  constructor(private readonly deps: SenderDeps) {
-    this.#server = createServer({ noDelay: true }, (socket) => this.#greet(socket));
-  }
+  constructor(private readonly deps: SenderDeps) {}
 
   /** Rejects with the system's error. */
   async listen({ host, port }: HostPort): Promise<void> {
-    await new Promise<void>((resolve, reject) => {
-      this.#server.once("error", reject);
-      this.#server.listen(port, host, () => {
-        this.#server.off("error", reject);
-        this.#server.on("error", () => {}); // of a connection that could not be accepted
-        resolve();
-      });
-    });
+    await once(this.#server.listen(port, host), "listening");
+    this.#server.on("error", () => {}); // of a connection that could not be accepted
   }
 
   async close(): Promise<void> {
@@ -100,14 +93,14 @@ export class BandwidthSender {
       socket.end(line({ no: "unknown" }));
       return undefined;
     }
-    const isSame =
-      this.#running?.tester === tester && this.#running.id === id && this.#running.sockets.size < CONNECTIONS;
-    const reason = isSame ? undefined : this.#running === undefined ? this.deps.refuse(tester) : "busy";
+    const running = this.#running;
+    const isSame = running?.tester === tester && running.id === id && running.sockets.size < CONNECTIONS;
+    const reason = running === undefined ? this.deps.refuse(tester) : isSame ? undefined : "busy";
     if (reason !== undefined) {
       socket.end(line({ no: reason }));
       return undefined;
     }
-    const test = isSame && this.#running !== undefined ? this.#running : this.#begin(tester, id);
+    const test = running ?? this.#begin(tester, id);
     test.sockets.add(socket);
     this.#connections.working(`${socket.remoteAddress ?? ""}:${String(socket.remotePort)}`); // until it closes
     socket.on("close", () => this.#end(test, undefined));

@@ -199,12 +199,9 @@ export class BandwidthTesting {
   }
 
   #budgetLeft(): number {
-    return this.deps.budgetOctets - this.#recentTransfers().reduce((sum, { octets }) => sum + octets, 0);
-  }
-
-  #recentTransfers(): Transfer[] {
     const nowMs = this.deps.clock.nowMs();
-    return this.#transfers.filter(({ atMs }) => nowMs - atMs < DAY_MS && isPast(atMs, nowMs));
+    const recent = this.#transfers.filter(({ atMs }) => nowMs - atMs < DAY_MS && isPast(atMs, nowMs));
+    return recent.reduce((left, { octets }) => left - octets, this.deps.budgetOctets);
   }
 
   #add(test: BandwidthTest): void {
