@@ -4,20 +4,28 @@
  * that each later start decides the same.
  */
 import { join } from "node:path";
-import type { SettingName, SidecarSettings } from "../../runtime/settings.js";
+import type { SidecarSettings } from "../../runtime/settings.js";
 import { readDocument, readPrivate, writeDocument } from "./atomic-file.js";
 import { BANDWIDTH_FILE } from "./bandwidth-file.js";
 import { SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
-/** The earlier default of --bandwidth-test-mb. */
-const TEST_MB = 2_000;
 
-/** What the host did by default, and still does. */
-interface Kept {
-  bandwidthTests: boolean;
-  traffic: boolean;
-}
+/** By their names in the file, which has whether the host did it by default, and still does. */
+const EARLIER_DEFAULTS = {
+  bandwidthTests: {
+    setting: "bandwidth-test-mb",
+    value: { bandwidthTestMb: 2_000 },
+    wasUsed: (stateDir: string) => readPrivate(join(stateDir, BANDWIDTH_FILE)) !== null,
+    notice: "this host goes on with bandwidth tests, which are now off by default: --bandwidth-test-mb 0 ends them",
+  },
+  traffic: {
+    setting: "traffic-meter",
+    value: { countTraffic: true },
+    wasUsed: (stateDir: string) => new SeriesFolder(stateDir, TRAFFIC_REPORTS).list().length > 0,
+    notice: "this host goes on counting traffic, which is now off by default: --traffic-meter off ends it",
+  },
+} as const;
 
 type Settings = Pick<SidecarSettings, "stateDir" | "defaults" | "bandwidthTestMb" | "countTraffic">;
 
@@ -26,45 +34,16 @@ export function withEarlierDefaults<S extends Settings>(
   settings: S,
   logger: { info(fields: object, message: string): void },
 ): S {
-  const { stateDir, defaults } = settings;
-  const stored = readKept(stateDir);
-  const before = stored ?? whatItDid(stateDir);
-  const stays = (did: boolean, name: SettingName): boolean => did && defaults.has(name);
-  const kept: Kept = {
-    bandwidthTests: stays(before.bandwidthTests, "bandwidth-test-mb"),
-    traffic: stays(before.traffic, "traffic-meter"),
-  };
-  if (stored?.bandwidthTests !== kept.bandwidthTests || stored.traffic !== kept.traffic) {
-    writeDocument(join(stateDir, EARLIER_DEFAULTS_FILE), kept);
-  }
-  if (stored === null) {
-    if (kept.bandwidthTests) {
-      logger.info(
-        {},
-        "this host goes on with bandwidth tests, which are now off by default: --bandwidth-test-mb 0 ends them",
-      );
-    }
-    if (kept.traffic)
-      logger.info({}, "this host goes on counting traffic, which is now off by default: --traffic-meter off ends it");
-  }
-  return {
-    ...settings,
-    ...(kept.bandwidthTests && { bandwidthTestMb: TEST_MB }),
-    ...(kept.traffic && { countTraffic: true }),
-  };
-}
-
-function whatItDid(stateDir: string): Kept {
-  return {
-    bandwidthTests: readPrivate(join(stateDir, BANDWIDTH_FILE)) !== null,
-    traffic: new SeriesFolder(stateDir, TRAFFIC_REPORTS).list().length > 0,
-  };
-}
-
-/** Null before the first start that asks, and if the file is not valid. */
-function readKept(stateDir: string): Kept | null {
-  return readDocument(join(stateDir, EARLIER_DEFAULTS_FILE), ({ bandwidthTests, traffic }) => ({
-    bandwidthTests: bandwidthTests === true,
-    traffic: traffic === true,
-  }));
+  const path = join(settings.stateDir, EARLIER_DEFAULTS_FILE);
+  // Null before the first start that asks, and if the file is not valid.
+  const stored = readDocument(path, (fields) => fields);
+  const all = Object.entries(EARLIER_DEFAULTS).map(([name, earlier]) => {
+    const did = stored === null ? earlier.wasUsed(settings.stateDir) : stored[name] === true;
+    return { name, did, stays: did && settings.defaults.has(earlier.setting), ...earlier };
+  });
+  if (stored === null || all.some(({ did, stays }) => did !== stays))
+    writeDocument(path, Object.fromEntries(all.map(({ name, stays }) => [name, stays])));
+  const kept = all.filter(({ stays }) => stays);
+  if (stored === null) for (const { notice } of kept) logger.info({}, notice);
+  return kept.reduce((before, { value }) => ({ ...before, ...value }), settings);
 }
