@@ -9,7 +9,7 @@ import { withoutUnknown } from "../without-unknown.js";
 import { BEACON, keyIn, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
 import { type Field, int, list, matching, message, type Of, optional, RecordError } from "../records/fields.js";
 import { isIncluded } from "../merkle.js";
-import { checkChain, type ChainVerdict } from "./proof-chain.js";
+import { checkChain } from "./proof-chain.js";
 import { PROOF, PROOF_AGGREGATE, type ProofAggregate, type ProofSegment } from "./proof-record.js";
 import type { Beacon } from "../records/record.js";
 import { verifyRotation, ROTATION, type Rotation } from "../records/rotation.js";
@@ -64,20 +64,7 @@ export function exactly<T>(field: Field<T>, content: unknown): T | undefined {
   }
 }
 
-export interface VerifiedChain {
-  last: Signed<ProofSegment>;
-  segments: number;
-  /** Hex, each in the order of its first segment. */
-  signers: readonly string[];
-  verdict: ChainVerdict & { ok: true };
-  /** Absent where the node had published no root with it yet; `position` of the segment that the root holds, from 1. */
-  root?: { aggregate: ProofAggregate; position: number };
-  /** What the node said of itself while it ran; absent where the file has them not. */
-  beacons?: readonly Beacon[];
-  decision?: ProvedDecision;
-  events: ProofSegment["events"];
-  spans: ProofSegment["spans"];
-}
+export type VerifiedChain = ReturnType<typeof verifyChain>;
 
 /** Why the job was placed here, by whoever's key signed it. */
 export interface ProvedDecision {
@@ -170,7 +157,7 @@ export function chainsIn(
   const file = exactly(PROOF_FILE, content);
   if (file === undefined) throw new Fault("file", "is not a proof file");
   if (file.chains.length === 0) throw new Fault("file", "holds no chain");
-  const { rotations, astray } = verifyRotations(file.rotations, trusted);
+  const { rotations, unreached } = verifyRotations(file.rotations, trusted);
   let before: string | undefined;
   const chains = eachChain(file.chains, (one) => {
     const verified = verifyChain(one, { trusted, rotations, verifyDecision });
@@ -180,18 +167,18 @@ export function chainsIn(
     before = allocation;
     return verified;
   });
-  if (astray !== undefined) throw new Fault("rotations", "it leads to none of the given keys", astray);
+  if (unreached !== undefined) throw new Fault("rotations", "it leads to none of the given keys", unreached);
   return chains;
 }
 
 /**
  * Only those are verified that a given key leads to, step by step: whoever has none of those keys costs nothing.
- * `astray`: the first of the others, from 1.
+ * `unreached`: the first of the others, from 1.
  */
 function verifyRotations(
   sealed: ProofFile["rotations"],
   trusted: ReadonlySet<string>,
-): { rotations: Rotation[]; astray: number | undefined } {
+): { rotations: Rotation[]; unreached: number | undefined } {
   if (sealed.length > MAX_ROTATIONS)
     throw new Fault("file", `holds ${String(sealed.length)} rotations; at most ${String(MAX_ROTATIONS)}`);
   const reached = new Set(trusted);
@@ -206,7 +193,7 @@ function verifyRotations(
   }
   for (;;) {
     const next = [...waiting].find(([, { ends }]) => ends.some((key) => reached.has(key)));
-    if (next === undefined) return { rotations, astray: waiting.keys().next().value };
+    if (next === undefined) return { rotations, unreached: waiting.keys().next().value };
     const [position, { ends, ...seals }] = next;
     const opened = verifyRotation(seals);
     if (!opened.ok) throw new Fault("rotations", `${opened.reason}: ${opened.detail}`, position);
@@ -226,10 +213,11 @@ interface Trust extends KeyTrust {
   verifyDecision: DecisionOpener;
 }
 
-type Speaker = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
+/** For which node, and after which of its starts. */
+type SignedFor = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
 
 /** A record of the chain's node, in base64. `steps`: of a wrong signature, and of a wrong key. */
-function open<R extends Speaker>(
+function open<R extends SignedFor>(
   purpose: Purpose<R>,
   sealed: string,
   trust: KeyTrust,
@@ -243,7 +231,7 @@ function open<R extends Speaker>(
   return one.signed;
 }
 
-function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, trust: Trust): VerifiedChain {
+function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, trust: Trust) {
   const opened = segments.map((sealed, i) => open(PROOF, sealed, trust, ["signature", "key"], i + 1));
   const verdict = checkChain(opened);
   if (!verdict.ok) throw new Fault("chain", verdict.detail, verdict.position);
@@ -251,12 +239,15 @@ function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, tr
   return withoutUnknown({
     last,
     segments: opened.length,
+    /** Hex, each in the order of its first segment. */
     signers: [...new Set(opened.map(({ key }) => key.hex))],
     verdict,
     events: opened.flatMap(({ record }) => record.events),
     spans: opened.flatMap(({ record }) => record.spans),
+    /** What the node said of itself while it ran; absent where the file has them not. */
     beacons: beacons && verifyBeacons(beacons, opened, trust),
     decision: decision === undefined ? undefined : verifyChoice(decision, last.record, trust),
+    /** Absent where the node had published no root with it yet; `position` of the segment that the root holds, from 1. */
     root: root && verifyRoot(root, opened, trust),
   });
 }
@@ -299,12 +290,12 @@ function verifyRoot(
   return { aggregate: record, position: at + 1 };
 }
 
-function isSameNode(a: Speaker, b: Speaker | undefined): boolean {
+function isSameNode(a: SignedFor, b: SignedFor | undefined): boolean {
   return a.node === b?.node && a.datacenter === b.datacenter;
 }
 
 /** A key speaks in its own epochs only: who holds a key that was given up cannot add to what came after it. */
-export function keyFaultOf({ record, key }: Signed<Speaker>, { trusted, rotations }: KeyTrust): string | undefined {
+export function keyFaultOf({ record, key }: Signed<SignedFor>, { trusted, rotations }: KeyTrust): string | undefined {
   const own = rotations.filter(({ node, datacenter }) => node === record.node && datacenter === record.datacenter);
   for (const start of trusted) {
     const before = keysBefore(start, own);

@@ -4,17 +4,16 @@ import { Command, Flags } from "@oclif/core";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import { projectRoot } from "../../dev/project-root.js";
 
-export const ACL_ROLES = ["sidecar", "placer", "reader", "operator", "network"] as const;
-export type AclRole = (typeof ACL_ROLES)[number];
-
 /** The templates of each role's policy, in nomad/acl/. */
-const TEMPLATES: Readonly<Record<AclRole, readonly string[]>> = {
+const TEMPLATES = {
   sidecar: ["consul-sidecar.hcl.tpl"],
   placer: ["consul-sidecar.hcl.tpl", "consul-placer.hcl.tpl"],
   reader: ["consul-reader.hcl.tpl"],
   operator: ["consul-reader.hcl.tpl", "consul-operator.hcl.tpl"],
   network: ["consul-network.hcl.tpl"],
-};
+} as const;
+export type AclRole = keyof typeof TEMPLATES;
+export const ACL_ROLES = Object.keys(TEMPLATES) as AclRole[];
 
 export default class AclRender extends Command {
   static override summary = "Print a Consul ACL policy.";

@@ -131,10 +131,6 @@ export function counterId({ kind, direction, address, port, other }: { [K in key
   return [kind, direction, address, port, other].join(" ");
 }
 
-export function isV6(counter: Counter): boolean {
-  return isIPv6(counter.address);
-}
-
 /** In the spelling that nft prints. */
 function canonical(address: string): string | undefined {
   const family = isIP(address);

@@ -4,7 +4,8 @@
  * programs cannot change it. Needs CAP_NET_ADMIN. See nft(8); tested with 1.0.6.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { type Counter, counterId, isV6, type SetKind } from "./counters.js";
+import { isIPv6 } from "node:net";
+import { type Counter, counterId, type SetKind } from "./counters.js";
 
 /** The fields that must match, in nft's syntax. ADDR is `ip` or `ip6`. */
 const SETS: Readonly<Record<`${SetKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>> = {
@@ -50,7 +51,7 @@ export class NftError extends Error {
 
 export class NftTable {
   #owner: ChildProcess | undefined;
-  #said = "";
+  #stderr = "";
 
   constructor(
     /** Of the table: letters, digits and _. */
@@ -65,7 +66,7 @@ export class NftTable {
   /** Resolves when the table exists, without elements. Rejects with NftError. */
   async open(signal: AbortSignal): Promise<void> {
     await this.close();
-    this.#said = "";
+    this.#stderr = "";
     const owner = spawn("nft", ["-i"], { env: this.#environment(), stdio: ["pipe", "ignore", "pipe"] });
     this.#owner = owner;
     const failed = new Promise<never>((_, reject) => {
@@ -77,9 +78,9 @@ export class NftTable {
     failed.catch(() => {});
     owner.stdin?.on("error", () => {}); // the process has ended, which `exit` reports
     owner.stderr?.setEncoding("utf8").on("data", (text: string) => {
-      this.#said = (this.#said + text).slice(-KEPT_ERROR_CHARS);
+      this.#stderr = (this.#stderr + text).slice(-KEPT_ERROR_CHARS);
     });
-    this.#tell(setUp(this.name));
+    this.#send(setUp(this.name));
     try {
       await Promise.race([failed, this.#untilThere(signal)]);
     } catch (error) {
@@ -101,15 +102,9 @@ export class NftTable {
       ["add", added],
     ] as const) {
       for (const set of new Set(counters.map(setOf))) {
-        const elements = counters.filter((counter) => setOf(counter) === set);
-        for (let at = 0; at < elements.length; at += BATCH) {
-          this.#tell([
-            `${verb} element inet ${this.name} ${set} { ${elements
-              .slice(at, at + BATCH)
-              .map(elementText)
-              .join(", ")} }`,
-          ]);
-        }
+        const elements = counters.filter((counter) => setOf(counter) === set).map(elementText);
+        for (let at = 0; at < elements.length; at += BATCH)
+          this.#send([`${verb} element inet ${this.name} ${set} { ${elements.slice(at, at + BATCH).join(", ")} }`]);
       }
     }
   }
@@ -125,7 +120,7 @@ export class NftTable {
     clearTimeout(timer);
   }
 
-  #tell(lines: readonly string[]): void {
+  #send(lines: readonly string[]): void {
     this.#owner?.stdin?.write(`${lines.join("\n")}\n`);
   }
 
@@ -133,7 +128,7 @@ export class NftTable {
     const until = performance.now() + TIMEOUT_MS;
     for (;;) {
       if ((await this.#list(signal)) !== undefined) return;
-      if (this.#said !== "" || signal.aborted) throw this.#refusal();
+      if (this.#stderr !== "" || signal.aborted) throw this.#refusal();
       if (performance.now() > until)
         throw new NftError("timeout", `nft did not create the table within ${String(TIMEOUT_MS)} ms`);
       await new Promise((resolve) => setTimeout(resolve, POLL_MS));
@@ -159,7 +154,7 @@ export class NftTable {
   }
 
   #refusal(): NftError {
-    const said = this.#said.replace(/\s+/g, " ").trim();
+    const said = this.#stderr.replace(/\s+/g, " ").trim();
     // nft says it several times over, in fragments.
     if (/not permitted/i.test(said)) return new NftError("permission", "this needs the capability CAP_NET_ADMIN");
     return new NftError("refused", `nft: ${said === "" ? "the process has ended, and its table is gone" : said}`);
@@ -193,7 +188,7 @@ function setUp(table: string): string[] {
 }
 
 function setOf(counter: Counter): string {
-  return `${counter.kind}_${counter.direction}${isV6(counter) ? "6" : ""}`;
+  return `${counter.kind}_${counter.direction}${isIPv6(counter.address) ? "6" : ""}`;
 }
 
 function elementText({ address, port, other }: Counter): string {

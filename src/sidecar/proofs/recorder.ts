@@ -17,7 +17,8 @@ export class ProofRecorder {
   readonly #folder: SeriesFolder<RunLog>;
   readonly #root: RootPublisher;
   readonly #chains = new Map<string, AllocationChain>();
-  readonly #told = new Map<string, string>();
+  /** By allocation, or by "" for all: the last error that was logged. */
+  readonly #logged = new Map<string, string>();
   /** By allocation: what its chain was told of. */
   readonly #carried = new Map<string, Traffic>();
 
@@ -37,7 +38,7 @@ export class ProofRecorder {
     await every(clock, this.shared.settings.proofIntervalMs, async () => {
       const signing = this.#signing;
       if (signing === undefined) return;
-      await this.#look(signal).catch((error: unknown) => this.#tell("", error, signal));
+      await this.#look(signal).catch((error: unknown) => this.#log("", error, signal));
       await this.#root.offer(signing, signal);
     })(signal);
     const signing = this.#signing;
@@ -62,7 +63,7 @@ export class ProofRecorder {
     if (nodeId === undefined) return;
     const { value: allocations } = await this.shared.agents.nomad.allocations(nodeId, { signal });
     const runs = allocations.flatMap((allocation) => runOf(allocation) ?? []);
-    this.#told.delete("");
+    this.#logged.delete("");
     const traffic = await this.traffic(signal);
     for (const run of runs) await this.#record(run, traffic.get(run.allocation), signal);
     const listed = new Set(runs.map(({ allocation }) => allocation));
@@ -106,7 +107,7 @@ export class ProofRecorder {
       this.#chains.set(allocation, chain);
       return chain;
     } catch (error) {
-      this.#tell(allocation, error);
+      this.#log(allocation, error);
       return undefined;
     }
   }
@@ -119,18 +120,18 @@ export class ProofRecorder {
       change();
       if (chain.newest !== before) metrics.proofGenerated.observe((clock.monoMs() - startedMs) / 1_000);
       if (chain.newest !== undefined) this.#root.take(allocation, chain.newest.hash);
-      this.#told.delete(allocation);
+      this.#logged.delete(allocation);
     } catch (error) {
       this.#chains.delete(allocation);
-      this.#tell(allocation, error);
+      this.#log(allocation, error);
     }
   }
 
   /** Once for each reason. */
-  #tell(allocation: string, error: unknown, signal?: AbortSignal): void {
+  #log(allocation: string, error: unknown, signal?: AbortSignal): void {
     const reason = error instanceof Error ? error.message : String(error);
-    if (signal?.aborted === true || this.#told.get(allocation) === reason) return;
-    this.#told.set(allocation, reason);
+    if (signal?.aborted === true || this.#logged.get(allocation) === reason) return;
+    this.#logged.set(allocation, reason);
     this.shared.base.logger.error(
       { reason, ...(allocation === "" ? {} : { allocation }) },
       "could not write run records",

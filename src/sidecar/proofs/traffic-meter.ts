@@ -122,7 +122,7 @@ export class TrafficMeter {
       const counts = this.#asked.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
       // Elements that the kernel does not have are added again.
       for (const id of this.#asked.keys()) if (!counts.has(id)) this.#asked.delete(id);
-      this.#tell(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
+      this.#report(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
     } catch (error) {
       if (!signal.aborted) this.#health.down(error);
       return;
@@ -130,7 +130,7 @@ export class TrafficMeter {
     this.#follow(own.address);
   }
 
-  #tell(added: readonly Added[], nowMs: number): void {
+  #report(added: readonly Added[], nowMs: number): void {
     const { metrics, logger } = this.shared.base;
     for (const { of, bytesIn, bytesOut } of added) {
       if (!("allocation" in of) || of.peer !== undefined) continue;

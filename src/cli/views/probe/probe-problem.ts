@@ -1,5 +1,6 @@
 /** Why nothing was measured, as far as this host and its sidecar can know, and what to do. */
-import type { LinkSummary } from "../../../beacon/quality/statistics.js";
+import type { ProbedHost } from "../../../api/messages/tables.js";
+import type { PingResult } from "../../../sidecar/probe/ping.js";
 import { ASKED_LIMITS } from "../../../sidecar/probe/probe-settings.js";
 import { printable } from "../../terminal/printable.js";
 import { counted } from "../../terminal/wording.js";
@@ -19,30 +20,17 @@ export interface ProbedTarget {
 }
 
 /** What the sidecar knows of the host, or why it did not send the probes. */
-export interface SidecarWord {
+export interface SidecarWord extends Partial<ProbedHost> {
   /** HOST:PORT. */
   at: string;
   /** As in proto/ibrl.proto; absent if it sent the probes, or if it did not answer. */
   refusal?: string;
   /** Why it did not answer, and what to do. */
   failure?: string;
-  node?: string;
-  address?: string;
-  /** Where the host's sidecar answers probes. */
-  port?: number;
-  /** Such as alive or failed; empty if it is not known. */
-  consulStatus?: string;
-  /** The host answered this sidecar before. */
-  isKnown?: boolean;
 }
 
-/** What a run found; src/sidecar/probe/ping.ts. */
-export interface ProbeFindings {
-  summary: LinkSummary;
-  maxUs?: number;
-  leftOut: number;
+export interface ProbeFindings extends Omit<PingResult, "refused"> {
   refused: Readonly<Record<string, number>>;
-  unreachable?: string;
   /** Absent if no sidecar was asked. */
   word?: SidecarWord;
 }
@@ -148,11 +136,7 @@ export function reasonOutside(host: string, { at, failure, refusal, node = "", p
 }
 
 /** Before the first probe to a host of the cluster: why it may not answer at once. */
-export function hostNotes({
-  node,
-  consulStatus,
-  isKnown,
-}: Required<Pick<SidecarWord, "node" | "consulStatus" | "isKnown">>): string[] {
+export function hostNotes({ node, consulStatus, isKnown }: ProbedHost): string[] {
   if (isDown(consulStatus)) return [reported(node, consulStatus)];
   return isKnown
     ? []
