@@ -57,7 +57,7 @@ async function reach(url: URL, signal: AbortSignal): Promise<void> {
   if (url.protocol === "http:" || url.protocol === "https:") {
     const response = await fetch(url, { signal, redirect: "manual" });
     await response.body?.cancel();
-    if (response.status >= 500) throw new Error(`${url.origin} answers ${String(response.status)}`);
+    if (response.status >= 500) throw new Error(`${url.origin} answers ${response.status}`);
     return;
   }
   const socket = createConnection({ host: url.hostname.replace(/^\[|\]$/g, ""), port: Number(url.port), signal });

@@ -135,7 +135,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
       {
         ...addresses,
         networkKey: Buffer.from(identity.publicKey).toString("hex"),
-        members: members.held.map(({ datacenter, nodes }) => `${datacenter}: ${String(nodes.length)}`),
+        members: members.held.map(({ datacenter, nodes }) => `${datacenter}: ${nodes.length}`),
         consul: consul.address,
       },
       "beacon network ready",

@@ -41,7 +41,7 @@ export class MemberLists {
           throw this.#wrong(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
         if (serial === before.serial && issuedAtMs === before.issuedAtMs) return before;
         if (serial <= before.serial)
-          throw this.#wrong(path, `has serial ${String(serial)}; the list that counts has ${String(before.serial)}`);
+          throw this.#wrong(path, `has serial ${serial}; the list that counts has ${before.serial}`);
         logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
         this.#logged.delete(path);
         return read;

@@ -139,7 +139,7 @@ export class MemberStore {
     if (sealedBeacon.length > BEACON.maxBytes || sealedAttestation.length > ATTESTATION.maxBytes) {
       return refuse(
         "oversized",
-        `${String(sealedBeacon.length)} and ${String(sealedAttestation.length)} bytes; at most ${String(BEACON.maxBytes)} and ${String(ATTESTATION.maxBytes)}`,
+        `${sealedBeacon.length} and ${sealedAttestation.length} bytes; at most ${BEACON.maxBytes} and ${ATTESTATION.maxBytes}`,
       );
     }
     const key = keyIn(BEACON, sealedBeacon);

@@ -35,7 +35,7 @@ export function queryCalls({
     QueryPolicy: async ({ policy: asked }) => {
       const policy = asked ?? new Uint8Array();
       if (policy.length > MAX_POLICY_BYTES)
-        throw new CallError(`the policy has ${String(policy.length)} bytes; at most ${String(MAX_POLICY_BYTES)}`);
+        throw new CallError(`the policy has ${policy.length} bytes; at most ${MAX_POLICY_BYTES}`);
       if (WASM_MAGIC.equals(policy.subarray(0, WASM_MAGIC.length)))
         throw new CallError("a beacon network does not run policy modules: send a policy file");
       const answer = await policies.ask(() => ({ policy, nodes: views(), identity, nowMs: clock.nowMs() }));
@@ -46,7 +46,7 @@ export function queryCalls({
       const file = sent ?? new Uint8Array();
       if (file.length > MAX_PROOF_BYTES) {
         onRefused("oversized");
-        throw new CallError(`oversized: ${String(file.length)} bytes; at most ${String(MAX_PROOF_BYTES)}`);
+        throw new CallError(`oversized: ${file.length} bytes; at most ${MAX_PROOF_BYTES}`);
       }
       const answer = await proofs.ask(() => ({ file, trusted: memberStore.admitted }));
       return { ...answer, beacon_registry_hash: registryHash(views()) };

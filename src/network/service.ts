@@ -60,10 +60,7 @@ export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDef
       for await (const statement of statements) {
         if (!share.tryTake(clock.monoMs())) {
           onRefused("flood");
-          throw new CallError(
-            `flood: more than ${String(STATEMENTS_PER_S)} statements a second`,
-            status.RESOURCE_EXHAUSTED,
-          );
+          throw new CallError(`flood: more than ${STATEMENTS_PER_S} statements a second`, status.RESOURCE_EXHAUSTED);
         }
         await tell(answerTo(statement));
       }

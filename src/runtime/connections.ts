@@ -39,7 +39,7 @@ export class Connections {
       return false;
     }
     const client = clientOf(remoteAddress);
-    const peer = `${remoteAddress}:${String(remotePort)}`;
+    const peer = `${remoteAddress}:${remotePort}`;
     this.#open.set(peer, { socket, client, working: 0 });
     this.#counts.set(client, this.#of(client) + 1);
     socket.once("close", () => this.#forget(peer, socket));

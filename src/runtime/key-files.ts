@@ -53,7 +53,7 @@ function keysIn(flag: string, path: string): string[] {
     const found = words.filter((word) => HEX_KEY.test(word));
     // Beside keys in PEM, a line without digits of a key is a name or another note.
     const isNote = lines !== text && !words.some((word) => /^[\da-f]{16,}$/i.test(word));
-    if (found.length === 0 && words.length > 0 && !isNote) throw refuse(`line ${String(i + 1)} of ${path}`);
+    if (found.length === 0 && words.length > 0 && !isNote) throw refuse(`line ${i + 1} of ${path}`);
     return found;
   });
   if (keys.length === 0) throw new SettingsError(flag, `${path} has no key`);
@@ -93,14 +93,14 @@ export interface KeyFile {
 /** Throws the system's error, or a RangeError that says what is wrong with the content. */
 export function readKeyFile(path: string): KeyFile {
   const { mode, size } = statSync(path);
-  if (size > 2 * MAX_KEY_BYTES + 16) throw new RangeError(`is longer than ${String(MAX_KEY_BYTES)} bytes`);
+  if (size > 2 * MAX_KEY_BYTES + 16) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);
   const content = readFileSync(path);
   const bytes = content.at(-1) === 0x0a ? content.subarray(0, content.at(-2) === 0x0d ? -2 : -1) : content;
   const text = content.toString("latin1");
   const isHex = text.startsWith("hex:");
   const key = isHex ? fromHex(text.slice(4).replace(/\s+/g, "")) : bytes;
   if (key.length === 0) throw new RangeError("is empty");
-  if (key.length > MAX_KEY_BYTES) throw new RangeError(`is longer than ${String(MAX_KEY_BYTES)} bytes`);
+  if (key.length > MAX_KEY_BYTES) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);
   return {
     key,
     exposed: process.platform !== "win32" && (mode & OTHERS) !== 0,

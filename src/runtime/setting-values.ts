@@ -105,7 +105,7 @@ export function numberOf(found: Found): number {
   const { min = 0, max = Number.MAX_SAFE_INTEGER } = spec;
   const parsed = /^\d+(\.\d+)?$/.test(value) ? Number(value) : Number.NaN;
   if (!(parsed >= min && parsed <= max))
-    throw new SettingsError(where, `${JSON.stringify(value)} is not a number from ${String(min)} to ${String(max)}`);
+    throw new SettingsError(where, `${JSON.stringify(value)} is not a number from ${min} to ${max}`);
   return parsed;
 }
 
@@ -154,7 +154,7 @@ export function durationOf(
 
 function durationText(ms: number): string {
   const [unit, size] = Object.entries(UNITS_MS).findLast(([, size]) => ms >= size && ms % size === 0) ?? ["ms", 1];
-  return `${String(ms / size)}${unit}`;
+  return `${ms / size}${unit}`;
 }
 
 export function listOf({ value, spec }: Found): readonly string[] {

@@ -23,7 +23,7 @@ export class BindError extends Error {
 }
 
 export function formatHostPort({ host, port }: HostPort): string {
-  return `${isIP(host) === 6 ? `[${host}]` : host}:${String(port)}`;
+  return `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
 }
 
 /**

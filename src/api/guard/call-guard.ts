@@ -84,7 +84,7 @@ export class CallGuard {
       // A status would wait behind unread answers, so the connection is closed instead.
       if (leaving > 0 || !isStream) timer = setTimeout(() => connections.cut(peer), callMs);
       else if (requestStream)
-        timer = setTimeout(() => end(status.DEADLINE_EXCEEDED, `no message for ${String(callMs / 1_000)} s`), callMs);
+        timer = setTimeout(() => end(status.DEADLINE_EXCEEDED, `no message for ${callMs / 1_000} s`), callMs);
     };
     const answering = () => {
       worked?.();
@@ -102,7 +102,7 @@ export class CallGuard {
         begin({
           onReceiveMessage: (message, next) => {
             if (isStream && !share.tryTake(clock.monoMs()))
-              return end(status.RESOURCE_EXHAUSTED, `more than ${String(perS)} messages a second on one stream`);
+              return end(status.RESOURCE_EXHAUSTED, `more than ${perS} messages a second on one stream`);
             moved();
             deliver = () => next(message);
             proceed();

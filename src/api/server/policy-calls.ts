@@ -52,7 +52,7 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
     FindServices: async ({ names }, { signal }) => {
       const asked = (names ?? []).map((name) => matching("names", name, SERVICE_RULE));
       if (asked.length > MAX_SERVICES)
-        throw new CallError(`names: at most ${String(MAX_SERVICES)} are allowed, not ${String(asked.length)}`);
+        throw new CallError(`names: at most ${MAX_SERVICES} are allowed, not ${asked.length}`);
       const found = await service.services(asked, { signal });
       return { services: [...found].map(([name, nodes]) => ({ name, nodes: [...nodes] })) };
     },

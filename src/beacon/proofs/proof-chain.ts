@@ -68,7 +68,7 @@ export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainVerd
     return {
       ok: false,
       position: 1,
-      detail: `begins with segment ${String(index)}; the node kept them from ${String(final.record.keptFrom)} on`,
+      detail: `begins with segment ${index}; the node kept them from ${final.record.keptFrom} on`,
     };
   }
   return {
@@ -87,16 +87,14 @@ function firstFault(record: ProofSegment): string | undefined {
 
 function faultAfter(before: Signed<ProofSegment>, { record }: Signed<ProofSegment>): string | undefined {
   const last = before.record;
-  if (record.index !== last.index + 1) return `segment ${String(record.index)} stands after ${String(last.index)}`;
+  if (record.index !== last.index + 1) return `segment ${record.index} stands after ${last.index}`;
   if (record.previousHash !== before.hash)
-    return `names ${String(record.previousHash)} as the one before; that is ${before.hash}`;
+    return `names ${record.previousHash} as the one before; that is ${before.hash}`;
   if (last.ended !== "") return "a segment follows the one that ended the allocation";
-  if (record.fromMs !== endOf(last))
-    return `starts at ${String(record.fromMs)}; the one before ended at ${String(endOf(last))}`;
-  if (record.epoch < last.epoch) return `epoch ${String(record.epoch)} is older than ${String(last.epoch)}`;
-  if (record.keptFrom < last.keptFrom) return `what was pruned is kept again, from ${String(record.keptFrom)} on`;
-  if (record.jobVersion < last.jobVersion)
-    return `job version ${String(record.jobVersion)} is older than ${String(last.jobVersion)}`;
+  if (record.fromMs !== endOf(last)) return `starts at ${record.fromMs}; the one before ended at ${endOf(last)}`;
+  if (record.epoch < last.epoch) return `epoch ${record.epoch} is older than ${last.epoch}`;
+  if (record.keptFrom < last.keptFrom) return `what was pruned is kept again, from ${record.keptFrom} on`;
+  if (record.jobVersion < last.jobVersion) return `job version ${record.jobVersion} is older than ${last.jobVersion}`;
   if (record.jobVersion === last.jobVersion && record.jobHash !== last.jobHash)
     return "another job has the same version";
   const other = SUBJECT.find((field) => record[field] !== last[field]);

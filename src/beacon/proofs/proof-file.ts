@@ -180,7 +180,7 @@ function verifyRotations(
   trusted: ReadonlySet<string>,
 ): { rotations: Rotation[]; unreached: number | undefined } {
   if (sealed.length > MAX_ROTATIONS)
-    throw new Fault("file", `holds ${String(sealed.length)} rotations; at most ${String(MAX_ROTATIONS)}`);
+    throw new Fault("file", `holds ${sealed.length} rotations; at most ${MAX_ROTATIONS}`);
   const reached = new Set(trusted);
   const rotations: Rotation[] = [];
   const waiting = new Map<number, { byOld: Buffer; byNew: Buffer; ends: string[] }>();
@@ -271,7 +271,7 @@ function verifyBeacons(beacons: readonly string[], opened: readonly Signed<Proof
     return record;
   });
   if (said.length === named.length) return said;
-  throw new Fault("beacon", `the chain names ${String(named.length)} beacons`, said.length + 1);
+  throw new Fault("beacon", `the chain names ${named.length} beacons`, said.length + 1);
 }
 
 /** The root holds one of the segments; it was the newest when the root was signed. */
@@ -305,9 +305,9 @@ export function keyFaultOf({ record, key }: Signed<SignedFor>, { trusted, rotati
     const step = (from: number) => own.find(({ oldKey, newKey }) => oldKey === line[from] && newKey === line[from + 1]);
     const [into, out] = [step(at - 1), step(at)];
     if (into !== undefined && record.epoch < into.epoch)
-      return `key ${key.hex} spoke from epoch ${String(into.epoch)} on; this is ${String(record.epoch)}`;
+      return `key ${key.hex} spoke from epoch ${into.epoch} on; this is ${record.epoch}`;
     if (out !== undefined && record.epoch >= out.epoch)
-      return `key ${key.hex} was given up at epoch ${String(out.epoch)}; this is ${String(record.epoch)}`;
+      return `key ${key.hex} was given up at epoch ${out.epoch}; this is ${record.epoch}`;
     return undefined;
   }
   return `signed by key ${key.hex}, which is none of the given keys, nor one before or after them`;

@@ -91,7 +91,7 @@ export function mergeProofs(
       const at =
         verdict.chain === undefined
           ? ""
-          : ` (chain ${String(verdict.chain)}${verdict.position === undefined ? "" : `, entry ${String(verdict.position)}`})`;
+          : ` (chain ${verdict.chain}${verdict.position === undefined ? "" : `, entry ${verdict.position}`})`;
       throw new MergeError("unverified", `${name} does not verify: ${verdict.step}${at}: ${verdict.detail}`);
     }
     const { chains, rotations } = exactly(PROOF_FILE, content) as ProofFile;
@@ -132,9 +132,9 @@ export function extractProof(content: unknown, workload: string): MergedProofs {
   const found = merged.proofs.filter(({ allocation }) => workload.length >= 8 && allocation.startsWith(workload));
   const [proof] = found;
   if (proof === undefined)
-    throw new MergeError("no-proof", `no allocation ${workload} among the ${String(merged.proofs.length)} of the file`);
+    throw new MergeError("no-proof", `no allocation ${workload} among the ${merged.proofs.length} of the file`);
   if (found.length > 1)
-    throw new MergeError("ambiguous", `${workload} is the beginning of ${String(found.length)} allocation IDs`);
+    throw new MergeError("ambiguous", `${workload} is the beginning of ${found.length} allocation IDs`);
   if (!isUnder(proof, merged.aggregate))
     throw new MergeError("damaged-proof", `allocation ${proof.allocation} does not stand under the root of its file`);
   return { ...merged, proofs: [proof] };
@@ -163,7 +163,7 @@ export function verifyMerged(
       if (before !== undefined && (before.allocation >= allocation || before.index >= proof.index))
         throw new Fault("aggregate", `allocation ${allocation} stands after ${before.allocation}`);
       if (isUnder(proof, aggregate)) return chain;
-      const place = `number ${String(proof.index)} of the ${String(aggregate.count)}`;
+      const place = `number ${proof.index} of the ${aggregate.count}`;
       throw new Fault("aggregate", `is not ${place} under root ${aggregate.root}`);
     });
     return { aggregate, chains };
@@ -171,10 +171,7 @@ export function verifyMerged(
 }
 
 export function leafOf(file: ProofFile, index: number, count: number): Uint8Array {
-  return createHash("sha256")
-    .update(`${String(index)} ${String(count)}\n`)
-    .update(proofFileText(file))
-    .digest();
+  return createHash("sha256").update(`${index} ${count}\n`).update(proofFileText(file)).digest();
 }
 
 function isUnder(

@@ -111,7 +111,7 @@ function checkSegment({ index, previousHash, keptFrom, fromMs, spans }: ProofSeg
     throw new RecordError("previous", "stands in every segment but the first");
   let atMs = fromMs;
   for (const { endMs, traffic: carried } of spans) {
-    if (endMs <= atMs) throw new RecordError("spans.end_ms", `${String(endMs)} is not after ${String(atMs)}`);
+    if (endMs <= atMs) throw new RecordError("spans.end_ms", `${endMs} is not after ${atMs}`);
     if ((carried?.meteredMs ?? 0) > endMs - atMs) throw new RecordError("spans.metered_ms", "is more than the span");
     atMs = endMs;
   }

@@ -121,7 +121,7 @@ export function isClosed({
 
 /** Of a node's statement among its others: in KV, and on its disk. */
 export function statementName({ periodStartMs, part }: Pick<UsageStatement, "periodStartMs" | "part">): string {
-  return `${String(periodStartMs)}-${String(part)}`;
+  return `${periodStartMs}-${part}`;
 }
 
 export function periodStartIn(name: string): number {

@@ -177,7 +177,7 @@ function verdictOf(peer: Carried, seen: Seen | undefined, meteredMs: number): Pe
 }
 
 function witnessOf(key: string, { periodStartMs, periodMs }: Period): string {
-  return `${key} ${String(periodStartMs)} ${String(periodMs)}`;
+  return `${key} ${periodStartMs} ${periodMs}`;
 }
 
 function isNear(a: number, b: number): boolean {

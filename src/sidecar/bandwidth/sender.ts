@@ -102,7 +102,7 @@ export class BandwidthSender {
     }
     const test = running ?? this.#begin(tester, id);
     test.sockets.add(socket);
-    this.#connections.working(`${socket.remoteAddress ?? ""}:${String(socket.remotePort)}`); // until it closes
+    this.#connections.working(`${socket.remoteAddress ?? ""}:${socket.remotePort}`); // until it closes
     socket.on("close", () => this.#end(test, undefined));
     socket.write(line({ go: true }));
     const octets = randomBytes(OCTETS_AT_ONCE);

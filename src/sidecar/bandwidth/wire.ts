@@ -20,9 +20,7 @@ const DOMAIN = "hypercore-ibrl bandwidth test v1";
 const MOST_CHARACTERS = 512;
 
 export function macOf(key: Uint8Array, salt: string, id: number): string {
-  return createHmac("sha256", key)
-    .update(`${DOMAIN} ${salt} ${String(id)}`)
-    .digest("hex");
+  return createHmac("sha256", key).update(`${DOMAIN} ${salt} ${id}`).digest("hex");
 }
 
 export function isMacOf(mac: unknown, key: Uint8Array, salt: string, id: number): boolean {
@@ -43,8 +41,7 @@ export class Lines {
   read(octets: Uint8Array): { message: Message; length: number } | undefined {
     const end = octets.indexOf(10);
     this.#held += Buffer.from(end === -1 ? octets : octets.subarray(0, end)).toString("latin1");
-    if (this.#held.length > MOST_CHARACTERS)
-      throw new RangeError(`a line of more than ${String(MOST_CHARACTERS)} characters`);
+    if (this.#held.length > MOST_CHARACTERS) throw new RangeError(`a line of more than ${MOST_CHARACTERS} characters`);
     if (end === -1) return undefined;
     const line = this.#held;
     this.#held = "";

@@ -143,7 +143,7 @@ export function readPrivate(path: string, fs: FileSystem = nodeFs): string | nul
       throw new StateError(
         "owner",
         path,
-        `belongs to uid ${String(stat.uid)}, not to uid ${String(uid)}, which runs this`,
+        `belongs to uid ${stat.uid}, not to uid ${uid}, which runs this`,
         RUN_AS_OWNER,
       );
     }

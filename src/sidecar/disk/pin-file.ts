@@ -64,7 +64,7 @@ export class PinFile {
   #stampNow(): string | undefined {
     try {
       const { ino, mtimeMs, size } = this.fs.lstatSync(join(this.stateDir, PIN_FILE));
-      return `${String(ino)} ${String(mtimeMs)} ${String(size)}`;
+      return `${ino} ${mtimeMs} ${size}`;
     } catch {
       return undefined;
     }

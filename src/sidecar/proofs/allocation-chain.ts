@@ -56,8 +56,7 @@ export class AllocationChain {
     if (kept === null) return;
     const opened = kept.segments.map((sealed) => openOwn(RUN_LOGS, sealed, trust));
     const verdict = checkChain(opened);
-    if (!verdict.ok)
-      throw new Error(`segment ${String(verdict.position)} of ${String(opened.length)}: ${verdict.detail}`);
+    if (!verdict.ok) throw new Error(`segment ${verdict.position} of ${opened.length}: ${verdict.detail}`);
     [this.#log, this.#last] = [kept, opened.at(-1)];
     this.#named = opened.map(({ record }) => record.beaconHash);
   }

@@ -80,7 +80,7 @@ function createTraffic(deps: Deps): TrafficMeter {
     isDefaultPrice: () =>
       self.newest?.beacon.record.isDefaultPrice === true && self.newest.state.record.prices === undefined,
     periodMs: settings.usagePeriodMs,
-    partsOf: (start) => folder.list().filter((name) => name.startsWith(`${String(start)}-`)).length,
+    partsOf: (start) => folder.list().filter((name) => name.startsWith(`${start}-`)).length,
     last,
     write: (statement) => {
       publisher.take(statement);

@@ -130,7 +130,7 @@ export class NftTable {
       if ((await this.#list(signal)) !== undefined) return;
       if (this.#stderr !== "" || signal.aborted) throw this.#refusal();
       if (performance.now() > until)
-        throw new NftError("timeout", `nft did not create the table within ${String(TIMEOUT_MS)} ms`);
+        throw new NftError("timeout", `nft did not create the table within ${TIMEOUT_MS} ms`);
       await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
   }

@@ -191,7 +191,7 @@ function carry(to: Carried, { bytesIn, bytesOut }: Carried): void {
 }
 
 function rowId({ allocation, priceMicroUsdPerGb }: Pick<UsageRow, "allocation" | "priceMicroUsdPerGb">): string {
-  return `${allocation} ${String(priceMicroUsdPerGb)}`;
+  return `${allocation} ${priceMicroUsdPerGb}`;
 }
 
 function seenId({ key, allocation }: Pick<UsageSeen, "key" | "allocation">): string {
