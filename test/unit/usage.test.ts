@@ -2,8 +2,11 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { jest } from "@jest/globals";
+import { Config } from "@oclif/core";
 import { brokenLinks, statementsInFile } from "../../src/cli/local/usage-statements.js";
-import { timeGiven } from "../../src/commands/cluster/usage.js";
+import ClusterUsage, { timeGiven } from "../../src/commands/cluster/usage.js";
+import { projectRoot } from "../../src/dev/project-root.js";
 import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../src/cli/views/work/usage.js";
 import { bytesText } from "../../src/cli/terminal/wording.js";
 import type { Signed } from "../../src/beacon/records/envelope.js";
@@ -229,3 +232,19 @@ test.each([
   [12_345_678, "12.3 MB"],
   [999_000_000_000, "999 GB"],
 ])("%d bytes are %s", (bytes, text) => expect(bytesText(bytes)).toBe(text));
+
+test("beside a CSV, the name of a report that is not used cannot control the terminal", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "ibrl-usage-"));
+  try {
+    const path = join(folder, "\u001b[2J.json");
+    writeFileSync(path, JSON.stringify({ statements: [{ sealed: "" }], rotations: [] }));
+    const argv = ["--from", path, "--trust", keyOf(own), "--csv", "-o", join(folder, "usage.csv")];
+    const command = new ClusterUsage(argv, await Config.load(projectRoot()));
+    const logged = jest.spyOn(command, "logToStderr").mockImplementation(() => {});
+    await command.run();
+    expect(logged.mock.calls).toEqual([[expect.stringMatching(/^not used: [ -~]*\\u001b\[2J\.json: [ -~]*$/)]]);
+  } finally {
+    process.exitCode = 0;
+    rmSync(folder, { recursive: true });
+  }
+});

@@ -10,7 +10,14 @@ import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
 import { withSource } from "../../cli/sources/source.js";
 import { statementsInFile, statementsInFolder, statementsOf } from "../../cli/local/usage-statements.js";
 import { safeJson } from "../../cli/terminal/printable.js";
-import { type Dimension, DIMENSIONS, usageCsv, usageDocument, usageTable } from "../../cli/views/work/usage.js";
+import {
+  type Dimension,
+  DIMENSIONS,
+  rejectedLine,
+  usageCsv,
+  usageDocument,
+  usageTable,
+} from "../../cli/views/work/usage.js";
 
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
@@ -99,7 +106,7 @@ export default class ClusterUsage extends PlainCommand {
     if (flags.output !== undefined) await writeFile(flags.output, text);
     else if (!this.jsonEnabled()) process.stdout.write(text);
     if (flags.csv || flags.output !== undefined)
-      for (const { name, reason } of document.rejected) this.logToStderr(`not used: ${name}: ${reason}`);
+      for (const report of document.rejected) this.logToStderr(rejectedLine(report));
     return flags.output === undefined ? document : undefined;
   }
 }

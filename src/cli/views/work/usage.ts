@@ -148,11 +148,15 @@ export function usageTable({ rows, total, by, rejected, broken }: UsageDocument,
     rows.length === 0
       ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
       : withNotes(layOut(COLUMNS, all, options, hidden)),
-    ...rejected.map(({ name, reason }) => printable(`not used: ${name}: ${reason}`)),
+    ...rejected.map(rejectedLine),
     ...broken.map(({ node, period }) =>
       printable(`${node}: the report of ${period} does not follow the one before it. A report was replaced.`),
     ),
   ].join("\n");
+}
+
+export function rejectedLine({ name, reason }: ReadStatements["rejected"][number]): string {
+  return printable(`not used: ${name}: ${reason}`);
 }
 
 /** Beside the columns of the place. */
