@@ -6,7 +6,7 @@ import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../src/beacon/records/record.js";
 import { receive, type TestOrder, type TestResult } from "../../src/sidecar/bandwidth/receive.js";
-import { BandwidthSender, type SentTest } from "../../src/sidecar/bandwidth/sender.js";
+import { BandwidthSender, type SenderDeps, type SentTest } from "../../src/sidecar/bandwidth/sender.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
 import { BandwidthTesting, type TestingDeps } from "../../src/sidecar/bandwidth/testing.js";
 import { QuietHours } from "../../src/sidecar/bandwidth/quiet-hours.js";
@@ -289,6 +289,32 @@ describe("when to test", () => {
     },
     DAYS_MS,
   );
+
+  test("what a tester took before it broke off counts for the budget after a restart too", async () => {
+    const ends: SenderDeps[] = [];
+    let kept: TestingDeps["kept"] | undefined;
+    const { pass, stop } = testing({
+      observed: () => [],
+      sender: (end) => (ends.push(end), { listen: async () => {}, close: async () => {} }),
+      keep: (all) => (kept = all),
+    });
+    await pass(10_000);
+    expect(ends[0]?.refuse(FRIEND)).toBeUndefined();
+    ends[0]?.ended(9e7, undefined);
+    await stop();
+    expect(kept?.transfers).toMatchObject([{ octets: 9e7 }]);
+  });
+
+  test("and so does what a test received before the sidecar stopped", async () => {
+    let kept: TestingDeps["kept"] | undefined;
+    const { pass, stop } = testing({
+      receive: (_, until) => once(until, "abort").then(() => ({ ok: false, octets: 9e7, reason: "stopped" })),
+      keep: (all) => (kept = all),
+    });
+    await pass(300_000);
+    await stop();
+    expect(kept?.transfers).toMatchObject([{ octets: 9e7 }]);
+  });
 
   test(
     "a node that takes no part in tests has refused nobody",

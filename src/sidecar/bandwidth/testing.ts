@@ -142,7 +142,7 @@ export class BandwidthTesting {
       signal,
     );
     this.#end(result.octets);
-    if (signal.aborted) return;
+    if (signal.aborted) return this.#keep();
     metrics.bandwidthTest("received", result.octets);
     if (result.ok)
       logger.debug(
@@ -170,7 +170,7 @@ export class BandwidthTesting {
     const peer = known(result?.tester ?? "");
     metrics.bandwidthTest("sent", octets);
     logger.debug({ node: peer?.name ?? "", octets }, "a node measured what this one can send");
-    if (result === undefined || peer === undefined) return;
+    if (result === undefined || peer === undefined) return this.#keep();
     const { id, kbit, isSteady } = result;
     this.#add({ id, peer: peer.name, endedAtMs: clock.nowMs(), kbit, isSteady, hasSent: true });
   }
