@@ -39,11 +39,12 @@ export class MemberLists {
         const { datacenter, serial, issuedAtMs, nodes } = read;
         if (datacenter !== before.datacenter)
           throw this.#wrong(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
-        if (serial === before.serial && issuedAtMs === before.issuedAtMs) return before;
-        if (serial <= before.serial)
+        const isSame = serial === before.serial && issuedAtMs === before.issuedAtMs;
+        if (!isSame && serial <= before.serial)
           throw this.#wrong(path, `has serial ${serial}; the list that counts has ${before.serial}`);
-        logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
         this.#logged.delete(path);
+        if (isSame) return before;
+        logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
         return read;
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);

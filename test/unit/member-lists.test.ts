@@ -72,6 +72,16 @@ test.each<[string, () => void, RegExp]>([
   expect([members.look(), serial(members)]).toEqual([true, 7]);
 });
 
+test("a file that is gone a second time is said again, also if the same list was back in between", () => {
+  put();
+  const members = lists();
+  for (const change of [() => rmSync(path()), put, () => rmSync(path())]) {
+    change();
+    members.look();
+  }
+  expect(logged).toEqual([expect.stringMatching(/does not exist/), expect.stringMatching(/does not exist/)]);
+});
+
 test("a list that comes to its end while the server runs names nobody any more", () => {
   put({ expiresAtMs: NOW_MS + 1_000 });
   const members = lists();
