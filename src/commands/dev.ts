@@ -131,8 +131,11 @@ export default class Dev extends Command {
   }
 
   async #disturb(name: string, how: keyof typeof DISTURBANCES): Promise<void> {
-    this.log(`${name} is ${how} until you press Ctrl-C`);
-    await untilEnded((signal) => disturbNode(name, how, DEV_FOLDER_PREFIX, signal));
+    await untilEnded((signal) => {
+      const disturbing = disturbNode(name, how, DEV_FOLDER_PREFIX, signal);
+      this.log(`${name} is ${how} until you press Ctrl-C`);
+      return disturbing;
+    });
   }
 
   /** How to call this program in the printed commands: a path if it runs from a clone. */

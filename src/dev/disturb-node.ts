@@ -1,6 +1,7 @@
 /** What can be done to a node of a running local cluster, to see what happens. */
 import { basename, join } from "node:path";
 import { systemClock } from "../runtime/clock.js";
+import { every } from "../runtime/loops.js";
 import { DevError } from "./dev-error.js";
 import { taskPids } from "./agents/nomad-leftovers.js";
 import { pidsWithVariable, signalIfAlive } from "./agents/process-identity.js";
@@ -29,9 +30,9 @@ export const DISTURBANCES = { slow: { stopMs: 100, runMs: 25 }, lossy: { stopMs:
 
 /**
  * Lets the node's sidecar stand still again and again, until the signal aborts: the others wait for its answers, as on
- * an overloaded host, or lose them. Throws as findNode, and if the sidecar does not run.
+ * an overloaded host, or lose them. Throws at once: as findNode, and if the sidecar does not run.
  */
-export async function disturbNode(
+export function disturbNode(
   node: string,
   how: keyof typeof DISTURBANCES,
   prefix: string,
@@ -42,12 +43,11 @@ export async function disturbNode(
   if (pids.length === 0) throw new DevError("bad-option", `The sidecar of ${basename(folder)} does not run`);
   const { stopMs, runMs } = DISTURBANCES[how];
   const send = (name: "SIGSTOP" | "SIGCONT"): void => pids.forEach((pid) => signalIfAlive(pid, name));
-  while (!signal.aborted) {
+  return every(systemClock, runMs, async () => {
     send("SIGSTOP");
     await systemClock.sleep(stopMs, signal);
     send("SIGCONT");
-    await systemClock.sleep(runMs, signal);
-  }
+  })(signal);
 }
 
 /**

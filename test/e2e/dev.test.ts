@@ -141,3 +141,9 @@ test(
   },
   TEST_MS,
 );
+
+test.each(["--kill", "--slow", "--lossy"])("%s of a node that no cluster has says only that", async (flag) => {
+  const { code, stdout, stderr } = await runCli(["dev", flag, "no-such-node"]);
+  expect([code, stdout]).toEqual([2, ""]);
+  expect(stderr).toContain("None of your running local clusters has a node");
+});
