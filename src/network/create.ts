@@ -1,6 +1,6 @@
 /**
- * This sidecar as a member of the beacon network of --beacon-endpoint, put together. The connection is opened again after
- * a failure, and never delays local work.
+ * This sidecar as a member of a beacon network, the federation between clusters (--beacon-endpoint), put together. The
+ * connection is opened again after a failure, and never delays local work.
  */
 import type { NodeView } from "../beacon/trust/node-view.js";
 import { every } from "../runtime/loops.js";

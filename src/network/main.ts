@@ -75,7 +75,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     "reason",
     NETWORK_REFUSALS,
   );
-  scraped("hypercore_ibrl_network_nodes", "Nodes whose beacon is within its validity.", [], function () {
+  scraped("hypercore_ibrl_network_nodes", "Nodes whose record is within its validity.", [], function () {
     this.set(memberStore.list().members.length);
   });
   const calls = counter(

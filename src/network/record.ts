@@ -1,7 +1,7 @@
 /**
- * The records of a beacon network, the federation between clusters: the statements of its nodes, and the Merkle root
- * over all of them, which the network signs. A leaf is the SHA-256 of two hashes: that of the signed beacon, and that of
- * the signed attestation. Pure.
+ * The records of a beacon network, the federation between clusters. A node's statement is its short signed record (the
+ * beacon) with an attestation that it is fresh. The network signs the Merkle root over all statements. A leaf is the
+ * SHA-256 of two hashes: that of the signed beacon, and that of the signed attestation. Pure.
  */
 import { createHash, type KeyObject } from "node:crypto";
 import { ibrl } from "../proto/messages.js";

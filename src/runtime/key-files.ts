@@ -1,6 +1,7 @@
 /**
- * Keys that flags name. Public keys are hex digits or files. A file has one key on each line, as 64 hex digits with or
- * without a name beside them, or in PEM (`identity export`). `#` begins a comment.
+ * Keys that flags name: public keys, and the shared key of probes. Public keys are hex digits or files. A file has one
+ * key on each line, as 64 hex digits with or without a name beside them, or in PEM (`identity export`). `#` begins a
+ * comment.
  */
 import { createPublicKey } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";

@@ -299,7 +299,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a beacon network is configured."),
     networkStatements: counter(
       "hypercore_ibrl_beacon_statements_total",
-      "Beacons of this node that the beacon network accepted.",
+      "Records of this node that the beacon network accepted.",
     ),
     networkRefused: counter(
       "hypercore_ibrl_beacon_listed_refused_total",

@@ -1,4 +1,4 @@
-/** Conflicting signed records on this node's disk, for `hypercore trust evidence`. */
+/** Evidence on this node's disk: signed records that contradict each other, for `hypercore trust evidence`. */
 import { join } from "node:path";
 import { type Evidence, evidenceDocument, readEvidenceDocument } from "../../beacon/trust/evidence.js";
 import { readDocument, writeDocument } from "./atomic-file.js";

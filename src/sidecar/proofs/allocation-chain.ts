@@ -1,6 +1,6 @@
 /**
- * The run log of one allocation: samples and events become signed segments. Unsigned data is only in memory. If the
- * sidecar is killed, the log continues from its last segment, with a gap.
+ * The run records of one allocation, in the code its chain or run log: samples and events become signed segments.
+ * Unsigned data is only in memory. If the sidecar is killed, the log continues from its last segment, with a gap.
  */
 import { createHash } from "node:crypto";
 import type { Signed } from "../../beacon/records/envelope.js";
