@@ -24,18 +24,16 @@ export function createBandwidth({
   probe,
   proofs,
 }: Shared & { probe: Probe; proofs: Proofs }) {
-  const { clock, random, metrics, logger } = base;
   const { health } = agents.sources;
   const { port, peers, prober } = probe.pairs;
   const isOn = settings.bandwidthTestMb > 0;
-  const uplink = new Uplink({ interfaces: readInterfaces, traffic: proofs.traffic, clock });
+  const uplink = new Uplink({ interfaces: readInterfaces, traffic: proofs.traffic, clock: base.clock });
   const capacityKbit = (): number | undefined => {
     const own = self.newest?.state.record;
     return own === undefined ? undefined : ownCapacityOf(own)?.kbit;
   };
   const testing = new BandwidthTesting({
-    clock,
-    random,
+    ...base,
     self,
     receive,
     uplink,
@@ -54,8 +52,6 @@ export function createBandwidth({
     keep: (all) => writeBandwidthTests(settings.stateDir, all),
     port: health("port for bandwidth tests"),
     disk: health("bandwidth tests on disk"),
-    metrics,
-    logger,
   });
   return {
     uplink,

@@ -3,14 +3,12 @@
  * one test at a time. Its results go into the signed state. The transfer itself is in receive.ts and sender.ts, and who
  * is tested when in schedule.ts.
  */
-import type { Logger } from "pino";
 import { TESTS_KEPT_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isPast, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
-import type { Clock } from "../../runtime/clock.js";
+import type { Base } from "../../runtime/base.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";
-import type { Metrics } from "../../runtime/metrics.js";
 import type { HostPort } from "../../runtime/settings.js";
 import type { KeptTests, Transfer } from "../disk/bandwidth-file.js";
 import type { ProbePeer } from "../probe/known-peers.js";
@@ -21,9 +19,7 @@ import { DAY_MS, TestSchedule } from "./schedule.js";
 import type { BandwidthSender, SenderDeps, SentTest } from "./sender.js";
 import { WHOLE_MS } from "./wire.js";
 
-export interface TestingDeps {
-  clock: Clock;
-  random: () => number;
+export interface TestingDeps extends Pick<Base, "clock" | "random" | "metrics" | "logger"> {
   self: Pick<Self, "key">;
   receive: typeof receive;
   sender(deps: SenderDeps): Pick<BandwidthSender, "listen" | "close">;
@@ -51,8 +47,6 @@ export interface TestingDeps {
   /** Where other nodes can test this one, and where the results are kept. */
   port: Pick<HealthLog, "ended">;
   disk: Pick<HealthLog, "ended">;
-  metrics: Pick<Metrics, "bandwidthTest">;
-  logger: Pick<Logger, "debug">;
 }
 
 const LOOK_MS = 10_000;
@@ -69,8 +63,7 @@ export class BandwidthTesting {
   readonly #schedule: TestSchedule;
   #tests: readonly BandwidthTest[];
   #transfers: readonly Transfer[];
-  #sender: ReturnType<TestingDeps["sender"]> | undefined;
-  #boundTo: HostPort | undefined;
+  #listening: { at: HostPort; sender: ReturnType<TestingDeps["sender"]> } | undefined;
   #isBusy = false;
 
   constructor(private readonly deps: TestingDeps) {
@@ -99,14 +92,14 @@ export class BandwidthTesting {
       if (recentKbit !== undefined) this.#quiet.note(clock.nowMs(), recentKbit);
       await this.#testNext(signal);
     })(signal);
-    await this.#sender?.close();
+    await this.#listening?.sender.close();
   }
 
   /** Follows the port of the probes to another address. Tries again later if it fails. */
   async #open(at: HostPort): Promise<void> {
-    if (this.#sender !== undefined && this.#boundTo?.host === at.host && this.#boundTo.port === at.port) return;
-    await this.#sender?.close();
-    this.#sender = undefined;
+    if (this.#listening?.at.host === at.host && this.#listening.at.port === at.port) return;
+    await this.#listening?.sender.close();
+    this.#listening = undefined;
     const { known, port } = this.deps;
     const sender = this.deps.sender({
       keyOf: (publicKey) => known(publicKey)?.keys?.incoming,
@@ -119,8 +112,7 @@ export class BandwidthTesting {
     });
     try {
       await sender.listen(at);
-      this.#sender = sender;
-      this.#boundTo = at;
+      this.#listening = { at, sender };
       port.ended(undefined);
     } catch (error) {
       port.ended(error);
