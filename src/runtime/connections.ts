@@ -30,10 +30,6 @@ export class Connections {
     private readonly onDropped: () => void = () => {},
   ) {}
 
-  get size(): number {
-    return this.#open.size;
-  }
-
   /** False: refused and closed. */
   admit(socket: Socket): boolean {
     const { remoteAddress, remotePort } = socket;
@@ -43,7 +39,7 @@ export class Connections {
       return false;
     }
     const client = clientOf(remoteAddress);
-    const peer = `${remoteAddress}:${String(remotePort)}`;
+    const peer = `${remoteAddress}:${remotePort}`;
     this.#open.set(peer, { socket, client, working: 0 });
     this.#counts.set(client, this.#of(client) + 1);
     socket.once("close", () => this.#forget(peer, socket));

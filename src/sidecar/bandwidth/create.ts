@@ -1,28 +1,17 @@
 /** Bandwidth, put together: what this node sends, and what it and others can send. */
 import { ownCapacityOf } from "../../beacon/quality/capacity.js";
-import type { BandwidthTest } from "../../beacon/records/record.js";
-import type { Base } from "../../runtime/base.js";
 import type { Loops } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
 import { readBandwidthTests, writeBandwidthTests } from "../disk/bandwidth-file.js";
 import { readInterfaces } from "../measure/interfaces.js";
 import { Uplink } from "../measure/uplink.js";
 import type { Probe } from "../probe/create.js";
 import type { Proofs } from "../proofs/create.js";
-import type { Self } from "../self.js";
+import type { Shared } from "../proofs/shared.js";
 import { receive } from "./receive.js";
 import { BandwidthSender } from "./sender.js";
 import { BandwidthTesting } from "./testing.js";
 
-export interface Bandwidth {
-  uplink: Uplink;
-  /** What other nodes measured of this one; undefined: unknown. */
-  capacityKbit: () => number | undefined;
-  /** For the signed state. */
-  tests: () => readonly BandwidthTest[];
-  loops: Loops;
-}
+export type Bandwidth = ReturnType<typeof createBandwidth>;
 
 const MB = 1_000_000;
 
@@ -34,26 +23,17 @@ export function createBandwidth({
   self,
   probe,
   proofs,
-}: {
-  settings: SidecarSettings;
-  base: Base;
-  agents: Agents;
-  self: Self;
-  probe: Probe;
-  proofs: Pick<Proofs, "traffic">;
-}): Bandwidth {
-  const { clock, random, metrics, logger } = base;
+}: Shared & { probe: Probe; proofs: Proofs }) {
   const { health } = agents.sources;
   const { port, peers, prober } = probe.pairs;
   const isOn = settings.bandwidthTestMb > 0;
-  const uplink = new Uplink({ interfaces: readInterfaces, traffic: proofs.traffic, clock });
+  const uplink = new Uplink({ interfaces: readInterfaces, traffic: proofs.traffic, clock: base.clock });
   const capacityKbit = (): number | undefined => {
     const own = self.newest?.state.record;
     return own === undefined ? undefined : ownCapacityOf(own)?.kbit;
   };
   const testing = new BandwidthTesting({
-    clock,
-    random,
+    ...base,
     self,
     receive,
     uplink,
@@ -72,13 +52,13 @@ export function createBandwidth({
     keep: (all) => writeBandwidthTests(settings.stateDir, all),
     port: health("port for bandwidth tests"),
     disk: health("bandwidth tests on disk"),
-    metrics,
-    logger,
   });
   return {
     uplink,
+    /** What other nodes measured of this one; undefined: unknown. */
     capacityKbit,
+    /** For the signed state. */
     tests: () => (isOn ? testing.tests() : []), // without its own tests, nobody counts a test that it does not take part in
-    loops: { "bandwidth tests": isOn ? (until) => testing.run(until) : undefined },
+    loops: { "bandwidth tests": isOn ? (until) => testing.run(until) : undefined } satisfies Loops,
   };
 }
