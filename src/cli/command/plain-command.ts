@@ -2,7 +2,7 @@
  * What every command has except sidecar, beacon serve and dev: exit codes as in failure.ts, text made safe for a
  * terminal, and arguments that can also be flags.
  */
-import { writeFile } from "node:fs/promises";
+import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { Command, type Interfaces } from "@oclif/core";
 import { messageOf, pathOf, SettingsError } from "../../agents/typed-text.js";
@@ -42,9 +42,9 @@ export abstract class PlainCommand extends Command {
   }
 
   /** Writes to the file, or to standard output if there is none. `what`: for the message. */
-  protected async save(text: string, path: string | undefined, what: string): Promise<void> {
+  protected save(text: string, path: string | undefined, what: string): void {
     if (path === undefined) return void process.stdout.write(text);
-    await writeFile(path, text);
+    writeFileSync(path, text); // node:fs/promises would add 2 ms to the start of every command
     this.log(`Saved ${what} to ${path}`);
   }
 

@@ -22,6 +22,6 @@ export default class ProofExport extends StateCommand {
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ProofExport);
     const { file, found } = this.withFolder(flags, (stateDir) => exportProofs(stateDir, args.workload));
-    await this.save(proofFileText(file), flags.output, `the run records of ${counted(found.length, "allocation")}`);
+    this.save(proofFileText(file), flags.output, `the run records of ${counted(found.length, "allocation")}`);
   }
 }

@@ -14,6 +14,6 @@ export default class TrustExport extends PlainCommand {
     const { flags } = await this.parse(TrustExport);
     const { datacenter, readAtMs, servedSha256, ...trusted } = await readRecords(flags);
     const text = `${JSON.stringify(exportOf(trusted, { datacenter, readAtMs, servedSha256 }), undefined, 1)}\n`;
-    await this.save(text, flags.output, `${trusted.states.length} records`);
+    this.save(text, flags.output, `${trusted.states.length} records`);
   }
 }
