@@ -1,37 +1,20 @@
 /**
- * How a field of a policy file is described. The parser (read-fields.ts), the JSON Schema (policy-schema.ts) and the
- * type of the parsed value are made from it.
+ * The kinds of fields that a policy file has. The parser (read-fields.ts), the JSON Schema (policy-schema.ts) and the
+ * type of the parsed value are made from them.
  */
 
 interface Described {
   help: string;
   required?: true;
 }
-export interface TextSpec extends Described {
-  kind: "text";
-  maxLength: number;
-  empty?: true;
-  /** `means`: the pattern in words. */
-  pattern?: { source: string; means: string };
+export interface ValueSpec<T> extends Described {
+  kind: "value";
+  /** What is valid: in words, in keywords of JSON Schema, and as a check. */
+  means: string;
+  schema: object;
+  fits: (value: unknown) => value is T;
 }
-export interface ChoiceSpec extends Described {
-  kind: "choice";
-  choices: readonly string[];
-}
-export interface NumberSpec extends Described {
-  kind: "number";
-  /** In words: "milliseconds". */
-  unit: string;
-  min: number;
-  max?: number;
-  /** The minimum itself is not valid. */
-  above?: true;
-  whole?: true;
-}
-export interface FlagSpec extends Described {
-  kind: "flag";
-}
-export interface ListSpec extends Described {
+interface ListSpec extends Described {
   kind: "list";
   of: FieldSpec;
   maxItems: number;
@@ -40,51 +23,101 @@ export interface ListSpec extends Described {
 export interface ObjectSpec extends Described {
   kind: "object";
   fields: Readonly<Record<string, FieldSpec>>;
+  /** Exactly one of these fields must be there. */
   oneOf?: readonly string[];
 }
-export type FieldSpec = TextSpec | ChoiceSpec | NumberSpec | FlagSpec | ListSpec | ObjectSpec;
+export type FieldSpec = ValueSpec<unknown> | ListSpec | ObjectSpec;
 
-type ValueOf<S> = S extends { kind: "text" }
-  ? string
-  : S extends { kind: "choice"; choices: readonly (infer C)[] }
-    ? C
-    : S extends { kind: "number" }
-      ? number
-      : S extends { kind: "flag" }
-        ? boolean
-        : S extends { kind: "list"; of: infer I }
-          ? readonly ValueOf<I>[]
-          : S extends { kind: "object"; fields: infer F }
-            ? FieldsOf<F>
-            : never;
+type ValueOf<S> =
+  S extends ValueSpec<infer T>
+    ? T
+    : S extends { of: infer I }
+      ? readonly ValueOf<I>[]
+      : S extends { fields: infer F }
+        ? FieldsOf<F>
+        : never;
 
 /** Type of a parsed object with these fields. */
 export type FieldsOf<F> = { [K in keyof F as F[K] extends { required: true } ? K : never]: ValueOf<F[K]> } & {
   [K in keyof F as F[K] extends { required: true } ? never : K]?: ValueOf<F[K]> | undefined;
 };
 
-/** What is valid, in words: completes "Use …". */
-export function expected(spec: FieldSpec): string {
-  switch (spec.kind) {
-    case "text":
-      return spec.pattern === undefined
-        ? `a text of ${spec.empty === true ? "0" : "1"} to ${String(spec.maxLength)} characters`
-        : spec.pattern.means;
-    case "choice":
-      return spec.choices.map((choice) => JSON.stringify(choice)).join(" or ");
-    case "flag":
-      return "true or false";
-    case "list":
-      return `a list of at most ${String(spec.maxItems)} entries, each ${expected(spec.of)}`;
-    case "object":
-      return `an object with ${Object.keys(spec.fields).join(", ")}`;
-    case "number":
-      return numberExpected(spec);
-  }
+/** `means`: the pattern in words. */
+export function text(
+  help: string,
+  { min = 1, max, pattern, means }: { min?: number; max: number; pattern?: RegExp; means?: string },
+): ValueSpec<string> {
+  return {
+    kind: "value",
+    help,
+    means: means ?? `a text of ${min} to ${max} characters`,
+    schema: { type: "string", minLength: min, maxLength: max, ...(pattern && { pattern: pattern.source }) },
+    fits: (value): value is string =>
+      typeof value === "string" && value.length >= min && value.length <= max && pattern?.test(value) !== false,
+  };
 }
 
-function numberExpected({ unit, min, max, above, whole }: NumberSpec): string {
-  const from =
-    above === true ? `more than ${String(min)}` : max === undefined ? `${String(min)} or more` : `from ${String(min)}`;
-  return `${whole === true ? "a whole number" : "a number"} (${unit}), ${from}${max === undefined ? "" : `${above === true ? " and at most" : " to"} ${String(max)}`}`;
+export function choice<const T extends string>(help: string, choices: readonly T[]): ValueSpec<T> {
+  return {
+    kind: "value",
+    help,
+    means: choices.map((each) => JSON.stringify(each)).join(" or "),
+    schema: { type: "string", enum: choices },
+    fits: (value): value is T => choices.some((each) => each === value),
+  };
+}
+
+export function flag(help: string): ValueSpec<boolean> {
+  return {
+    kind: "value",
+    help,
+    means: "true or false",
+    schema: { type: "boolean" },
+    fits: (value) => typeof value === "boolean",
+  };
+}
+
+/** `unit`: in words, such as "milliseconds". `above`: the minimum itself is not valid. */
+export function number(
+  unit: string,
+  help: string,
+  { min = 0, max, above, whole }: { min?: number; max?: number; above?: true; whole?: true } = {},
+): ValueSpec<number> {
+  const from = above ? `more than ${min}` : max === undefined ? `${min} or more` : `from ${min}`;
+  const to = max === undefined ? "" : ` ${above ? "and at most" : "to"} ${max}`;
+  const maximum = max ?? Number.MAX_SAFE_INTEGER; // JSON.parse gives Infinity for 1e999
+  return {
+    kind: "value",
+    help,
+    means: `a ${whole ? "whole " : ""}number (${unit}), ${from}${to}`,
+    schema: { type: whole ? "integer" : "number", [above ? "exclusiveMinimum" : "minimum"]: min, maximum },
+    fits: (value): value is number =>
+      typeof value === "number" &&
+      (above ? value > min : value >= min) &&
+      value <= maximum &&
+      (!whole || Number.isInteger(value)),
+  };
+}
+
+export function list<Item extends FieldSpec>(help: string, maxItems: number, of: Item) {
+  return { kind: "list", help, maxItems, of } as const;
+}
+
+/** No entry may be there twice. */
+export function isUnique({ of, repeats }: ListSpec): boolean {
+  return of.kind !== "object" && repeats !== true;
+}
+
+export function object<Fields extends ObjectSpec["fields"]>(help: string, fields: Fields) {
+  return { kind: "object", help, fields } as const;
+}
+
+export function required<Spec extends FieldSpec>(spec: Spec) {
+  return { ...spec, required: true } as const;
+}
+
+/** What is valid, in words: completes "Use …". */
+export function expected(spec: FieldSpec): string {
+  if (spec.kind === "list") return `a list of at most ${spec.maxItems} entries, each ${expected(spec.of)}`;
+  return spec.kind === "object" ? `an object with ${Object.keys(spec.fields).join(", ")}` : spec.means;
 }

@@ -3,112 +3,80 @@
  * docs/reference/policy-fields.md are made from them. VERSION_1 is the file of Vistara Hypercore, which has no
  * `version`. Packet loss is in percent, as it was there. What the fields mean for a node is in rules.ts and scoring.ts.
  */
-import type { ChoiceSpec, FieldsOf, FlagSpec, NumberSpec } from "./field-spec.js";
+import { NAME_RULE } from "../../beacon/records/fields.js";
+import { choice, type FieldsOf, flag, list, number, object, required, text } from "./field-spec.js";
 import { LIMIT_NAMES } from "./values.js";
 
-const MAX_NAME = 64;
-/** A policy is stored in KV under its name. */
-export const POLICY_NAME = "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$";
-const CAPABILITY = {
-  source: "^[a-z0-9][a-z0-9._-]{0,31}$",
-  means: 'a capability\'s name, such as "vm": lower-case letters, digits, . _ -',
-};
-const NODE = { source: "^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$", means: "a Consul name: letters, digits, . _ -" };
-const JOB = {
-  source: "^[^*\\s]{1,127}\\*?$",
-  means: 'a Nomad job ID, or its beginning followed by *, such as "web-*"',
-};
-
-/** From 0 on, if `more` says nothing else. */
-const number = <const More extends Partial<NumberSpec>>(unit: string, help: string, more = {} as More) => ({
-  kind: "number" as const,
-  unit,
-  min: 0,
-  help,
-  ...more,
-});
 const ms = (help: string) => number("milliseconds", help);
-const usd = (help: string) => number("US dollars for 10^9 bytes", help);
 const percent = (help: string) => number("percent", help, { max: 100 });
 const ratio = (help: string) => number("a score", help, { max: 1 });
-const count = (help: string) => number("a count", help, { whole: true });
+const count = (help: string, range?: { min?: number; max: number }) =>
+  number("a count", help, { whole: true, ...range });
 const seconds = (help: string) => number("seconds", help, { max: 86_400 });
 const weight = (of: string) => number("a weight", `Weight of ${of}.`, { max: 1_000_000 });
-const flag = (help: string) => ({ kind: "flag", help }) as const satisfies FlagSpec;
-const handling = (of: string) =>
-  ({ kind: "choice", choices: ["reject", "neutral"], help: `If ${of} unknown.` }) as const satisfies ChoiceSpec;
+const handling = (of: string) => choice(`If ${of} unknown.`, ["reject", "neutral"]);
 const range = (what: string, unit: string) =>
-  ({
-    kind: "object",
-    help: `Values of ${what} that score 1 and 0. Default: those of the best and the worst candidate.`,
-    fields: {
-      best: number(unit, "This value and better ones score 1.", { required: true }),
-      worst: number(unit, "This value and worse ones score 0.", { required: true }),
-    },
-  }) as const;
+  object(`Values of ${what} that score 1 and 0. Default: those of the best and the worst candidate.`, {
+    best: required(number(unit, "This value and better ones score 1.")),
+    worst: required(number(unit, "This value and worse ones score 0.")),
+  });
+const consulName = (help: string) =>
+  text(help, { max: 128, pattern: NAME_RULE, means: "a Consul name: letters, digits, . _ -" });
 
-const name = { kind: "text", maxLength: MAX_NAME, required: true, help: "Name of the policy." } as const;
-const description = { kind: "text", maxLength: 1_024, empty: true, help: "What the policy is for." } as const;
-const mode = {
-  kind: "choice",
-  choices: ["enforce", "permissive"],
-  required: true,
-  help: "If a node breaks a rule: enforce never chooses it, permissive ranks it after all others.",
-} as const;
-const capabilities = {
-  kind: "list",
-  maxItems: 64,
-  of: { kind: "text", maxLength: 32, pattern: CAPABILITY, help: "A capability." },
-  help: "The node must have all of them.",
-} as const;
-const jobs = {
-  kind: "list",
-  maxItems: 16,
-  of: { kind: "text", maxLength: 128, pattern: JOB, help: "A job." },
-  help: "Jobs whose allocations count. Default: the workload's own job.",
-} as const;
+type TextLimits = Parameters<typeof text>[1];
+const name = (limits: TextLimits) => required(text("Name of the policy.", limits));
+const description = (max: number) => text("What the policy is for.", { min: 0, max });
+const capabilities = (limits: TextLimits) => list("The node must have all of them.", 64, text("A capability.", limits));
+const mode = required(
+  choice("If a node breaks a rule: enforce never chooses it, permissive ranks it after all others.", [
+    "enforce",
+    "permissive",
+  ]),
+);
+const jobs = list(
+  "Jobs whose allocations count. Default: the workload's own job.",
+  16,
+  text("A job.", {
+    max: 128,
+    pattern: /^[^*\s]{1,127}\*?$/,
+    means: 'a Nomad job ID, or its beginning followed by *, such as "web-*"',
+  }),
+);
+const max_latency_ms = ms("Highest host latency.");
+const max_packet_loss = percent("Highest packet loss.");
+const max_queue_depth = count("Longest queue.");
+const max_price_per_gb = number("US dollars for 10^9 bytes", "Highest price.");
+const min_reputation_score = ratio("Lowest reputation.");
 
 /** Zero means no limit. If all weights are zero, each is 0.25. */
 export const VERSION_1 = {
-  name: { ...name, maxLength: 1_024 },
-  description: { ...description, maxLength: 65_536 },
+  name: name({ max: 1_024 }),
+  description: description(65_536),
   mode,
-  rules: {
-    kind: "object",
-    help: "Limits, inclusive. Absent or zero means no limit.",
-    fields: {
-      required_capabilities: {
-        ...capabilities,
-        repeats: true,
-        of: { kind: "text", maxLength: 128, help: "A capability." },
-      },
-      max_latency_ms: ms("Highest host latency."),
-      max_price_per_gb: usd("Highest price."),
-      min_reputation_score: ratio("Lowest reputation."),
-      max_queue_depth: count("Longest queue."),
-      max_packet_loss: percent("Highest packet loss."),
-      max_jitter_ms: ms("Highest jitter."),
-      prefer_low_latency: flag("If scores are equal, the lower latency comes first."),
-      prefer_low_price: flag("If scores are equal, the lower price comes first."),
-      prefer_high_reputation: flag("If scores are equal, the higher reputation comes first."),
-    },
-  },
-  scoring: {
-    kind: "object",
-    help: "Weights of Vistara Hypercore's formula.",
-    fields: {
-      latency_weight: weight("max(0, 1 - latency_ms/200)"),
-      price_weight: weight("max(0, 1 - price)"),
-      reputation_weight: weight("the reputation"),
-      queue_weight: weight("max(0, 1 - queue/100)"),
-    },
-  },
-} as const;
+  rules: object("Limits, inclusive. Absent or zero means no limit.", {
+    required_capabilities: { ...capabilities({ max: 128 }), repeats: true },
+    max_latency_ms,
+    max_price_per_gb,
+    min_reputation_score,
+    max_queue_depth,
+    max_packet_loss,
+    max_jitter_ms: ms("Highest jitter."),
+    prefer_low_latency: flag("If scores are equal, the lower latency comes first."),
+    prefer_low_price: flag("If scores are equal, the lower price comes first."),
+    prefer_high_reputation: flag("If scores are equal, the higher reputation comes first."),
+  }),
+  scoring: object("Weights of Vistara Hypercore's formula.", {
+    latency_weight: weight("max(0, 1 - latency_ms/200)"),
+    price_weight: weight("max(0, 1 - price)"),
+    reputation_weight: weight("the reputation"),
+    queue_weight: weight("max(0, 1 - queue/100)"),
+  }),
+};
 
 /** Without required_capabilities, which always applies. */
 const RANKING_RULES = [...LIMIT_NAMES, "budget", "links", "anti_affinity", "spread"] as const;
 
-export const PREFERENCES = [
+const PREFERENCES = [
   "low_latency",
   "low_price",
   "high_reputation",
@@ -121,39 +89,37 @@ export const PREFERENCES = [
 ] as const;
 
 export const VERSION_2 = {
-  $schema: { kind: "text", maxLength: 1_024, help: "Location of the JSON Schema, for editors." },
-  version: number("the version of the file", "Must be 2.", { min: 2, max: 2, whole: true, required: true }),
-  name: { ...name, pattern: { source: POLICY_NAME, means: "a name of 1 to 64 letters, digits, . _ -" } },
-  description,
-  tags: {
-    kind: "list",
-    maxItems: 16,
-    of: { kind: "text", maxLength: 64, help: "A tag." },
-    help: "Shown with the policy if it is the cluster's.",
-  },
+  $schema: text("Location of the JSON Schema, for editors.", { max: 1_024 }),
+  version: required(number("the version of the file", "Must be 2.", { min: 2, max: 2, whole: true })),
+  // A policy is stored in KV under its name.
+  name: name({
+    max: 64,
+    pattern: /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/,
+    means: "a name of 1 to 64 letters, digits, . _ -",
+  }),
+  description: description(1_024),
+  tags: list("Shown with the policy if it is the cluster's.", 16, text("A tag.", { max: 64 })),
   mode,
   verified_only: flag(
     "Choose only nodes whose signed record was verified. Default: true in enforce, false in permissive.",
   ),
-  federated: {
-    kind: "choice",
-    choices: ["refuse", "use"],
-    help: "Nodes of other clusters, from the beacon network: refuse never chooses them (the default), use treats them as verified.",
-  },
-  disputed: {
-    kind: "choice",
-    choices: ["reject", "unknown", "accept"],
-    help: "If the two hosts of a link contradict each other: reject breaks the link rule, unknown treats the link as unknown (the default), accept uses the worse measurement.",
-  },
-  reputation: {
-    kind: "choice",
-    choices: ["observed", "declared"],
-    help: "Which reputation counts: observed by others (the default), or declared by the node itself.",
-  },
-  unknown: {
-    kind: "object",
-    help: "If a value is unknown: reject breaks the rule and scores 0 (the default in enforce; not for the reputation, as long as no node can have one), neutral passes the rule and scores 0.5 (the default in permissive).",
-    fields: {
+  federated: choice(
+    "Nodes of other clusters, from the beacon network: refuse never chooses them (the default), use treats them as verified.",
+    ["refuse", "use"],
+  ),
+  disputed: choice(
+    "If the two hosts of a link contradict each other: reject breaks the link rule, " +
+      "unknown treats the link as unknown (the default), accept uses the worse measurement.",
+    ["reject", "unknown", "accept"],
+  ),
+  reputation: choice("Which reputation counts: observed by others (the default), or declared by the node itself.", [
+    "observed",
+    "declared",
+  ]),
+  unknown: object(
+    "If a value is unknown: reject breaks the rule and scores 0 (the default in enforce; not for the reputation, " +
+      "as long as no node can have one), neutral passes the rule and scores 0.5 (the default in permissive).",
+    {
       latency: handling("the latency is"),
       jitter: handling("the jitter is"),
       packet_loss: handling("the packet loss is"),
@@ -165,114 +131,76 @@ export const VERSION_2 = {
       link: handling("a link is"),
       workloads: handling("the node's workloads are"),
     },
-  },
-  traffic: {
-    kind: "list",
-    maxItems: 8,
-    help: "Where the workload's traffic goes, for nodes whose price depends on that. Default: each node's price without a destination.",
-    of: {
-      kind: "object",
-      help: "A part of the traffic.",
+  ),
+  traffic: list(
+    "Where the workload's traffic goes, for nodes whose price depends on that. Default: each node's price without a destination.",
+    8,
+    {
+      ...object("A part of the traffic.", {
+        to: choice("Out of the cluster.", ["internet", "other-datacenter"]),
+        service: consulName("A Consul service; its cheapest node counts."),
+        node: consulName("A Consul node."),
+        share: required(
+          number("a share", "Of the traffic, compared with the other parts.", { above: true, max: 1_000_000 }),
+        ),
+      }),
       oneOf: ["to", "service", "node"],
-      fields: {
-        to: { kind: "choice", choices: ["internet", "other-datacenter"], help: "Out of the cluster." },
-        service: { kind: "text", maxLength: 128, pattern: NODE, help: "A Consul service; its cheapest node counts." },
-        node: { kind: "text", maxLength: 128, pattern: NODE, help: "A Consul node." },
-        share: number("a share", "Of the traffic, compared with the other parts.", {
-          above: true,
-          max: 1_000_000,
-          required: true,
-        }),
-      },
     },
-  },
-  rules: {
-    kind: "object",
-    help: "Limits, inclusive. Absent means no limit.",
-    fields: {
-      required_capabilities: capabilities,
-      max_latency_ms: ms("Highest host latency."),
-      max_jitter_ms: ms("Highest host jitter."),
-      max_packet_loss: percent("Highest packet loss."),
-      max_queue_depth: count("Longest queue."),
-      max_price_per_gb: usd("Highest price."),
-      min_reputation_score: ratio("Lowest reputation."),
-      min_bandwidth_mbit: number(
-        "Mbit/s",
-        "Lowest free bandwidth for outgoing traffic. It counts when a workload is placed, not while it runs.",
+  ),
+  rules: object("Limits, inclusive. Absent means no limit.", {
+    required_capabilities: capabilities({
+      max: 32,
+      pattern: /^[a-z0-9][a-z0-9._-]{0,31}$/,
+      means: 'a capability\'s name, such as "vm": lower-case letters, digits, . _ -',
+    }),
+    max_latency_ms,
+    max_jitter_ms: ms("Highest host jitter."),
+    max_packet_loss,
+    max_queue_depth,
+    max_price_per_gb,
+    min_reputation_score,
+    min_bandwidth_mbit: number(
+      "Mbit/s",
+      "Lowest free bandwidth for outgoing traffic. It counts when a workload is placed, not while it runs.",
+    ),
+    max_disputed_links: count("How many of the node's links may be disputed."),
+    budget: object("Limit for the price of the expected traffic.", {
+      expected_gb: required(number("10^9 bytes", "Traffic that the workload will send.", { above: true, max: 1e9 })),
+      max_usd: required(number("US dollars", "Highest cost of this traffic.", { max: 1e9 })),
+    }),
+    links: list("Choose nodes near other nodes or services.", 8, {
+      ...object("The link to a node, or to the nearest node of a service.", {
+        node: consulName("A Consul node."),
+        service: consulName("A Consul service; its nearest node counts."),
+        max_latency_ms: ms("Highest round trip (p50)."),
+        max_packet_loss: percent("Highest loss of round trips."),
+      }),
+      oneOf: ["node", "service"],
+    }),
+    anti_affinity: object("Do not choose a node or datacenter where one of these jobs runs already.", {
+      by: choice("What is avoided: the same node, or the same datacenter. Default: node.", ["node", "datacenter"]),
+      jobs,
+    }),
+    spread: object("Spread copies over groups of nodes.", {
+      by: required(
+        choice("A group is a node, a datacenter, or the nodes within nearer_than_ms of each other.", [
+          "node",
+          "datacenter",
+          "link",
+        ]),
       ),
-      max_disputed_links: count("How many of the node's links may be disputed."),
-      budget: {
-        kind: "object",
-        help: "Limit for the price of the expected traffic.",
-        fields: {
-          expected_gb: number("10^9 bytes", "Traffic that the workload will send.", {
-            above: true,
-            max: 1e9,
-            required: true,
-          }),
-          max_usd: number("US dollars", "Highest cost of this traffic.", { max: 1e9, required: true }),
-        },
-      },
-      links: {
-        kind: "list",
-        maxItems: 8,
-        help: "Choose nodes near other nodes or services.",
-        of: {
-          kind: "object",
-          help: "The link to a node, or to the nearest node of a service.",
-          oneOf: ["node", "service"],
-          fields: {
-            node: { kind: "text", maxLength: 128, pattern: NODE, help: "A Consul node." },
-            service: {
-              kind: "text",
-              maxLength: 128,
-              pattern: NODE,
-              help: "A Consul service; its nearest node counts.",
-            },
-            max_latency_ms: ms("Highest round trip (p50)."),
-            max_packet_loss: percent("Highest loss of round trips."),
-          },
-        },
-      },
-      anti_affinity: {
-        kind: "object",
-        help: "Do not choose a node or datacenter where one of these jobs runs already.",
-        fields: {
-          by: {
-            kind: "choice",
-            choices: ["node", "datacenter"],
-            help: "What is avoided: the same node, or the same datacenter. Default: node.",
-          },
-          jobs,
-        },
-      },
-      spread: {
-        kind: "object",
-        help: "Spread copies over groups of nodes.",
-        fields: {
-          by: {
-            kind: "choice",
-            choices: ["node", "datacenter", "link"],
-            required: true,
-            help: "A group is a node, a datacenter, or the nodes within nearer_than_ms of each other.",
-          },
-          nearer_than_ms: { ...ms('Only with by: "link". Nodes nearer than this are one group.'), above: true },
-          max: {
-            ...count(
-              "How many copies may already run in the group. Absent: no limit, the number only affects the score.",
-            ),
-            max: 10_000,
-          },
-          jobs,
-        },
-      },
-    },
-  },
-  scoring: {
-    kind: "object",
-    help: "The score is the weighted mean of the terms, 0 to 1. Without any weight, latency, price, reputation and queue have 0.25 each.",
-    fields: {
+      nearer_than_ms: number("milliseconds", 'Only with by: "link". Nodes nearer than this are one group.', {
+        above: true,
+      }),
+      max: count("How many copies may already run in the group. Absent: no limit, the number only affects the score.", {
+        max: 10_000,
+      }),
+      jobs,
+    }),
+  }),
+  scoring: object(
+    "The score is the weighted mean of the terms, 0 to 1. Without any weight, latency, price, reputation and queue have 0.25 each.",
+    {
       latency_weight: weight("low latency"),
       price_weight: weight("a low price"),
       reputation_weight: weight("high reputation"),
@@ -282,62 +210,50 @@ export const VERSION_2 = {
       link_weight: weight("low latency to the farthest target in rules.links"),
       spread_weight: weight("few copies in the group (rules.spread)"),
       bandwidth_weight: weight("much free bandwidth"),
-      ranges: {
-        kind: "object",
-        help: "Fixed scales for the terms. Without one, a term is scaled over the candidates.",
-        fields: {
-          latency_ms: range("latency", "milliseconds"),
-          price_per_gb: range("price", "US dollars for 10^9 bytes"),
-          reputation: range("reputation", "a score"),
-          queue_depth: range("queue depth", "a count"),
-          jitter_ms: range("jitter", "milliseconds"),
-          packet_loss: range("packet loss", "percent"),
-          link_ms: range("link latency", "milliseconds"),
-          copies: range("copies in the group", "a count"),
-          bandwidth_mbit: range("free bandwidth", "Mbit/s"),
-        },
-      },
-      prefer: {
-        kind: "list",
-        maxItems: PREFERENCES.length,
-        of: { kind: "choice", choices: PREFERENCES, help: "A preference." },
-        help: "Order of nodes with equal scores: the first preference in which they clearly differ decides. Unknown values come last.",
-      },
-      decimals: number(
-        "a count",
+      ranges: object("Fixed scales for the terms. Without one, a term is scaled over the candidates.", {
+        latency_ms: range("latency", "milliseconds"),
+        price_per_gb: range("price", "US dollars for 10^9 bytes"),
+        reputation: range("reputation", "a score"),
+        queue_depth: range("queue depth", "a count"),
+        jitter_ms: range("jitter", "milliseconds"),
+        packet_loss: range("packet loss", "percent"),
+        link_ms: range("link latency", "milliseconds"),
+        copies: range("copies in the group", "a count"),
+        bandwidth_mbit: range("free bandwidth", "Mbit/s"),
+      }),
+      prefer: list(
+        "Order of nodes with equal scores: the first preference in which they clearly differ decides. Unknown values come last.",
+        PREFERENCES.length,
+        choice("A preference.", PREFERENCES),
+      ),
+      decimals: count(
         "How exactly scores are compared. Those within 0.01 of the best one are equal with 2, those within 0.001 with 3. " +
           "Default: those within 0.02.",
-        { max: 6, whole: true },
+        { max: 6 },
       ),
     },
-  },
-  move: {
-    kind: "list",
-    maxItems: RANKING_RULES.length,
-    of: { kind: "choice", choices: RANKING_RULES, help: "A field of rules." },
-    help: "Rules that a node must also satisfy if a workload moves there after a failure. The other rules then only order the nodes, so that the workload runs again. Default: none.",
-  },
+  ),
+  move: list(
+    "Rules that a node must also satisfy if a workload moves there after a failure. " +
+      "The other rules then only order the nodes, so that the workload runs again. Default: none.",
+    RANKING_RULES.length,
+    choice("A field of rules.", RANKING_RULES),
+  ),
   grace_s: seconds("In enforce: how long a node may break a rule before its running workloads are moved. Default: 60."),
-  rebalance: {
-    kind: "object",
-    help: "When a running workload may move to a better node. Absent: never.",
-    fields: {
-      min_gain: number("a score", "How much better another node must score.", { max: 1, required: true }),
-      hold_s: seconds("How long it must have been better without interruption. Default: 300."),
-      cooldown_s: seconds("Shortest time between two moves of one workload. Default: 3600."),
-      max_parallel: {
-        ...count("How many workloads may be on the move at the same time. Default: 1."),
-        min: 1,
-        max: 1_000,
-      },
-      min_saving_usd: number(
-        "US dollars",
-        "How much less rules.budget.expected_gb must cost there. Absent: no saving is required.",
-      ),
-      dry_run: flag("The placement leader only logs what it would move. Default: true."),
-    },
-  },
-} as const;
+  rebalance: object("When a running workload may move to a better node. Absent: never.", {
+    min_gain: required(ratio("How much better another node must score.")),
+    hold_s: seconds("How long it must have been better without interruption. Default: 300."),
+    cooldown_s: seconds("Shortest time between two moves of one workload. Default: 3600."),
+    max_parallel: count("How many workloads may be on the move at the same time. Default: 1.", { min: 1, max: 1_000 }),
+    min_saving_usd: number(
+      "US dollars",
+      "How much less rules.budget.expected_gb must cost there. Absent: no saving is required.",
+    ),
+    dry_run: flag("The placement leader only logs what it would move. Default: true."),
+  }),
+};
 
 export type FileV1 = FieldsOf<typeof VERSION_1>;
 export type FileV2 = FieldsOf<typeof VERSION_2>;
+/** A policy says for each of these what an unknown value means. */
+export type Subject = keyof typeof VERSION_2.unknown.fields;

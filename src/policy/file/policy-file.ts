@@ -4,10 +4,10 @@
  */
 import { createHash } from "node:crypto";
 import { JsonError, readJson, textOf } from "../../beacon/read-json.js";
-import type { Policy } from "./policy.js";
+import { contradictionsIn, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
 import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.js";
-import { contradictionsIn, policyOfV1, policyOfV2 } from "./to-policy.js";
-import { type Findings, type Problem, readFields } from "./read-fields.js";
+
+import { type Findings, isObject, type Problem, readFields } from "./read-fields.js";
 
 /** A decision record carries the file's bytes. */
 export const MAX_POLICY_BYTES = 64 * 1024;
@@ -75,7 +75,8 @@ function fieldsOf(text: string): Read {
 }
 
 function readV1(value: unknown): Read {
-  const { value: file, problems, unknown } = readFields(VERSION_1, withoutNulls(value));
+  const file = withoutNulls(value);
+  const { problems, unknown } = readFields(VERSION_1, file);
   const unknownIn2 = new Set(readFields(VERSION_2, value).unknown.map(({ path }) => path));
   return {
     problems,
@@ -87,8 +88,8 @@ function readV1(value: unknown): Read {
   };
 }
 
-function readV2(value: unknown): Read {
-  const { value: file, problems, unknown } = readFields(VERSION_2, value);
+function readV2(file: unknown): Read {
+  const { problems, unknown } = readFields(VERSION_2, file);
   const all = [...problems, ...unknown];
   return {
     problems: all.length > 0 ? all : contradictionsIn(file as FileV2),
@@ -116,10 +117,6 @@ function merged(earlier: unknown, later: unknown): unknown {
     Object.defineProperty(earlier, key, { value, enumerable: true, configurable: true, writable: true }); // also __proto__
   }
   return earlier;
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function firstOf(problems: readonly Problem[]): readonly Problem[] {

@@ -2,7 +2,7 @@
  * Checks a parsed JSON value against a table of fields. It finds all problems at once, each with its path and what is
  * valid.
  */
-import { expected, type FieldSpec, type FieldsOf, type ObjectSpec } from "./field-spec.js";
+import { expected, type FieldSpec, isUnique, object, type ObjectSpec } from "./field-spec.js";
 
 export interface Problem {
   /** `rules.links[0].node`; empty for the file as a whole. */
@@ -16,90 +16,53 @@ export interface Findings {
   unknown: Problem[];
 }
 
-/** `value` has its type only if there are no problems. */
-export function readFields<F extends Readonly<Record<string, FieldSpec>>>(
-  fields: F,
-  value: unknown,
-): { value: FieldsOf<F> } & Findings {
-  const findings: Findings = { problems: [], unknown: [] };
-  readObject({ kind: "object", fields, help: "" }, value, "", findings);
-  return { value: value as FieldsOf<F>, ...findings };
-}
+/** Without problems, the value has the type `FieldsOf` these fields. */
+export function readFields(fields: ObjectSpec["fields"], file: unknown): Findings {
+  const problems: Problem[] = [];
+  const unknown: Problem[] = [];
 
-function read(spec: FieldSpec, value: unknown, path: string, findings: Findings): void {
-  if (spec.kind === "object") readObject(spec, value, path, findings);
-  else if (spec.kind === "list" && Array.isArray(value)) {
-    if (value.length > spec.maxItems) wrong(findings, path, `a list of ${String(value.length)} entries`, spec);
-    value.forEach((item, i) => read(spec.of, item, `${path}[${String(i)}]`, findings));
-    if (spec.repeats !== true) duplicates(spec.of, value, path, findings);
-  } else if (!fits(spec, value)) wrong(findings, path, shown(value), spec);
-}
+  function read(spec: FieldSpec, value: unknown, path: string): void {
+    const wrong = (found: string) =>
+      problems.push({
+        path,
+        message: path === "" ? `must contain ${expected(spec)}` : `${found} is not valid. Use ${expected(spec)}`,
+      });
+    if (spec.kind === "object" && isObject(value)) readObject(spec, value, path);
+    else if (spec.kind === "list" && Array.isArray(value)) {
+      if (value.length > spec.maxItems) wrong(`a list of ${value.length} entries`);
+      value.forEach((item, i) => read(spec.of, item, `${path}[${i}]`));
+      value.forEach((item, i) => {
+        if (isUnique(spec) && value.indexOf(item) < i)
+          problems.push({ path: `${path}[${i}]`, message: `${shown(item)} is listed twice` });
+      });
+    } else if (spec.kind !== "value" || !spec.fits(value)) wrong(shown(value));
+  }
 
-function fits(spec: FieldSpec, value: unknown): boolean {
-  switch (spec.kind) {
-    case "text":
-      return (
-        typeof value === "string" &&
-        (value.length >= 1 || spec.empty === true) &&
-        value.length <= spec.maxLength &&
-        (spec.pattern === undefined || new RegExp(spec.pattern.source).test(value))
-      );
-    case "choice":
-      return typeof value === "string" && spec.choices.includes(value);
-    case "flag":
-      return typeof value === "boolean";
-    case "number": {
-      // JSON.parse gives Infinity for 1e999, which would pass `>= min`.
-      if (typeof value !== "number" || !Number.isFinite(value)) return false;
-      const low = spec.above === true ? value > spec.min : value >= spec.min;
-      return low && value <= (spec.max ?? Number.MAX_SAFE_INTEGER) && (spec.whole !== true || Number.isInteger(value));
+  function readObject({ fields: known, oneOf }: ObjectSpec, value: object, path: string): void {
+    const at = (key: string): string => (path === "" ? key : `${path}.${key}`);
+    for (const [key, item] of Object.entries(value)) {
+      const field = Object.hasOwn(known, key) ? known[key] : undefined;
+      if (field !== undefined) read(field, item, at(key));
+      else unknown.push({ path: at(key), message: unknownField(key, Object.keys(known)) });
     }
-    case "list":
-    case "object":
-      return false; // read() has taken what is a list or an object
+    for (const [key, field] of Object.entries(known))
+      if (field.required === true && !Object.hasOwn(value, key))
+        problems.push({ path: at(key), message: `is missing. Use ${expected(field)}` });
+    if (oneOf !== undefined && oneOf.filter((key) => Object.hasOwn(value, key)).length !== 1)
+      problems.push({ path, message: `must have exactly one of ${oneOf.join(", ")}` });
   }
+
+  read(object("", fields), file, "");
+  return { problems, unknown };
 }
 
-function readObject(spec: ObjectSpec, value: unknown, path: string, findings: Findings): void {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    wrong(findings, path, shown(value), spec);
-    return;
-  }
-  const known = Object.keys(spec.fields);
-  const at = (key: string): string => (path === "" ? key : `${path}.${key}`);
-  for (const [key, item] of Object.entries(value)) {
-    const field = Object.hasOwn(spec.fields, key) ? spec.fields[key] : undefined;
-    if (field !== undefined) read(field, item, at(key), findings);
-    else findings.unknown.push({ path: at(key), message: unknownField(key, known) });
-  }
-  for (const [key, field] of Object.entries(spec.fields)) {
-    if (field.required === true && !Object.hasOwn(value, key))
-      findings.problems.push({ path: at(key), message: `is missing. Use ${expected(field)}` });
-  }
-  const { oneOf } = spec;
-  if (oneOf !== undefined && oneOf.filter((key) => Object.hasOwn(value, key)).length !== 1) {
-    findings.problems.push({ path, message: `must have exactly one of ${oneOf.join(", ")}` });
-  }
-}
-
-function duplicates(spec: FieldSpec, values: readonly unknown[], path: string, findings: Findings): void {
-  if (spec.kind === "object") return;
-  values.forEach((value, i) => {
-    if (values.indexOf(value) < i)
-      findings.problems.push({ path: `${path}[${String(i)}]`, message: `${shown(value)} is listed twice` });
-  });
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function unknownField(key: string, known: readonly string[]): string {
   const meant = nearest(key, known);
   return `unknown field. ${meant === undefined ? `Use one of ${known.join(", ")}` : `Did you mean ${meant}?`}`;
-}
-
-function wrong(findings: Findings, path: string, found: string, spec: FieldSpec): void {
-  findings.problems.push({
-    path,
-    message: path === "" ? `must contain ${expected(spec)}` : `${found} is not valid. Use ${expected(spec)}`,
-  });
 }
 
 function shown(value: unknown): string {

@@ -32,7 +32,7 @@ export const VALUES = {
   /** Of its links and of other nodes' copies, so they are computed for each policy. */
   link: { unit: "us", subject: "link" },
   copies: { unit: "count", subject: "workloads" },
-} as const satisfies Record<string, { unit: Unit; subject: Subject }>;
+} as const satisfies Record<string, { unit: Unit; subject: string }>;
 export type ValueName = keyof typeof VALUES;
 
 /** Of all others, less is better. */
@@ -79,18 +79,3 @@ export const TERMS = {
 } as const;
 export type TermName = keyof typeof TERMS;
 export const TERM_NAMES = Object.keys(TERMS) as TermName[];
-
-export const SUBJECTS = [
-  "latency",
-  "jitter",
-  "packet_loss",
-  "queue_depth",
-  "price",
-  "reputation",
-  "bandwidth",
-  "capabilities",
-  "link",
-  "workloads",
-] as const;
-/** A policy says for each of these what an unknown value means. */
-export type Subject = (typeof SUBJECTS)[number];
