@@ -8,6 +8,7 @@ import { eventually } from "../harness/cluster.js";
 import { consulApiContract } from "./consul-api.contract.js";
 import { kvTransactionsContract } from "./kv-transactions.contract.js";
 import { type OneAgent, START_WITHIN_MS, startOneAgent } from "./one-agent.js";
+import { someParts } from "../harness/selection.js";
 
 describe("the adapter on a real agent", () => {
   let one: OneAgent;
@@ -62,7 +63,9 @@ describe("the adapter on a real agent", () => {
   it("a job's lock that is taken is waited for without a write", async () => {
     let asked = 0;
     const counted: ConsulConnection = { ...api, acquireLock: (...call) => ((asked += 1), api.acquireLock(...call)) };
-    const locks = new JobLocks(counted, systemClock, () => "dc1");
+    const locks = new JobLocks(
+      someParts({ consul: counted, clock: systemClock, self: { place: { node: "contract-1", datacenter: "dc1" } } }),
+    );
     const budget = { signal: new AbortController().signal, leftMs: () => 30_000 };
     const order: string[] = [];
     let release = () => {};
@@ -81,8 +84,8 @@ describe("the adapter on a real agent", () => {
   it("a restored lock of the placement leader is free, and a leader that lost it to a restore is none any more", async () => {
     const { signal } = new AbortController();
     const leader = () => {
-      const of = { consul: api, clock: systemClock, self: () => ({ node: "contract-1", datacenter: "dc1" }) };
-      return new LeaderLock(of);
+      const of = { consul: api, clock: systemClock, self: { place: { node: "contract-1", datacenter: "dc1" } } };
+      return new LeaderLock(someParts(of));
     };
     const [first, second] = [leader(), leader()];
     expect(await first.hold(signal)).toBe(true);

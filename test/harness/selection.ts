@@ -3,14 +3,18 @@ import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { HealthLog } from "../../src/runtime/health-log.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
 import { Decisions } from "../../src/sidecar/placement/choose/decisions.js";
-import {
-  NodeSelection,
-  type NodeSelectionDeps,
-  type SelectionRequest,
-} from "../../src/sidecar/placement/choose/node-selection.js";
+import { NodeSelection, type SelectionRequest } from "../../src/sidecar/placement/choose/node-selection.js";
 import { ReservationStore } from "../../src/sidecar/placement/choose/reservations.js";
 import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";
+import type { Parts } from "../../src/sidecar/placement/parts.js";
+
+/** Of each part, only what the test needs. */
+export type Some<All> = All extends (...all: never[]) => unknown ? All : { [Name in keyof All]?: Some<All[Name]> };
+
+export function someParts(some: Some<Parts>): Parts {
+  return some as Parts;
+}
 
 interface World {
   nodes: readonly NodeView[];
@@ -22,39 +26,44 @@ const SILENT = { info: () => {}, error: () => {}, warn: () => {} };
 export const CAPACITY = { cpuMhz: 64_000, memoryMb: 64_000 };
 
 export function reservationsIn({ kv, clock, logger = SILENT }: World): ReservationStore {
-  return new ReservationStore({
-    consul: kv,
-    clock,
-    self: { place: { node: "node-1", datacenter: "dc1" } },
-    health: new HealthLog({ dependency: "reservations", logger, clock }),
-  });
+  return new ReservationStore(
+    someParts({
+      consul: kv,
+      clock,
+      self: { place: { node: "node-1", datacenter: "dc1" } },
+      health: new HealthLog({ dependency: "reservations", logger, clock }),
+    }),
+  );
 }
 
 /** One sidecar's. */
-export function selectionIn(world: World, more: Partial<NodeSelectionDeps> = {}): NodeSelection {
+export function selectionIn(world: World, more: Some<Parts> = {}): NodeSelection {
   const { nodes, kv, clock } = world;
-  return new NodeSelection({
-    nodes: async () => [...nodes],
-    clock,
-    nomad: {
-      capacities: async () => new Map(nodes.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
-      reservedWork: async () => [],
-    } as unknown as NodeSelectionDeps["nomad"],
-    stored: { usage: async () => [] },
-    reservations: reservationsIn(world),
-    decisions: new Decisions({
-      consul: kv,
-      self: { identity: identity(1), place: { node: "node-1", datacenter: "dc1" } },
-      stateDir: "", // a selection keeps nothing
+  return new NodeSelection(
+    someParts({
+      nodes: async () => [...nodes],
       clock,
-      clusterPolicy: undefined,
-      servicesOf: async () => new Map(),
-      decisionOf: async () => undefined,
-      metrics: createMetrics({ defaults: false }),
-      logger: { warn: () => {} },
+      nomad: {
+        capacities: async () => new Map(nodes.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
+        reservedWork: async () => [],
+      },
+      stored: { usage: async () => [] },
+      reservations: reservationsIn(world),
+      decisions: new Decisions(
+        someParts({
+          consul: kv,
+          self: { identity: identity(1), place: { node: "node-1", datacenter: "dc1" } },
+          stateDir: "", // a selection keeps nothing
+          clock,
+          clusterPolicy: undefined,
+
+          metrics: createMetrics({ defaults: false }),
+          logger: { warn: () => {} },
+        }),
+      ),
+      ...more,
     }),
-    ...more,
-  });
+  );
 }
 
 export function selectionOf(job: string, more: Partial<SelectionRequest> = {}): SelectionRequest {

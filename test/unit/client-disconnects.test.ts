@@ -3,6 +3,7 @@ import { systemClock } from "../../src/runtime/clock.js";
 import { decodeStopsOnClient } from "../../src/agents/nomad/decode.js";
 import { type BlockingCallOptions, NomadError, type NomadNode } from "../../src/agents/nomad/api.js";
 import { ClientDisconnects } from "../../src/sidecar/placement/move/client-disconnects.js";
+import { someParts } from "../harness/selection.js";
 
 const DOWN_AT_MS = 1_795_000_000_000;
 const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };
@@ -34,7 +35,9 @@ function watching(stops: Partial<ReturnType<typeof decodeStopsOnClient>> | Nomad
   const slept: { ms: number; end: () => void }[] = [];
   const sleep = (ms: number) => new Promise<void>((resolve) => slept.push({ ms, end: resolve }));
   const clock = { ...systemClock, monoMs: () => now.monoMs, sleep };
-  const disconnects = new ClientDisconnects({ nomad: { node, stopsOnClient }, clock, nomadDownAfterMs: 20_000 });
+  const disconnects = new ClientDisconnects(
+    someParts({ nomad: { node, stopsOnClient }, clock, settings: { nomadDownAfterMs: 20_000 } }),
+  );
   return { now, asked, slept, disconnects, disconnect: () => disconnects.of("n", budget) };
 }
 

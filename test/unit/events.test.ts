@@ -19,6 +19,7 @@ import { bareView, fullView } from "../harness/node-views.js";
 import { context, identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "../harness/records.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
+import { someParts } from "../harness/selection.js";
 
 const { BeaconAttestation, ClusterEvent, PolicyContext, PolicyQuery, ProofVerification } = cluster.services.api;
 const logger = pino({ level: "silent" });
@@ -84,11 +85,15 @@ beforeAll(async () => {
     clock: { nowMs: () => NOW_MS, monoMs: () => 0 },
     onSigned: () => {},
   });
-  const queries = new PolicyQueries({
-    own: () => own,
-    nodes: async () => views,
-    stored: { decision: async (id) => kept.get(id) },
-  });
+  const queries = new PolicyQueries(
+    someParts({
+      get clusterPolicy() {
+        return own && { context: own };
+      },
+      nodes: async () => views,
+      stored: { decision: async (id) => kept.get(id) },
+    }),
+  );
   api = new GrpcApi({
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,

@@ -8,6 +8,7 @@ import type { PassedOver } from "../../src/agents/nomad/job-meta.js";
 import type { Choice } from "../../src/sidecar/placement/choose/node-selection.js";
 import type { JobLocks } from "../../src/sidecar/placement/job/job-locks.js";
 import { JobPlacement, type JobToPlace } from "../../src/sidecar/placement/job-placement.js";
+import { someParts } from "../harness/selection.js";
 
 const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };
 let done: string[];
@@ -21,34 +22,36 @@ beforeEach(() => {
   register = async () => 8;
 });
 
-const placement = new JobPlacement({
-  selection: {
-    select: async ({ mayTake }) => {
-      const name = ["a", "b", "c", "d", "e"].find((one) => mayTake?.(one));
-      return name === undefined ? undefined : ({ node: { name } } as Choice);
+const placement = new JobPlacement(
+  someParts({
+    selection: {
+      select: async ({ mayTake }) => {
+        const name = ["a", "b", "c", "d", "e"].find((one) => mayTake?.(one));
+        return name === undefined ? undefined : ({ node: { name } } as Choice);
+      },
     },
-  },
-  recheck: {
+    nomad: {
+      plan: async ({ ID }: JobDocument) => (
+        done.push(`plan ${ID}`),
+        { problems: ID === "on c" ? ["memory exhausted"] : [], warnings: "", answer: {} }
+      ),
+      job: async () => ({ modifyIndex: index }) as NomadJob,
+      register: async ({ ID }: JobDocument) => (done.push(`register ${ID}`), register()),
+    } as unknown as NomadJobs,
+    decisions: { keep: async () => void done.push("keep") },
+    locks: { hold: (_: string, at: unknown, act: (at: unknown) => unknown) => act(at) } as unknown as JobLocks,
+    wasm: {},
+    reservations: { release: async (name) => void done.push(`release ${name}`) },
+    logger: { info: () => {} } as unknown as Logger,
+  }),
+  {
     check: async ({ node: { name } }, { allowOverlap }) => {
       done.push(`check ${name}`);
       if (name === "a") return "it is down";
       return name === "b" && !allowOverlap ? "nothing would stop it there" : undefined;
     },
   },
-  nomad: {
-    plan: async ({ ID }: JobDocument) => (
-      done.push(`plan ${ID}`),
-      { problems: ID === "on c" ? ["memory exhausted"] : [], warnings: "", answer: {} }
-    ),
-    job: async () => ({ modifyIndex: index }) as NomadJob,
-    register: async ({ ID }: JobDocument) => (done.push(`register ${ID}`), register()),
-  } as unknown as NomadJobs,
-  decisions: { keep: async () => void done.push("keep") },
-  locks: { hold: (_: string, at: unknown, act: (at: unknown) => unknown) => act(at) } as unknown as JobLocks,
-  wasm: {},
-  release: async (name) => void done.push(`release ${name}`),
-  logger: { info: () => {} } as unknown as Logger,
-});
+);
 const job: Omit<JobToPlace, "rejected"> = {
   job: "web",
   driver: "docker",

@@ -12,6 +12,9 @@ import { readDecisionList, writeDecisionList } from "../../src/sidecar/disk/deci
 import { evaluator } from "../harness/candidates.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS } from "../harness/records.js";
+import { someParts } from "../harness/selection.js";
+import { metaOf } from "../../src/agents/nomad/job-meta.js";
+import type { NomadJob } from "../../src/agents/nomad/api.js";
 
 let folder: string;
 beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-kept-"))));
@@ -24,26 +27,42 @@ function someDecisions({ joined = true } = {}) {
   const state = { refuses: false, unreadable: "", nowMs: NOW_MS };
   /** The decision that a job names. */
   const named = new Map<string, string>();
-  const decisions = new Decisions({
-    consul: {
-      kvPut: async (key, value) => Boolean(store.set(key, String(value))),
-      kvDelete: async (key) => {
-        if (state.refuses) throw new ConsulError("permission", "kv.delete", "no");
-        store.delete(key);
+  const decisions = new Decisions(
+    someParts({
+      consul: {
+        kvPut: async (key, value) => Boolean(store.set(key, String(value))),
+        kvDelete: async (key) => {
+          if (state.refuses) throw new ConsulError("permission", "kv.delete", "no");
+          store.delete(key);
+        },
       },
-    },
-    self: { identity: identity(1), place: joined ? { node: "node-1", datacenter: "dc1" } : undefined },
-    stateDir: folder,
-    decisionOf: async (job) => {
-      if (job === state.unreadable) throw new Error("Nomad does not answer");
-      return named.get(job);
-    },
-    clusterPolicy: undefined,
-    servicesOf: async () => new Map(),
-    clock: { monoMs: () => 0, nowMs: () => state.nowMs },
-    metrics: createMetrics({ defaults: false }),
-    logger: { warn: ({ err }: { err?: unknown }) => void (err !== undefined && stale.push(err)) },
-  });
+      self: { identity: identity(1), place: joined ? { node: "node-1", datacenter: "dc1" } : undefined },
+      stateDir: folder,
+      nomad: {
+        job: async (job) => {
+          if (job === state.unreadable) throw new Error("Nomad does not answer");
+          const decisionId = named.get(job);
+          if (decisionId === undefined) return null;
+          const source = {
+            requestId: job,
+            decisionId,
+            generation: 1,
+            imageRef: "nginx",
+            cores: 1,
+            memoryMb: 64,
+            ports: [],
+            allowOverlap: false,
+          };
+          return { meta: new Map(Object.entries(metaOf({ source, orderHash: "h" }))) } as unknown as NomadJob;
+        },
+      },
+      clusterPolicy: undefined,
+
+      clock: { monoMs: () => 0, nowMs: () => state.nowMs },
+      metrics: createMetrics({ defaults: false }),
+      logger: { warn: ({ err }: { err?: unknown }) => void (err !== undefined && stale.push(err)) },
+    }),
+  );
   const make = async (second: number, job?: string) => {
     state.nowMs = NOW_MS + second * 1_000;
     const made = await decisions.make({
@@ -82,7 +101,7 @@ test("after a key rotation, decisions and stored policies are signed with the ne
     view: {},
   } as unknown as Parameters<typeof createPolicies>[0]);
   self.identity = identity(2);
-  const { sealed } = await policies.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
+  const { sealed } = await policies.parts.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
   const key = { hex: Buffer.from(identity(2).publicKey).toString("hex") };
   expect(verifyDecision(sealed.id, Buffer.from(sealed.document))).toMatchObject({ ok: true, signed: { key } });
   const bytes = Buffer.from(JSON.stringify({ v: 1, name: "any", mode: "enforce" }));
@@ -124,7 +143,7 @@ test("one that a job names stays however many are newer, until the job names ano
     placed.push(made);
   }
   const isThere = () => placed.map(({ sealed }) => store.has(sealed.key));
-  named.set("moved", "another");
+  named.set("moved", "f".repeat(32));
   named.delete("gone");
   const newer = Array.from({ length: KEPT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") }));
   writeDecisionList(folder, [...readDecisionList(folder), ...newer]);

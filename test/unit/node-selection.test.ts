@@ -2,17 +2,14 @@
  * Three sidecars place at the same moment, and Nomad does not show any of it yet: each selection still counts all
  * others.
  */
-import type {
-  NodeSelection,
-  NodeSelectionDeps,
-  SelectionRequest,
-} from "../../src/sidecar/placement/choose/node-selection.js";
+import type { NodeSelection, SelectionRequest } from "../../src/sidecar/placement/choose/node-selection.js";
 import type { ReservationStore } from "../../src/sidecar/placement/choose/reservations.js";
 import { evaluator } from "../harness/candidates.js";
 import { KvStore } from "../harness/kv-store.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
-import { CAPACITY, reservationsIn, selectionIn, selectionOf as request } from "../harness/selection.js";
+import { CAPACITY, reservationsIn, selectionIn, selectionOf as request, type Some } from "../harness/selection.js";
+import type { Parts } from "../../src/sidecar/placement/parts.js";
 
 const NODES = Array.from({ length: 5 }, (_, i) => {
   const [name, key] = [`node-${String(i + 1)}`, i + 1];
@@ -42,7 +39,7 @@ const logger = {
 };
 const world = () => ({ nodes: NODES, kv, clock, logger });
 const reservations = (): ReservationStore => reservationsIn(world());
-const sidecar = (more: Partial<NodeSelectionDeps> = {}): NodeSelection => selectionIn(world(), more);
+const sidecar = (more: Some<Parts> = {}): NodeSelection => selectionIn(world(), more);
 const counts = (names: readonly (string | undefined)[]): number[] =>
   NODES.map(({ name }) => names.filter((one) => one === name).length);
 
@@ -75,7 +72,7 @@ test("nodes of a local cluster are one host: a host port that one of them uses i
   const nomad = {
     capacities: async () => new Map(NODES.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
     reservedWork: async () => [{ jobId: "web", nodeId: "client-1", cpuMhz: 1, memoryMb: 1, loopbackPorts: [8_080] }],
-  } as unknown as NodeSelectionDeps["nomad"];
+  } as unknown as Parts["nomad"];
   await expect(sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_080] }), budget)).rejects.toMatchObject({
     code: "no-match",
     message: expect.stringContaining("web has the same host port") as string,
@@ -118,7 +115,7 @@ describe("bandwidth", () => {
       reservedWork: async () => [
         { jobId: "others", nodeId: "client-1", cpuMhz: 1, memoryMb: 1, promisedKbit: 390_000, loopbackPorts: [] },
       ],
-    } as unknown as NodeSelectionDeps["nomad"];
+    } as unknown as Parts["nomad"];
     const at = (asked: SelectionRequest) => sidecar({ nodes, nomad }).select(asked, budget);
     expect(await at(asks("ibrl-1", 0))).toBeDefined();
     expect((await at(asks("ibrl-2", 10)))?.node.name).toBe("node-1");

@@ -24,6 +24,7 @@ import type { LeaderLock } from "../../src/sidecar/placement/move/leader-lock.js
 import type { PolicyWatch } from "../../src/sidecar/placement/move/policy-watch.js";
 import { eventually } from "../harness/cluster.js";
 import { heldBytes } from "../harness/heap.js";
+import { type Some, someParts } from "../harness/selection.js";
 
 /** So many times as fast as the machine's. */
 const SPEED = 50;
@@ -232,7 +233,7 @@ afterEach(async () => {
   await running;
 });
 
-function begin(more: Partial<LeaderDeps> = {}): void {
+function begin(more: Some<LeaderDeps> = {}): void {
   const log = () => {};
   const logger = {
     debug: log,
@@ -266,18 +267,20 @@ function begin(more: Partial<LeaderDeps> = {}): void {
     logger,
     random: () => 0,
     selection: { clients: async () => clients },
-    placement: new JobPlacement({
-      nomad: nomad.api as unknown as NomadJobs,
-      selection: { select },
-      locks,
-      logger,
-      release: async () => {},
-      wasm: {},
-      recheck: {
+    placement: new JobPlacement(
+      someParts({
+        nomad: nomad.api as unknown as NomadJobs,
+        selection: { select },
+        locks,
+        logger,
+        reservations: { release: async () => {} },
+        wasm: {},
+        decisions: { keep: async () => {} },
+      }),
+      {
         check: async (choice) => void (choice.stop = { afterMs: 30_000, withinMs: 30_000, clause: {} }),
       },
-      decisions: { keep: async () => {} },
-    }),
+    ),
     policies: { check: async () => {}, of: () => undefined, forget: () => {} } as unknown as PolicyWatch,
     lock: {
       hold: async () => true,
@@ -288,9 +291,9 @@ function begin(more: Partial<LeaderDeps> = {}): void {
     health: new HealthLog({ dependency: "placement", logger, clock }),
     metrics: createMetrics({ defaults: false }),
     outcomes: { ran: () => {} },
-    nomadDownAfterMs: 20_000,
+    settings: { nomadDownAfterMs: 20_000 },
     ...more,
-  });
+  } satisfies Some<LeaderDeps> as LeaderDeps);
   running = leader.run(ending.signal);
 }
 

@@ -8,13 +8,13 @@ import type { JobAllocation, JobDocument, NomadJobs, TaskEvent } from "../../src
 import { JobPlacement } from "../../src/sidecar/placement/job-placement.js";
 import { jobIdOf } from "../../src/sidecar/placement/job/job.js";
 import type { JobLocks } from "../../src/sidecar/placement/job/job-locks.js";
-import type { Budget } from "../../src/sidecar/placement/failures.js";
+import type { Budget } from "../../src/sidecar/placement/parts.js";
 import { Placer } from "../../src/sidecar/placement/placer.js";
 import { type RawSpawn, readSpawn } from "../../src/sidecar/placement/spawn-order.js";
 import { KvStore } from "../harness/kv-store.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
-import { selectionIn } from "../harness/selection.js";
+import { selectionIn, someParts } from "../harness/selection.js";
 
 /** The first is the cheapest. */
 const NODES = [1, 2, 3].map((key) =>
@@ -84,25 +84,30 @@ beforeEach(() => {
     hold: (_: string, at: unknown, act: (at: unknown) => unknown) => (meanwhile(), act(at)),
   } as unknown as JobLocks;
   const logger = { info: () => {} } as unknown as Logger;
-  placer = new Placer({
-    nomad,
-    placement: new JobPlacement({
+  placer = new Placer(
+    someParts({
       nomad,
-      selection: selectionIn({ nodes: NODES, kv: new KvStore(), clock }),
-      recheck: { check: async () => undefined },
+      placement: new JobPlacement(
+        someParts({
+          nomad,
+          selection: selectionIn({ nodes: NODES, kv: new KvStore(), clock }),
+
+          locks,
+          wasm: {},
+          reservations: { release: async () => {} },
+          decisions: { keep: async () => {} },
+          logger,
+        }),
+        { check: async () => undefined },
+      ),
       locks,
-      wasm: {},
-      release: async () => {},
-      decisions: { keep: async () => {} },
+      settings: { jobDrivers: ["raw_exec"] },
+      clock,
+      outcomes: { ran: () => {} },
       logger,
     }),
-    locks,
-    templates: new Map([["raw_exec", { TaskGroups: [{ Tasks: [{ Name: "main" }] }] }]]),
-    allowed: ["raw_exec"],
-    clock,
-    outcomes: { ran: () => {} },
-    logger,
-  });
+    new Map([["raw_exec", { TaskGroups: [{ Tasks: [{ Name: "main" }] }] }]]),
+  );
 });
 
 const clientOf = (document: JobDocument): string =>

@@ -11,6 +11,7 @@ import { bareView, fullView } from "../harness/node-views.js";
 import { identity, NOW_MS } from "../harness/records.js";
 import { LOOP_FOREVER, onlyOne, OP, wasmModule } from "../harness/wasm-bytes.js";
 import { pino } from "pino";
+import { someParts } from "../harness/selection.js";
 
 function sidecar() {
   const metrics = createMetrics({ defaults: false });
@@ -20,17 +21,19 @@ function sidecar() {
     { write: (line: string) => lines.push(JSON.parse(line) as (typeof lines)[number]) },
   );
   let monoMs = 0;
-  const decisions = new Decisions({
-    consul: { kvPut: async () => true, kvDelete: async () => {} },
-    self: { identity: identity(1), place: { node: "node-1", datacenter: "dc1" } },
-    stateDir: "", // nothing is kept
-    decisionOf: async () => undefined,
-    clock: { monoMs: () => (monoMs += 2), nowMs: () => NOW_MS },
-    clusterPolicy: undefined,
-    servicesOf: async () => new Map(),
-    metrics,
-    logger,
-  });
+  const decisions = new Decisions(
+    someParts({
+      consul: { kvPut: async () => true, kvDelete: async () => {} },
+      self: { identity: identity(1), place: { node: "node-1", datacenter: "dc1" } },
+      stateDir: "", // nothing is kept
+
+      clock: { monoMs: () => (monoMs += 2), nowMs: () => NOW_MS },
+      clusterPolicy: undefined,
+
+      metrics,
+      logger,
+    }),
+  );
   const decide = (spawn: Evaluator, nodes: NodeView[] = NODES) => decisions.make({ nodes, spawn });
   const sample = async (name: string) =>
     Object.fromEntries(

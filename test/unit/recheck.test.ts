@@ -1,9 +1,10 @@
 /** The last look at a chosen node: what Consul and the node's signed state say now, whatever a listing said. */
 import { SERVICE_NAME, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import type { KvEntry, ReadOptions, ServiceInstance } from "../../src/agents/consul/api.js";
-import { type PeerAnswers, Recheck, type RecheckDeps } from "../../src/sidecar/placement/choose/recheck.js";
+import { type PeerAnswers, Recheck } from "../../src/sidecar/placement/choose/recheck.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
+import { someParts } from "../harness/selection.js";
 
 const view = fullView();
 const healthy: ServiceInstance = {
@@ -42,13 +43,7 @@ async function problem(
     nodes: () => Promise.reject(new Error("not asked")),
     kvGet: (key: string, options?: ReadOptions) => read(key === stateKey("node-1") ? entry : null, options),
   };
-  const recheck = new Recheck({
-    consul,
-    nomad: {} as RecheckDeps["nomad"],
-    clock: { nowMs: () => nowMs },
-    answers,
-    stopAfterMs: 30_000,
-  });
+  const recheck = new Recheck(someParts({ consul, clock: { nowMs: () => nowMs } }), answers);
   const found = await recheck.problem(view, new AbortController().signal);
   expect(asked).toMatchObject([{ consistency: "consistent" }, { consistency: "consistent" }]);
   return found;

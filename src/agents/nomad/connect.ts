@@ -62,7 +62,7 @@ export interface NomadLimits {
   maxBytes: number;
 }
 
-interface LogRequest {
+export interface LogRequest {
   allocationId: string;
   task: string;
   stream: "stdout" | "stderr";

@@ -1,15 +1,11 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { NomadJobs } from "../../agents/nomad/api.js";
-import type { Base } from "../../runtime/base.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import type { Agents } from "../agents.js";
-import type { Self } from "../self.js";
 import type { Watch } from "../watch/create.js";
 import { removeAsLeader } from "../watch/dead-records.js";
 import type { Policies } from "./choose/create.js";
-import type { ClusterView } from "../view/cluster-view.js";
-import { type PlacementSettings, SettingsError, type SidecarSettings } from "../../runtime/settings.js";
+import { SettingsError, type SidecarSettings } from "../../runtime/settings.js";
 import { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { NodeSelection } from "./choose/node-selection.js";
 import { ReservationStore } from "./choose/reservations.js";
@@ -17,19 +13,20 @@ import { JobLocks } from "./job/job-locks.js";
 import { withLargePolicies } from "./job/large-policies.js";
 import { loadTemplates } from "./job/job-template.js";
 import { PlacementLeader } from "./move/placement-leader.js";
-import { LeaderLock, readWithoutNode } from "./move/leader-lock.js";
+import { LeaderLock } from "./move/leader-lock.js";
 import { JobPlacement } from "./job-placement.js";
 import { Placer } from "./placer.js";
 import { PolicyWatch } from "./move/policy-watch.js";
 import { type PeerAnswers, Recheck } from "./choose/recheck.js";
 import { DRIVERS } from "./job/reference.js";
 import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
+import type { Parts } from "./parts.js";
+import type { NomadJobs } from "../../agents/nomad/api.js";
+import type { ClusterView } from "../view/cluster-view.js";
 
-export interface PlacementDeps {
+interface PlacementDeps {
   settings: Pick<SidecarSettings, "placement">;
-  base: Base;
   agents: Agents;
-  self: Self;
   watch: Pick<Watch, "registry">;
   view: Pick<ClusterView, "list">;
   policies: Policies;
@@ -44,27 +41,22 @@ const HOUR_MS = 3_600_000;
 /** Throws SettingsError. Without --enable-placement, only logs can be read. */
 export function createPlacement({
   settings: { placement: settings },
-  base,
   agents,
-  self,
   watch,
   view,
   policies,
   answers,
 }: PlacementDeps) {
-  const { clock, logger } = base;
-  const { consul, sources } = agents;
-  const { decisions, clusterPolicy, wasm } = policies;
-  const { stored, services: servicesOf } = policies.service;
+  const { consul, self, clock, logger } = policies.parts;
+  const { sources } = agents;
+  // Nomad places only on this cluster's nodes.
+  const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
   const outcomes = new PlacementOutcomes(
     (node) => watch.registry.byNode(node)?.verified.key.hex,
     () => self.key,
     clock,
   );
-  // Nomad places only on this cluster's nodes.
-  const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
-  const datacenter = () => self.place?.datacenter ?? "";
-  const reservations = new ReservationStore({ consul, clock, self, health: sources.health("consul reservations") });
+  const reservations = new ReservationStore({ consul, self, clock, health: sources.health("consul reservations") });
   const nomad: NomadJobs = {
     ...agents.nomad,
     stop: async (job, options) => {
@@ -72,42 +64,21 @@ export function createPlacement({
       await reservations.release(job, options?.signal);
     },
   };
-  const selection = new NodeSelection({ nodes, nomad, decisions, clock, reservations, stored });
-  const locks = new JobLocks(consul, clock, datacenter);
-  const jobs = withLargePolicies(nomad, consul);
-  const placement = new JobPlacement({
-    nomad: jobs,
-    selection,
-    decisions,
-    recheck: new Recheck({ consul, nomad, clock, answers, stopAfterMs: settings.stopOnClientAfterMs }),
-    locks,
-    wasm,
-    release: (job) => reservations.release(job),
-    logger,
-  });
-  const shared = { ...base, nomad: jobs, placement, outcomes };
-  const placer = settings.placer ? new Placer({ ...shared, locks, ...jobSettings(settings, logger) }) : undefined;
-  const leader = settings.placer
-    ? new PlacementLeader({
-        ...shared,
-        consul,
-        selection,
-        policies: new PolicyWatch({ ...base, nodes, servicesOf, clusterPolicy, wasm }),
-        lock: new LeaderLock({ consul, clock, self: () => self.place }),
-        health: sources.health("placement"),
-        nomadDownAfterMs: settings.nomadDownAfterMs,
-      })
-    : undefined;
+  const given = { ...policies.parts, settings, nodes, outcomes, reservations, nomad: withLargePolicies(nomad, consul) };
+  const shared = { ...given, selection: new NodeSelection(given), locks: new JobLocks(given) };
+  const parts = { ...shared, placement: new JobPlacement(shared, new Recheck(given, answers)) };
+  const placer = settings.placer ? new Placer(parts, templatesOf(parts)) : undefined;
+  const leader =
+    placer &&
+    new PlacementLeader({
+      ...parts,
+      policies: new PolicyWatch(parts),
+      lock: new LeaderLock(parts),
+      health: sources.health("placement"),
+    });
   return {
-    workloads: new WorkloadCalls({
-      nomad,
-      withoutNode: (options) => readWithoutNode(consul, datacenter(), options),
-      locks,
-      selection,
-      placer,
-      nodes,
-      clock,
-    }),
+    // Stop, Logs and Workloads need no policy, and go on if a large one is lost.
+    workloads: new WorkloadCalls({ ...parts, nomad }, placer),
     /** How the workloads went that this sidecar placed, by node, for its node record. */
     outcomes: () => outcomes.list(),
     capabilities: settings.placer ? [PLACER_CAPABILITY] : [],
@@ -119,10 +90,9 @@ export function createPlacement({
   };
 }
 
-function jobSettings(
-  { jobTemplates, jobDrivers, stopOnClientAfterMs, nomadDownAfterMs }: PlacementSettings,
-  logger: Base["logger"],
-) {
+/** Also checks the other settings of jobs. */
+function templatesOf({ settings, logger }: Pick<Parts, "settings" | "logger">) {
+  const { jobTemplates, jobDrivers, stopOnClientAfterMs, nomadDownAfterMs } = settings;
   // Nomad's clients send a heartbeat at least every 20 s (twice min_heartbeat_ttl), and count from one to the next
   // (seen on 1.10.5).
   if (stopOnClientAfterMs <= nomadDownAfterMs)
@@ -133,12 +103,9 @@ function jobSettings(
   const unknown = jobDrivers.find((name) => !DRIVERS.some((driver) => driver === name));
   if (unknown !== undefined)
     throw new SettingsError("--job-drivers", `${JSON.stringify(unknown)} is not one of ${DRIVERS.join(", ")}`);
-  const templates = loadTemplates(
-    packagedTemplates(import.meta.dirname),
-    jobTemplates === "" ? undefined : jobTemplates,
-    (file) => logger.warn({ file }, "a file of --job-templates is not used: its name must be DRIVER.json"),
+  return loadTemplates(packagedTemplates(import.meta.dirname), jobTemplates === "" ? undefined : jobTemplates, (file) =>
+    logger.warn({ file }, "a file of --job-templates is not used: its name must be DRIVER.json"),
   );
-  return { templates, allowed: jobDrivers };
 }
 
 /** Searches upwards from this file, because dist/ and the build/ of the tests have different depths. */

@@ -8,32 +8,16 @@
  *
  * Which node is the best is decided in choose/node-selection.ts alone.
  */
-import type { Logger } from "pino";
 import { unless } from "../../agents/agent-error.js";
-import type { JobDocument, NomadJobs } from "../../agents/nomad/api.js";
+import type { JobDocument } from "../../agents/nomad/api.js";
 import type { PassedOver } from "../../agents/nomad/job-meta.js";
-import type { Decisions } from "./choose/decisions.js";
-import type { Choice, NodeSelection, SelectionRequest } from "./choose/node-selection.js";
+import type { Choice, SelectionRequest } from "./choose/node-selection.js";
 import type { Recheck } from "./choose/recheck.js";
-import type { Budget } from "./failures.js";
+import type { Budget, Parts } from "./parts.js";
 import { invalid, PlacementError } from "./placement-error.js";
 import { openPolicy } from "../../policy/open-policy.js";
 import { policyHash } from "../../policy/stored-policy.js";
 import { problemText } from "../../policy/wording.js";
-import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
-import type { JobLocks } from "./job/job-locks.js";
-
-export interface JobPlacementDeps {
-  nomad: Pick<NomadJobs, "job" | "plan" | "register">;
-  decisions: Pick<Decisions, "keep">;
-  selection: Pick<NodeSelection, "select">;
-  recheck: Pick<Recheck, "check">;
-  locks: JobLocks;
-  wasm: WasmHostOptions;
-  /** Gives back what selection has reserved for the job. */
-  release: (job: string) => Promise<void>;
-  logger: Logger;
-}
 
 export interface JobToPlace extends SelectionRequest {
   /** How many nodes are tried. */
@@ -45,7 +29,13 @@ export interface JobToPlace extends SelectionRequest {
 }
 
 export class JobPlacement {
-  constructor(private readonly deps: JobPlacementDeps) {}
+  constructor(
+    private readonly deps: Pick<
+      Parts,
+      "nomad" | "decisions" | "selection" | "reservations" | "locks" | "wasm" | "logger"
+    >,
+    private readonly recheck: Pick<Recheck, "check">,
+  ) {}
 
   /**
    * Opens the policy of a request, for choices(), and says in words what has no effect in it. `isInUse`: as openPolicy()
@@ -67,7 +57,7 @@ export class JobPlacement {
    * NodeSelection.select() and Recheck.check() do.
    */
   async *choices(job: JobToPlace, budget: Budget): AsyncGenerator<Choice, void, undefined> {
-    const { selection, recheck, release, logger } = this.deps;
+    const { selection, reservations, logger } = this.deps;
     const mayTake = (node: string) =>
       job.rejected.every((other) => other.node !== node) && job.mayTake?.(node) !== false;
     let choice: Choice | undefined;
@@ -81,14 +71,14 @@ export class JobPlacement {
         });
         if (choice === undefined) return;
         isReserved = !job.dryRun;
-        const problem = await recheck.check(choice, job, budget);
+        const problem = await this.recheck.check(choice, job, budget);
         if (problem === undefined) yield choice;
         else job.rejected.push({ node: choice.node.name, reason: problem });
         choice.isRegistered = false; // it does not run there
         logger.info({ job: job.job, ...job.rejected.at(-1) }, "node rejected");
       }
     } finally {
-      if (isReserved && choice?.isRegistered !== true) await release(job.job);
+      if (isReserved && choice?.isRegistered !== true) await reservations.release(job.job);
     }
   }
 

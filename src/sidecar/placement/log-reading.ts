@@ -9,7 +9,7 @@ import { follow, type Following } from "../../runtime/loops.js";
 import type { JobAllocation, NomadJobs } from "../../agents/nomad/api.js";
 import { PlacementError } from "./placement-error.js";
 import type { LogPart, LogQuery } from "./workloads.js";
-import type { Budget } from "./failures.js";
+import type { Budget } from "./parts.js";
 
 /** Of each stream, if the log is not followed. */
 const LAST_BYTES = 256 * 1024;

@@ -2,36 +2,20 @@
  * Spawn: starts a workload on the best node that can run it. The job's ID is made from the request's ID. So a request
  * can be sent again at any time, to any sidecar that places, and never starts a second copy.
  */
-import type { Logger } from "pino";
-import type { Clock } from "../../runtime/clock.js";
 import { passedOverIn, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
-import type { JobAllocation, JobDocument, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
+import type { JobAllocation, JobDocument, NomadJob } from "../../agents/nomad/api.js";
 import { invalid, PlacementError } from "./placement-error.js";
 import { orderHash, type SpawnOrder } from "./spawn-order.js";
 import { failoverMs } from "./move/move-rules.js";
-import type { OutcomeRecorder } from "./move/placement-outcomes.js";
 import type { Spawned } from "./workloads.js";
-import type { Budget } from "./failures.js";
+import type { Budget, Parts } from "./parts.js";
 import { readLogs } from "./log-reading.js";
 import { byReason } from "../../policy/no-match.js";
 import type { Choice } from "./choose/node-selection.js";
-import type { JobPlacement } from "./job-placement.js";
-import type { JobLocks } from "./job/job-locks.js";
 import { jobIdOf, jobOf, killMsOf, portLabel } from "./job/job.js";
 import { type Start, type Started, waitForStart } from "./job/job-start.js";
 import type { JsonObject } from "./job/job-template.js";
 import { type Driver, readReference, type Reference } from "./job/reference.js";
-
-export interface PlacerDeps {
-  nomad: NomadJobs;
-  placement: JobPlacement;
-  locks: JobLocks;
-  templates: ReadonlyMap<Driver, JsonObject>;
-  allowed: readonly string[];
-  clock: Pick<Clock, "nowMs">;
-  outcomes: OutcomeRecorder;
-  logger: Logger;
-}
 
 const MAX_NODES = 5;
 const KBIT = 1_000;
@@ -58,17 +42,20 @@ function hasFailed<S extends Start>({ batch }: SpawnOrder, start: S): start is E
 }
 
 export class Placer {
-  constructor(private readonly deps: PlacerDeps) {}
+  constructor(
+    private readonly deps: Pick<Parts, "nomad" | "placement" | "locks" | "settings" | "clock" | "outcomes" | "logger">,
+    private readonly templates: ReadonlyMap<Driver, JsonObject>,
+  ) {}
 
   async spawn(order: SpawnOrder, budget: Budget): Promise<Spawned> {
-    const { nomad, placement, outcomes, templates, allowed, logger } = this.deps;
+    const { nomad, placement, outcomes, settings, logger } = this.deps;
     const { requestId, dryRun } = order;
     const reference = readReference(order.imageRef);
     const { driver } = reference;
-    if (!allowed.includes(driver))
+    if (!settings.jobDrivers.includes(driver))
       throw invalid(
         "image_ref",
-        `the driver ${driver} is not allowed here; --job-drivers allows ${allowed.join(", ")}`,
+        `the driver ${driver} is not allowed here; --job-drivers allows ${settings.jobDrivers.join(", ")}`,
       );
 
     // Read: the same request may have been sent before, or at the same time.
@@ -115,7 +102,7 @@ export class Placer {
       const start = await waitForStart(nomad, id, earlier, budget);
       if (!hasFailed(order, start)) {
         if (start.state !== "pending") outcomes.ran(node, failedOn);
-        const killMs = killMsOf(templates.get(driver) as JsonObject);
+        const killMs = killMsOf(this.templates.get(driver) as JsonObject);
         return {
           ...answer,
           ...(await this.#started(order, start, node, budget)),
@@ -211,7 +198,7 @@ export class Placer {
     { node, nomadNodeId, sealed, stop }: Choice,
     { generation, rejected }: Pick<Left, "generation" | "rejected">,
   ): JobDocument {
-    const template = this.deps.templates.get(reference.driver) as JsonObject;
+    const template = this.templates.get(reference.driver) as JsonObject;
     const placed = {
       node: node.name,
       atMs: this.deps.clock.nowMs(),

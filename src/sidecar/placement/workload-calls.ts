@@ -1,33 +1,19 @@
 /**
  * Spawn, Stop, Logs and Workloads, as the API calls them: finds the job of an ID, and keeps the deadline of the call.
  */
-import type { Clock } from "../../runtime/clock.js";
-import type { NodeView } from "../../beacon/trust/node-view.js";
 import { isTrusted, isInService } from "../../beacon/trust/node-view.js";
 import { JOB_PREFIX, readMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
-import type { JobAllocation, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
-import { PlacementError } from "./placement-error.js";
+import type { JobAllocation, NomadJob } from "../../agents/nomad/api.js";
+import { PlacementError, placementErrorOf } from "./placement-error.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
-import type { NodeSelection } from "./choose/node-selection.js";
 import { OneAtATime } from "./choose/stored-records.js";
 import type { SpawnOrder } from "./spawn-order.js";
 import { isWrong, notRunning, statusOf, type WorkloadStatus } from "./workload-status.js";
 import type { LogPart, LogQuery, Spawned, WorkloadCall, WorkloadNode, Workloads } from "./workloads.js";
-import { type Budget, placementErrorOf, withBudget } from "./failures.js";
 import { followLogs, readLogs } from "./log-reading.js";
-import type { JobLocks } from "./job/job-locks.js";
 import type { Placer } from "./placer.js";
-
-export interface WorkloadCallsDeps {
-  nomad: NomadJobs;
-  /** Why the placement leader finds no node for workloads, by job ID. */
-  withoutNode: (options: { signal: AbortSignal }) => Promise<ReadonlyMap<string, string>>;
-  locks: JobLocks;
-  selection: Pick<NodeSelection, "rooms">;
-  placer: Placer | undefined;
-  nodes: (signal: AbortSignal) => Promise<NodeView[]>;
-  clock: Pick<Clock, "nowMs">;
-}
+import { type Budget, type Parts, withBudget } from "./parts.js";
+import { readWithoutNode } from "./move/leader-lock.js";
 
 /** The capability of a node whose sidecar has --enable-placement. */
 export const PLACER_CAPABILITY = "placer";
@@ -43,21 +29,24 @@ export class WorkloadCalls implements Workloads {
   readonly #lists = new OneAtATime<WorkloadStatus[]>();
   readonly #rooms = new OneAtATime<NodeRoom[]>();
 
-  constructor(private readonly deps: WorkloadCallsDeps) {}
+  constructor(
+    private readonly deps: Pick<Parts, "consul" | "nomad" | "self" | "locks" | "selection" | "nodes" | "clock">,
+    private readonly placer: Placer | undefined,
+  ) {}
 
   spawn(order: SpawnOrder, call: WorkloadCall): Promise<Spawned> {
-    return this.#within(call, async (budget) => (await this.#placer(budget)).spawn(order, budget));
+    return this.#within(call, async (budget) => (await this.#requirePlacer()).spawn(order, budget));
   }
 
   stop(id: string, call: WorkloadCall): Promise<WorkloadNode> {
     const { nomad, locks } = this.deps;
     return this.#within(call, async (budget) => {
-      await this.#placer(budget);
+      await this.#requirePlacer();
       const { job, allocation } = await this.#find(id, budget);
       if (!job.stopped) await locks.hold(job.id, budget, (at) => nomad.stop(job.id, at));
       return allocation === undefined
         ? { id: "", address: "", name: "" }
-        : this.#node(readMeta(job.meta)?.placed?.node ?? allocation.nodeName, budget);
+        : this.#node(readMeta(job.meta)?.placed?.node ?? allocation.nodeName);
     });
   }
 
@@ -78,10 +67,10 @@ export class WorkloadCalls implements Workloads {
   }
 
   status(id: string | undefined, call: WorkloadCall): Promise<WorkloadStatus[]> {
-    const { nomad, withoutNode } = this.deps;
+    const { nomad } = this.deps;
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
       if (all.every(({ status }) => status === "running")) return all;
-      const reasons = await withoutNode({ signal: AbortSignal.timeout(LIST_MS) });
+      const reasons = await readWithoutNode(this.deps, { signal: AbortSignal.timeout(LIST_MS) });
       return all.map((one) => {
         const why = isWrong(one) ? reasons.get(one.id) : undefined;
         return why === undefined ? one : { ...one, reason: `${one.reason}. It does not move: ${why}` };
@@ -115,9 +104,9 @@ export class WorkloadCalls implements Workloads {
     return withBudget(signal, endMs, nowMs, (budget) => act({ ...budget, token }), placementErrorOf);
   }
 
-  async #placer({ signal }: Budget): Promise<Placer> {
-    if (this.deps.placer !== undefined) return this.deps.placer;
-    const placers = (await this.deps.nodes(signal)).filter(
+  async #requirePlacer(): Promise<Placer> {
+    if (this.placer !== undefined) return this.placer;
+    const placers = (await this.deps.nodes()).filter(
       (view) =>
         isTrusted(view.trust) &&
         isInService(view) === true &&
@@ -175,8 +164,8 @@ export class WorkloadCalls implements Workloads {
     return only?.id ?? "";
   }
 
-  async #node(name: string, budget: Budget): Promise<WorkloadNode> {
-    const view = (await this.deps.nodes(budget.signal)).find((node) => node.name === name);
+  async #node(name: string): Promise<WorkloadNode> {
+    const view = (await this.deps.nodes()).find((node) => node.name === name);
     return { id: view?.id ?? "", address: view?.address ?? "", name };
   }
 }

@@ -7,7 +7,7 @@ import { JOB_PREFIX, type PassedOver, readMeta } from "../../agents/nomad/job-me
 import { workloadName } from "../../beacon/records/workload-name.js";
 import type { JobAllocation, NomadJob, NomadJobs, TaskEvent } from "../../agents/nomad/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
-import type { Budget } from "./failures.js";
+import type { Budget } from "./parts.js";
 
 export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "lost", "ended", "stopped"] as const;
 

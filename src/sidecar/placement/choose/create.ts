@@ -1,7 +1,6 @@
 import type { Base } from "../../../runtime/base.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
 import type { SidecarSettings } from "../../../runtime/settings.js";
-import { readMeta } from "../../../agents/nomad/job-meta.js";
 import type { Agents } from "../../agents.js";
 import type { Inputs } from "../../inputs.js";
 import type { Self } from "../../self.js";
@@ -31,7 +30,7 @@ export function createPolicies({
   self: Self;
   view: ClusterView;
 }) {
-  const { clock, logger } = base;
+  const { logger } = base;
   const { consul, nomad } = agents;
   const wasm = { observer: wasmObserver(base.metrics) };
   const own = inputs.clusterPolicy;
@@ -41,33 +40,24 @@ export function createPolicies({
     for (const warning of own.warnings) logger.warn({ warning }, "a part of the cluster policy has no effect");
     self.problems.set("policy", own.fault);
   }
-  const nodes = () => view.list();
-  const services = (names: readonly string[], options: CallOptions) => serviceNodes(consul, names, options);
-  const decisions = new Decisions({
-    ...base,
-    consul,
-    self,
-    stateDir: settings.stateDir,
-    clusterPolicy: own,
-    servicesOf: services,
-    decisionOf: async (job, options) => readMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId,
-  });
   const stored = storedIn(consul);
+  const { stateDir } = settings;
+  const parts = { ...base, consul, nomad, self, stateDir, clusterPolicy: own, wasm, stored, nodes: () => view.list() };
+  const decisions = new Decisions(parts);
   return {
-    decisions,
-    wasm,
-    clusterPolicy: own?.evaluator,
+    /** For placement. */
+    parts: { ...parts, decisions },
     /** For the node record. */
     context: own?.context,
     /** For the gRPC service Policies. */
     service: {
-      requests: new PolicyRequests({ consul, decisions, self, clock, nodes, wasm }),
+      requests: new PolicyRequests({ ...parts, decisions }),
       stored,
-      services,
+      services: (names: readonly string[], options: CallOptions) => serviceNodes(consul, names, options),
       maySubmit: nomad.maySubmit,
       clusterPolicy: () => own?.document,
     },
-    queries: new PolicyQueries({ own: () => own?.context, nodes, stored }),
+    queries: new PolicyQueries(parts),
     close: async () => own?.evaluator.close?.(),
   };
 }

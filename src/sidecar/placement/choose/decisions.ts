@@ -7,20 +7,16 @@
  *   await decisions.keep(sealed, { signal });
  */
 import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { kindOf } from "../../../policy/evaluate/rules.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { decisionKey, signDecision, type SealedDecision } from "../../../policy/decision/decision-document.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLogger } from "../../../runtime/health-log.js";
-import type { Metrics } from "../../../runtime/metrics.js";
-import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
+import type { CallOptions } from "../../../agents/consul/api.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "../../disk/decision-list.js";
-import type { Self } from "../../self.js";
 import { PlacementError } from "../placement-error.js";
-import type { ClusterPolicy } from "./cluster-policy.js";
-import { servicesIn } from "./service-nodes.js";
+import { serviceNodes, servicesIn } from "./service-nodes.js";
+import type { Parts } from "../parts.js";
+import { readMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
  * The last ones of this node, beside older ones that a job names. Each has about 2 KiB plus 200 bytes for each
@@ -38,26 +34,13 @@ const NO_POLICY = openPolicy(
   "default",
 );
 
-export interface DecisionsDeps {
-  consul: Pick<ConsulApi, "kvPut" | "kvDelete">;
-  self: Pick<Self, "place"> & { identity: Pick<Self["identity"], "publicKey" | "privateKey"> };
-  /** Has the list of this node's decisions in KV. */
-  stateDir: string;
-  /**
-   * The decision that a Nomad job names now; undefined if it names none, or if there is no such job. Rejects if Nomad
-   * cannot be read.
-   */
-  decisionOf: (job: string, options: CallOptions) => Promise<string | undefined>;
-  clusterPolicy: Pick<ClusterPolicy, "evaluator" | "fault"> | undefined;
-  /** On which nodes Consul services run. */
-  servicesOf: (names: readonly string[], options: CallOptions) => Promise<ServiceNodes>;
-  clock: Pick<Clock, "monoMs" | "nowMs">;
-  metrics: Pick<Metrics, "policyEvaluation" | "policyDecision" | "policyViolation">;
-  logger: Pick<HealthLogger, "warn">;
-}
-
 export class Decisions {
-  constructor(private readonly deps: DecisionsDeps) {}
+  constructor(
+    private readonly deps: Pick<
+      Parts,
+      "consul" | "nomad" | "self" | "stateDir" | "clusterPolicy" | "clock" | "metrics" | "logger"
+    >,
+  ) {}
 
   /**
    * Decides by the cluster's policy and that of the request, `spawn`. Signs the decision, but does not keep it. Rejects
@@ -72,7 +55,7 @@ export class Decisions {
     },
     options: CallOptions = {},
   ): Promise<{ decision: Decision; sealed: SealedDecision }> {
-    const { clock, metrics, logger, clusterPolicy, servicesOf } = this.deps;
+    const { clock, metrics, logger, clusterPolicy, consul } = this.deps;
     const { identity, place } = this.deps.self;
     if (clusterPolicy?.fault !== undefined) throw new PlacementError("unavailable", clusterPolicy.fault);
     if (place === undefined)
@@ -85,7 +68,7 @@ export class Decisions {
       cluster,
       spawn: spawn ?? (cluster === undefined && NO_POLICY.ok ? NO_POLICY.evaluator : undefined),
     };
-    const services = await servicesOf(servicesIn(policies), options);
+    const services = await serviceNodes(consul, servicesIn(policies), options);
     const startedMs = clock.monoMs();
     let decision: Decision;
     try {
@@ -120,27 +103,20 @@ export class Decisions {
   }
 
   /** Rejects with ConsulError. Then nothing may be done by this decision. */
-  async keep(
-    {
-      id,
-      key,
-      document,
-      signed: {
-        record: { job },
-      },
-    }: SealedDecision,
-    options: CallOptions = {},
-  ): Promise<void> {
+  async keep({ id, key, document, signed }: SealedDecision, options: CallOptions = {}): Promise<void> {
+    const { job } = signed.record;
     this.#change((all) => [...all.filter((other) => other.id !== id), { id, ...(job === undefined ? {} : { job }) }]);
     await this.deps.consul.kvPut(key, document, options);
     await this.#dropOld(options).catch((error: unknown) => this.#stale(error));
   }
 
   async #dropOld(options: CallOptions): Promise<void> {
-    const { consul, stateDir, decisionOf } = this.deps;
+    const { consul, nomad, stateDir } = this.deps;
+    const decisionOf = async (job: string) =>
+      readMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
     for (const old of readDecisionList(stateDir).slice(0, -KEPT_DECISIONS).slice(0, CHECKED)) {
       // If the job cannot be read, it may still name the decision. One such entry must not block the others.
-      const isNamed = old.job !== undefined && (await decisionOf(old.job, options).catch(() => old.id)) === old.id;
+      const isNamed = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
       if (!isNamed) await consul.kvDelete(decisionKey(old.id), options);
       // One that stays moves behind the other old ones, and is checked again after them.
       this.#change((all) => {

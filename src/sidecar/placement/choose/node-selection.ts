@@ -17,27 +17,13 @@ import { warnedHosts } from "../../../policy/warned.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { countedTraffic } from "./counted-traffic.js";
-import type { Decisions } from "./decisions.js";
-import type { NomadJobs, Resources } from "../../../agents/nomad/api.js";
-import type { Clock } from "../../../runtime/clock.js";
+import type { Resources } from "../../../agents/nomad/api.js";
 import { PlacementError } from "../placement-error.js";
-import type { Budget } from "../failures.js";
+import type { Budget, Parts } from "../parts.js";
 import type { CopyStop } from "../job/client-stops.js";
 import { nodeLoads, type NomadLoads } from "./node-loads.js";
-import type { ReservationStore } from "./reservations.js";
 import type { Driver } from "../job/reference.js";
-import type { StoredRecords } from "./stored-records.js";
 import { Turns } from "./turns.js";
-
-export interface NodeSelectionDeps {
-  nodes: (signal: AbortSignal) => Promise<NodeView[]>;
-  nomad: Pick<NomadJobs, "capacities" | "reservedWork">;
-  reservations: Pick<ReservationStore, "read">;
-  decisions: Pick<Decisions, "make">;
-  /** Has where the workload's traffic went on its node. */
-  stored: Pick<StoredRecords, "usage">;
-  clock: Pick<Clock, "monoMs" | "nowMs">;
-}
 
 export interface SelectionRequest extends Resources {
   job: string;
@@ -83,7 +69,9 @@ export class NodeSelection {
   /** Two queues, so that a failover does not wait behind spawns. */
   readonly #turns = { spawn: new Turns(1), move: new Turns(1) };
 
-  constructor(private readonly deps: NodeSelectionDeps) {}
+  constructor(
+    private readonly deps: Pick<Parts, "nodes" | "nomad" | "reservations" | "decisions" | "stored" | "clock">,
+  ) {}
 
   /**
    * The best node, which is reserved for the job. Undefined: none is left that `mayTake` allows. Selects for one spawn
@@ -168,7 +156,7 @@ export class NodeSelection {
   /** All nodes, and what each runs and has free for this job. */
   async #read(asked: Pick<SelectionRequest, "job" | "promisedKbit">, signal: AbortSignal) {
     const [views, nomad, reserved] = await Promise.all([
-      this.deps.nodes(signal),
+      this.deps.nodes(),
       this.#readNomad(signal),
       this.deps.reservations.read(signal),
     ]);
@@ -208,8 +196,8 @@ export class NodeSelection {
   }
 
   /** IDs of the Nomad clients that trusted nodes sign as theirs, by node name. */
-  async clients(signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
-    const views = await this.deps.nodes(signal);
+  async clients(): Promise<ReadonlyMap<string, string>> {
+    const views = await this.deps.nodes();
     return new Map(
       views.flatMap(({ name, trust, state }) =>
         !isTrusted(trust) || state?.record.nomadNodeId === undefined ? [] : [[name, state.record.nomadNodeId] as const],

@@ -2,14 +2,14 @@
  * Answers which policy applies: this sidecar's, the one that a node publishes, or the one by which a workload was
  * placed. All answers come from signed records that were verified. The policy's bytes are read with stored-records.ts.
  */
-import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
+import { isTrusted } from "../../../beacon/trust/node-view.js";
 import type { PolicyContext } from "../../../beacon/records/record.js";
 import type { Role } from "../../../policy/decide.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { policyContext } from "./cluster-policy.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
-import type { StoredRecords } from "./stored-records.js";
+import type { Parts } from "../parts.js";
 
 export interface PolicyQuestion {
   node?: string;
@@ -29,19 +29,13 @@ export class PolicyQueryError extends Error {
   }
 }
 
-export interface PolicyQueriesDeps {
-  own: () => PolicyContext | undefined;
-  nodes: () => Promise<NodeView[]>;
-  stored: Pick<StoredRecords, "decision">;
-}
-
 export class PolicyQueries {
-  constructor(private readonly deps: PolicyQueriesDeps) {}
+  constructor(private readonly deps: Pick<Parts, "clusterPolicy" | "nodes" | "stored">) {}
 
   /** Rejects with PolicyQueryError or ConsulError. */
   async answer({ node, workload, role }: PolicyQuestion, options: CallOptions = {}): Promise<PolicyContext> {
     if (workload !== undefined) return this.#ofWorkload(workload, role, options);
-    if (node === undefined) return found(this.deps.own(), "this sidecar has no cluster policy");
+    if (node === undefined) return found(this.deps.clusterPolicy?.context, "this sidecar has no cluster policy");
     const view = (await this.deps.nodes()).find(({ name }) => name === node);
     if (view === undefined || !isTrusted(view.trust))
       throw new PolicyQueryError("not-found", `this sidecar knows no trusted node ${JSON.stringify(node)}`);

@@ -2,7 +2,6 @@
  * Answers clients' requests about policies: ranks the cluster's nodes by a policy, or stores a policy in KV. This node
  * signs both. It places nothing. Who may ask is checked in api/guard/caller.ts.
  */
-import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
@@ -16,12 +15,10 @@ import {
 } from "../../../policy/stored-policy.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import { problemText } from "../../../policy/wording.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
-import type { Self } from "../../self.js";
+import type { CallOptions } from "../../../agents/consul/api.js";
 import { PlacementError } from "../placement-error.js";
-import type { Decisions } from "./decisions.js";
 import type { StoredDocument } from "./stored-records.js";
+import type { Parts } from "../parts.js";
 
 export interface DecideOrder {
   policy: Uint8Array;
@@ -35,17 +32,8 @@ export interface Warned {
   warnings: readonly string[];
 }
 
-export interface PolicyRequestsDeps {
-  consul: Pick<ConsulApi, "kvPut">;
-  decisions: Decisions;
-  self: Pick<Self, "identity">;
-  nodes: () => Promise<NodeView[]>;
-  clock: Pick<Clock, "nowMs">;
-  wasm: WasmHostOptions;
-}
-
 export class PolicyRequests {
-  constructor(private readonly deps: PolicyRequestsDeps) {}
+  constructor(private readonly deps: Pick<Parts, "consul" | "decisions" | "self" | "nodes" | "clock" | "wasm">) {}
 
   /**
    * Decides, signs the decision and keeps it. Rejects with PlacementError, WasmPolicyError or ConsulError.

@@ -8,12 +8,9 @@ import { verifyRecord, STATE, type Verified } from "../../../beacon/records/enve
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { readInstances } from "../../watch/catalog.js";
-import type { Clock } from "../../../runtime/clock.js";
 import type { HostPort } from "../../../runtime/settings.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
 import { unless } from "../../../agents/agent-error.js";
-import type { NomadJobs } from "../../../agents/nomad/api.js";
-import type { Budget } from "../failures.js";
+import type { Budget, Parts } from "../parts.js";
 import { copyStopOn } from "../job/client-stops.js";
 import type { Driver } from "../job/reference.js";
 import type { Choice } from "./node-selection.js";
@@ -28,18 +25,12 @@ export type PeerAnswers = (
   signal: AbortSignal,
 ) => Promise<string | undefined>;
 
-export interface RecheckDeps {
-  consul: Pick<ConsulApi, "serviceInstances" | "nodes" | "kvGet">;
-  nomad: Pick<NomadJobs, "node" | "serverVersions" | "stopsOnClient">;
-  clock: Pick<Clock, "nowMs">;
-  /** Absent if this sidecar has no certificate to show. */
-  answers?: PeerAnswers | undefined;
-  /** After how long a client that lost the servers is to stop the workload, at the earliest. */
-  stopAfterMs: number;
-}
-
 export class Recheck {
-  constructor(private readonly deps: RecheckDeps) {}
+  /** `answers`: undefined if this sidecar has no certificate to show. */
+  constructor(
+    private readonly deps: Pick<Parts, "consul" | "nomad" | "clock" | "settings">,
+    private readonly answers: PeerAnswers | undefined,
+  ) {}
 
   /**
    * Why the chosen node cannot run the workload now; undefined if it can. If no second copy may run, the choice then has
@@ -50,7 +41,7 @@ export class Recheck {
     { driver, allowOverlap }: { driver: Driver; allowOverlap: boolean },
     budget: Budget,
   ): Promise<string | undefined> {
-    const { nomad, stopAfterMs } = this.deps;
+    const { nomad, settings } = this.deps;
     const { node, nomadNodeId } = choice;
     const problem = await this.problem(node, budget.signal);
     if (problem !== undefined) return problem;
@@ -65,7 +56,7 @@ export class Recheck {
     const found = client.drivers.get(driver);
     if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
     if (allowOverlap) return undefined;
-    const stop = await copyStopOn(nomad, client, stopAfterMs, budget);
+    const stop = await copyStopOn(nomad, client, settings.stopOnClientAfterMs, budget);
     if (typeof stop === "string") return stop;
     choice.stop = stop;
     return undefined;
@@ -73,7 +64,7 @@ export class Recheck {
 
   /** Why the node cannot be used now; undefined if it can. Rejects with ConsulError. */
   async problem(view: NodeView, signal: AbortSignal): Promise<string | undefined> {
-    const { consul, clock, answers } = this.deps;
+    const { consul, clock } = this.deps;
     const options = { consistency: "consistent", signal } as const;
     const [{ value: instances }, { value: entry }] = await Promise.all([
       readInstances(consul, { ...options, node: view.name }),
@@ -97,6 +88,6 @@ export class Recheck {
     if (opened.verified.record.nomadNodeId !== view.state?.record.nomadNodeId) return "it has another Nomad client now";
     return instance.port === 0
       ? undefined
-      : answers?.({ host: instance.address, port: instance.port }, opened.verified, signal);
+      : this.answers?.({ host: instance.address, port: instance.port }, opened.verified, signal);
   }
 }

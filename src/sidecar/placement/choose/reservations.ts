@@ -8,10 +8,7 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { int, list, type Of, optional, text } from "../../../beacon/records/fields.js";
 import { isPast } from "../../../beacon/records/record.js";
 import { json, lax, named } from "../../../agents/json-fields.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
-import type { Self } from "../../self.js";
+import type { Parts } from "../parts.js";
 
 const fields = {
   job: text,
@@ -42,14 +39,7 @@ const RELEASE_MS = 5_000;
 const MAX_KEPT = 2_000;
 
 export class ReservationStore {
-  constructor(
-    private readonly deps: {
-      consul: Pick<ConsulApi, "kvGet" | "kvPut">;
-      clock: Pick<Clock, "nowMs">;
-      self: Pick<Self, "place">;
-      health: HealthLog;
-    },
-  ) {}
+  constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self" | "health">) {}
 
   /** Never rejects: without the right to read or write there, placements go on, and count each other later. */
   async read(signal: AbortSignal): Promise<Reservations> {

@@ -8,10 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { childOf } from "../../../runtime/child-signal.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { ConsulSessions } from "../../../agents/consul/api.js";
-import type { Budget } from "../failures.js";
+import type { Budget, Parts } from "../parts.js";
 
 /** The shortest that Consul allows. */
 const SESSION_MS = 10_000;
@@ -20,37 +17,35 @@ const AGAIN_MS = 100;
 const LEAVE_MS = 2_000;
 
 export class JobLocks {
-  constructor(
-    private readonly consul: ConsulSessions & Pick<ConsulApi, "kvGet">,
-    private readonly clock: Clock,
-    private readonly datacenter: () => string,
-  ) {}
+  constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
 
   /** Rejects with ConsulError, and with what `act` rejects with. */
   async hold<T>(jobId: string, budget: Budget, act: (budget: Budget) => Promise<T>): Promise<T> {
-    const key = `${placementPrefix(this.datacenter())}jobs/${jobId}`;
-    const session = await this.consul.createSession(
+    const { consul, self } = this.deps;
+    const key = `${placementPrefix(self.place?.datacenter ?? "")}jobs/${jobId}`;
+    const session = await consul.createSession(
       { name: `ibrl ${jobId} ${randomUUID()}`, ttlMs: SESSION_MS, lockDelayMs: 0 },
       budget,
     );
     let held: AbortController | undefined;
     try {
-      while (!(await this.consul.acquireLock(key, session, "", budget))) await this.#untilFree(key, session, budget);
+      while (!(await consul.acquireLock(key, session, "", budget))) await this.#untilFree(key, session, budget);
       held = childOf(budget.signal, WITHIN_MS);
       return await act({ ...budget, signal: held.signal });
     } finally {
       held?.abort();
-      await this.consul.destroySession(session, { timeoutMs: LEAVE_MS }).catch(() => {}); // otherwise its time ends it
+      await consul.destroySession(session, { timeoutMs: LEAVE_MS }).catch(() => {}); // otherwise its time ends it
     }
   }
 
   /** Waits by reading: each attempt to take a lock is a Raft write, also if it fails. */
   async #untilFree(key: string, session: string, budget: Budget): Promise<void> {
-    await this.clock.sleep(AGAIN_MS, budget.signal);
-    let lock = await this.consul.kvGet(key, budget);
+    const { consul, clock } = this.deps;
+    await clock.sleep(AGAIN_MS, budget.signal);
+    let lock = await consul.kvGet(key, budget);
     while (lock.value !== null) {
-      await this.consul.renewSession(session, budget); // no Raft write
-      lock = await this.consul.kvGet(key, { ...budget, index: lock.index, waitMs: SESSION_MS / 2 });
+      await consul.renewSession(session, budget); // no Raft write
+      lock = await consul.kvGet(key, { ...budget, index: lock.index, waitMs: SESSION_MS / 2 });
     }
   }
 }

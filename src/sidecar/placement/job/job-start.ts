@@ -1,6 +1,6 @@
 /** Whether a job that was registered has started: it runs, it may still start, or it will not run on its node. */
 import type { JobAllocation, NomadJobs } from "../../../agents/nomad/api.js";
-import type { Budget } from "../failures.js";
+import type { Budget } from "../parts.js";
 import { lastEnd, NEVER_RAN } from "../workload-status.js";
 
 export type Start =

@@ -8,8 +8,7 @@
 import { childOf } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { unless } from "../../../agents/agent-error.js";
-import type { NomadJobs } from "../../../agents/nomad/api.js";
-import type { Budget } from "../failures.js";
+import type { Budget, Parts } from "../parts.js";
 import { ownStopMs } from "../job/client-stops.js";
 
 export interface Disconnect {
@@ -24,13 +23,6 @@ interface Known extends Omit<Disconnect, "forMs"> {
   changedAtMs: number;
   sinceMs: number;
   beforeMs: number;
-}
-
-export interface ClientDisconnectsDeps {
-  nomad: Pick<NomadJobs, "node" | "stopsOnClient">;
-  clock: Clock;
-  /** Nomad's servers report a client as down at the earliest so long after its last heartbeat. */
-  nomadDownAfterMs: number;
 }
 
 /** Nomad reports `disconnected` instead of `down` if a job on the node has `lost_after`. */
@@ -58,7 +50,7 @@ export class ClientDisconnects {
   /** By Nomad node ID: a node with many workloads is read once for all of them. */
   readonly #asked = new Map<string, Promise<Disconnect | undefined>>();
 
-  constructor(private readonly deps: ClientDisconnectsDeps) {}
+  constructor(private readonly deps: Pick<Parts, "nomad" | "clock" | "settings">) {}
 
   /** Undefined: Nomad reaches the client. Rejects with NomadError. */
   of(nodeId: string, budget: Budget): Promise<Disconnect | undefined> {
@@ -68,7 +60,7 @@ export class ClientDisconnects {
   }
 
   async #read(nodeId: string, budget: Budget): Promise<Disconnect | undefined> {
-    const { nomad, clock, nomadDownAfterMs } = this.deps;
+    const { nomad, clock, settings } = this.deps;
     const client = await unless("not-found", nomad.node(nodeId, budget));
     // What was known of a removed client still holds: if Nomad had reached it since, it would be listed again.
     if (client === undefined) {
@@ -101,7 +93,7 @@ export class ClientDisconnects {
       known = {
         changedAtMs: statusChangedAtMs,
         sinceMs,
-        beforeMs: Math.min(nomadDownAfterMs, statusChangedAtMs - newestAtMs),
+        beforeMs: Math.min(settings.nomadDownAfterMs, statusChangedAtMs - newestAtMs),
         version: attributes.get("nomad.version") ?? "",
         timesMs: [...timesMs],
       };

@@ -3,18 +3,12 @@
  * its client and of its program, and the policies of both.
  */
 import { type JobMeta, type Placed, readMeta } from "../../../agents/nomad/job-meta.js";
-import type { JobAllocation, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { Base } from "../../../runtime/base.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
-import type { NodeSelection } from "../choose/node-selection.js";
-import type { JobPlacement } from "../job-placement.js";
-import type { Budget } from "../failures.js";
+import type { JobAllocation, NomadJob } from "../../../agents/nomad/api.js";
+import type { Budget, Parts } from "../parts.js";
 import { lastEnd } from "../workload-status.js";
 import { ClientDisconnects } from "./client-disconnects.js";
 import { type NodeLife, type Verdict, verdictOf } from "./move-rules.js";
 import type { LeaderLock } from "./leader-lock.js";
-import type { OutcomeRecorder } from "./placement-outcomes.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
 /** A job that was placed by IBRL. */
@@ -33,17 +27,9 @@ export interface Leaving extends PlacedJob {
 }
 
 /** What the parts of the placement leader use. */
-export interface LeaderDeps extends Pick<Base, "clock" | "random" | "logger" | "metrics"> {
-  nomad: NomadJobs;
-  consul: Pick<ConsulApi, "nodes" | "failedNodes">;
-  selection: Pick<NodeSelection, "clients">;
-  placement: JobPlacement;
+export interface LeaderDeps extends Parts {
   policies: PolicyWatch;
   lock: LeaderLock;
-  health: HealthLog;
-  outcomes: OutcomeRecorder;
-  /** Nomad's servers report a client as down at the earliest so long after its last heartbeat. */
-  nomadDownAfterMs: number;
 }
 
 /** How often the nodes' Nomad clients are read, while a workload is lost on a node that is alive. */
@@ -89,9 +75,7 @@ export class JobChecks {
     const disconnect =
       consul === "alive" || newest === undefined ? undefined : await this.disconnects.of(newest.nodeId, budget);
     const isReplaced =
-      consul === "alive" &&
-      newest?.clientStatus === "lost" &&
-      (await this.#isReplaced(placed.node, newest.nodeId, budget));
+      consul === "alive" && newest?.clientStatus === "lost" && (await this.#isReplaced(placed.node, newest.nodeId));
     const batch = meta.batch
       ? { hasRun: newest !== undefined && (await this.#hasRun(id, placed, newest, budget)) }
       : undefined;
@@ -159,10 +143,10 @@ export class JobChecks {
    * A job is pinned to a client's ID. If the node has a new client, as after a loss of its data, Nomad cannot start the
    * job there.
    */
-  async #isReplaced(node: string, nodeId: string, { signal }: Budget): Promise<boolean> {
+  async #isReplaced(node: string, nodeId: string): Promise<boolean> {
     const { clock, selection } = this.deps;
     if (clock.monoMs() - this.#clients.atMs > CLIENTS_MS)
-      this.#clients = { atMs: clock.monoMs(), byNode: await selection.clients(signal) };
+      this.#clients = { atMs: clock.monoMs(), byNode: await selection.clients() };
     return (this.#clients.byNode.get(node) ?? nodeId) !== nodeId;
   }
 }

@@ -5,7 +5,7 @@
  */
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { type PassedOver, passedOverIn, promisedKbit } from "../../../agents/nomad/job-meta.js";
-import type { Budget } from "../failures.js";
+import type { Budget } from "../parts.js";
 import { stopClause } from "../job/client-stops.js";
 import { movedJob } from "../job/job.js";
 import { readReference } from "../job/reference.js";

@@ -5,9 +5,7 @@
  * leader checks again before it changes anything. The others wait with a blocking read and need no session.
  */
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { ConsulSessions } from "../../../agents/consul/api.js";
+import type { Parts } from "../parts.js";
 
 /** The shortest that Consul allows. */
 const SESSION_MS = 10_000;
@@ -25,12 +23,11 @@ function keyOf(datacenter: string): string {
 
 /** What the leader has noted, by job ID. Empty if there is no leader, or if this sidecar may not read it. */
 export async function readWithoutNode(
-  consul: Pick<ConsulApi, "kvGet">,
-  datacenter: string,
+  { consul, self }: Pick<Parts, "consul" | "self">,
   options: { signal: AbortSignal },
 ): Promise<ReadonlyMap<string, string>> {
   try {
-    const { value } = await consul.kvGet(keyOf(datacenter), options);
+    const { value } = await consul.kvGet(keyOf(self.place?.datacenter ?? ""), options);
     const { withoutNode = [] } = JSON.parse(Buffer.from(value?.value ?? "{}").toString("utf8")) as {
       withoutNode?: [string, string][];
     };
@@ -38,13 +35,6 @@ export async function readWithoutNode(
   } catch {
     return new Map();
   }
-}
-
-export interface LeaderLockDeps {
-  consul: ConsulSessions & Pick<ConsulApi, "kvGet">;
-  clock: Clock;
-  /** This node; undefined before it has joined a cluster. */
-  self: () => { node: string; datacenter: string } | undefined;
 }
 
 export class LeaderLock {
@@ -57,7 +47,7 @@ export class LeaderLock {
   /** What the lock's key in KV contains. */
   #value = "";
 
-  constructor(private readonly deps: LeaderLockDeps) {}
+  constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
 
   /**
    * True: this sidecar is the leader for the next seconds. If another one was at the last call too, this waits up to a
@@ -65,7 +55,7 @@ export class LeaderLock {
    */
   async hold(signal: AbortSignal): Promise<boolean> {
     const { consul, clock, self } = this.deps;
-    const who = self();
+    const who = self.place;
     if (who === undefined) return false;
     const key = keyOf(who.datacenter);
     if (!this.#held) {
@@ -92,7 +82,7 @@ export class LeaderLock {
    * ConsulError.
    */
   async note(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
-    const who = this.deps.self();
+    const who = this.deps.self.place;
     if (!this.#held || this.#session === undefined || who === undefined) return;
     const value = JSON.stringify({
       node: who.node,
@@ -107,7 +97,7 @@ export class LeaderLock {
 
   async stillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#renew(signal);
-    const who = this.deps.self();
+    const who = this.deps.self.place;
     if (!this.#held || who === undefined) return false;
     // KV may have been deleted or restored since, and another sidecar may have the lock.
     const { value } = await this.deps.consul.kvGet(keyOf(who.datacenter), { signal });

@@ -3,25 +3,14 @@
  * node. Nomad's list of jobs has no meta, which can be large, so a job is read by itself when it has changed. If that
  * fails, only this job is missing.
  */
-import type { Clock } from "../../../runtime/clock.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
-import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
+import type { JobAllocation, ListedJob, NomadJob } from "../../../agents/nomad/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { forEachOf } from "../../../agents/for-each-of.js";
 import { type Ask, FollowedList } from "../../watch/followed.js";
 import { newestVersion, type PlacedJob, placedJob } from "./job-check.js";
 import type { NodeLife } from "./move-rules.js";
-
-export interface OverviewDeps {
-  nomad: Pick<NomadJobs, "jobs" | "job" | "allocationsOf">;
-  consul: Pick<ConsulApi, "nodes" | "failedNodes">;
-  clock: Clock;
-  onChange: () => void;
-  onFailure: (jobId: string, error: unknown) => void;
-  /** Nomad's servers report a client as down at the earliest so long after its last heartbeat. */
-  nomadDownAfterMs: number;
-}
+import type { Parts } from "../parts.js";
 
 const READS_AT_ONCE = 8;
 
@@ -35,8 +24,12 @@ export class Overview {
   readonly #goneAtMs = new Map<string, number>();
   #life: (node: string) => NodeLife = () => "alive";
 
-  constructor(private readonly deps: OverviewDeps) {
-    const { nomad, consul, clock, onChange } = deps;
+  constructor(
+    private readonly deps: Pick<Parts, "nomad" | "consul" | "clock" | "settings">,
+    onChange: () => void,
+    private readonly onFailure: (jobId: string, error: unknown) => void,
+  ) {
+    const { nomad, consul, clock } = deps;
     const followed = <T>(ask: Ask<T>) => new FollowedList(ask, clock, onChange);
     this.#listed = followed((options) => nomad.jobs(JOB_PREFIX, options));
     this.#allocations = followed((options) => nomad.allocationsOf(JOB_PREFIX, options));
@@ -82,10 +75,10 @@ export class Overview {
     const life = this.#life(node);
     if (life !== "left") this.#goneAtMs.delete(node);
     if (life !== "left") return life;
-    const { clock, nomadDownAfterMs } = this.deps;
+    const { clock, settings } = this.deps;
     const goneAtMs = this.#goneAtMs.get(node) ?? clock.monoMs();
     this.#goneAtMs.set(node, goneAtMs);
-    return clock.monoMs() - goneAtMs > 2 * nomadDownAfterMs ? "left" : "failed";
+    return clock.monoMs() - goneAtMs > 2 * settings.nomadDownAfterMs ? "left" : "failed";
   }
 
   forget(): void {
@@ -95,14 +88,13 @@ export class Overview {
   }
 
   async #readChanged(active: readonly ListedJob[], signal: AbortSignal): Promise<void> {
-    const { nomad, onFailure } = this.deps;
     const changed = active.filter(({ id, modifyIndex }) => (this.#jobs.get(id)?.modifyIndex ?? -1) < modifyIndex);
     await forEachOf(changed, READS_AT_ONCE, async ({ id }) => {
       try {
-        const job = await nomad.job(id, { signal });
+        const job = await this.deps.nomad.job(id, { signal });
         if (job !== null) this.#jobs.set(id, job);
       } catch (error) {
-        onFailure(id, error); // what was read of it before still counts
+        this.onFailure(id, error); // what was read of it before still counts
       }
     });
   }

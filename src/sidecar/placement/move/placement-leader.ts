@@ -17,13 +17,14 @@
 import { childOf } from "../../../runtime/child-signal.js";
 import { Backoff, type BackoffLimits } from "../../../runtime/backoff.js";
 import { every } from "../../../runtime/loops.js";
-import { type Budget, isOutage, withBudget } from "../failures.js";
 import { Turns } from "../choose/turns.js";
 import { JobChecks, type LeaderDeps, type Leaving } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
 import { isUnderWay, mayStillRun, needsOwnStop } from "./move-rules.js";
 import { Overview } from "./overview.js";
 import { MoveOutcomes } from "./placement-outcomes.js";
+import { type Budget, withBudget } from "../parts.js";
+import { isOutage } from "../placement-error.js";
 
 /** No node was found for a workload. */
 interface Search {
@@ -67,11 +68,11 @@ export class PlacementLeader {
 
   constructor(private readonly deps: LeaderDeps) {
     this.#outcomes = new MoveOutcomes(deps.outcomes);
-    this.#overview = new Overview({
-      ...deps,
-      onChange: () => this.#wake(),
-      onFailure: (id, error) => this.#failed(id, error),
-    });
+    this.#overview = new Overview(
+      deps,
+      () => this.#wake(),
+      (id, error) => this.#failed(id, error),
+    );
     this.#checks = new JobChecks(deps, (node) => this.#overview.lifeOf(node));
     this.#moves = new JobMoves(deps, this.#checks, this.#outcomes);
   }

@@ -8,14 +8,6 @@ import type { MoveCause } from "../../../runtime/metrics.js";
 import type { PlacedJob } from "./job-check.js";
 import { LASTING_MS } from "./move-rules.js";
 
-export interface OutcomeRecorder {
-  /**
-   * Work runs on `node` after it failed on others. Consul's node names. Work that runs nowhere is not recorded: it may
-   * be broken itself.
-   */
-  ran(node: string, insteadOf: readonly string[]): void;
-}
-
 /** The newest of each node, so that a repaired node soon counts as good again. */
 const KEPT_OF_A_NODE = 64;
 const KEPT_FOR_MS = 86_400_000;
@@ -25,7 +17,7 @@ interface Seen {
   ran: boolean;
 }
 
-export class PlacementOutcomes implements OutcomeRecorder {
+export class PlacementOutcomes {
   /** By the node's key in hex. The newest entry is the last. */
   readonly #seen = new Map<string, readonly Seen[]>();
 
@@ -36,6 +28,10 @@ export class PlacementOutcomes implements OutcomeRecorder {
     private readonly clock: Pick<Clock, "monoMs">,
   ) {}
 
+  /**
+   * Work runs on `node` after it failed on others. Consul's node names. Work that runs nowhere is not recorded: it may
+   * be broken itself.
+   */
   ran(node: string, insteadOf: readonly string[]): void {
     this.#add(node, true);
     for (const failed of new Set(insteadOf)) this.#add(failed, false);
@@ -73,7 +69,7 @@ const NODES_FAULT: ReadonlySet<MoveCause> = new Set(["failed", "unplaced", "node
 export class MoveOutcomes {
   readonly #moves = new Map<string, { to: string; failedOn: readonly string[] }>();
 
-  constructor(private readonly outcomes: OutcomeRecorder) {}
+  constructor(private readonly outcomes: Pick<PlacementOutcomes, "ran">) {}
 
   moved(job: string, cause: MoveCause, from: string, to: string): void {
     const before = this.#moves.get(job)?.failedOn ?? [];

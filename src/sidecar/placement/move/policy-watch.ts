@@ -2,31 +2,17 @@
  * Checks all nodes against the policies of the workloads that run: the cluster's, and each distinct one of a
  * request. What was seen is kept in memory, so a new placement leader begins to count again.
  */
-import type { Logger } from "pino";
-import type { NodeView } from "../../../beacon/trust/node-view.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import { decide, type Policies } from "../../../policy/decide.js";
-import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { warnedHosts } from "../../../policy/warned.js";
-import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
-import type { Clock } from "../../../runtime/clock.js";
-import { servicesIn } from "../choose/service-nodes.js";
+import { serviceNodes, servicesIn } from "../choose/service-nodes.js";
 import { PolicyBreaks } from "./policy-breaks.js";
 import { PolicyGains } from "./policy-gains.js";
+import type { Parts } from "../parts.js";
 
 /** Between two checks. After a longer time, nothing is known of the time between them. */
 const MAX_GAP_MS = 20_000;
-
-export interface PolicyWatchDeps {
-  nodes: () => Promise<NodeView[]>;
-  servicesOf: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
-  clusterPolicy: Evaluator | undefined;
-  wasm: WasmHostOptions;
-  clock: Clock;
-  logger: Logger;
-}
 
 interface Watched {
   /** `spawn`: undefined if the request had none, or if it cannot be read because somebody changed the job. */
@@ -38,13 +24,13 @@ interface Watched {
 export class PolicyWatch {
   readonly #watched = new Map<string, Watched>();
 
-  constructor(private readonly deps: PolicyWatchDeps) {}
+  constructor(private readonly deps: Pick<Parts, "consul" | "nodes" | "clusterPolicy" | "wasm" | "clock" | "logger">) {}
 
   /**
    * `inUse`: the policies of the requests; undefined for a request without one. A policy that fails is left out.
    */
   async check(inUse: readonly (Uint8Array | undefined)[], signal: AbortSignal): Promise<void> {
-    const { nodes, servicesOf, clock, logger } = this.deps;
+    const { consul, nodes, clock, logger } = this.deps;
     const monoMs = clock.monoMs();
     const byKey = new Map(inUse.map((policy) => [keyOf(policy), policy]));
     for (const key of this.#watched.keys()) if (!byKey.has(key)) this.#drop(key);
@@ -57,7 +43,7 @@ export class PolicyWatch {
     const warned = warnedHosts(views, clock.nowMs());
     for (const { policies, breaks, gains } of watched) {
       try {
-        const services = await servicesOf(servicesIn(policies), { signal });
+        const services = await serviceNodes(consul, servicesIn(policies), { signal });
         const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
         breaks.update(decision, { monoMs, maxGapMs: MAX_GAP_MS });
         gains.update(decision, { monoMs, maxGapMs: MAX_GAP_MS, warned });
@@ -77,10 +63,14 @@ export class PolicyWatch {
   }
 
   #opened(policy: Uint8Array | undefined): Watched {
-    const { clusterPolicy: cluster, wasm } = this.deps;
+    const { clusterPolicy, wasm } = this.deps;
     const opened = policy === undefined ? undefined : openPolicy(policy, "spawn", wasm, true);
     const spawn = opened?.ok === true ? opened.evaluator : undefined;
-    return { policies: { cluster, spawn }, breaks: new PolicyBreaks(), gains: new PolicyGains() };
+    return {
+      policies: { cluster: clusterPolicy?.evaluator, spawn },
+      breaks: new PolicyBreaks(),
+      gains: new PolicyGains(),
+    };
   }
 
   #drop(key: string): void {
