@@ -64,7 +64,7 @@ export interface MoveReason {
   /** Rules that the node broke, one text for each. */
   broken: readonly string[];
   /** For how long; absent if no rule was broken. */
-  brokenForMs?: number | undefined;
+  brokenForMs?: number;
 }
 
 export interface DecideInput {

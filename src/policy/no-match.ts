@@ -1,6 +1,6 @@
 /** The error if no node satisfies the policies: it names the broken rules of each node. */
 import type { Decision, Role } from "./decide.js";
-import type { RuleResult } from "./evaluate/evaluator.js";
+import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
 import { failureText } from "./wording.js";
 
 /** A broken rule, and whose it is. */
@@ -89,8 +89,4 @@ export function failuresOf(decision: Decision, node: string): Failure[] {
     const policy = decision.applied[i]?.evaluator.identity.name ?? "";
     return reasons.rules.filter(isBroken).map((result) => ({ role, policy, result }));
   });
-}
-
-export function isBroken({ verdict }: RuleResult): boolean {
-  return verdict === "fail" || verdict === "unknown-fails";
 }

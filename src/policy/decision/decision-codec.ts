@@ -1,146 +1,31 @@
 /**
- * The table of decision records, and how records that are too large are shortened. A decoded record encodes to the same
+ * The bytes of decision records, and how records that are too large are shortened. A decoded record encodes to the same
  * bytes.
  */
 import { createHash } from "node:crypto";
 import type { Purpose } from "../../beacon/records/envelope.js";
-import {
-  as,
-  bytes,
-  type Field,
-  filled,
-  flag,
-  hex,
-  int,
-  list,
-  mark,
-  MAX_U32,
-  message,
-  name,
-  oneOf,
-  optional,
-  payload,
-  PPM,
-  ratio,
-  RecordError,
-  text,
-  time,
-  word,
-} from "../../beacon/records/fields.js";
+import { bytes, filled, hex, message, oneOf, optional, payload, RecordError } from "../../beacon/records/fields.js";
 import { HASH_BYTES } from "../../beacon/merkle.js";
 import { ibrl } from "../../proto/messages.js";
-import { CANDIDATE } from "../evaluate/candidate.js";
-import { STATUS_NAMES, VERDICTS } from "../evaluate/evaluator.js";
-import type { LinkTarget } from "../file/policy.js";
-import { UNITS } from "../file/values.js";
-import type { BriefCandidate, DecisionRecord, RecordedCandidate } from "./decision-record.js";
+import { isBroken, STATUS_NAMES } from "../evaluate/evaluator.js";
+import {
+  type BriefCandidate,
+  DECISION_FIELDS,
+  type DecisionRecord,
+  MAX_BYTES,
+  RECORDED_CANDIDATE,
+  type RecordedCandidate,
+} from "./decision-record.js";
 
 const wire = ibrl.v1;
 
-/** As base64 in its JSON document, it stays below Consul's limit of 512 KiB for a value in KV. */
-const MAX_BYTES = 320 * 1024;
 /** For the envelope, and for what fitRecord() does not count. */
 const SPARE_BYTES = 4 * 1024;
 const MAX_BRIEF = 5_000;
 const BRIEF_BYTES = 10;
 const ID_BYTES = 8;
-const MAX_CANDIDATES = 1_000_000;
-const MAX_SCORE = 1e13;
-const BROKEN = new Set(["fail", "unknown-fails"]);
 
-const known = optional(int());
-const texts = list(text);
-const hash = filled(hex(HASH_BYTES));
-
-/** Two words, of which the second is a true on the wire. */
-function either<const A, const B extends string>(no: A, yes: B, field: string): Field<A | B> {
-  return {
-    wire: field,
-    ...as(
-      flag,
-      (isSet): A | B => (isSet ? yes : no),
-      (value) => value === yes,
-    ),
-  };
-}
-
-const rule = message({
-  name: text,
-  unit: word(UNITS),
-  sense: either("max", "min", "minimum"),
-  limit: int(),
-  unknown: either("reject", "neutral", "unknown_passes"),
-});
-const term = message({
-  name: text,
-  unit: word(UNITS),
-  weight: ratio("weight_ppm", Number.MAX_SAFE_INTEGER),
-  unknown: either("reject", "neutral", "unknown_neutral"),
-  /** The values that score 1 and 0. */
-  best: known,
-  worst: known,
-});
-const policy = message({
-  role: oneOf(["cluster", "spawn"]),
-  name: text,
-  mode: either("enforce", "permissive", "permissive"),
-  hash: hex(HASH_BYTES),
-  /** Absent for a module, which is too large. */
-  file: filled(bytes(0, MAX_BYTES)),
-  rules: list(rule),
-  terms: list(term),
-});
-
-const inputs = {
-  targets: list(
-    as(
-      message({ node: filled(text), service: text }),
-      ({ node, service }): LinkTarget => (node === undefined ? { service } : { node }),
-      (target) => ({ service: "", ...target }),
-    ),
-  ),
-  copies: list(message({ by: word(["node", "datacenter", "link"]), jobs: texts, nearerThanUs: known })),
-  disputedLinks: flag,
-  unrated: mark,
-};
-
-const verdicts = list(oneOf(VERDICTS, 0));
-const candidate = message({
-  facts: { ...CANDIDATE, wire: "" },
-  status: oneOf(STATUS_NAMES, 0),
-  scorePpm: int(MAX_SCORE),
-  /** A byte for each. */
-  verdicts: {
-    read: (codes) => verdicts.read([...((codes ?? []) as Uint8Array)]),
-    write: (all) => Uint8Array.from(verdicts.write(all) as number[]),
-  } as typeof verdicts,
-  termScoresPpm: list(int(PPM)),
-  said: texts,
-}) as unknown as Field<RecordedCandidate>;
-
-const count = int(MAX_CANDIDATES);
-const table = message({
-  /** Absent on the wire: 1. */
-  rules: as(
-    int(MAX_U32),
-    (version) => version || 1,
-    (version) => (version === 1 ? 0 : version),
-  ),
-  node: name,
-  datacenter: name,
-  decidedAtMs: time,
-  job: filled(text),
-  limits: either(undefined, "rank", "limits_rank"),
-  move: optional(message({ from: name, cause: text, broken: texts, brokenForMs: known })),
-  leftOut: list(message({ node: name, reason: text })),
-  policies: list(policy, 2),
-  inputs: { ...message(inputs), wire: "" },
-  candidates: list(candidate),
-  counts: { ...message({ eligible: count, violating: count, excluded: count }), wire: "" },
-  bestValues: list(int()),
-  rest: optional(bytes(0, MAX_BYTES)),
-  restHash: hash,
-});
+const table = message({ ...DECISION_FIELDS, rest: optional(bytes(0, MAX_BYTES)), restHash: filled(hex(HASH_BYTES)) });
 
 export const DECISION: Purpose<DecisionRecord> = {
   domain: "ibrl/v1/decision",
@@ -172,7 +57,7 @@ export function fitRecord(record: DecisionRecord, maxBytes = MAX_BYTES): Decisio
   for (const entry of entries.slice(kept)) hash.update(entry);
   const rules = record.policies.flatMap((policy) => policy.rules);
   const brief = record.candidates.slice(kept, kept + MAX_BRIEF).map(({ facts, status, verdicts }): BriefCandidate => {
-    const broken = rules[verdicts.findIndex((verdict) => BROKEN.has(verdict))]?.name;
+    const broken = rules[verdicts.findIndex((verdict) => isBroken({ verdict }))]?.name;
     return { beaconId: (facts.publicKey ?? "0".repeat(16)).slice(0, 16), status, broken };
   });
   return { ...record, candidates: record.candidates.slice(0, kept), rest: { brief, hash: hash.digest("hex") } };
@@ -181,22 +66,21 @@ export function fitRecord(record: DecisionRecord, maxBytes = MAX_BYTES): Decisio
 function encode({ rest, ...record }: DecisionRecord): Uint8Array {
   const brief = rest === undefined ? {} : { rest: writeBrief(rest.brief, ruleNames(record)), restHash: rest.hash };
   return wire.Decision.encode({
-    ...(table.write({ ...record, ...brief, candidates: [] } as never) as object),
+    ...(table.write({ ...record, ...brief, candidates: [] }) as object),
     candidates: record.candidates.map((each) => entryOf(each, record.datacenter)),
   }).finish();
 }
 
 /** Most candidates are in the datacenter of the decision, and do not repeat it. */
 function entryOf(recorded: RecordedCandidate, datacenter: string): ibrl.v1.DecisionCandidate.$Properties {
-  const entry = candidate.write(recorded) as ibrl.v1.DecisionCandidate.$Properties;
+  const entry = RECORDED_CANDIDATE.write(recorded) as ibrl.v1.DecisionCandidate.$Properties;
   if (entry.datacenter === datacenter) entry.datacenter = "";
   return entry;
 }
 
 /** Throws RecordError. */
 function decode(bytesRead: Uint8Array): DecisionRecord {
-  const { rest, restHash, ...read } = payload(() => wire.Decision, table).decode(bytesRead);
-  const record = read as unknown as DecisionRecord;
+  const { rest, restHash, ...record } = payload(() => wire.Decision, table).decode(bytesRead);
   const { policies, candidates, counts, inputs: asked } = record;
   if (policies.length === 0) throw new RecordError("policies", "0; a decision has one or two");
   const rules = ruleNames(record);
@@ -211,8 +95,8 @@ function decode(bytesRead: Uint8Array): DecisionRecord {
   const counted = counts.eligible + counts.violating + counts.excluded;
   if (restHash === undefined ? counted !== candidates.length : counted <= candidates.length)
     throw new RecordError("candidates", `the record has ${String(candidates.length)}, but counts ${String(counted)}`);
-  if (restHash !== undefined) record.rest = { brief: readBrief(rest ?? new Uint8Array(), rules), hash: restHash };
-  return record;
+  if (restHash === undefined) return record;
+  return { ...record, rest: { brief: readBrief(rest ?? new Uint8Array(), rules), hash: restHash } };
 }
 
 function ruleNames({ policies }: Pick<DecisionRecord, "policies">): string[] {
@@ -244,13 +128,9 @@ function readBrief(bytes: Uint8Array, rules: readonly string[]): BriefCandidate[
   });
 }
 
-function sameLength(
-  field: string,
-  { length: found }: ArrayLike<unknown>,
-  { length: expected }: ArrayLike<unknown>,
-): void {
-  if (found !== expected)
-    throw new RecordError(`candidates.${field}`, `${String(found)} instead of ${String(expected)}`);
+function sameLength(field: string, found: readonly unknown[], expected: readonly unknown[]): void {
+  if (found.length !== expected.length)
+    throw new RecordError(`candidates.${field}`, `${found.length} instead of ${expected.length}`);
 }
 
 function sum(values: readonly number[]): number {

@@ -2,8 +2,8 @@
  * Candidates as columns of numbers. A rule or term reads one column from end to end, so ten thousand nodes take
  * microseconds. Unknown is -1 here, and only here, because no fact is negative.
  */
-import { isTrusted, isRejected } from "../../beacon/trust/node-view.js";
-import type { Candidate } from "./candidate.js";
+import { isRejected } from "../../beacon/trust/node-view.js";
+import { type Candidate, isVerified } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
 
 export type Column = Float64Array;
@@ -38,14 +38,6 @@ export class CandidateTable {
     this.#columns.set(name, column);
     return column;
   }
-}
-
-export function isVerified({ trust, publicKey }: Candidate): boolean {
-  return isTrusted(trust) && publicKey !== undefined;
-}
-
-export function isVerifiedAndUp(candidate: Candidate): boolean {
-  return isVerified(candidate) && candidate.alive === true;
 }
 
 function factsOf(candidates: readonly Candidate[]) {

@@ -22,6 +22,7 @@ import {
   text,
 } from "../../beacon/records/fields.js";
 import { TRUST_STATES } from "../../beacon/trust/registry.js";
+import { isTrusted } from "../../beacon/trust/node-view.js";
 
 /**
  * Decision records contain the position in this list: only append. `here` is the node itself, the others are states of
@@ -33,13 +34,14 @@ const known = optional(int());
 const hash = filled(hex(HASH_BYTES));
 
 /** The link from the candidate to the target of a link rule. */
-export interface LinkFact {
-  state: (typeof LINK_FACT_STATES)[number];
+const link = {
+  state: oneOf(LINK_FACT_STATES, 0),
   /** p50; 0 on the node itself. */
-  latencyUs: number | undefined;
+  latencyUs: known,
   /** Of round trips. */
-  lossPpm: number | undefined;
-}
+  lossPpm: known,
+};
+export interface LinkFact extends Values<typeof link> {}
 
 const facts = {
   node: name,
@@ -88,9 +90,7 @@ const facts = {
     ),
   },
   /** In the order of PolicyInputs.targets. */
-  links: list(message({ state: oneOf(LINK_FACT_STATES, 0), latencyUs: known, lossPpm: known })) as Field<
-    readonly LinkFact[]
-  >,
+  links: list(message(link) as Field<LinkFact>),
   /**
    * In the order of PolicyInputs.copies: copies that run in the candidate's group; undefined if its workloads are
    * unknown. Plus one on the wire, so that 0 is unknown.
@@ -103,3 +103,11 @@ const facts = {
 type Values<F extends Record<string, Field<unknown>>> = { [K in keyof F]: ReturnType<F[K]["read"]> };
 export interface Candidate extends Values<typeof facts> {}
 export const CANDIDATE = message(facts) as unknown as Field<Candidate>;
+
+export function isVerified({ trust, publicKey }: Candidate): boolean {
+  return isTrusted(trust) && publicKey !== undefined;
+}
+
+export function isVerifiedAndUp(candidate: Candidate): boolean {
+  return isVerified(candidate) && candidate.alive === true;
+}

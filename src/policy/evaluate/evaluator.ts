@@ -33,8 +33,8 @@ export interface TermStatement {
   unit: Unit;
   weight: number;
   /** The values that score 1 and 0; absent if no candidate has a known value. */
-  best?: number | undefined;
-  worst?: number | undefined;
+  best?: number;
+  worst?: number;
   unknown: Handling;
 }
 
@@ -44,6 +44,10 @@ export interface RuleResult {
   verdict: Verdict;
   /** What the number does not tell, such as the missing capabilities. */
   note?: string | undefined;
+}
+
+export function isBroken({ verdict }: Pick<RuleResult, "verdict">): boolean {
+  return verdict === "fail" || verdict === "unknown-fails";
 }
 
 export interface TermResult {

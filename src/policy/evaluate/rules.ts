@@ -3,8 +3,8 @@
  * candidate, so that a decision names everything that is wrong with a node.
  */
 import { isRejected } from "../../beacon/trust/node-view.js";
-import type { Candidate, LinkFact } from "./candidate.js";
-import { type CandidateTable, type Column, type Facts, isVerified } from "./candidate-table.js";
+import { type Candidate, isVerified, type LinkFact } from "./candidate.js";
+import type { CandidateTable, Column, Facts } from "./candidate-table.js";
 import type { RuleStatement } from "./evaluator.js";
 import { copiesIndex, targetIndex } from "./policy-inputs.js";
 import type { Copies, LinkRule, Policy } from "../file/policy.js";

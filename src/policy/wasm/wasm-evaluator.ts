@@ -4,8 +4,7 @@
  * (WasmPolicyError), there is no decision, so no node is chosen. A lenient module passes a node with a low score.
  */
 import { applyRules } from "../evaluate/apply-rules.js";
-import type { Candidate } from "../evaluate/candidate.js";
-import { isVerified } from "../evaluate/candidate-table.js";
+import { type Candidate, isVerified } from "../evaluate/candidate.js";
 import {
   type Batch,
   type Evaluation,

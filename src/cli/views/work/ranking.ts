@@ -4,9 +4,9 @@
  */
 import type { Decision } from "../../../policy/decide.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import type { RuleResult } from "../../../policy/evaluate/evaluator.js";
+import { isBroken, type RuleResult } from "../../../policy/evaluate/evaluator.js";
 import { formatHostPort } from "../../../api/guard/bind-address.js";
-import { excludedNodes, isBroken } from "../../../policy/no-match.js";
+import { excludedNodes } from "../../../policy/no-match.js";
 import type { Route } from "../../../policy/route.js";
 import type { Change, WhyNot } from "../../../policy/why-not.js";
 import { failureText, foundText, valueText } from "../../../policy/wording.js";

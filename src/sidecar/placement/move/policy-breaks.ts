@@ -4,8 +4,7 @@
  * further copies do not count either. Whether a workload moves is decided in move-rules.ts.
  */
 import { isRejected } from "../../../beacon/trust/node-view.js";
-import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import { isVerifiedAndUp } from "../../../policy/evaluate/candidate-table.js";
+import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
 import type { Decision, Role } from "../../../policy/decide.js";
 import { type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
 import { DEFAULT_GRACE_MS } from "../../../policy/file/policy.js";

@@ -4,8 +4,7 @@
  * to as long as it is better, also if a third one is better still. An unknown value is never a reason to move. Whether
  * a workload moves is decided in move-rules.ts.
  */
-import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import { isVerifiedAndUp } from "../../../policy/evaluate/candidate-table.js";
+import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
 import type { Decision } from "../../../policy/decide.js";
 import { STATUS } from "../../../policy/evaluate/evaluator.js";
 import type { Rebalance } from "../../../policy/file/policy.js";
