@@ -10,7 +10,7 @@ import type { NodeView } from "../beacon/trust/node-view.js";
 import { worseOf } from "./evaluate/apply-rules.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
-import { candidatesOf, isUnrated, type NodeLoads, type ServiceNodes } from "./evaluate/candidates.js";
+import { candidatesOf, isUnrated, type Surroundings } from "./evaluate/candidates.js";
 import {
   type Evaluation,
   type Evaluator,
@@ -21,11 +21,13 @@ import {
   type Status,
 } from "./evaluate/evaluator.js";
 import { policyInputsOf } from "./evaluate/policy-inputs.js";
-import type { Range, TrafficPart } from "./file/policy.js";
+import type { Policy, Range, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
 import { warnedHosts } from "./warned.js";
 
-export type Role = "cluster" | "spawn";
+/** In the order in which they are applied. Decision records contain the position. */
+export const ROLES = ["cluster", "spawn"] as const;
+export type Role = (typeof ROLES)[number];
 /** What depends on all candidates. A record that has only some of them gives it to the replay. */
 export interface OverAll {
   /** Of each policy's terms. */
@@ -35,6 +37,11 @@ export interface OverAll {
 }
 /** At least one. If there are both, both apply. */
 export type Policies = Partial<Record<Role, Evaluator | undefined>>;
+
+/** Those that are no modules. */
+export function filesOf(policies: Policies): Policy[] {
+  return ROLES.flatMap((role) => policies[role]?.policy ?? []);
+}
 
 export interface PlacementRequest {
   /** The workload's Nomad job ID. anti_affinity and spread count its copies if they name no jobs. */
@@ -67,18 +74,13 @@ export interface MoveReason {
   brokenForMs?: number;
 }
 
-export interface DecideInput {
+export interface DecideInput extends Surroundings {
   nodes: readonly NodeView[];
   policies: Policies;
-  /** Unix milliseconds. */
-  nowMs: number;
+
   request?: PlacementRequest;
-  /** Nodes of the services that link rules name. */
-  services?: ServiceNodes | undefined;
-  /** Only for a placement: what the nodes run and have free. */
-  loads?: NodeLoads | undefined;
   /** Names of the candidates. Default: all. Of the other nodes only links and workloads count. */
-  among?: ReadonlySet<string>;
+  among?: ReadonlySet<string> | undefined;
   /** False for a node that ranks with the others but is not taken. */
   mayTake?: (node: string) => boolean;
   /** Hosts to leave out if another one can be taken, each with the reason. Default: those that the page warns of. */
@@ -86,6 +88,8 @@ export interface DecideInput {
 }
 
 export interface Ranked {
+  node: string;
+  /** From 1; undefined if it is excluded. */
   place: number | undefined;
   /** The first place of those between which only chance decides. */
   sharedPlace: number | undefined;
@@ -126,21 +130,30 @@ export class Decision {
     return this.#placed([...this.ranking.order()]);
   }
 
+  /** Those that may be chosen. */
+  able(): Ranked[] {
+    return this.all().filter(({ status }) => status !== "excluded");
+  }
+
+  get policyNames(): string[] {
+    return this.applied.map(({ evaluator }) => evaluator.identity.name);
+  }
+
   /** In the table; undefined if it was not a candidate. */
   indexOf(node: string): number | undefined {
     this.#indexOf ??= new Map(this.table.candidates.map((candidate, index) => [candidate.node, index]));
     return this.#indexOf.get(node);
   }
 
-  /** Why the node has its place, for each policy. Undefined if it was not a candidate. */
-  reasonsFor(node: string): { role: Role; reasons: Reasons }[] | undefined {
+  /** Why the node has its place, for each policy. Empty if it was not a candidate. */
+  reasonsFor(node: string): { role: Role; reasons: Reasons }[] {
     const index = this.indexOf(node);
-    return index === undefined ? undefined : this.reasonsAt(index);
+    return index === undefined ? [] : this.reasonsAt(index);
   }
 
   /** From 1; undefined if it was excluded or not a candidate. */
   placeOf(node: string): number | undefined {
-    return this.all().find(({ candidate }) => candidate.node === node)?.place;
+    return this.all().find((ranked) => ranked.node === node)?.place;
   }
 
   reasonsAt(index: number): { role: Role; reasons: Reasons }[] {
@@ -159,10 +172,12 @@ export class Decision {
       const before = indices[i - 1];
       if (before === undefined || !BY_CHANCE.has(ranking.decidedBy(before, index))) shared = i + 1;
       const isExcluded = status === "excluded";
+      const candidate = table.candidates[index] as Candidate;
       return {
+        node: candidate.node,
         place: isExcluded ? undefined : i + 1,
         sharedPlace: isExcluded ? undefined : shared,
-        candidate: table.candidates[index] as Candidate,
+        candidate,
         status,
         scorePpm: ranking.scorePpm(index),
         comparedPpm: ranking.comparedPpm(index),
@@ -184,25 +199,16 @@ export async function decide(input: DecideInput): Promise<Decision> {
       among: new Set(among.filter((node) => !warned.has(node))),
       request: { ...request, leftOut: [...leftOut, ...(request.leftOut ?? [])] },
     });
-    if (decision.all().some(({ status, candidate }) => status !== "excluded" && mayTake(candidate.node)))
-      return decision;
+    if (decision.able().some(({ node }) => mayTake(node))) return decision;
   }
   return decideOver(input);
 }
 
-async function decideOver({
-  nodes,
-  policies,
-  nowMs,
-  request = {},
-  services,
-  loads,
-  among,
-}: DecideInput): Promise<Decision> {
-  const asked = (["cluster", "spawn"] as const).flatMap((role) => policies[role]?.policy ?? []);
-  const declared = policyInputsOf(asked, request.job);
+async function decideOver(input: DecideInput): Promise<Decision> {
+  const { nodes, policies, nowMs, request = {}, among } = input;
+  const declared = policyInputsOf(filesOf(policies), request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
-  const all = candidatesOf(nodes, needed, { nowMs, services, loads });
+  const all = candidatesOf(nodes, needed, input);
   const inputs = { ...needed, unrated: isUnrated(nodes) || undefined };
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
   return decideAmong(new CandidateTable(candidates, inputs), policies, request, nowMs);
@@ -219,7 +225,7 @@ export async function decideAmong(
   const applied: Applied[] = [];
   let statuses: Uint8Array = new Uint8Array(table.size);
   const broken = new Uint8Array(table.size);
-  for (const role of ["cluster", "spawn"] as const) {
+  for (const role of ROLES) {
     const evaluator = policies[role];
     if (evaluator === undefined) continue;
     const evaluation = await evaluator.evaluate({

@@ -1,5 +1,5 @@
 /** The error if no node satisfies the policies: it names the broken rules of each node. */
-import type { Decision, Role } from "./decide.js";
+import type { Decision, LeftOut, Role } from "./decide.js";
 import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
 import { failureText } from "./wording.js";
 
@@ -10,33 +10,21 @@ export interface Failure {
   result: RuleResult;
 }
 
-export interface ExcludedNode {
-  node: string;
-  failures: Failure[];
-}
-
 export class NoMatchError extends Error {
   override readonly name = "NoMatchError";
   readonly code = "no-match";
-  constructor(
-    readonly excludedNodes: readonly ExcludedNode[],
-    policies: readonly string[],
-    hints: readonly string[] = [],
-  ) {
-    super(
-      `no node satisfies ${policies.length === 0 ? "any policy" : `policy ${policies.join(" and ")}`}; nothing is placed` +
-        (excludedNodes.length === 0
-          ? ": the cluster has no nodes"
-          : byReason(
-              excludedNodes.map(({ node, failures }) => ({
-                node,
-                reason: failures.map(({ result }) => failureText(result)).join("; "),
-              })),
-            )
-              .map((line) => `\n${line}`)
-              .join("")) +
-        hints.map((hint) => `\n${hint}`).join(""),
-    );
+  readonly excludedNodes: ReturnType<typeof excludedNodes>;
+
+  constructor(decision: Decision) {
+    const excluded = excludedNodes(decision);
+    const reasons = excluded.map(({ node, failures }) => ({
+      node,
+      reason: failures.map(({ result }) => failureText(result)).join("; "),
+    }));
+    const empty = excluded.length === 0 ? ": the cluster has no nodes" : "";
+    const headline = `no node satisfies policy ${decision.policyNames.join(" and ")}; nothing is placed${empty}`;
+    super([headline, ...byReason(reasons), ...tooFewNodes(decision)].join("\n"));
+    this.excludedNodes = excluded;
   }
 }
 
@@ -44,7 +32,7 @@ export class NoMatchError extends Error {
 const MOST_NAMES = 5;
 
 /** Each reason once: `all 5 nodes: memory exhausted`, `node-1 and node-4: no driver docker`. */
-export function byReason(all: readonly { node: string; reason: string }[], nodes = "nodes"): string[] {
+export function byReason(all: readonly LeftOut[], nodes = "nodes"): string[] {
   const byText = new Map<string, string[]>();
   for (const { node, reason } of all) byText.set(reason, [...(byText.get(reason) ?? []), node]);
   return [...byText].map(([reason, names]) => {
@@ -58,11 +46,7 @@ export function byReason(all: readonly { node: string; reason: string }[], nodes
 /** Returns the decision if a node may be chosen. Throws NoMatchError. */
 export function requireMatch(decision: Decision): Decision {
   if (decision.best(1).length > 0) return decision;
-  throw new NoMatchError(
-    excludedNodes(decision),
-    decision.applied.map(({ evaluator }) => evaluator.identity.name),
-    tooFewNodes(decision),
-  );
+  throw new NoMatchError(decision);
 }
 
 /** The rules about copies that every node breaks. Only another node helps. */
@@ -77,16 +61,16 @@ function tooFewNodes({ applied, table: { size } }: Decision): string[] {
 }
 
 /** In the order of their keys. */
-export function excludedNodes(decision: Decision): ExcludedNode[] {
+export function excludedNodes(decision: Decision): { node: string; failures: Failure[] }[] {
   return decision
     .all()
     .filter(({ status }) => status === "excluded")
-    .map(({ candidate: { node } }) => ({ node, failures: failuresOf(decision, node) }));
+    .map(({ node }) => ({ node, failures: failuresOf(decision, node) }));
 }
 
 export function failuresOf(decision: Decision, node: string): Failure[] {
-  return (decision.reasonsFor(node) ?? []).flatMap(({ role, reasons }, i) => {
-    const policy = decision.applied[i]?.evaluator.identity.name ?? "";
+  return decision.reasonsFor(node).flatMap(({ role, reasons }, i) => {
+    const policy = decision.policyNames[i] ?? "";
     return reasons.rules.filter(isBroken).map((result) => ({ role, policy, result }));
   });
 }

@@ -28,14 +28,11 @@ export interface Route {
 export async function route(instances: readonly Instance[], input: Omit<DecideInput, "among">): Promise<Route> {
   // An instance on a host with bad links is still better than none if the others fail: the policy puts it last.
   const decision = await decide({ ...input, among: new Set(instances.map(({ node }) => node)), warned: new Map() });
-  const chosen = decision
-    .all()
-    .filter(({ status }) => status !== "excluded")
-    .flatMap(({ candidate: { node }, status, scorePpm }) =>
-      instances
-        .filter((instance) => instance.node === node)
-        .sort((a, b) => (a.id < b.id ? -1 : 1))
-        .map((instance) => ({ ...instance, status, scorePpm })),
-    );
+  const chosen = decision.able().flatMap(({ node, status, scorePpm }) =>
+    instances
+      .filter((instance) => instance.node === node)
+      .sort((a, b) => (a.id < b.id ? -1 : 1))
+      .map((instance) => ({ ...instance, status, scorePpm })),
+  );
   return { instances: chosen, decision };
 }

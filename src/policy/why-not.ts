@@ -65,9 +65,9 @@ const OWN: readonly Fact[] = [
 ];
 
 export async function whyNot(decision: Decision, node: string): Promise<WhyNot | undefined> {
-  const standing = decision.all().find(({ candidate }) => candidate.node === node);
-  const reasons = decision.reasonsFor(node);
-  if (standing === undefined || reasons === undefined) return undefined;
+  const standing = decision.all().find((ranked) => ranked.node === node);
+
+  if (standing === undefined) return undefined;
   const [first] = decision.best(1);
   const failures = failuresOf(decision, node);
   const met = failures.reduce((candidate, { role, result }) => {
@@ -81,22 +81,17 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNot |
     failures,
     placeIfMet,
     changes:
-      placeIfMet === undefined || first?.candidate.node === node
+      placeIfMet === undefined || placeIfMet === 1 || first?.node === node
         ? []
-        : await changesToFirst(decision, met, standing.candidate, placeIfMet),
-    said: reasons
+        : await changesToFirst(decision, met, standing.candidate),
+    said: decision
+      .reasonsFor(node)
       .flatMap(({ reasons: of }) => of.said ?? [])
       .filter((line) => failures.every(({ result }) => result.note !== line)),
   };
 }
 
-async function changesToFirst(
-  decision: Decision,
-  met: Candidate,
-  now: Candidate,
-  placeIfMet: number,
-): Promise<Change[]> {
-  if (placeIfMet === 1) return [];
+async function changesToFirst(decision: Decision, met: Candidate, now: Candidate): Promise<Change[]> {
   const changes: Change[] = [];
   const orBetter = decision.applied.every(({ evaluator }) => evaluator.policy !== undefined);
   // A price that nobody set is nothing to be cheaper than.

@@ -34,13 +34,10 @@ const MAX_TERMS = 3;
 
 /** One line: why `node` was chosen. `total`: of the nodes that could run it, if the decision has only some of them. */
 export function whyChosen(decision: Decision, node: string, total?: number): string {
-  const able = decision
-    .all()
-    .filter(({ status }) => status !== "excluded")
-    .map(({ candidate }) => candidate.node);
+  const able = decision.able().map((ranked) => ranked.node);
   const at = able.indexOf(node);
   const next = able[at + 1];
-  const by = `by policy ${decision.applied.map(({ evaluator }) => evaluator.identity.name).join(" and ")}`;
+  const by = `by policy ${decision.policyNames.join(" and ")}`;
   const all = Math.max(able.length, total ?? 0);
   if (all === 1) return `the only node that can run it ${by}`;
   const place = `${at === 0 ? "the best" : `number ${String(at + 1)}`} of ${String(all)} nodes ${by}`;
@@ -55,16 +52,17 @@ export function whatLacks(decision: Decision, node: string, other: string | unde
       `${brokenText(result, decision, role)}${decision.applied.length === 1 ? "" : ` (policy ${policy})`}`,
   );
   if (broken.length > 0) return broken;
-  const equal = other === undefined ? undefined : betweenEquals(decision, node, other);
+  const [a = -1, b = -1] = [node, other].map((name = "") => decision.indexOf(name));
+  const [own, better] = [decision.table.candidates[a], decision.table.candidates[b]];
+  const equal = own && better && betweenEquals(decision.ranking.decidedBy(a, b), own, better);
   if (equal !== undefined) return [equal];
-  const termsOf = (name: string | undefined) =>
-    (name === undefined ? undefined : decision.reasonsFor(name)?.at(-1)?.reasons.terms) ?? [];
-  const [own, better] = [node, other].map((name = "") => decision.table.candidates[decision.indexOf(name) ?? -1]);
+  const termsOf = (name = "") => decision.reasonsFor(name).at(-1)?.reasons.terms ?? [];
+
   const worse = worseTerms(termsOf(node), termsOf(other)).map(
     ({ mine, others }) =>
       `${TERMS[mine.term.name] ?? mine.term.name} ${foundText(mine.term, mine.value, own)} instead of ${foundText(others.term, others.value, better)}`,
   );
-  const said = (decision.reasonsFor(node) ?? []).flatMap(({ reasons }) => reasons.said ?? []);
+  const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
   return worse.length > 0 ? worse : said.length > 0 ? said : ["equally good"];
 }
 
@@ -99,13 +97,8 @@ export function areEquallyGood(decision: Decision, node: string, other: string):
   return a === b || EQUALS.has(decision.ranking.decidedBy(a, b));
 }
 
-/** What decides between two nodes with equal scores. Undefined if their scores are not equal. */
-function betweenEquals(decision: Decision, node: string, other: string): string | undefined {
-  const { candidates } = decision.table;
-  const [a = -1, b = -1] = [node, other].map((name) => decision.indexOf(name));
-  const [mine, others] = [candidates[a], candidates[b]];
-  if (mine === undefined || others === undefined) return undefined;
-  const by = decision.ranking.decidedBy(a, b);
+/** What decides between two nodes with equal scores, by Ranking.decidedBy. Undefined if their scores are not equal. */
+function betweenEquals(by: string, mine: Candidate, others: Candidate): string | undefined {
   switch (by) {
     case "status":
     case "broken rules":
@@ -140,10 +133,7 @@ function lessFree(mine: Candidate, others: Candidate): string {
 }
 
 /** The terms in which `mine` scores less, the most important first. */
-function worseTerms(
-  mine: readonly TermResult[],
-  others: readonly TermResult[],
-): { mine: TermResult; others: TermResult }[] {
+function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) {
   const lost = mine.flatMap((own, i) => {
     const other = others[i];
     const loss = other === undefined ? 0 : own.term.weight * (other.score - own.score);

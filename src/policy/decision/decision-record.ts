@@ -3,7 +3,7 @@
  * the policies, and each candidate's values with the result of each rule and term.
  */
 import { type Candidate, CANDIDATE } from "../evaluate/candidate.js";
-import type { Decision } from "../decide.js";
+import { type Decision, ROLES } from "../decide.js";
 import { type Limits, type Status, STATUS_NAMES, VERDICTS } from "../evaluate/evaluator.js";
 import type { PolicyInputs } from "../evaluate/policy-inputs.js";
 import type { LinkTarget } from "../file/policy.js";
@@ -91,7 +91,7 @@ const term = message({
   worst: known,
 });
 const policy = message({
-  role: oneOf(["cluster", "spawn"]),
+  role: oneOf(ROLES),
   name: text,
   mode: either("enforce", "permissive", "permissive"),
   hash: hex(HASH_BYTES),

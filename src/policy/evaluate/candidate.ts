@@ -68,6 +68,7 @@ const facts = {
   workloads: known,
   /** Of these three, only placements know something (NodeLoad). They order nodes with equal scores. */
   workloadCount: known,
+  /** Shares that are not reserved yet. */
   freeCpuPpm: known,
   freeMemoryPpm: known,
   /** Outgoing, of the declared limit: what is neither in use nor promised. */

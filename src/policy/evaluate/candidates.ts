@@ -15,15 +15,11 @@ import type { Copies, LinkTarget, TrafficPart } from "../file/policy.js";
 export type ServiceNodes = ReadonlyMap<string, readonly string[]>;
 
 /** What a placement knows of a node's load. It can be newer than the node's signed record. */
-export interface NodeLoad {
+export interface NodeLoad extends Partial<
+  Pick<Candidate, "freeCpuPpm" | "freeMemoryPpm" | "freeBandwidthKbit" | "freeBandwidthPpm">
+> {
   /** The Nomad job of each workload that runs there, is starting, or was just placed. */
   jobs: readonly string[];
-  /** Shares that are not reserved yet, in millionths. */
-  freeCpuPpm?: number | undefined;
-  freeMemoryPpm?: number | undefined;
-  /** Of the declared limit, what is neither in use nor promised. */
-  freeBandwidthKbit?: number | undefined;
-  freeBandwidthPpm?: number | undefined;
 }
 /** By Consul node name. */
 export type NodeLoads = ReadonlyMap<string, NodeLoad>;
@@ -38,6 +34,7 @@ export interface NodeRoom {
 export interface Surroundings {
   /** Unix milliseconds. Older measurements of links do not count. */
   nowMs: number;
+  /** Nodes of the services that link rules name. */
   services?: ServiceNodes | undefined;
   /** Absent if the order must not depend on the nodes' load. Copies of a job are then counted in the signed records. */
   loads?: NodeLoads | undefined;
@@ -52,7 +49,7 @@ export function candidatesOf(
   const jobs = new Map(nodes.map((view) => [view.name, loads?.get(view.name)?.jobs ?? signedJobs(view)]));
   const copies = inputs.copies.map((asked) => copiesNear(asked, nodes, jobs, nowMs));
   const disputed = inputs.disputedLinks ? disputedLinks(nodes, nowMs) : undefined;
-  const priceOf = inputs.traffic === undefined ? undefined : priceFor(inputs.traffic, nodes, services);
+  const priceOf = inputs.traffic && priceFor(inputs.traffic, nodes, services);
   return nodes.map((view) => {
     const load = loads?.get(view.name);
     return {
@@ -63,10 +60,8 @@ export function candidatesOf(
       links: links.map((of) => of(view.name)),
       copies: copies.map((of) => of(view)),
       ...ownFacts(view),
-      ...(priceOf === undefined ? {} : { priceMicroUsdPerGb: priceOf(view) }),
-      ...(loads === undefined
-        ? {}
-        : { freeBandwidthKbit: load?.freeBandwidthKbit, freeBandwidthPpm: load?.freeBandwidthPpm }),
+      ...(priceOf && { priceMicroUsdPerGb: priceOf(view) }),
+      ...(loads && { freeBandwidthKbit: load?.freeBandwidthKbit, freeBandwidthPpm: load?.freeBandwidthPpm }),
     };
   });
 }
@@ -157,22 +152,21 @@ function priceFor(
   return (view) => {
     const price = view.beacon?.record.priceMicroUsdPerGb;
     if (price === undefined || !isTrusted(view.trust)) return undefined;
-    const { zone, prices } = view.state?.record ?? {};
+    const prices = view.state?.record.prices;
     const to = (destination: Destination | undefined): number => priceTo(destination, prices, price) ?? price;
-    const at = (datacenter: string, of: string | undefined): Location => ({
-      datacenter,
-      ...(of === undefined ? {} : { zone: of }),
-    });
     const sum = parts.reduce((total, { share, destination, ends }) => {
       const each = ends.map((end) =>
-        end.name === view.name
-          ? 0
-          : to(destinationOf(at(view.datacenter, zone), at(end.datacenter, end.state?.record.zone))),
+        end.name === view.name ? 0 : to(destinationOf(locationOf(view), locationOf(end))),
       );
       return total + share * (each.length === 0 ? to(destination) : Math.min(...each));
     }, 0);
     return Math.round(sum / whole);
   };
+}
+
+function locationOf({ datacenter, state }: NodeView): Location {
+  const zone = state?.record.zone;
+  return zone === undefined ? { datacenter } : { datacenter, zone };
 }
 
 const UNKNOWN_LINK: LinkFact = { state: "unknown", latencyUs: undefined, lossPpm: undefined };

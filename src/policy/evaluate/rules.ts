@@ -7,7 +7,7 @@ import { type Candidate, isVerified, type LinkFact } from "./candidate.js";
 import type { CandidateTable, Column, Facts } from "./candidate-table.js";
 import type { RuleStatement } from "./evaluator.js";
 import { copiesIndex, targetIndex } from "./policy-inputs.js";
-import type { Copies, LinkRule, Policy } from "../file/policy.js";
+import type { Copies, Handling, LinkRule, Policy } from "../file/policy.js";
 import { isMoreBetter, LIMIT_NAMES, type LimitName, LIMITS, type Unit, VALUES } from "../file/values.js";
 
 export interface Rule {
@@ -68,7 +68,7 @@ export function rulesOf(policy: Policy, unrated = false): Rule[] {
 const NEEDED: ReadonlySet<string> = new Set(["verified_only", "not_rejected", "required_capabilities"]);
 
 /** After a failure, most rules only order the nodes. Those that exclude nodes are `hard`. */
-export function rulesInMove(policy: Policy, unrated = false): Rule[] {
+export function rulesInMove(policy: Policy, unrated: boolean): Rule[] {
   const rules = rulesOf(policy, unrated);
   if (policy.mode === "permissive") return rules;
   return rules.map((rule) => {
@@ -108,32 +108,31 @@ function derived(name: string, valueOf: (candidate: Candidate) => number | undef
   return (table) => table.column(name, valueOf);
 }
 
+export function mustHold(name: RuleKind, unknown: Handling = "reject"): RuleStatement {
+  return { name, unit: "yes-no", sense: "min", limit: 1, unknown };
+}
+
 /** A node that is down is never chosen. For a node without a sidecar this is unknown. */
 export const ALIVE: Rule = {
-  statement: { name: "alive", unit: "yes-no", sense: "min", limit: 1, unknown: "neutral" },
+  statement: mustHold("alive", "neutral"),
   column: fact("alive"),
   hard: true,
   met: (candidate) => ({ ...candidate, alive: true }),
 };
 /** For a node without a key. Any key does. */
 const SOME_KEY = "f".repeat(64);
-const trusted: Rule["met"] = (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? SOME_KEY });
+
 export const VERIFIED: Rule = {
-  statement: { name: "verified_only", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
+  statement: mustHold("verified_only"),
   column: fact("verified"),
   note: ({ trust }) => trust,
-  met: trusted,
+  met: (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? SOME_KEY }),
 };
 /**
  * Applies instead of verified_only if that is false: a node without records passes, a node with a rejected key does
  * not.
  */
-const NOT_REJECTED: Rule = {
-  statement: { name: "not_rejected", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
-  column: fact("notRejected"),
-  note: ({ trust }) => trust,
-  met: trusted,
-};
+const NOT_REJECTED: Rule = { ...VERIFIED, statement: mustHold("not_rejected"), column: fact("notRejected") };
 
 function trustRule({ verifiedOnly, federated }: Policy): Rule {
   const rule = verifiedOnly ? VERIFIED : NOT_REJECTED;

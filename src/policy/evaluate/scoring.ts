@@ -5,12 +5,12 @@
  */
 import { bestStanding, boundsOf } from "./apply-rules.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
-import { type Batch, type Criterion, type TermStatement } from "./evaluator.js";
+import type { Batch, Criterion, TermStatement } from "./evaluator.js";
 import type { Policy, Range } from "../file/policy.js";
 import { isMoreBetter, TERM_NAMES, type TermName, TERMS, VALUES } from "../file/values.js";
 import { copiesColumn, fact, linkColumn, reputationFact, type Rule } from "./rules.js";
+import { PPM } from "../../beacon/records/fields.js";
 
-export const PPM = 1_000_000;
 /** Score of an unknown value, if the policy treats it as neutral. */
 const NEUTRAL = 0.5;
 

@@ -15,12 +15,13 @@ import {
   recordableName,
   type TermStatement,
 } from "../evaluate/evaluator.js";
-import { ALIVE, type Rule, VERIFIED } from "../evaluate/rules.js";
-import { PPM } from "../evaluate/scoring.js";
+import { ALIVE, mustHold, type Rule, VERIFIED } from "../evaluate/rules.js";
+
 import { EQUAL_WITHIN_PPM } from "../file/policy.js";
 import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
 import { WasmHost, type WasmHostOptions } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
+import { PPM } from "../../beacon/records/fields.js";
 
 /** The module's score as a term, so that it is in decision records like that of a policy file. */
 const TERM: TermStatement = { name: "module", unit: "score", weight: 1, unknown: "reject", best: PPM, worst: 0 };
@@ -52,7 +53,7 @@ export class WasmEvaluator implements Evaluator {
     }));
     const said = (index: number): WasmVerdict => verdicts[index] as WasmVerdict;
     const passes: Rule = {
-      statement: { name: "module", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
+      statement: mustHold("module"),
       column: () => Float64Array.from(verdicts, ({ pass }) => Number(pass)),
       note: (_, index) => said(index).reason || undefined,
     };

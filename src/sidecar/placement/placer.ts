@@ -235,7 +235,7 @@ export class Placer {
 function decisionOf({ sealed, decision }: Choice): object {
   return {
     ...(JSON.parse(sealed.document) as object),
-    order: decision.all().map(({ candidate: { node }, place, status, scorePpm, comparedPpm }) => ({
+    order: decision.all().map(({ node, place, status, scorePpm, comparedPpm }) => ({
       node,
       place: place ?? null,
       status,

@@ -38,16 +38,16 @@ export function explanationText(
   const rejected = new Set(passedOver.map(({ node }) => node));
   const order = record.candidates.filter(({ status }) => status !== "excluded").map(({ facts: { node } }) => node);
   const on = workload?.node || order.find((node) => !rejected.has(node));
+  const isOther = ({ node }: { node: string }) => node !== on && !rejected.has(node);
   const lacks = (decision: Decision) =>
     decision
       .all()
-      .map(({ candidate: { node } }) => node)
-      .filter((node) => node !== on && !rejected.has(node))
-      .map((node) => ({ node, reason: whatLacks(decision, node, on).join("; ") }));
+      .filter(isOther)
+      .map(({ node }) => `  ${node}: ${whatLacks(decision, node, on).join("; ")}`);
   const others = [
     ...(replayed.ok ? lacks(replayed.decision) : []),
-    ...record.leftOut.filter(({ node }) => node !== on && !rejected.has(node)),
-  ].map(({ node, reason }) => `  ${node}: ${reason}`);
+    ...record.leftOut.filter(isOther).map(({ node, reason }) => `  ${node}: ${reason}`),
+  ];
   const more = others.length - MAX_OTHERS;
   const isSound = signerOf(kept, signer).believed === true && replayed.ok && replayed.same;
   return lines(
@@ -199,11 +199,13 @@ function reasonLines(decision: Decision): string[] {
     .flatMap(({ place, candidate, status, scorePpm }) => [
       "",
       `${place === undefined ? "-" : `${place}.`} ${statusText(candidate, status, scorePpm)}`,
-      ...(decision.reasonsFor(candidate.node) ?? []).flatMap(({ role, reasons: { rules, terms, said = [] } }) => [
-        ...rules.map((result) => `    rule  ${role}  ${ruleText(result, candidate)}`),
-        ...terms.map((result) => `    term  ${role}  ${termText(result, candidate)}`),
-        ...said.map((line) => `    said  ${role}  ${line}`),
-      ]),
+      ...decision
+        .reasonsFor(candidate.node)
+        .flatMap(({ role, reasons: { rules, terms, said = [] } }) => [
+          ...rules.map((result) => `    rule  ${role}  ${ruleText(result, candidate)}`),
+          ...terms.map((result) => `    term  ${role}  ${termText(result, candidate)}`),
+          ...said.map((line) => `    said  ${role}  ${line}`),
+        ]),
       `    from  beacon ${candidate.beaconHash ?? "none"}, state ${candidate.stateHash ?? "none"}`,
     ]);
 }

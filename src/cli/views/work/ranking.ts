@@ -4,7 +4,7 @@
  */
 import type { Decision } from "../../../policy/decide.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import { isBroken, type RuleResult } from "../../../policy/evaluate/evaluator.js";
+import { isBroken, type RuleResult, STATUS_NAMES } from "../../../policy/evaluate/evaluator.js";
 import { formatHostPort } from "../../../api/guard/bind-address.js";
 import { excludedNodes } from "../../../policy/no-match.js";
 import type { Route } from "../../../policy/route.js";
@@ -42,9 +42,7 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
         `${printable(identity.name)} (${role === "cluster" ? "cluster's, " : ""}${identity.mode})`,
     )
     .join(" and ");
-  const counts = (["eligible", "violating", "excluded"] as const)
-    .map((status) => `${decision.count(status)} ${status}`)
-    .join(", ");
+  const counts = STATUS_NAMES.map((status) => `${decision.count(status)} ${status}`).join(", ");
   return [`Policy ${policies}: ${counts}`, "", ...layOut(COLUMNS, rows, options).lines].join("\n");
 }
 
@@ -97,7 +95,7 @@ export function rankedNodes(decision: Decision): object[] {
       beaconHash: candidate.beaconHash,
       stateHash: candidate.stateHash,
     }),
-    reasons: (decision.reasonsFor(candidate.node) ?? []).map(({ role, reasons }) => ({
+    reasons: decision.reasonsFor(candidate.node).map(({ role, reasons }) => ({
       role,
       rules: reasons.rules.map(ruleJson),
       terms: reasons.terms.map(({ term, value, score }) => ({ ...term, value: value ?? null, score })),
@@ -119,7 +117,7 @@ export function whyNotDocument({ standing, first, failures, placeIfMet, changes,
     place,
     status,
     scorePpm: status === "excluded" ? undefined : scorePpm,
-    first: first?.candidate.node,
+    first: first?.node,
     failures: failures.map(({ role, policy, result }) => ({ role, policy, ...ruleJson(result) })),
     placeIfMet,
     changes: changes.map(({ from, ...change }) => ({ ...change, from })),
@@ -129,16 +127,16 @@ export function whyNotDocument({ standing, first, failures, placeIfMet, changes,
 
 /** What would have to change for the node to be first. */
 export function whyNotText({ standing, first, failures, placeIfMet, changes }: WhyNot, decision: Decision): string {
-  const { place, candidate } = standing;
-  const leader = first?.candidate.node;
+  const { place, node } = standing;
+  const leader = first?.node;
   const isFirst = place === 1;
   return lines(
     isFirst
-      ? `${candidate.node} is first.`
+      ? `${node} is first.`
       : place === undefined
-        ? `${candidate.node} is excluded. ${leader === undefined ? "So are all other nodes" : `${leader} is first`}.`
-        : `${candidate.node} is number ${place}. ${leader ?? "no node"} is first.`,
-    !isFirst && whatLacks(decision, candidate.node, leader).map((line) => `  ${line}`),
+        ? `${node} is excluded. ${leader === undefined ? "So are all other nodes" : `${leader} is first`}.`
+        : `${node} is number ${place}. ${leader ?? "no node"} is first.`,
+    !isFirst && whatLacks(decision, node, leader).map((line) => `  ${line}`),
     failures.length > 0 &&
       (placeIfMet === undefined
         ? "Even if it met these rules, it would break another one."
@@ -161,7 +159,7 @@ function changeText({ fact, unit, from, to, higherIsBetter, orBetter }: Change):
 
 /** The broken rules, else the terms. */
 function reasonsText(decision: Decision, candidate: Candidate): string {
-  const reasons = decision.reasonsFor(candidate.node) ?? [];
+  const reasons = decision.reasonsFor(candidate.node);
   const broken = reasons.flatMap(({ reasons: { rules } }) => rules.filter(isBroken).map(failureText));
   const terms = (reasons.at(-1)?.reasons.terms ?? []).map(
     ({ term, value, score }) => `${term.name} ${foundText(term, value, candidate)} (${score.toFixed(2)})`,

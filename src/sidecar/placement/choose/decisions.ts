@@ -89,17 +89,11 @@ export class Decisions {
     metrics.policyEvaluation(first === undefined ? "no-match" : "match");
     for (const { evaluation } of decision.applied)
       for (const [rule, count] of evaluation.violations) metrics.policyViolation(kindOf(rule), count);
-    const told = {
-      policies: decision.applied.map(({ evaluator }) => evaluator.identity.name),
-      job: decision.request.job,
-    };
+    const told = { policies: decision.policyNames, job: decision.request.job };
     if (first === undefined)
       logger.warn({ ...told, nodes: decision.table.size }, "no node satisfies the policy: no node was chosen");
     else if (first.status === "violating")
-      logger.warn(
-        { ...told, node: first.candidate.node },
-        "every node violates the permissive policy: chose the best of them",
-      );
+      logger.warn({ ...told, node: first.node }, "every node violates the permissive policy: chose the best of them");
   }
 
   /** Rejects with ConsulError. Then nothing may be done by this decision. */

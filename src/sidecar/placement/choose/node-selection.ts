@@ -143,8 +143,8 @@ export class NodeSelection {
       await request.policy?.close?.();
     }
     const { decision, sealed } = made;
-    const best = decision.all().find(({ status, candidate }) => status !== "excluded" && mayTake(candidate.node));
-    const node = views.find(({ name }) => name === best?.candidate.node);
+    const best = decision.able().find(({ node }) => mayTake(node));
+    const node = views.find(({ name }) => name === best?.node);
     const nomadNodeId = node?.state?.record.nomadNodeId;
     if (node === undefined || nomadNodeId === undefined) return undefined;
     const reservation = { job, node: node.name, cpuMhz, memoryMb, promisedKbit };

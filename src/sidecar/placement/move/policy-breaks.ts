@@ -5,7 +5,7 @@
  */
 import { isRejected } from "../../../beacon/trust/node-view.js";
 import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
-import type { Decision, Role } from "../../../policy/decide.js";
+import { type Decision, type Role, ROLES } from "../../../policy/decide.js";
 import { type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
 import { DEFAULT_GRACE_MS } from "../../../policy/file/policy.js";
 import { kindOf, ONLY_FOR_NEW, type RuleKind } from "../../../policy/evaluate/rules.js";
@@ -48,7 +48,7 @@ export class PolicyBreaks {
 
   /** Undefined: the node satisfies the policies, or has not broken one for longer than the grace. */
   of(node: string): PolicyBreak | undefined {
-    for (const role of ["cluster", "spawn"] as const) {
+    for (const role of ROLES) {
       const found = this.#breaks.get(`${role} ${node}`);
       if (found === undefined) continue;
       const brokenForMs = this.#updatedAtMs - found.sinceMs;
