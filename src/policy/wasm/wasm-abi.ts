@@ -11,7 +11,7 @@ import type { LatencySource } from "../../beacon/records/record.js";
 import type { Candidate } from "../evaluate/candidate.js";
 
 /** In the order of the batch's records. */
-const FIGURES = [
+export const FIGURES = [
   "latencyUs",
   "jitterUs",
   "lossPpm",
@@ -85,6 +85,7 @@ function figuresOf(candidate: WasmCandidate): bigint[] {
   ];
 }
 
+/** The module has broken the rules of its profile, or given up. */
 export class AbiError extends Error {
   override readonly name = "AbiError";
 }

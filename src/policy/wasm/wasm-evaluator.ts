@@ -18,7 +18,7 @@ import {
 import { ALIVE, mustHold, type Rule, VERIFIED } from "../evaluate/rules.js";
 
 import { EQUAL_WITHIN_PPM } from "../file/policy.js";
-import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
+import { FIGURES, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import { WasmHost, type WasmHostOptions } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
 import { PPM } from "../../beacon/records/fields.js";
@@ -83,22 +83,13 @@ export class WasmEvaluator implements Evaluator {
 
 function wasmCandidateOf(candidate: Candidate): WasmCandidate {
   const { node, datacenter, alive, latencyUs, latencyEstimated, capabilities = [] } = candidate;
-  const { jitterUs, lossPpm, queueDepth, priceMicroUsdPerGb, reputationPpm, declaredReputationPpm, workloads } =
-    candidate;
   return {
     node,
     datacenter,
     verified: isVerified(candidate),
     alive,
-    latencyUs,
     latencySource: latencyUs === undefined ? undefined : latencyEstimated ? "estimated" : "measured",
-    jitterUs,
-    lossPpm,
-    queueDepth,
-    priceMicroUsdPerGb,
-    reputationPpm,
-    declaredReputationPpm,
-    workloads,
+    ...Object.fromEntries(FIGURES.map((name) => [name, candidate[name]])),
     capabilities,
   };
 }

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
 import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
-import type { WasmAnswer, WasmRequest } from "./wasm-worker.js";
+import type { WasmAnswer } from "./wasm-worker.js";
 
 export type WasmFault =
   | "refused" // it is not allowed, and was never compiled
@@ -114,7 +114,7 @@ export class WasmHost {
         lose("deadline", `no answer within ${String(deadlineMs)} ms`);
       }, deadlineMs);
       worker.once("message", onMessage).once("error", onError).once("exit", onExit);
-      worker.postMessage({ candidates } satisfies WasmRequest);
+      worker.postMessage(candidates);
     });
   }
 

@@ -25,71 +25,61 @@ export const OPA_IMPORTS = [
 
 export type ModuleVerdict = { ok: true; profile: WasmProfile } | { ok: false; detail: string };
 
-interface Limits {
-  minimum: number;
-  maximum?: number;
-}
-
 interface Declared {
   imports: { module: string; name: string }[];
-  memories: Limits[];
-  tables: Limits[];
+  /** The maximum of each; undefined if it declares none. */
+  memories: (number | undefined)[];
+  tables: (number | undefined)[];
 }
 
 /** Never throws. */
 export function inspectModule(bytes: Uint8Array): ModuleVerdict {
-  if (bytes.length > WASM_LIMITS.moduleBytes)
-    return refused(`is too large: ${String(bytes.length)} bytes, limit ${String(WASM_LIMITS.moduleBytes)}`);
-  let declared: Declared;
   try {
-    declared = readSections(new Reader(bytes));
+    if (bytes.length > WASM_LIMITS.moduleBytes)
+      throw new Refusal(`is too large: ${bytes.length} bytes, limit ${WASM_LIMITS.moduleBytes}`);
+    return { ok: true, profile: profileOf(readSections(new Reader(bytes))) };
   } catch (error) {
-    return refused(error instanceof MalformedModule ? error.message : `cannot be read: ${String(error)}`);
+    return {
+      ok: false,
+      detail: `the module ${error instanceof Refusal ? error.message : `cannot be read: ${String(error)}`}`,
+    };
   }
-  const { imports, memories, tables } = declared;
+}
+
+function profileOf({ imports, memories, tables }: Declared): WasmProfile {
   const isOpa =
     imports.length > 0 && imports.every(({ module, name }) => module === "env" && OPA_IMPORTS.includes(name));
   if (imports.length > 0 && !isOpa) {
     const named = imports.map(({ module, name }) => `${module}.${name}`).join(", ");
-    return refused(
+    throw new Refusal(
       `imports ${named}. A policy must not import anything, except what opa build needs (AssemblyScript: --use abort=)`,
     );
   }
-  for (const { maximum } of tables) {
-    if (maximum === undefined) return refused("has a table without a maximum");
+  for (const maximum of tables) {
+    if (maximum === undefined) throw new Refusal("has a table without a maximum");
     if (maximum > WASM_LIMITS.tableElements)
-      return refused(`has a table of up to ${String(maximum)} elements, limit ${String(WASM_LIMITS.tableElements)}`);
+      throw new Refusal(`has a table of up to ${String(maximum)} elements, limit ${String(WASM_LIMITS.tableElements)}`);
   }
-  if (isOpa)
-    return memories.length === 0 ? { ok: true, profile: "opa" } : refused("has its own memory beside the imported one");
-  const [memory] = memories;
-  if (memory === undefined || memories.length > 1)
-    return refused(`has ${String(memories.length)} memories, but must have one`);
-  if (memory.maximum === undefined) {
-    return refused("has a memory without a maximum (AssemblyScript: --maximumMemory 64; lld: --max-memory=4194304)");
-  }
-  if (memory.maximum > WASM_LIMITS.memoryPages) {
-    return refused(
-      `has a memory of up to ${String(memory.maximum)} pages of 64 KiB, limit ${String(WASM_LIMITS.memoryPages)}`,
-    );
-  }
-  return { ok: true, profile: "ibrl" };
+  if (isOpa && memories.length > 0) throw new Refusal("has its own memory beside the imported one");
+  if (isOpa) return "opa";
+  if (memories.length !== 1) throw new Refusal(`has ${memories.length} memories, but must have one`);
+  const [pages] = memories;
+  if (pages === undefined)
+    throw new Refusal("has a memory without a maximum (AssemblyScript: --maximumMemory 64; lld: --max-memory=4194304)");
+  if (pages > WASM_LIMITS.memoryPages)
+    throw new Refusal(`has a memory of up to ${pages} pages of 64 KiB, limit ${WASM_LIMITS.memoryPages}`);
+  return "ibrl";
 }
 
-function refused(detail: string): ModuleVerdict {
-  return { ok: false, detail: `the module ${detail}` };
-}
-
-class MalformedModule extends Error {
-  override readonly name = "MalformedModule";
-}
+/** Its message completes "the module …". */
+class Refusal extends Error {}
 
 const SECTION = { import: 2, table: 4, memory: 5 } as const;
 const EXTERNAL = { function: 0, table: 1, memory: 2, global: 3 } as const;
 
 function readSections(reader: Reader): Declared {
-  if (reader.text(4, "latin1") !== "\0asm" || reader.u32le() !== 1)
-    throw new MalformedModule("is not WebAssembly of version 1");
+  if (reader.text(4) !== "\0asm" || reader.text(4) !== "\x01\0\0\0")
+    throw new Refusal("is not WebAssembly of version 1");
   const declared: Declared = { imports: [], memories: [], tables: [] };
   while (!reader.atEnd) {
     const id = reader.byte();
@@ -99,7 +89,7 @@ function readSections(reader: Reader): Declared {
     } else if (id === SECTION.table) {
       for (let left = section.u32(); left > 0; left--) declared.tables.push(readTable(section));
     } else if (id === SECTION.memory) {
-      for (let left = section.u32(); left > 0; left--) declared.memories.push(readLimits(section));
+      for (let left = section.u32(); left > 0; left--) declared.memories.push(readMaximum(section));
     }
   }
   return declared;
@@ -110,23 +100,23 @@ function readImport(section: Reader, declared: Declared): void {
   const kind = section.byte();
   if (kind === EXTERNAL.function) section.u32();
   else if (kind === EXTERNAL.table) declared.tables.push(readTable(section));
-  else if (kind === EXTERNAL.memory) readLimits(section); // the host creates it, with its own maximum
+  else if (kind === EXTERNAL.memory) readMaximum(section); // the host creates it, with its own maximum
   else if (kind === EXTERNAL.global) section.part(2);
-  else throw new MalformedModule(`imports something of kind ${String(kind)}`);
+  else throw new Refusal(`imports something of kind ${String(kind)}`);
 }
 
-function readTable(section: Reader): Limits {
+function readTable(section: Reader): number | undefined {
   const type = section.byte();
-  if (type !== 0x70 && type !== 0x6f) throw new MalformedModule("has a table of a kind that policies do not need");
-  return readLimits(section);
+  if (type !== 0x70 && type !== 0x6f) throw new Refusal("has a table of a kind that policies do not need");
+  return readMaximum(section);
 }
 
 /** Flags: 0 no maximum, 1 a maximum. From 2 on, the memory is shared or 64-bit, which is not allowed. */
-function readLimits(section: Reader): Limits {
+function readMaximum(section: Reader): number | undefined {
   const flags = section.byte();
-  if (flags > 1) throw new MalformedModule("has a shared or 64-bit memory");
-  const minimum = section.u32();
-  return flags === 1 ? { minimum, maximum: section.u32() } : { minimum };
+  if (flags > 1) throw new Refusal("has a shared or 64-bit memory");
+  section.u32(); // the minimum
+  return flags === 1 ? section.u32() : undefined;
 }
 
 class Reader {
@@ -139,10 +129,7 @@ class Reader {
   }
 
   byte(): number {
-    const value = this.bytes[this.#at];
-    if (value === undefined) throw new MalformedModule("ends within a section");
-    this.#at += 1;
-    return value;
+    return this.#take(1)[0] as number;
   }
 
   /** LEB128, the format of all counts and sizes. */
@@ -156,21 +143,20 @@ class Reader {
         return value;
       }
     }
-    throw new MalformedModule("has a number of more than 32 bits");
-  }
-
-  u32le(): number {
-    return this.byte() + this.byte() * 0x100 + this.byte() * 0x1_0000 + this.byte() * 0x100_0000;
+    throw new Refusal("has a number of more than 32 bits");
   }
 
   part(length: number): Reader {
-    if (this.#at + length > this.bytes.length) throw new MalformedModule("ends within a section");
-    const part = new Reader(this.bytes.subarray(this.#at, this.#at + length));
-    this.#at += length;
-    return part;
+    return new Reader(this.#take(length));
   }
 
-  text(length: number, encoding: "utf8" | "latin1" = "utf8"): string {
-    return Buffer.from(this.part(length).bytes).toString(encoding);
+  #take(length: number): Uint8Array {
+    if (this.#at + length > this.bytes.length) throw new Refusal("ends within a section");
+    this.#at += length;
+    return this.bytes.subarray(this.#at - length, this.#at);
+  }
+
+  text(length: number): string {
+    return Buffer.from(this.#take(length)).toString();
   }
 }

@@ -6,11 +6,6 @@
  */
 import { ABI_VERSION, AbiError, MAX_SCORE_PPM, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 
-/** The policy called `opa_abort`, with this message. */
-export class OpaError extends Error {
-  override readonly name = "OpaError";
-}
-
 /** Functions of the module. Their arguments and results are numbers, pointers among them. */
 const NEEDED = [
   "opa_malloc",
@@ -36,9 +31,7 @@ export function opaPolicy(
   const text = (at: number): string => textAt(memory, at);
   const env = {
     memory,
-    opa_abort: (at: number): never => {
-      throw new OpaError(`opa_abort: ${text(at)}`);
-    },
+    opa_abort: (at: number) => fail(`opa_abort: ${text(at)}`),
     opa_println: () => 0,
     ...Object.fromEntries(
       [0, 1, 2, 3, 4].map((arity) => [`opa_builtin${String(arity)}`, () => fail("calls a builtin of the host")]),
@@ -95,5 +88,5 @@ function textAt(memory: WebAssembly.Memory, at: number): string {
 }
 
 function fail(what: string): never {
-  throw new OpaError(what);
+  throw new AbiError(what);
 }

@@ -3,11 +3,8 @@ import { parentPort, workerData } from "node:worker_threads";
 import { AbiError, decodeVerdicts, encodeBatch, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import type { WasmFault } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
-import { OpaError, opaPolicy } from "./wasm-opa.js";
+import { opaPolicy } from "./wasm-opa.js";
 
-export interface WasmRequest {
-  candidates: readonly WasmCandidate[];
-}
 export type WasmAnswer = { ok: true; verdicts: WasmVerdict[] } | { ok: false; fault: WasmFault; detail: string };
 
 const {
@@ -17,29 +14,19 @@ const {
 } = workerData as { module: Uint8Array<ArrayBuffer>; profile: WasmProfile; memoryPages: number };
 let compiled: WebAssembly.Module | undefined;
 
-parentPort?.on("message", ({ candidates }: WasmRequest) => parentPort?.postMessage(answer(candidates)));
+parentPort?.on("message", (candidates: readonly WasmCandidate[]) => parentPort?.postMessage(answer(candidates)));
 
 function answer(candidates: readonly WasmCandidate[]): WasmAnswer {
-  let evaluate: (candidates: readonly WasmCandidate[]) => WasmVerdict[];
+  let fault: WasmFault = "no-start";
   try {
     compiled ??= new WebAssembly.Module(bytes);
-    evaluate = profile === "opa" ? opaPolicy(compiled, memoryPages) : ibrlPolicy(compiled);
-  } catch (error) {
-    return { ok: false, fault: "no-start", detail: messageOf(error) };
-  }
-  try {
+    const evaluate = profile === "opa" ? opaPolicy(compiled, memoryPages) : ibrlPolicy(compiled);
+    fault = "trap";
     return { ok: true, verdicts: evaluate(candidates) };
   } catch (error) {
-    return {
-      ok: false,
-      fault: error instanceof AbiError || error instanceof OpaError ? "bad-answer" : "trap",
-      detail: messageOf(error),
-    };
+    if (fault === "trap" && error instanceof AbiError) fault = "bad-answer";
+    return { ok: false, fault, detail: error instanceof Error ? error.message : String(error) };
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 function ibrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandidate[]) => WasmVerdict[] {
@@ -49,7 +36,9 @@ function ibrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandi
   if (typeof evaluate !== "function") throw new Error("exports no function `evaluate(ptr: i32, len: i32) -> i64`");
   return (candidates) => {
     const batch = encodeBatch(candidates);
-    const at = unsigned((alloc as (length: number) => unknown)(batch.length));
+    const pointer = (alloc as (length: number) => unknown)(batch.length);
+    if (typeof pointer !== "number") throw new AbiError("alloc must return an i32");
+    const at = pointer >>> 0;
     if (at + batch.length > memory.buffer.byteLength) {
       throw new AbiError(
         `alloc returned ${String(at)} for ${String(batch.length)} bytes, in a memory of ${String(memory.buffer.byteLength)}`,
@@ -67,9 +56,4 @@ function ibrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandi
       candidates.length,
     );
   };
-}
-
-function unsigned(value: unknown): number {
-  if (typeof value !== "number") throw new AbiError("alloc must return an i32");
-  return value >>> 0;
 }
