@@ -80,7 +80,7 @@ export interface DecideInput extends Surroundings {
 
   request?: PlacementRequest;
   /** Names of the candidates. Default: all. Of the other nodes only links and workloads count. */
-  among?: ReadonlySet<string> | undefined;
+  among?: ReadonlySet<string>;
   /** False for a node that ranks with the others but is not taken. */
   mayTake?: (node: string) => boolean;
   /** Hosts to leave out if another one can be taken, each with the reason. Default: those that the page warns of. */

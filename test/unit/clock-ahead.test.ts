@@ -194,10 +194,10 @@ test("a reservation of a placer that is an hour ahead takes no place, and stays 
   const kv = new KvStore();
   const at = (nowMs: number) => reservationsIn({ nodes: [], kv, clock: { nowMs: () => nowMs, monoMs: () => 0 } });
   const one = { node: "node-1", cpuMhz: 1, memoryMb: 1 };
-  await (await at(NOW_MS + HOUR_MS).read(signal)).add({ job: "ahead", ...one }, signal);
+  await (await at(NOW_MS + HOUR_MS).read(signal)).add({ job: "ahead", ...one });
   const reservations = await at(NOW_MS).read(signal);
   expect(reservations.all).toEqual([]);
-  await reservations.add({ job: "now", ...one }, signal);
+  await reservations.add({ job: "now", ...one });
   expect((await at(NOW_MS).read(signal)).all.map(({ job }) => job)).toEqual(["now"]);
   expect((await at(NOW_MS + HOUR_MS).read(signal)).all.map(({ job }) => job)).toEqual(["ahead"]);
 });

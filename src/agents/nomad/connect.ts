@@ -126,6 +126,19 @@ export function connectNomad(
   };
   const jobPath = (id: string) => `/v1/job/${encodeURIComponent(id)}`;
   const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
+  const jobList = (query: Record<string, string>) => ({
+    operation: "jobs",
+    needs: "namespace:list-jobs",
+    path: "/v1/jobs",
+    query,
+  });
+  /** Without their tasks. */
+  const allocationList = (query: Record<string, string>) => ({
+    operation: "allocations",
+    needs: READ,
+    path: "/v1/allocations",
+    query: { ...query, task_states: "false" },
+  });
   /** A call about the whole cluster. */
   const all =
     <T>(call: NomadCall, read: Decode<T>) =>
@@ -191,24 +204,10 @@ export function connectNomad(
     ),
     /** The allocations that run or are to run, with what each has reserved. */
     reservedWork: async (options?: NomadCallOptions) => {
-      const query = {
-        resources: "true",
-        task_states: "false",
-        namespace: "*",
-        filter: 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")',
-      };
+      const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
       const [promises, work] = await Promise.all([
-        get(
-          {
-            operation: "jobs",
-            needs: "namespace:list-jobs",
-            path: "/v1/jobs",
-            query: { meta: "true", namespace: "*", filter: `"${BANDWIDTH_META}" in Meta` },
-          },
-          decodePromises,
-          options,
-        ),
-        get({ operation: "allocations", needs: READ, path: "/v1/allocations", query }, decodeReservedWork, options),
+        get(jobList({ meta: "true", namespace: "*", filter: `"${BANDWIDTH_META}" in Meta` }), decodePromises, options),
+        get(allocationList({ resources: "true", namespace: "*", filter }), decodeReservedWork, options),
       ]);
       return work.map((one) => ({
         ...one,
@@ -245,10 +244,7 @@ export function connectNomad(
       decodeIsQueued,
     ),
     /** Those whose ID begins so. */
-    jobs: about(
-      (prefix) => ({ operation: "jobs", needs: "namespace:list-jobs", path: "/v1/jobs", query: { prefix } }),
-      indexed(decodeJobs),
-    ),
+    jobs: about((prefix) => jobList({ prefix }), indexed(decodeJobs)),
     /** Changes nothing. Rejects with `rejected` if Nomad does not accept the job. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
@@ -269,15 +265,12 @@ export function connectNomad(
       indexed(decodeJobAllocations),
     ),
     /** Of all jobs whose ID begins so, newest first, without their tasks. */
-    allocationsOf: about((prefix) => {
-      const query = { filter: `JobID matches ${JSON.stringify(`^${prefix}`)}`, task_states: "false" };
-      return { operation: "allocations", needs: READ, path: "/v1/allocations", query };
-    }, indexed(decodeJobAllocations)),
+    allocationsOf: about(
+      (prefix) => allocationList({ filter: `JobID matches ${JSON.stringify(`^${prefix}`)}` }),
+      indexed(decodeJobAllocations),
+    ),
     /** By the first eight characters of their ID. */
-    allocationsByPrefix: about((prefix) => {
-      const query = { prefix, task_states: "false" };
-      return { operation: "allocations", needs: READ, path: "/v1/allocations", query };
-    }, decodeJobAllocations),
+    allocationsByPrefix: about((prefix) => allocationList({ prefix }), decodeJobAllocations),
     /** Of an allocation. */
     ports: about(
       (id) => ({ operation: "allocation", needs: READ, path: `/v1/allocation/${encodeURIComponent(id)}` }),
@@ -310,7 +303,8 @@ export function connectNomad(
       token: string,
       signal?: AbortSignal,
     ): Promise<{ known: true; accessor: string } | { known: false; reason: "refused" | "no-acl" }> => {
-      if (!TOKEN_FORM.test(token)) return { known: false, reason: "refused" };
+      const refused = { known: false, reason: "refused" } as const;
+      if (!TOKEN_FORM.test(token)) return refused;
       try {
         const { accessor, secret, expiresAtMs } = await get(
           { operation: "token", needs: "a known token", path: "/v1/acl/token/self" },
@@ -320,15 +314,15 @@ export function connectNomad(
         // Nomad without ACLs answers 200 to any text, so only an answer that repeats the token counts.
         if (accessor === "acls-disabled") return { known: false, reason: "no-acl" };
         // Nomad before 1.10.1 has an expired token until it deletes it, which can take an hour.
-        if (expiresAtMs <= Date.now()) return { known: false, reason: "refused" };
+        if (expiresAtMs <= Date.now()) return refused;
         return accessor !== undefined && TOKEN_FORM.test(accessor) && secret === token
           ? { known: true, accessor }
-          : { known: false, reason: "refused" };
+          : refused;
       } catch (error) {
         if (!(error instanceof NomadError)) throw error;
         if (error.fields.status === 400) return { known: false, reason: "no-acl" };
         // 403 for an unknown token, and 404 before 1.10.1.
-        if (error.code === "permission" || error.code === "not-found") return { known: false, reason: "refused" };
+        if (error.code === "permission" || error.code === "not-found") return refused;
         throw error;
       }
     },

@@ -56,8 +56,7 @@ export function withLiveCluster<T>(
     let warned = false;
     try {
       policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
-      const cluster = await clusterPolicy(options["cluster-policy"], source);
-      if (cluster !== undefined) policies.cluster = cluster;
+      policies.cluster = await clusterPolicy(options["cluster-policy"], source);
       const names = servicesIn(policies);
       return await use({
         policies,
@@ -67,7 +66,7 @@ export function withLiveCluster<T>(
             readOnce(source, signal),
             names.length === 0 ? new Map<string, string[]>() : source.services(names),
           ]);
-          const missing = cluster === undefined && !warned ? clusterPoliciesOf(nodes) : [];
+          const missing = policies.cluster === undefined && !warned ? clusterPoliciesOf(nodes) : [];
           if (missing.length > 0) {
             const advice = "Ask a sidecar that has it, or add --cluster-policy FILE.";
             process.stderr.write(`warning: the cluster's policy was not applied (${missing.join(", ")}). ${advice}\n`);
@@ -92,21 +91,10 @@ export async function withLiveDecision<T>(
     const [{ nodes, services }, known] = await Promise.all([read(), rooms()]);
     const able = known.filter(({ problem }) => problem === undefined);
     const leftOut = known.flatMap(({ node, problem }) => (problem === undefined ? [] : [{ node, reason: problem }]));
-    return use(
-      await decide({
-        nodes,
-        policies,
-        services,
-        nowMs: Date.now(),
-        request: { job: options.job, ...(able.length === 0 ? {} : { leftOut }) },
-        ...(able.length === 0
-          ? {}
-          : {
-              loads: new Map(able.map(({ node, load }) => [node, load])),
-              among: new Set(able.map(({ node }) => node)),
-            }),
-      }),
-    );
+    const input = { nodes, policies, services, nowMs: Date.now(), request: { job: options.job } };
+    if (able.length === 0) return use(await decide(input));
+    const loads = new Map(able.map(({ node, load }) => [node, load]));
+    return use(await decide({ ...input, request: { job: options.job, leftOut }, loads, among: new Set(loads.keys()) }));
   });
 }
 

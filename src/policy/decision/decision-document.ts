@@ -40,7 +40,7 @@ export function signDecision(
     throw new Error(`a decision that this node signed fails verification: ${opened.reason}: ${opened.detail}`);
   const { signed } = opened;
   const id = idOf(signed);
-  const document = signedDocument("decision", readable(id, signed), signed.sealed);
+  const document = signedDocument("decision", readable(signed), signed.sealed);
   return { id, key: decisionKey(id), document, signed };
 }
 
@@ -53,27 +53,19 @@ export function decisionKey(id: string): string {
  * it trusts the key. Never throws.
  */
 export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision {
-  const opened = verifyDocument(DECISION, value, "decision", (signed) => readable(idOf(signed), signed));
+  const opened = verifyDocument(DECISION, value, "decision", readable);
   if (!opened.ok) return opened;
   const found = idOf(opened.signed);
   if (found !== id) return reject("wrong-node", `it is decision ${found}, stored under the ID ${id}`);
   return { ok: true, id, signed: opened.signed };
 }
 
-/** Verifies a signed record without its document, as it is in a proof file. Never throws. */
-export function verifySignedDecision(sealed: Uint8Array): VerifiedDecision {
-  const opened = verifyStatement(DECISION, sealed);
-  return opened.ok ? { ok: true, id: idOf(opened.signed), signed: opened.signed } : opened;
-}
-
 /** Reads the decision in a proof file: who decided, by which policies, and the rank of the node that ran the work. */
 export const openDecision: DecisionOpener = (sealed, node) => {
-  const opened = verifySignedDecision(sealed);
+  const opened = verifyStatement(DECISION, sealed);
   if (!opened.ok) return { ok: false, detail: `${opened.reason}: ${opened.detail}` };
-  const {
-    id,
-    signed: { record, key },
-  } = opened;
+  const { record, key } = opened.signed;
+  const id = idOf(opened.signed);
   const at = record.candidates.findIndex(({ facts }) => facts.node === node);
   const status = record.candidates[at]?.status ?? "no candidate";
   if (at === -1 || status === "excluded") return { ok: false, detail: `${node} is ${status} in decision ${id}` };
@@ -113,9 +105,10 @@ function idOf({ hash }: Signed<DecisionRecord>): string {
   return hash.slice(0, ID_LENGTH);
 }
 
-function readable(id: string, { record, beaconId }: Signed<DecisionRecord>) {
+function readable(signed: Signed<DecisionRecord>) {
+  const { record, beaconId } = signed;
   return {
-    id,
+    id: idOf(signed),
     decidedAt: new Date(record.decidedAtMs).toISOString(),
     node: record.node,
     datacenter: record.datacenter,

@@ -35,15 +35,13 @@ export async function readLogs(
   for (const stream of streamsOf(query)) {
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
-    for await (const chunk of await nomad.logs(
-      { allocationId: allocation.id, task, stream, follow: false, lastBytes: LAST_BYTES },
-      budget,
-    )) {
+    const log = { allocationId: allocation.id, task, stream };
+    for await (const chunk of await nomad.logs({ ...log, follow: false, lastBytes: LAST_BYTES }, budget)) {
       chunks.push(chunk);
       sizeBytes += chunk.length;
       if (sizeBytes >= LAST_BYTES) break;
     }
-    parts.push({ allocationId: allocation.id, task, stream, bytes: Buffer.concat(chunks) });
+    parts.push({ ...log, bytes: Buffer.concat(chunks) });
   }
   return parts;
 }
@@ -68,9 +66,9 @@ export async function* followLogs(
   try {
     const sources = streamsOf(query).map(async function* (stream): AsyncGenerator<LogPart> {
       const lastBytes = query.whole === true ? undefined : FOLLOW_FROM_BYTES;
-      const request = { allocationId: allocation.id, task, stream, follow: true, lastBytes };
-      for await (const bytes of await nomad.logs(request, { ...options, signal }))
-        yield { allocationId: allocation.id, task, stream, bytes };
+      const log = { allocationId: allocation.id, task, stream };
+      for await (const bytes of await nomad.logs({ ...log, follow: true, lastBytes }, { ...options, signal }))
+        yield { ...log, bytes };
     });
     for await (const part of merged(sources)) {
       reader.isBusy = true;

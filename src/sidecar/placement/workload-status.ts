@@ -37,8 +37,7 @@ const READS_AT_ONCE = 8;
 export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): WorkloadStatus | undefined {
   const meta = readMeta(job.meta);
   if (meta === undefined) return undefined;
-  const version = Math.max(...allocations.map(({ jobVersion }) => jobVersion));
-  const newest = allocations.find(({ jobVersion }) => jobVersion === version);
+  const [newest] = newestVersion(allocations);
   const { placed, source } = meta;
   const end = newest === undefined ? undefined : lastEnd(newest);
   const base = {
@@ -68,6 +67,11 @@ export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): 
     default: // "lost" and "unknown"
       return { ...base, status: "lost", reason: `Nomad does not reach ${base.node}` };
   }
+}
+
+export function newestVersion(allocations: readonly JobAllocation[]): JobAllocation[] {
+  const version = Math.max(...allocations.map(({ jobVersion }) => jobVersion));
+  return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
 
 /** All that should run and do not. At most 200. Rejects with NomadError. */

@@ -148,9 +148,7 @@ export class NodeSelection {
     const nomadNodeId = node?.state?.record.nomadNodeId;
     if (node === undefined || nomadNodeId === undefined) return undefined;
     const reservation = { job, node: node.name, cpuMhz, memoryMb, promisedKbit };
-    return request.dryRun || (await reserved.add(reservation, signal))
-      ? { node, nomadNodeId, decision, sealed }
-      : "outdated";
+    return request.dryRun || (await reserved.add(reservation)) ? { node, nomadNodeId, decision, sealed } : "outdated";
   }
 
   /** All nodes, and what each runs and has free for this job. */

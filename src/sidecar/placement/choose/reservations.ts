@@ -27,9 +27,9 @@ const ROWS = lax(json(list(lax(named(fields)))));
 export interface Reservations {
   all: readonly Reservation[];
   /** Adds one. False: another sidecar was faster, and `all` is out of date. */
-  add: (reservation: Omit<Reservation, "atMs">, signal: AbortSignal) => Promise<boolean>;
+  add: (reservation: Omit<Reservation, "atMs">) => Promise<boolean>;
   /** As add(). */
-  remove: (job: string, signal: AbortSignal) => Promise<boolean>;
+  remove: (job: string) => Promise<boolean>;
 }
 
 /** By then Nomad has the allocation, and every sidecar has read it. */
@@ -52,9 +52,9 @@ export class ReservationStore {
       const stored = rows.filter((row) => row !== undefined).filter(({ atMs }) => atMs >= nowMs - KEPT_MS);
       const all = stored.filter(({ atMs }) => isPast(atMs, nowMs));
       health.up();
-      const write = (next: readonly Reservation[], until: AbortSignal) =>
+      const write = (next: readonly Reservation[]) =>
         consul
-          .kvPut(key, JSON.stringify(next.slice(-MAX_KEPT)), { cas: value?.modifyIndex ?? "0", signal: until })
+          .kvPut(key, JSON.stringify(next.slice(-MAX_KEPT)), { cas: value?.modifyIndex ?? "0", signal })
           .catch((error: unknown) => {
             health.down(error);
             return true;
@@ -62,19 +62,17 @@ export class ReservationStore {
       const without = (job: string) => stored.filter((one) => one.job !== job);
       return {
         all,
-        add: (reservation, until) =>
-          write([...without(reservation.job), { ...reservation, atMs: clock.nowMs() }], until),
-        remove: (job, until) =>
-          without(job).length === stored.length ? Promise.resolve(true) : write(without(job), until),
+        add: (reservation) => write([...without(reservation.job), { ...reservation, atMs: clock.nowMs() }]),
+        remove: async (job) => without(job).length === stored.length || write(without(job)),
       };
     } catch (error) {
       health.down(error);
-      return { all: [], add: () => Promise.resolve(true), remove: () => Promise.resolve(true) };
+      return { all: [], add: async () => true, remove: async () => true };
     }
   }
 
   /** For a job that was stopped: its successor must not find its place taken. Never rejects. */
   async release(job: string, signal = AbortSignal.timeout(RELEASE_MS)): Promise<void> {
-    while (!signal.aborted && !(await (await this.read(signal)).remove(job, signal)));
+    while (!signal.aborted && !(await (await this.read(signal)).remove(job)));
   }
 }

@@ -2,7 +2,7 @@
  * Reads decisions, policies and traffic reports from Consul KV as bytes. The reader must verify them. Used by the
  * sidecar, which serves them, and by the command line with --consul.
  */
-import { POLICY_NAMES_PREFIX, USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
+import { DECISIONS_PREFIX, POLICY_NAMES_PREFIX, USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
 import { isAskedFor, placeOfUsage, type UsageQuery } from "../../../beacon/proofs/usage-record.js";
 import { decisionKey, readableDecision } from "../../../policy/decision/decision-document.js";
 import { MAX_STORED_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
@@ -28,26 +28,17 @@ export interface StoredRecords {
   usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
 }
 
-const MAX_USAGE_BYTES = 512 * 1024;
-const MAX_DECISION_BYTES = 512 * 1024;
-
 /** Every call rejects with ConsulError. `at` applies to all calls. */
 export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOptions = {}): StoredRecords {
   const get = async (key: string, options?: ReadOptions) =>
     (await consul.kvGet(key, { ...at, ...options })).value?.value;
   const lists = new OneAtATime<StoredDocument[]>();
-  const list = (
-    prefix: string,
-    maxValueBytes: number,
-    query: string,
-    only: (key: string) => boolean,
-    { signal, ...options }: ReadOptions = {},
-  ) =>
+  const list = (prefix: string, { signal, ...options }: ReadOptions = {}, query = "", only = (_: string) => true) =>
     lists.ask(
       `${prefix} ${query}`,
       async () => {
         const { value } = await requireComplete(
-          consul.kvList(prefix, { ...at, ...options, maxValueBytes, only }),
+          consul.kvList(prefix, { ...at, ...options, maxValueBytes: MAX_STORED_BYTES, only }),
           "kv.list",
           `key:read below "${prefix}"`,
         );
@@ -55,15 +46,16 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
       },
       signal,
     );
+  /** Under their names, without the prefix. */
+  const named = async (prefix: string, options?: ReadOptions) =>
+    (await list(prefix, options)).map(({ name, value }) => ({ name: name.slice(prefix.length), value }));
   return {
     decision: (id, options) => get(decisionKey(id), options),
     decisionFor: async (job, options) => {
-      const all = await list(decisionKey(""), MAX_DECISION_BYTES, "", () => true, options);
+      const all = await named(DECISIONS_PREFIX, options);
       const made = all.flatMap((document) => {
         const decision = readableDecision(document.value);
-        return decision?.job === job
-          ? [{ ...document, name: document.name.slice(decisionKey("").length), at: decision.decidedAt }]
-          : [];
+        return decision?.job === job ? [{ ...document, at: decision.decidedAt }] : [];
       });
       return made.sort((a, b) => (a.at < b.at ? 1 : -1))[0];
     },
@@ -74,13 +66,9 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
         const place = placeOfUsage(key);
         return place !== undefined && isAskedFor(query, place);
       };
-      return list(USAGE_PREFIX, MAX_USAGE_BYTES, JSON.stringify(query), isWanted, options);
+      return list(USAGE_PREFIX, options, JSON.stringify(query), isWanted);
     },
-    policies: async (options) =>
-      (await list(POLICY_NAMES_PREFIX, MAX_STORED_BYTES, "", () => true, options)).map(({ name, value }) => ({
-        name: name.slice(POLICY_NAMES_PREFIX.length),
-        value,
-      })),
+    policies: (options) => named(POLICY_NAMES_PREFIX, options),
   };
 }
 

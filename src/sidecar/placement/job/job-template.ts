@@ -12,7 +12,7 @@ import { DRIVERS, type Driver } from "./reference.js";
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 export type JsonObject = { readonly [name: string]: Json };
 
-export const PLACEHOLDERS = [
+const PLACEHOLDERS = [
   "image",
   "path",
   "args",
@@ -29,8 +29,8 @@ export const PLACEHOLDERS = [
   "port_labels",
   "port_map",
 ] as const;
-export type Placeholder = (typeof PLACEHOLDERS)[number];
-export type Values = Readonly<Record<Placeholder, Json>>;
+
+export type Values = Readonly<Record<(typeof PLACEHOLDERS)[number], Json>>;
 
 /** A template in `folder` replaces the packaged one. `onUnused` gets each file that does not. Throws SettingsError. */
 export function loadTemplates(
@@ -64,40 +64,28 @@ function filesIn(folder: string): string[] {
 }
 
 export function fill(template: JsonObject, values: Values): JsonObject {
-  return filled(template, values) as JsonObject;
-}
-
-function filled(value: Json, values: Values): Json {
-  if (typeof value === "string") {
-    const name = placeholderIn(value);
+  // A reviver does not look into what it returns, so a value is never taken for a placeholder.
+  return JSON.parse(JSON.stringify(template), (_, value: Json) => {
+    const name = PLACEHOLDERS.find((known) => value === `{{${known}}}`);
     return name === undefined ? value : values[name];
-  }
-  if (Array.isArray(value)) return value.map((item: Json) => filled(item, values));
-  if (typeof value !== "object" || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, filled(item, values)]));
-}
-
-function placeholderIn(text: string): Placeholder | undefined {
-  const [, name] = /^\{\{([a-z_]+)\}\}$/.exec(text) ?? [];
-  return PLACEHOLDERS.find((known) => known === name);
+  }) as JsonObject;
 }
 
 function readTemplate(file: string): JsonObject {
-  const value = readJsonFile(file) as Json;
-  for (const problem of problemsOf(value)) throw new SettingsError(file, problem);
-  return value as JsonObject;
-}
-
-function* problemsOf(value: Json): Generator<string> {
-  const groups =
-    typeof value === "object" && value !== null && !Array.isArray(value)
-      ? (value as JsonObject)["TaskGroups"]
-      : undefined;
+  const template = readJsonFile(file) as JsonObject | null;
+  const groups = template?.["TaskGroups"];
   if (!Array.isArray(groups) || groups.length !== 1)
-    yield "must have a list TaskGroups with exactly one group, because a workload is moved as a whole";
+    throw new SettingsError(
+      file,
+      "must have a list TaskGroups with exactly one group, because a workload is moved as a whole",
+    );
   const wrong = /"[^"]*\{\{[^"]*"/.exec(
-    JSON.stringify(value).replaceAll(new RegExp(`"\\{\\{(${PLACEHOLDERS.join("|")})\\}\\}"`, "g"), "0"),
+    JSON.stringify(template).replaceAll(new RegExp(`"\\{\\{(${PLACEHOLDERS.join("|")})\\}\\}"`, "g"), "0"),
   );
   if (wrong !== null)
-    yield `has ${wrong[0]}; a placeholder must be a whole string and one of ${PLACEHOLDERS.join(", ")}`;
+    throw new SettingsError(
+      file,
+      `has ${wrong[0]}; a placeholder must be a whole string and one of ${PLACEHOLDERS.join(", ")}`,
+    );
+  return template as JsonObject;
 }

@@ -44,11 +44,6 @@ export function placedJob(
   return meta?.placed === undefined ? undefined : { id, meta: { ...meta, placed: meta.placed }, allocations };
 }
 
-export function newestVersion(allocations: readonly JobAllocation[]): JobAllocation[] {
-  const version = Math.max(...allocations.map(({ jobVersion }) => jobVersion));
-  return allocations.filter(({ jobVersion }) => jobVersion === version);
-}
-
 export class JobChecks {
   readonly disconnects: ClientDisconnects;
   /** By job: what was logged last of each kind, so that it is logged once. */

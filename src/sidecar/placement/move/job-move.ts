@@ -11,8 +11,8 @@ import { movedJob } from "../job/job.js";
 import { readReference } from "../job/reference.js";
 import { PlacementError } from "../placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
-import { lastEnd } from "../workload-status.js";
-import { type JobChecks, type LeaderDeps, newestVersion, type PlacedJob, placedJob } from "./job-check.js";
+import { lastEnd, newestVersion } from "../workload-status.js";
+import { type JobChecks, type LeaderDeps, type PlacedJob, placedJob } from "./job-check.js";
 import { needsOwnStop } from "./move-rules.js";
 import type { MoveOutcomes } from "./placement-outcomes.js";
 

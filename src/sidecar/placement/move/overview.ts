@@ -8,9 +8,10 @@ import type { JobAllocation, ListedJob, NomadJob } from "../../../agents/nomad/a
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { forEachOf } from "../../../agents/for-each-of.js";
 import { type Ask, FollowedList } from "../../watch/followed.js";
-import { newestVersion, type PlacedJob, placedJob } from "./job-check.js";
+import { type PlacedJob, placedJob } from "./job-check.js";
 import type { NodeLife } from "./move-rules.js";
 import type { Parts } from "../parts.js";
+import { newestVersion } from "../workload-status.js";
 
 const READS_AT_ONCE = 8;
 
