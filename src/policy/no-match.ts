@@ -36,9 +36,9 @@ export function byReason(all: readonly LeftOut[], nodes = "nodes"): string[] {
   const byText = new Map<string, string[]>();
   for (const { node, reason } of all) byText.set(reason, [...(byText.get(reason) ?? []), node]);
   return [...byText].map(([reason, names]) => {
-    if (names.length > 2 && names.length === all.length) return `all ${String(names.length)} ${nodes}: ${reason}`;
+    if (names.length > 2 && names.length === all.length) return `all ${names.length} ${nodes}: ${reason}`;
     const more = names.length - MOST_NAMES;
-    const shown = more > 0 ? [...names.slice(0, MOST_NAMES), `${String(more)} more`] : names;
+    const shown = more > 0 ? [...names.slice(0, MOST_NAMES), `${more} more`] : names;
     return `${[shown.slice(0, -1).join(", "), shown.at(-1)].filter(Boolean).join(" and ")}: ${reason}`;
   });
 }
@@ -54,7 +54,7 @@ function tooFewNodes({ applied, table: { size } }: Decision): string[] {
   return applied.flatMap(({ evaluator: { policy }, evaluation: { violations } }) =>
     [["anti_affinity", policy?.antiAffinity] as const, ["spread", policy?.spread] as const].flatMap(([rule, copies]) =>
       copies?.by === "node" && size > 0 && violations.get(rule) === size
-        ? [`${rule}: all nodes have as many copies as they may have. This needs ${String(size + 1)} nodes`]
+        ? [`${rule}: all nodes have as many copies as they may have. This needs ${size + 1} nodes`]
         : [],
     ),
   );

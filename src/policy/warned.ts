@@ -18,7 +18,7 @@ export function warnedHosts(nodes: readonly NodeView[], nowMs: number): Map<stri
       .map(({ node, sinceMs }): [string, string] => [node, `${TROUBLES["no-answer"].verbs[0]}${since(sinceMs)}`]),
     ...suspects.map(({ node, worst, links, sinceMs }): [string, string] => [
       node,
-      `${TROUBLES[worst.what].verbs[0]}${since(sinceMs)}: ${String(links)} of its links are bad, or were within the last 2 minutes`,
+      `${TROUBLES[worst.what].verbs[0]}${since(sinceMs)}: ${links} of its links are bad, or were within the last 2 minutes`,
     ]),
   ]);
 }

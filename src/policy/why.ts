@@ -40,7 +40,7 @@ export function whyChosen(decision: Decision, node: string, total?: number): str
   const by = `by policy ${decision.policyNames.join(" and ")}`;
   const all = Math.max(able.length, total ?? 0);
   if (all === 1) return `the only node that can run it ${by}`;
-  const place = `${at === 0 ? "the best" : `number ${String(at + 1)}`} of ${String(all)} nodes ${by}`;
+  const place = `${at === 0 ? "the best" : `number ${at + 1}`} of ${all} nodes ${by}`;
   return next === undefined ? place : `${place}; next is ${next}: ${whatLacks(decision, next, node).join("; ")}`;
 }
 
@@ -84,10 +84,10 @@ export function whatMoves({ applied }: Decision): string {
   const gain = policies.findLast(({ rebalance }) => rebalance !== undefined)?.rebalance;
   return [
     "It moves if its node fails",
-    ...(limits.length === 0 ? [] : [`if the node breaks a rule for ${String(graceS)} s (${limits.join(", ")})`]),
+    ...(limits.length === 0 ? [] : [`if the node breaks a rule for ${graceS} s (${limits.join(", ")})`]),
     ...(gain === undefined || gain.dryRun
       ? []
-      : [`if another node scores ${valueText(gain.minGainPpm, "score")} more for ${String(gain.holdMs / 1_000)} s`]),
+      : [`if another node scores ${valueText(gain.minGainPpm, "score")} more for ${gain.holdMs / 1_000} s`]),
   ].join(", or ");
 }
 
@@ -126,7 +126,7 @@ const RESOURCES = [
 function lessFree(mine: Candidate, others: Candidate): string {
   const known = RESOURCES.flatMap(([name, key]) => (mine[key] === undefined ? [] : [{ name, key, ppm: mine[key] }]));
   const [least] = known.sort((a, b) => a.ppm - b.ppm);
-  const percent = (ppm: number | undefined) => (ppm === undefined ? "unknown" : `${String(Math.round(ppm / 10_000))}%`);
+  const percent = (ppm: number | undefined) => (ppm === undefined ? "unknown" : `${Math.round(ppm / 10_000)}%`);
   return least === undefined
     ? "what it has free is unknown"
     : `${percent(least.ppm)} of its ${least.name} is free instead of ${percent(others[least.key])}`;

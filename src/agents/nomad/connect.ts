@@ -119,7 +119,7 @@ export function connectNomad(
       index === undefined
         ? httpCall(call, options)
         : httpCall(
-            { ...call, query: { ...call.query, index, wait: `${String(waitMs)}ms` } },
+            { ...call, query: { ...call.query, index, wait: `${waitMs}ms` } },
             { ...options, timeoutMs: timeoutMs + waitMs * WAIT_SPREAD },
           );
     return http.call(asked, (answer) => read(parse(answer), answer.headers["x-nomad-index"]?.toString()));

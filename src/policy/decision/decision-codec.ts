@@ -94,7 +94,7 @@ function decode(bytesRead: Uint8Array): DecisionRecord {
   }
   const counted = counts.eligible + counts.violating + counts.excluded;
   if (restHash === undefined ? counted !== candidates.length : counted <= candidates.length)
-    throw new RecordError("candidates", `the record has ${String(candidates.length)}, but counts ${String(counted)}`);
+    throw new RecordError("candidates", `the record has ${candidates.length}, but counts ${counted}`);
   if (restHash === undefined) return record;
   return { ...record, rest: { brief: readBrief(rest ?? new Uint8Array(), rules), hash: restHash } };
 }
@@ -116,7 +116,7 @@ function writeBrief(brief: readonly BriefCandidate[], rules: readonly string[]):
 
 function readBrief(bytes: Uint8Array, rules: readonly string[]): BriefCandidate[] {
   if (bytes.length % BRIEF_BYTES !== 0)
-    throw new RecordError("rest", `${String(bytes.length)} bytes are not a multiple of ${String(BRIEF_BYTES)}`);
+    throw new RecordError("rest", `${bytes.length} bytes are not a multiple of ${BRIEF_BYTES}`);
   return Array.from({ length: bytes.length / BRIEF_BYTES }, (_, i) => {
     const entry = Buffer.from(bytes.subarray(i * BRIEF_BYTES, (i + 1) * BRIEF_BYTES));
     const rule = entry[ID_BYTES + 1] ?? 0;

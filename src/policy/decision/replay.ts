@@ -30,7 +30,7 @@ async function replayBy(read: typeof readPolicy, record: DecisionRecord, moduleO
   if (record.rules > RULES)
     return {
       ok: false,
-      reason: `it was made by version ${String(record.rules)} of the rules, and this program knows only ${String(RULES)}. Use a newer one`,
+      reason: `it was made by version ${record.rules} of the rules, and this program knows only ${RULES}. Use a newer one`,
     };
   const policies: Policies = {};
   for (const policy of record.policies) {

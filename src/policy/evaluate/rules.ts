@@ -58,7 +58,7 @@ export function rulesOf(policy: Policy, unrated = false): Rule[] {
     ...capabilityRule(policy),
     ...LIMIT_NAMES.flatMap((name) => limitRule(policy, name, unrated)),
     ...budgetRule(policy),
-    ...policy.links.flatMap((link, i) => linkRules(policy, link, `links[${String(i)}]`)),
+    ...policy.links.flatMap((link, i) => linkRules(policy, link, `links[${i}]`)),
     ...copiesRule(policy, "anti_affinity", policy.antiAffinity, 0),
     ...copiesRule(policy, "spread", policy.spread, policy.spread?.max),
   ];
@@ -86,7 +86,7 @@ export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyU
   return (table) => {
     const index = targetIndex(table.inputs, target);
     const accepted = policy.disputed === "accept";
-    return table.column(`link ${String(index)} ${what} ${String(accepted)}`, ({ links }) => {
+    return table.column(`link ${index} ${what} ${accepted}`, ({ links }) => {
       const link = links[index];
       return link === undefined || (link.state === "disputed" && !accepted) ? undefined : link[what];
     });
@@ -96,7 +96,7 @@ export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyU
 export function copiesColumn(copies: Copies): Rule["column"] {
   return (table, job) => {
     const index = copiesIndex(table.inputs, copies, job);
-    return table.column(`copies ${String(index)}`, (c) => c.copies[index]);
+    return table.column(`copies ${index}`, (c) => c.copies[index]);
   };
 }
 
@@ -199,7 +199,7 @@ function budgetRule({ budget, unknown }: Policy): Rule[] {
   return [
     {
       statement: { name: "budget", unit: "microusd", sense: "max", limit: maxMicroUsd, unknown: unknown.price },
-      column: derived(`cost of ${String(expectedGb)}`, ({ priceMicroUsdPerGb: price }) =>
+      column: derived(`cost of ${expectedGb}`, ({ priceMicroUsdPerGb: price }) =>
         price === undefined ? undefined : Math.round(price * expectedGb),
       ),
       note: unpriced,
@@ -223,9 +223,7 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
       statement: { name: `${name}.disputed`, unit: "yes-no", sense: "max", limit: 0, unknown },
       column: (table) => {
         const index = targetIndex(table.inputs, link.target);
-        return table.column(`link ${String(index)} disputed`, ({ links }) =>
-          Number(links[index]?.state === "disputed"),
-        );
+        return table.column(`link ${index} disputed`, ({ links }) => Number(links[index]?.state === "disputed"));
       },
       met: met(() => ({})),
     });

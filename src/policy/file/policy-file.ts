@@ -44,7 +44,7 @@ type Read = Findings & { policy: () => Policy };
 
 function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPolicy {
   if (bytes.length > MAX_POLICY_BYTES)
-    return failed("", `is too large: ${String(bytes.length)} bytes, limit ${String(MAX_POLICY_BYTES)}`);
+    return failed("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
     const { problems, unknown, policy } = read(textOf(bytes));
     if (problems.length > 0) return { ok: false, problems: firstOf(problems) };
@@ -123,7 +123,7 @@ function firstOf(problems: readonly Problem[]): readonly Problem[] {
   const more = problems.length - MAX_PROBLEMS;
   return more <= 0
     ? problems
-    : [...problems.slice(0, MAX_PROBLEMS), { path: "", message: `has ${String(more)} more problems` }];
+    : [...problems.slice(0, MAX_PROBLEMS), { path: "", message: `has ${more} more problems` }];
 }
 
 function failed(path: string, message: string): ReadPolicy {

@@ -95,17 +95,14 @@ export function decodeVerdicts(memory: Uint8Array, pointer: number, length: numb
   const expected = RESULT_HEADER_BYTES + count * RESULT_BYTES;
   if (length < expected || pointer + length > memory.length) {
     throw new AbiError(
-      `evaluate returned ${String(length)} bytes at ${String(pointer)} in a memory of ${String(memory.length)}; ${String(count)} verdicts need ${String(expected)}`,
+      `evaluate returned ${length} bytes at ${pointer} in a memory of ${memory.length}; ${count} verdicts need ${expected}`,
     );
   }
   const result = Buffer.from(memory.slice(pointer, pointer + length));
   const [version, given] = [result.readUInt32LE(0), result.readUInt32LE(4)];
   if (version !== ABI_VERSION)
-    throw new AbiError(
-      `evaluate returned ABI version ${String(version)}, but version ${String(ABI_VERSION)} is required`,
-    );
-  if (given !== count)
-    throw new AbiError(`evaluate returned ${String(given)} verdicts for ${String(count)} candidates`);
+    throw new AbiError(`evaluate returned ABI version ${version}, but version ${ABI_VERSION} is required`);
+  if (given !== count) throw new AbiError(`evaluate returned ${given} verdicts for ${count} candidates`);
   return Array.from({ length: count }, (_, index) => readVerdict(result, RESULT_HEADER_BYTES + index * RESULT_BYTES));
 }
 
@@ -115,11 +112,11 @@ function readVerdict(result: Buffer, at: number): WasmVerdict {
     result.readUInt32LE(at + 4),
     result.readUInt32LE(at + 8),
   ];
-  if (pass > 1) throw new AbiError(`a verdict is ${String(pass)}, but must be 0 or 1`);
+  if (pass > 1) throw new AbiError(`a verdict is ${pass}, but must be 0 or 1`);
   if (reasonAt + reasonBytes > result.length) throw new AbiError("a reason is outside of the result");
   const score = result.readBigInt64LE(at + 16);
   if (score < 0n || score > BigInt(MAX_SCORE_PPM))
-    throw new AbiError(`a score is ${String(score)} millionths, but must be 0 to ${String(MAX_SCORE_PPM)}`);
+    throw new AbiError(`a score is ${score} millionths, but must be 0 to ${MAX_SCORE_PPM}`);
   return {
     pass: pass === 1,
     scorePpm: Number(score),

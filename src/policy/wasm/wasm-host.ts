@@ -103,7 +103,7 @@ export class WasmHost {
         reject(new WasmPolicyError(fault, detail));
       };
       const onError = (error: Error): void => lose("trap", error.message);
-      const onExit = (code: number): void => lose("trap", `its worker ended with code ${String(code)}`);
+      const onExit = (code: number): void => lose("trap", `its worker ended with code ${code}`);
       const onMessage = (answer: WasmAnswer): void => {
         if (!answer.ok) return lose(answer.fault, answer.detail);
         settle();
@@ -111,7 +111,7 @@ export class WasmHost {
       };
       const timer = setTimeout(() => {
         observer?.killed();
-        lose("deadline", `no answer within ${String(deadlineMs)} ms`);
+        lose("deadline", `no answer within ${deadlineMs} ms`);
       }, deadlineMs);
       worker.once("message", onMessage).once("error", onError).once("exit", onExit);
       worker.postMessage(candidates);

@@ -58,7 +58,7 @@ function profileOf({ imports, memories, tables }: Declared): WasmProfile {
   for (const maximum of tables) {
     if (maximum === undefined) throw new Refusal("has a table without a maximum");
     if (maximum > WASM_LIMITS.tableElements)
-      throw new Refusal(`has a table of up to ${String(maximum)} elements, limit ${String(WASM_LIMITS.tableElements)}`);
+      throw new Refusal(`has a table of up to ${maximum} elements, limit ${WASM_LIMITS.tableElements}`);
   }
   if (isOpa && memories.length > 0) throw new Refusal("has its own memory beside the imported one");
   if (isOpa) return "opa";
@@ -102,7 +102,7 @@ function readImport(section: Reader, declared: Declared): void {
   else if (kind === EXTERNAL.table) declared.tables.push(readTable(section));
   else if (kind === EXTERNAL.memory) readMaximum(section); // the host creates it, with its own maximum
   else if (kind === EXTERNAL.global) section.part(2);
-  else throw new Refusal(`imports something of kind ${String(kind)}`);
+  else throw new Refusal(`imports something of kind ${kind}`);
 }
 
 function readTable(section: Reader): number | undefined {

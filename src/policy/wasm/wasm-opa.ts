@@ -34,7 +34,7 @@ export function opaPolicy(
     opa_abort: (at: number) => fail(`opa_abort: ${text(at)}`),
     opa_println: () => 0,
     ...Object.fromEntries(
-      [0, 1, 2, 3, 4].map((arity) => [`opa_builtin${String(arity)}`, () => fail("calls a builtin of the host")]),
+      [0, 1, 2, 3, 4].map((arity) => [`opa_builtin${arity}`, () => fail("calls a builtin of the host")]),
     ),
   };
   const found = new WebAssembly.Instance(module, { env }).exports;
@@ -69,12 +69,12 @@ function readAnswer(json: string, count: number): WasmVerdict[] {
   const verdicts = results[0]?.result;
   if (!Array.isArray(verdicts)) throw new AbiError(`${ENTRYPOINT} is undefined or not an array for this input`);
   if (verdicts.length !== count)
-    throw new AbiError(`${ENTRYPOINT} returned ${String(verdicts.length)} verdicts for ${String(count)} candidates`);
+    throw new AbiError(`${ENTRYPOINT} returned ${verdicts.length} verdicts for ${count} candidates`);
   return verdicts.map((verdict: unknown) => {
     const { pass, score_ppm: scorePpm, reason } = (verdict ?? {}) as Record<string, unknown>;
     if (typeof pass !== "boolean") throw new AbiError("a verdict's `pass` must be true or false");
     if (!Number.isInteger(scorePpm) || (scorePpm as number) < 0 || (scorePpm as number) > MAX_SCORE_PPM)
-      throw new AbiError(`a verdict's \`score_ppm\` must be an integer from 0 to ${String(MAX_SCORE_PPM)}`);
+      throw new AbiError(`a verdict's \`score_ppm\` must be an integer from 0 to ${MAX_SCORE_PPM}`);
     if (typeof reason !== "string") throw new AbiError("a verdict's `reason` must be a text");
     return { pass, scorePpm: scorePpm as number, reason: reason.slice(0, MAX_REASON_LENGTH) };
   });

@@ -40,9 +40,7 @@ function ibrlPolicy(module: WebAssembly.Module): (candidates: readonly WasmCandi
     if (typeof pointer !== "number") throw new AbiError("alloc must return an i32");
     const at = pointer >>> 0;
     if (at + batch.length > memory.buffer.byteLength) {
-      throw new AbiError(
-        `alloc returned ${String(at)} for ${String(batch.length)} bytes, in a memory of ${String(memory.buffer.byteLength)}`,
-      );
+      throw new AbiError(`alloc returned ${at} for ${batch.length} bytes, in a memory of ${memory.buffer.byteLength}`);
     }
     new Uint8Array(memory.buffer).set(batch, at);
     const result = (evaluate as (pointer: number, length: number) => unknown)(at, batch.length);

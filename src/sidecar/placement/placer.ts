@@ -227,7 +227,7 @@ export class Placer {
     const found = (await this.deps.nomad.ports(allocation.id, budget)).find(({ label }) => label === portLabel(first));
     if (found === undefined) return { ...started, url: "" };
     const host = found.address.includes(":") ? `[${found.address}]` : found.address;
-    return { ...started, url: `${first === 443 ? "https" : "http"}://${host}:${String(found.port)}` };
+    return { ...started, url: `${first === 443 ? "https" : "http"}://${host}:${found.port}` };
   }
 }
 

@@ -128,7 +128,7 @@ export function orderHash({
         allowOverlap,
         ...(batch ? ["batch"] : []),
         ...(cpuMhz === cores * MHZ_PER_CORE ? [] : [cpuMhz]),
-        ...(bandwidthMbit === 0 ? [] : [`${String(bandwidthMbit)} Mbit/s`]),
+        ...(bandwidthMbit === 0 ? [] : [`${bandwidthMbit} Mbit/s`]),
       ]),
     )
     .digest("hex");
@@ -173,8 +173,7 @@ function portsOf(value: unknown) {
   if (typeof ports !== "object" || Array.isArray(ports))
     throw invalid("ports", 'must be an object of host port to workload port, such as {"8080": 80}');
   const entries = Object.entries(ports);
-  if (entries.length > SPAWN_LIMITS.ports)
-    throw invalid("ports", `can have at most ${String(SPAWN_LIMITS.ports)} entries`);
+  if (entries.length > SPAWN_LIMITS.ports) throw invalid("ports", `can have at most ${SPAWN_LIMITS.ports} entries`);
   return entries
     .map(([host, workload]) => ({
       host: integer("ports: the host port", /^-?\d{1,15}$/.test(host) ? Number(host) : host, 1, 65_535),
@@ -201,7 +200,7 @@ function envOf(value: unknown): string[] {
     return entry;
   });
   if (Buffer.byteLength(env.join("\0")) > SPAWN_LIMITS.envBytes)
-    throw invalid("env", `can have at most ${String(SPAWN_LIMITS.envBytes)} bytes in total`);
+    throw invalid("env", `can have at most ${SPAWN_LIMITS.envBytes} bytes in total`);
   return env;
 }
 
@@ -211,7 +210,7 @@ function policyOf(value: unknown): Uint8Array | undefined {
   if (!(bytes instanceof Uint8Array))
     throw invalid("policy", "must be a policy file: its text, or its bytes as base64. A name is not possible here");
   if (bytes.length > SPAWN_LIMITS.policyBytes)
-    throw invalid("policy", `can have at most ${String(SPAWN_LIMITS.policyBytes)} bytes`);
+    throw invalid("policy", `can have at most ${SPAWN_LIMITS.policyBytes} bytes`);
   return bytes.length === 0 ? undefined : bytes;
 }
 
@@ -227,7 +226,7 @@ function policyIn(text: string): Uint8Array | undefined {
 
 function integer(field: string, value: unknown, min: number, max: number, unit = ""): number {
   if (typeof value !== "number" || !Number.isInteger(value) || value < min || value > max) {
-    throw invalid(field, `${shown(value)} is not an integer from ${String(min)} to ${String(max)}${unit}`);
+    throw invalid(field, `${shown(value)} is not an integer from ${min} to ${max}${unit}`);
   }
   return value;
 }
@@ -235,7 +234,7 @@ function integer(field: string, value: unknown, min: number, max: number, unit =
 function list(field: string, value: unknown, most: number): unknown[] {
   const all = value ?? [];
   if (!Array.isArray(all)) throw invalid(field, "must be a list");
-  if (all.length > most) throw invalid(field, `can have at most ${String(most)} entries`);
+  if (all.length > most) throw invalid(field, `can have at most ${most} entries`);
   return all as unknown[];
 }
 

@@ -139,7 +139,7 @@ export class WorkloadCalls implements Workloads {
     if (matching.length > 1)
       throw new PlacementError(
         "not-found",
-        `${id} is the beginning of ${String(matching.length)} allocation IDs. Use more characters`,
+        `${id} is the beginning of ${matching.length} allocation IDs. Use more characters`,
       );
     const [only] = matching;
     const jobId = only?.jobId ?? (WORKLOAD_NAME.test(id) ? await this.#named(id, budget) : id);
@@ -159,7 +159,7 @@ export class WorkloadCalls implements Workloads {
     if (others.length > 0)
       throw new PlacementError(
         "invalid",
-        `${String(others.length + 1)} workloads have the name ${name}. Use an ID: ${[only, ...others].map((job) => job?.id).join(", ")}`,
+        `${others.length + 1} workloads have the name ${name}. Use an ID: ${[only, ...others].map((job) => job?.id).join(", ")}`,
       );
     return only?.id ?? "";
   }

@@ -126,7 +126,5 @@ export function lastEnd({
 
 function endText({ type, message, exitCode, signal }: TaskEvent): string {
   if (type !== "Terminated") return `${type}: ${message}`;
-  return signal === undefined
-    ? `ended with exit code ${String(exitCode ?? "unknown")}`
-    : `killed by signal ${String(signal)}`;
+  return signal === undefined ? `ended with exit code ${exitCode ?? "unknown"}` : `killed by signal ${signal}`;
 }

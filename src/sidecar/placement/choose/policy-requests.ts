@@ -64,10 +64,7 @@ export class PolicyRequests {
         `${JSON.stringify(name)} is not a valid policy name. Use 1 to 64 letters, digits, . _ -, and begin with a letter or digit`,
       );
     if (bytes.length > MAX_STORED_BYTES)
-      throw new PlacementError(
-        "invalid",
-        `the policy is too large: ${String(bytes.length)} bytes, limit ${String(MAX_STORED_BYTES)}`,
-      );
+      throw new PlacementError("invalid", `the policy is too large: ${bytes.length} bytes, limit ${MAX_STORED_BYTES}`);
     const { evaluator, warnings } = opened(bytes, name, wasm);
     const hash = policyHash(bytes);
     const kind = evaluator.file === undefined ? "module" : "file";

@@ -35,7 +35,7 @@ export function jobIdOf(requestId: string): string {
 }
 
 export function portLabel(workloadPort: number): string {
-  return `p${String(workloadPort)}`;
+  return `p${workloadPort}`;
 }
 
 export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {} }: JobSpec): JobDocument {
@@ -74,7 +74,7 @@ export function movedJob(
       {
         ...group,
         ...(stop ?? { Disconnect, StopAfterClientDisconnect }),
-        ...(atOnce ? { Name: `work-${String(meta.source.generation)}` } : {}),
+        ...(atOnce ? { Name: `work-${meta.source.generation}` } : {}),
       },
     ],
   };
@@ -104,7 +104,7 @@ function pinTo(nomadNodeId: string): JsonObject {
  * waits.
  */
 function groupName({ source }: JobMeta): string {
-  return source.allowOverlap ? `work-${String(source.generation)}` : "work";
+  return source.allowOverlap ? `work-${source.generation}` : "work";
 }
 
 function valuesOf(

@@ -237,7 +237,7 @@ export class PlacementLeader {
   #within<T>(signal: AbortSignal, act: (budget: Budget) => Promise<T>): Promise<T> {
     const nowMs = () => this.deps.clock.monoMs();
     return withBudget(signal, nowMs() + BUDGET_MS, nowMs, act, (error, isLate) =>
-      isLate ? new Error(`not done within ${String(BUDGET_MS / 1_000)} s`, { cause: error }) : error,
+      isLate ? new Error(`not done within ${BUDGET_MS / 1_000} s`, { cause: error }) : error,
     );
   }
 }
