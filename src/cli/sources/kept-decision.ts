@@ -22,6 +22,7 @@ import type { LiveOptions } from "./live-decision.js";
 import { whyChosen } from "../../policy/why.js";
 import { type FoundPolicy, loadPolicy } from "./policy-source.js";
 import { type Source, withSource } from "./source.js";
+import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 
 export interface KeptDecision {
   id: string;
@@ -168,11 +169,13 @@ export async function whySpawned(
 ): Promise<string | undefined> {
   if ((decision?.length ?? 0) === 0 || !node) return undefined; // it does not run yet
   const opened = verifyDecision(id ?? "", decision ?? new Uint8Array());
-  return opened.ok
-    ? withReplay(opened.signed.record, among(policy === undefined ? [] : [policy]), (replayed) =>
-        replayed.ok ? whyChosen(replayed.decision, node) : undefined,
-      )
-    : undefined;
+  if (!opened.ok) return undefined;
+  return withReplay(opened.signed.record, among(policy === undefined ? [] : [policy]), (replayed) =>
+    replayed.ok ? whyChosen(replayed.decision, node) : undefined,
+  ).catch((error: unknown) => {
+    if (error instanceof WasmPolicyError) return undefined; // such as its deadline, on a busy host
+    throw error;
+  });
 }
 
 /** For withReplay(): the one of these policies that has the hash. */
