@@ -16,17 +16,16 @@ import {
   type Evaluator,
   type Limits,
   type Reasons,
+  ROLES,
   STATUS,
-  STATUS_NAMES,
   type Status,
+  STATUS_NAMES,
 } from "./evaluate/evaluator.js";
 import { policyInputsOf } from "./evaluate/policy-inputs.js";
-import type { Policy, Range, TrafficPart } from "./file/policy.js";
+import type { Range, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
 import { warnedHosts } from "./warned.js";
 
-/** In the order in which they are applied. Decision records contain the position. */
-export const ROLES = ["cluster", "spawn"] as const;
 export type Role = (typeof ROLES)[number];
 /** What depends on all candidates. A record that has only some of them gives it to the replay. */
 export interface OverAll {
@@ -37,11 +36,6 @@ export interface OverAll {
 }
 /** At least one. If there are both, both apply. */
 export type Policies = Partial<Record<Role, Evaluator | undefined>>;
-
-/** Those that are no modules. */
-export function filesOf(policies: Policies): Policy[] {
-  return ROLES.flatMap((role) => policies[role]?.policy ?? []);
-}
 
 export interface PlacementRequest {
   /** The workload's Nomad job ID. anti_affinity and spread count its copies if they name no jobs. */
@@ -77,7 +71,6 @@ export interface MoveReason {
 export interface DecideInput extends Surroundings {
   nodes: readonly NodeView[];
   policies: Policies;
-
   request?: PlacementRequest;
   /** Names of the candidates. Default: all. Of the other nodes only links and workloads count. */
   among?: ReadonlySet<string>;
@@ -206,7 +199,8 @@ export async function decide(input: DecideInput): Promise<Decision> {
 
 async function decideOver(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
-  const declared = policyInputsOf(filesOf(policies), request.job);
+  const asked = ROLES.flatMap((role) => policies[role]?.policy ?? []);
+  const declared = policyInputsOf(asked, request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
   const all = candidatesOf(nodes, needed, input);
   const inputs = { ...needed, unrated: isUnrated(nodes) || undefined };

@@ -3,8 +3,8 @@
  * the policies, and each candidate's values with the result of each rule and term.
  */
 import { type Candidate, CANDIDATE } from "../evaluate/candidate.js";
-import { type Decision, ROLES } from "../decide.js";
-import { type Limits, type Status, STATUS_NAMES, VERDICTS } from "../evaluate/evaluator.js";
+import type { Decision } from "../decide.js";
+import { type Limits, ROLES, type Status, STATUS_NAMES, VERDICTS } from "../evaluate/evaluator.js";
 import type { PolicyInputs } from "../evaluate/policy-inputs.js";
 import type { LinkTarget } from "../file/policy.js";
 import {

@@ -8,6 +8,9 @@ import type { CandidateTable } from "./candidate-table.js";
 import type { Handling, Mode, Policy, Range } from "../file/policy.js";
 import type { Unit } from "../file/values.js";
 
+/** Whose a policy is, in the order in which they are applied. Decision records contain the position. */
+export const ROLES = ["cluster", "spawn"] as const;
+
 /** A smaller number is better. Rankings order by it first. Of two policies, the larger number counts. */
 export const STATUS = { eligible: 0, violating: 1, excluded: 2 } as const;
 export type Status = keyof typeof STATUS;

@@ -121,7 +121,6 @@ export const ALIVE: Rule = {
 };
 /** For a node without a key. Any key does. */
 const SOME_KEY = "f".repeat(64);
-
 export const VERIFIED: Rule = {
   statement: mustHold("verified_only"),
   column: fact("verified"),

@@ -6,7 +6,6 @@ import { createHash } from "node:crypto";
 import { JsonError, readJson, textOf } from "../../beacon/read-json.js";
 import { contradictionsIn, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
 import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.js";
-
 import { type Findings, isObject, type Problem, readFields } from "./read-fields.js";
 
 /** A decision record carries the file's bytes. */

@@ -98,7 +98,8 @@ function templatesOf({ settings, logger }: Pick<Parts, "settings" | "logger">) {
   if (stopOnClientAfterMs <= nomadDownAfterMs)
     throw new SettingsError(
       "--stop-on-client-after",
-      `${stopOnClientAfterMs}ms must be longer than --nomad-down-after (${nomadDownAfterMs}ms). Otherwise Nomad would stop healthy workloads between two heartbeats`,
+      `${stopOnClientAfterMs}ms must be longer than --nomad-down-after (${nomadDownAfterMs}ms). ` +
+        "Otherwise Nomad would stop healthy workloads between two heartbeats",
     );
   const unknown = jobDrivers.find((name) => !DRIVERS.some((driver) => driver === name));
   if (unknown !== undefined)

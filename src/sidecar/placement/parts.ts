@@ -21,7 +21,12 @@ import type { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { childOf } from "../../runtime/child-signal.js";
 
 export interface Parts extends Base {
+  /**
+   * `nomadDownAfterMs`: Nomad's servers report a client as down at the earliest so long after its last heartbeat.
+   * `stopOnClientAfterMs`: after how long a client that lost the servers is to stop a workload, at the earliest.
+   */
   settings: PlacementSettings;
+  /** Has the list of this node's decisions in KV. */
   stateDir: string;
   consul: ConsulConnection;
   nomad: NomadJobs;

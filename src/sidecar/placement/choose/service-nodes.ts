@@ -1,11 +1,12 @@
 /** On which nodes the services run that policies name. Instances with a critical check do not count. */
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
-import { filesOf, type Policies } from "../../../policy/decide.js";
+import type { Policies } from "../../../policy/decide.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { nodeInstances } from "../../../agents/consul/complete-read.js";
 
 export function servicesIn(policies: Policies): string[] {
-  const targets = filesOf(policies).flatMap(({ links, traffic }) => [
+  const named = [policies.cluster, policies.spawn].flatMap((evaluator) => evaluator?.policy ?? []);
+  const targets = named.flatMap(({ links, traffic }) => [
     ...links.map(({ target }) => target),
     ...traffic.map(({ to }) => to),
   ]);

@@ -29,7 +29,6 @@ const PLACEHOLDERS = [
   "port_labels",
   "port_map",
 ] as const;
-
 export type Values = Readonly<Record<(typeof PLACEHOLDERS)[number], Json>>;
 
 /** A template in `folder` replaces the packaged one. `onUnused` gets each file that does not. Throws SettingsError. */

@@ -5,8 +5,8 @@
  */
 import { isRejected } from "../../../beacon/trust/node-view.js";
 import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
-import { type Decision, type Role, ROLES } from "../../../policy/decide.js";
-import { type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
+import type { Decision, Role } from "../../../policy/decide.js";
+import { ROLES, type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
 import { DEFAULT_GRACE_MS } from "../../../policy/file/policy.js";
 import { kindOf, ONLY_FOR_NEW, type RuleKind } from "../../../policy/evaluate/rules.js";
 import { failureText } from "../../../policy/wording.js";
