@@ -33,7 +33,12 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
   const get = async (key: string, options?: ReadOptions) =>
     (await consul.kvGet(key, { ...at, ...options })).value?.value;
   const lists = new OneAtATime<StoredDocument[]>();
-  const list = (prefix: string, { signal, ...options }: ReadOptions = {}, query = "", only = (_: string) => true) =>
+  const list = (
+    prefix: string,
+    { signal, ...options }: ReadOptions = {},
+    query = "",
+    only: (key: string) => boolean = () => true,
+  ) =>
     lists.ask(
       `${prefix} ${query}`,
       async () => {
