@@ -8,6 +8,9 @@ import type { CandidateTable } from "./candidate-table.js";
 import type { Handling, Mode, Policy, Range } from "../file/policy.js";
 import type { Unit } from "../file/values.js";
 
+/** Whose a policy is, in the order in which they are applied. Decision records contain the position. */
+export const ROLES = ["cluster", "spawn"] as const;
+
 /** A smaller number is better. Rankings order by it first. Of two policies, the larger number counts. */
 export const STATUS = { eligible: 0, violating: 1, excluded: 2 } as const;
 export type Status = keyof typeof STATUS;
@@ -33,8 +36,8 @@ export interface TermStatement {
   unit: Unit;
   weight: number;
   /** The values that score 1 and 0; absent if no candidate has a known value. */
-  best?: number | undefined;
-  worst?: number | undefined;
+  best?: number;
+  worst?: number;
   unknown: Handling;
 }
 
@@ -44,6 +47,10 @@ export interface RuleResult {
   verdict: Verdict;
   /** What the number does not tell, such as the missing capabilities. */
   note?: string | undefined;
+}
+
+export function isBroken({ verdict }: Pick<RuleResult, "verdict">): boolean {
+  return verdict === "fail" || verdict === "unknown-fails";
 }
 
 export interface TermResult {

@@ -3,11 +3,11 @@
  * candidate, so that a decision names everything that is wrong with a node.
  */
 import { isRejected } from "../../beacon/trust/node-view.js";
-import type { Candidate, LinkFact } from "./candidate.js";
-import { type CandidateTable, type Column, type Facts, isVerified } from "./candidate-table.js";
+import { type Candidate, isVerified, type LinkFact } from "./candidate.js";
+import type { CandidateTable, Column, Facts } from "./candidate-table.js";
 import type { RuleStatement } from "./evaluator.js";
 import { copiesIndex, targetIndex } from "./policy-inputs.js";
-import type { Copies, LinkRule, Policy } from "../file/policy.js";
+import type { Copies, Handling, LinkRule, Policy } from "../file/policy.js";
 import { isMoreBetter, LIMIT_NAMES, type LimitName, LIMITS, type Unit, VALUES } from "../file/values.js";
 
 export interface Rule {
@@ -58,7 +58,7 @@ export function rulesOf(policy: Policy, unrated = false): Rule[] {
     ...capabilityRule(policy),
     ...LIMIT_NAMES.flatMap((name) => limitRule(policy, name, unrated)),
     ...budgetRule(policy),
-    ...policy.links.flatMap((link, i) => linkRules(policy, link, `links[${String(i)}]`)),
+    ...policy.links.flatMap((link, i) => linkRules(policy, link, `links[${i}]`)),
     ...copiesRule(policy, "anti_affinity", policy.antiAffinity, 0),
     ...copiesRule(policy, "spread", policy.spread, policy.spread?.max),
   ];
@@ -68,7 +68,7 @@ export function rulesOf(policy: Policy, unrated = false): Rule[] {
 const NEEDED: ReadonlySet<string> = new Set(["verified_only", "not_rejected", "required_capabilities"]);
 
 /** After a failure, most rules only order the nodes. Those that exclude nodes are `hard`. */
-export function rulesInMove(policy: Policy, unrated = false): Rule[] {
+export function rulesInMove(policy: Policy, unrated: boolean): Rule[] {
   const rules = rulesOf(policy, unrated);
   if (policy.mode === "permissive") return rules;
   return rules.map((rule) => {
@@ -86,7 +86,7 @@ export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyU
   return (table) => {
     const index = targetIndex(table.inputs, target);
     const accepted = policy.disputed === "accept";
-    return table.column(`link ${String(index)} ${what} ${String(accepted)}`, ({ links }) => {
+    return table.column(`link ${index} ${what} ${accepted}`, ({ links }) => {
       const link = links[index];
       return link === undefined || (link.state === "disputed" && !accepted) ? undefined : link[what];
     });
@@ -96,7 +96,7 @@ export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyU
 export function copiesColumn(copies: Copies): Rule["column"] {
   return (table, job) => {
     const index = copiesIndex(table.inputs, copies, job);
-    return table.column(`copies ${String(index)}`, (c) => c.copies[index]);
+    return table.column(`copies ${index}`, (c) => c.copies[index]);
   };
 }
 
@@ -108,32 +108,30 @@ function derived(name: string, valueOf: (candidate: Candidate) => number | undef
   return (table) => table.column(name, valueOf);
 }
 
+export function mustHold(name: RuleKind, unknown: Handling = "reject"): RuleStatement {
+  return { name, unit: "yes-no", sense: "min", limit: 1, unknown };
+}
+
 /** A node that is down is never chosen. For a node without a sidecar this is unknown. */
 export const ALIVE: Rule = {
-  statement: { name: "alive", unit: "yes-no", sense: "min", limit: 1, unknown: "neutral" },
+  statement: mustHold("alive", "neutral"),
   column: fact("alive"),
   hard: true,
   met: (candidate) => ({ ...candidate, alive: true }),
 };
 /** For a node without a key. Any key does. */
 const SOME_KEY = "f".repeat(64);
-const trusted: Rule["met"] = (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? SOME_KEY });
 export const VERIFIED: Rule = {
-  statement: { name: "verified_only", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
+  statement: mustHold("verified_only"),
   column: fact("verified"),
   note: ({ trust }) => trust,
-  met: trusted,
+  met: (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? SOME_KEY }),
 };
 /**
  * Applies instead of verified_only if that is false: a node without records passes, a node with a rejected key does
  * not.
  */
-const NOT_REJECTED: Rule = {
-  statement: { name: "not_rejected", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
-  column: fact("notRejected"),
-  note: ({ trust }) => trust,
-  met: trusted,
-};
+const NOT_REJECTED: Rule = { ...VERIFIED, statement: mustHold("not_rejected"), column: fact("notRejected") };
 
 function trustRule({ verifiedOnly, federated }: Policy): Rule {
   const rule = verifiedOnly ? VERIFIED : NOT_REJECTED;
@@ -200,7 +198,7 @@ function budgetRule({ budget, unknown }: Policy): Rule[] {
   return [
     {
       statement: { name: "budget", unit: "microusd", sense: "max", limit: maxMicroUsd, unknown: unknown.price },
-      column: derived(`cost of ${String(expectedGb)}`, ({ priceMicroUsdPerGb: price }) =>
+      column: derived(`cost of ${expectedGb}`, ({ priceMicroUsdPerGb: price }) =>
         price === undefined ? undefined : Math.round(price * expectedGb),
       ),
       note: unpriced,
@@ -224,9 +222,7 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
       statement: { name: `${name}.disputed`, unit: "yes-no", sense: "max", limit: 0, unknown },
       column: (table) => {
         const index = targetIndex(table.inputs, link.target);
-        return table.column(`link ${String(index)} disputed`, ({ links }) =>
-          Number(links[index]?.state === "disputed"),
-        );
+        return table.column(`link ${index} disputed`, ({ links }) => Number(links[index]?.state === "disputed"));
       },
       met: met(() => ({})),
     });

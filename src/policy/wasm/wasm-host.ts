@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
 import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
-import type { WasmAnswer, WasmRequest } from "./wasm-worker.js";
+import type { WasmAnswer } from "./wasm-worker.js";
 
 export type WasmFault =
   | "refused" // it is not allowed, and was never compiled
@@ -103,7 +103,7 @@ export class WasmHost {
         reject(new WasmPolicyError(fault, detail));
       };
       const onError = (error: Error): void => lose("trap", error.message);
-      const onExit = (code: number): void => lose("trap", `its worker ended with code ${String(code)}`);
+      const onExit = (code: number): void => lose("trap", `its worker ended with code ${code}`);
       const onMessage = (answer: WasmAnswer): void => {
         if (!answer.ok) return lose(answer.fault, answer.detail);
         settle();
@@ -111,10 +111,10 @@ export class WasmHost {
       };
       const timer = setTimeout(() => {
         observer?.killed();
-        lose("deadline", `no answer within ${String(deadlineMs)} ms`);
+        lose("deadline", `no answer within ${deadlineMs} ms`);
       }, deadlineMs);
       worker.once("message", onMessage).once("error", onError).once("exit", onExit);
-      worker.postMessage({ candidates } satisfies WasmRequest);
+      worker.postMessage(candidates);
     });
   }
 

@@ -6,11 +6,6 @@
  */
 import { ABI_VERSION, AbiError, MAX_SCORE_PPM, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 
-/** The policy called `opa_abort`, with this message. */
-export class OpaError extends Error {
-  override readonly name = "OpaError";
-}
-
 /** Functions of the module. Their arguments and results are numbers, pointers among them. */
 const NEEDED = [
   "opa_malloc",
@@ -36,12 +31,10 @@ export function opaPolicy(
   const text = (at: number): string => textAt(memory, at);
   const env = {
     memory,
-    opa_abort: (at: number): never => {
-      throw new OpaError(`opa_abort: ${text(at)}`);
-    },
+    opa_abort: (at: number) => fail(`opa_abort: ${text(at)}`),
     opa_println: () => 0,
     ...Object.fromEntries(
-      [0, 1, 2, 3, 4].map((arity) => [`opa_builtin${String(arity)}`, () => fail("calls a builtin of the host")]),
+      [0, 1, 2, 3, 4].map((arity) => [`opa_builtin${arity}`, () => fail("calls a builtin of the host")]),
     ),
   };
   const found = new WebAssembly.Instance(module, { env }).exports;
@@ -76,12 +69,12 @@ function readAnswer(json: string, count: number): WasmVerdict[] {
   const verdicts = results[0]?.result;
   if (!Array.isArray(verdicts)) throw new AbiError(`${ENTRYPOINT} is undefined or not an array for this input`);
   if (verdicts.length !== count)
-    throw new AbiError(`${ENTRYPOINT} returned ${String(verdicts.length)} verdicts for ${String(count)} candidates`);
+    throw new AbiError(`${ENTRYPOINT} returned ${verdicts.length} verdicts for ${count} candidates`);
   return verdicts.map((verdict: unknown) => {
     const { pass, score_ppm: scorePpm, reason } = (verdict ?? {}) as Record<string, unknown>;
     if (typeof pass !== "boolean") throw new AbiError("a verdict's `pass` must be true or false");
     if (!Number.isInteger(scorePpm) || (scorePpm as number) < 0 || (scorePpm as number) > MAX_SCORE_PPM)
-      throw new AbiError(`a verdict's \`score_ppm\` must be an integer from 0 to ${String(MAX_SCORE_PPM)}`);
+      throw new AbiError(`a verdict's \`score_ppm\` must be an integer from 0 to ${MAX_SCORE_PPM}`);
     if (typeof reason !== "string") throw new AbiError("a verdict's `reason` must be a text");
     return { pass, scorePpm: scorePpm as number, reason: reason.slice(0, MAX_REASON_LENGTH) };
   });
@@ -95,5 +88,5 @@ function textAt(memory: WebAssembly.Memory, at: number): string {
 }
 
 function fail(what: string): never {
-  throw new OpaError(what);
+  throw new AbiError(what);
 }

@@ -7,7 +7,7 @@ import { JOB_PREFIX, type PassedOver, readMeta } from "../../agents/nomad/job-me
 import { workloadName } from "../../beacon/records/workload-name.js";
 import type { JobAllocation, NomadJob, NomadJobs, TaskEvent } from "../../agents/nomad/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
-import type { Budget } from "./failures.js";
+import type { Budget } from "./parts.js";
 
 export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "lost", "ended", "stopped"] as const;
 
@@ -37,8 +37,7 @@ const READS_AT_ONCE = 8;
 export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): WorkloadStatus | undefined {
   const meta = readMeta(job.meta);
   if (meta === undefined) return undefined;
-  const version = Math.max(...allocations.map(({ jobVersion }) => jobVersion));
-  const newest = allocations.find(({ jobVersion }) => jobVersion === version);
+  const [newest] = newestVersion(allocations);
   const { placed, source } = meta;
   const end = newest === undefined ? undefined : lastEnd(newest);
   const base = {
@@ -68,6 +67,11 @@ export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): 
     default: // "lost" and "unknown"
       return { ...base, status: "lost", reason: `Nomad does not reach ${base.node}` };
   }
+}
+
+export function newestVersion(allocations: readonly JobAllocation[]): JobAllocation[] {
+  const version = Math.max(...allocations.map(({ jobVersion }) => jobVersion));
+  return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
 
 /** All that should run and do not. At most 200. Rejects with NomadError. */
@@ -122,7 +126,5 @@ export function lastEnd({
 
 function endText({ type, message, exitCode, signal }: TaskEvent): string {
   if (type !== "Terminated") return `${type}: ${message}`;
-  return signal === undefined
-    ? `ended with exit code ${String(exitCode ?? "unknown")}`
-    : `killed by signal ${String(signal)}`;
+  return signal === undefined ? `ended with exit code ${exitCode ?? "unknown"}` : `killed by signal ${signal}`;
 }

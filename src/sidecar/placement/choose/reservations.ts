@@ -8,10 +8,7 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { int, list, type Of, optional, text } from "../../../beacon/records/fields.js";
 import { isPast } from "../../../beacon/records/record.js";
 import { json, lax, named } from "../../../agents/json-fields.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
-import type { Self } from "../../self.js";
+import type { Parts } from "../parts.js";
 
 const fields = {
   job: text,
@@ -30,9 +27,9 @@ const ROWS = lax(json(list(lax(named(fields)))));
 export interface Reservations {
   all: readonly Reservation[];
   /** Adds one. False: another sidecar was faster, and `all` is out of date. */
-  add: (reservation: Omit<Reservation, "atMs">, signal: AbortSignal) => Promise<boolean>;
+  add: (reservation: Omit<Reservation, "atMs">) => Promise<boolean>;
   /** As add(). */
-  remove: (job: string, signal: AbortSignal) => Promise<boolean>;
+  remove: (job: string) => Promise<boolean>;
 }
 
 /** By then Nomad has the allocation, and every sidecar has read it. */
@@ -42,14 +39,7 @@ const RELEASE_MS = 5_000;
 const MAX_KEPT = 2_000;
 
 export class ReservationStore {
-  constructor(
-    private readonly deps: {
-      consul: Pick<ConsulApi, "kvGet" | "kvPut">;
-      clock: Pick<Clock, "nowMs">;
-      self: Pick<Self, "place">;
-      health: HealthLog;
-    },
-  ) {}
+  constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self" | "health">) {}
 
   /** Never rejects: without the right to read or write there, placements go on, and count each other later. */
   async read(signal: AbortSignal): Promise<Reservations> {
@@ -62,9 +52,9 @@ export class ReservationStore {
       const stored = rows.filter((row) => row !== undefined).filter(({ atMs }) => atMs >= nowMs - KEPT_MS);
       const all = stored.filter(({ atMs }) => isPast(atMs, nowMs));
       health.up();
-      const write = (next: readonly Reservation[], until: AbortSignal) =>
+      const write = (next: readonly Reservation[]) =>
         consul
-          .kvPut(key, JSON.stringify(next.slice(-MAX_KEPT)), { cas: value?.modifyIndex ?? "0", signal: until })
+          .kvPut(key, JSON.stringify(next.slice(-MAX_KEPT)), { cas: value?.modifyIndex ?? "0", signal })
           .catch((error: unknown) => {
             health.down(error);
             return true;
@@ -72,19 +62,17 @@ export class ReservationStore {
       const without = (job: string) => stored.filter((one) => one.job !== job);
       return {
         all,
-        add: (reservation, until) =>
-          write([...without(reservation.job), { ...reservation, atMs: clock.nowMs() }], until),
-        remove: (job, until) =>
-          without(job).length === stored.length ? Promise.resolve(true) : write(without(job), until),
+        add: (reservation) => write([...without(reservation.job), { ...reservation, atMs: clock.nowMs() }]),
+        remove: async (job) => without(job).length === stored.length || write(without(job)),
       };
     } catch (error) {
       health.down(error);
-      return { all: [], add: () => Promise.resolve(true), remove: () => Promise.resolve(true) };
+      return { all: [], add: async () => true, remove: async () => true };
     }
   }
 
   /** For a job that was stopped: its successor must not find its place taken. Never rejects. */
   async release(job: string, signal = AbortSignal.timeout(RELEASE_MS)): Promise<void> {
-    while (!signal.aborted && !(await (await this.read(signal)).remove(job, signal)));
+    while (!signal.aborted && !(await (await this.read(signal)).remove(job)));
   }
 }

@@ -4,10 +4,9 @@
  * further copies do not count either. Whether a workload moves is decided in move-rules.ts.
  */
 import { isRejected } from "../../../beacon/trust/node-view.js";
-import type { Candidate } from "../../../policy/evaluate/candidate.js";
-import { isVerifiedAndUp } from "../../../policy/evaluate/candidate-table.js";
+import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
 import type { Decision, Role } from "../../../policy/decide.js";
-import { type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
+import { ROLES, type RuleResult, STATUS } from "../../../policy/evaluate/evaluator.js";
 import { DEFAULT_GRACE_MS } from "../../../policy/file/policy.js";
 import { kindOf, ONLY_FOR_NEW, type RuleKind } from "../../../policy/evaluate/rules.js";
 import { failureText } from "../../../policy/wording.js";
@@ -49,7 +48,7 @@ export class PolicyBreaks {
 
   /** Undefined: the node satisfies the policies, or has not broken one for longer than the grace. */
   of(node: string): PolicyBreak | undefined {
-    for (const role of ["cluster", "spawn"] as const) {
+    for (const role of ROLES) {
       const found = this.#breaks.get(`${role} ${node}`);
       if (found === undefined) continue;
       const brokenForMs = this.#updatedAtMs - found.sinceMs;
