@@ -3,9 +3,8 @@
  * answer in the frames of HTTP/2 (RFC 9113), over a plain socket. Only a good answer is read here. Whatever else comes
  * is left to grpc-js, which asks again and says what is wrong.
  */
-import { connect, type Socket } from "node:net";
+import { Socket } from "node:net";
 import type { MethodDefinition } from "@grpc/grpc-js";
-import { childOf } from "../../runtime/child-signal.js";
 import { ApiError, sentence } from "../messages/api-error.js";
 import type { CallLimits, CallOptions } from "./client.js";
 
@@ -13,16 +12,12 @@ import type { CallLimits, CallOptions } from "./client.js";
 const [DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY, WINDOW_UPDATE] = [0, 1, 3, 4, 7, 8] as const;
 /** Flags. `ACK` is of settings. */
 const [ACK, END_STREAM, END_HEADERS, PADDED] = [1, 1, 4, 8] as const;
+/** In a GOAWAY: the server only closes in order. */
+const NO_ERROR = Buffer.alloc(4);
 const HEAD_BYTES = 9;
 const MAX_FRAME_BYTES = 16_384;
 /** Before each message: if it is compressed, and its length. */
 const PREFIX_BYTES = 5;
-
-interface Frame {
-  type: number;
-  flags: number;
-  body: Buffer;
-}
 
 /** Undefined: ask with grpc-js. Rejects only with ApiError `deadline`. */
 export async function askBare<Q, S>(
@@ -32,54 +27,58 @@ export async function askBare<Q, S>(
   { maxBytes, deadlineMs }: CallLimits,
 ): Promise<S | undefined> {
   const request = requestOf(path, address, requestSerialize(message));
-  if (request.length > MAX_FRAME_BYTES) return undefined;
-  const over = childOf(signal, Math.max(0, deadlineMs - Date.now()));
+  if (request.length > MAX_FRAME_BYTES || signal?.aborted === true) return undefined;
   const colon = address.lastIndexOf(":");
-  const parts: Buffer[] = [];
-  let bytes = -PREFIX_BYTES;
+  // Events and a timer: a signal for the socket, and a loop over it, would add a tenth to a command's time.
+  const socket = new Socket();
+  const end = (): void => void socket.destroy();
+  const late = new ApiError("deadline", address, sentence("deadline", address));
+  const timer = setTimeout(() => socket.destroy(late), Math.max(0, deadlineMs - Date.now()));
+  signal?.addEventListener("abort", end);
   try {
-    const socket = connect({
-      host: address.slice(0, colon).replace(/^\[|\]$/g, ""),
-      port: Number(address.slice(colon + 1)),
-      signal: over.signal,
-    });
-    socket.write(request);
-    for await (const { type, flags, body } of framesFrom(socket)) {
-      if (type === SETTINGS && flags !== ACK) socket.write(frame(SETTINGS, ACK, 0));
-      if (type === RST_STREAM || (type === GOAWAY && body.readUInt32BE(4) !== 0)) return undefined;
-      if (type === DATA) {
-        parts.push(body);
-        bytes += body.length;
-        if (bytes > maxBytes || (flags & PADDED) !== 0) return undefined;
-      }
-      if ((type !== DATA && type !== HEADERS) || (flags & END_STREAM) === 0) continue;
-      const answer = Buffer.concat(parts);
-      return answer.readUIntBE(0, PREFIX_BYTES) === bytes
-        ? responseDeserialize(answer.subarray(PREFIX_BYTES))
-        : undefined;
-    }
-  } catch {
-    if (over.signal.aborted && signal?.aborted !== true)
-      throw new ApiError("deadline", address, sentence("deadline", address));
+    socket.connect(Number(address.slice(colon + 1)), address.slice(0, colon).replace(/^\[|\]$/g, "")).write(request);
+    const answer = await answerFrom(socket, maxBytes);
+    return answer && responseDeserialize(answer);
+  } catch (error) {
+    if (error === late) throw error;
+    return undefined;
   } finally {
-    over.abort();
+    end();
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", end);
   }
-  return undefined;
 }
 
-/** They end early if the server does not speak HTTP/2. */
-async function* framesFrom(socket: Socket): AsyncGenerator<Frame> {
+/** The one message of a good answer. Rejects with the socket's error. */
+function answerFrom(socket: Socket, maxBytes: number): Promise<Buffer | undefined> {
+  const parts: Buffer[] = [];
+  let bytes = -PREFIX_BYTES;
   let unread: Buffer = Buffer.alloc(0);
-  for await (const chunk of socket as AsyncIterable<Buffer>) {
-    unread = Buffer.concat([unread, chunk]);
-    while (unread.length >= HEAD_BYTES) {
-      const end = HEAD_BYTES + unread.readUIntBE(0, 3);
-      if (end > HEAD_BYTES + MAX_FRAME_BYTES) return;
-      if (unread.length < end) break;
-      yield { type: unread.readUInt8(3), flags: unread.readUInt8(4), body: unread.subarray(HEAD_BYTES, end) };
-      unread = unread.subarray(end);
-    }
-  }
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => resolve(undefined);
+    const take = (chunk: Buffer): void => {
+      unread = Buffer.concat([unread, chunk]);
+      while (unread.length >= HEAD_BYTES) {
+        const end = HEAD_BYTES + unread.readUIntBE(0, 3);
+        if (end > HEAD_BYTES + MAX_FRAME_BYTES) return giveUp(); // the server does not speak HTTP/2
+        if (unread.length < end) return;
+        const [type, flags, body] = [unread.readUInt8(3), unread.readUInt8(4), unread.subarray(HEAD_BYTES, end)];
+        unread = unread.subarray(end);
+        if (type === SETTINGS && flags !== ACK) socket.write(frame(SETTINGS, ACK, 0));
+        if (type === RST_STREAM || (type === GOAWAY && !NO_ERROR.equals(body.subarray(4, 8)))) return giveUp();
+        if (type === DATA) {
+          parts.push(body);
+          bytes += body.length;
+          if (bytes > maxBytes || (flags & PADDED) !== 0) return giveUp();
+        }
+        if ((type !== DATA && type !== HEADERS) || (flags & END_STREAM) === 0) continue;
+        const answer = Buffer.concat(parts);
+        const isWhole = bytes >= 0 && answer.readUIntBE(0, PREFIX_BYTES) === bytes;
+        return resolve(isWhole ? answer.subarray(PREFIX_BYTES) : undefined);
+      }
+    };
+    socket.on("data", take).on("error", reject).on("close", giveUp);
+  });
 }
 
 function requestOf(path: string, address: string, message: Buffer): Buffer {

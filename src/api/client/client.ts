@@ -70,7 +70,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
   const { states, reputation_sha256: served } = answer;
   const views: NodeView[] = [];
   for (const message of states ?? []) {
-    if (views.length % BATCH === 0) await nextTurn();
+    if (views.length % BATCH === BATCH - 1) await nextTurn();
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(viewOf(message, nowMs()));
   }
