@@ -104,24 +104,22 @@ export function messageOf(view: NodeView): NodeStateMessage {
     workload_batches: [...(state?.record.batches?.bytes ?? [])],
   };
   if (!isTrusted(trust)) return message;
-  return {
-    ...message,
+  return Object.assign(message, {
     sealed_rotations: (rotations ?? []).flatMap(({ sealed }) => [sealed.byOld, sealed.byNew]),
     beacon: beacon === undefined ? null : beaconMessage(beacon, reputation),
     workloads: state === undefined ? [] : workloadMessages(state.record),
     state_signature: state === undefined ? null : signatureText(state),
     policy: state?.record.policy === undefined ? null : policyMessage(state.record.policy),
     version: state?.record.version ?? null,
-  };
+  });
 }
 
 function beaconMessage(beacon: Verified<Beacon>, reputation: Reputation | undefined): BeaconMessage {
-  return {
-    ...signedFigures(beacon),
+  return Object.assign(signedFigures(beacon), {
     reputation_score: reputation?.score.toFixed(2) ?? "",
     reputation_observers: reputation?.observers ?? null,
     default_price: beacon.record.isDefaultPrice ?? null,
-  };
+  });
 }
 
 /** Readable fields that must agree with the signed bytes. */

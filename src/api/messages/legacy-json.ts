@@ -9,8 +9,8 @@ export type Json = string | number | boolean | Json[] | { [name: string]: Json }
 /** `value` is a $Properties object of src/proto. */
 export function legacyJson(value: object): { [name: string]: Json } {
   const json: { [name: string]: Json } = {};
-  for (const [name, member] of Object.entries(value)) {
-    const written = jsonOf(member);
+  for (const name of Object.keys(value)) {
+    const written = jsonOf(value[name as keyof object]);
     if (written !== undefined) json[name] = written;
   }
   return json;

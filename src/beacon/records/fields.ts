@@ -269,12 +269,13 @@ export function together<F extends Fields>(
 
 /** The readable copies of a record's fields, by name. That of an unknown value must be absent. */
 export function copiesOf<F extends Fields>(fields: F, record: Of<F>): Record<string, string | undefined> {
-  return Object.fromEntries(
-    Object.entries(fields).flatMap(([key, field]) => {
-      const value = (record as Message)[key];
-      return field.copy === undefined ? [] : [[field.copy, value === undefined ? value : String(field.write(value))]];
-    }),
-  );
+  const copies: Record<string, string | undefined> = {};
+  for (const key in fields) {
+    const field = fields[key];
+    const value = (record as Message)[key];
+    if (field?.copy !== undefined) copies[field.copy] = value === undefined ? value : String(field.write(value));
+  }
+  return copies;
 }
 
 /** Whether a JSON object has the fields of the table, by the same names, with the values that a record has. */

@@ -186,12 +186,14 @@ export class ClusterView {
    * that leaves has deleted its record. A host that is back with another name has its node ID or address.
    */
   #goneServers(listed: readonly CatalogNode[], datacenter: string): CatalogNode[] {
-    const there = new Set(
-      listed.flatMap(({ node, nodeId, address }) => [node, nodeId, ...(isLoopback(address) ? [] : [address])]),
-    );
+    const isListed = ({ node, nodeId, address }: CatalogNode): boolean =>
+      listed.some(
+        (other) =>
+          other.node === node || other.nodeId === nodeId || (other.address === address && !isLoopback(address)),
+      );
     return this.deps.peerRecords.servers
       .map(({ name, address, serverId = "" }) => ({ node: name, nodeId: serverId, address, datacenter }))
-      .filter(({ node, nodeId, address }) => ![node, nodeId, address].some((each) => there.has(each)));
+      .filter((server) => !isListed(server));
   }
 
   /** `dead`: those that Consul removed as dead. All others left. */
