@@ -21,7 +21,7 @@ import { createPolicies } from "./sidecar/placement/choose/create.js";
 import { createPlacement } from "./sidecar/placement/create.js";
 import { createProbe } from "./sidecar/probe/create.js";
 import { createProofs } from "./sidecar/proofs/create.js";
-import { type CopyFormerKey, createPublish } from "./sidecar/publish/create.js";
+import { createPublish, type FormerKey } from "./sidecar/publish/create.js";
 import { loadSelf } from "./sidecar/self.js";
 import { PublishTelemetry } from "./sidecar/telemetry/publish-telemetry.js";
 import { Attestor } from "./sidecar/view/attestor.js";
@@ -38,7 +38,7 @@ export async function runSidecar(
   logger: Logger,
   signal: AbortSignal,
   version?: string,
-  copyFormerKey?: CopyFormerKey,
+  formerKey?: FormerKey,
 ): Promise<void> {
   sendGrpcLogTo(logger);
   const base = createBase(logger, async () => (await readInterfaces()).value, version);
@@ -74,7 +74,7 @@ export async function runSidecar(
     proofs,
     bandwidth,
     ports,
-    copyFormerKey,
+    formerKey,
   });
 
   try {

@@ -2,6 +2,7 @@ import { hostname } from "node:os";
 import { Command, Flags, type Interfaces } from "@oclif/core";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/former-key.js";
+import { awaitKey, withHandedOver } from "../cli/local/handed-over.js";
 import { type RawSettings, resolveSettings, type SettingName, SETTINGS } from "../runtime/settings.js";
 import { settingsAt } from "../runtime/setting-values.js";
 
@@ -49,8 +50,13 @@ export default class Sidecar extends Command {
         isRoot: process.geteuid?.() === 0,
         ...(path === undefined ? {} : { file: { path, content: settingsAt(path, "--config") } }),
       });
-    await runDaemon(this, "sidecar", settingsOf, async (...running) =>
-      (await import("../main.js")).runSidecar(...running, Sidecar.plugin?.version, copyFormerKey),
-    );
+    await runDaemon(this, "sidecar", settingsOf, async (settings, logger, signal) => {
+      const { runSidecar } = await import("../main.js");
+      const run = (until: AbortSignal, more = {}) =>
+        runSidecar(settings, logger, until, Sidecar.plugin?.version, { copy: copyFormerKey, ...more });
+      if (process.env["NOMAD_ALLOC_ID"] === undefined) return run(signal);
+      const { stateDir } = settings;
+      await withHandedOver(stateDir, signal, (until) => run(until, { awaitKey: awaitKey.bind(null, stateDir) }));
+    });
   }
 }

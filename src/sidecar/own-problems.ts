@@ -16,6 +16,9 @@ const PROBLEMS = {
     `${OUT} the others expect its former key. Stop this sidecar. If the host's service has that key, start the ` +
     `service. If a sidecar of another user has it, run \`sudo hypercore identity adopt --replace\`. ` +
     `If the host was reinstalled, run ${howToAccept}.`,
+  "job-key": (howToAccept: string) =>
+    `${OUT} the others expect its former key. If a sidecar ran here before, run \`sudo hypercore identity adopt\` ` +
+    `on this host: the job then continues with that key. If the key is gone, run ${howToAccept}.`,
   copied: (node: string) =>
     `${OUT} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
   clock: (offset: string) =>

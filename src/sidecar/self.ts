@@ -36,6 +36,8 @@ export class Self {
   node: CatalogNode | undefined;
   /** Whether an agent named it: it is in a cluster then. */
   joined = false;
+  /** Its former key is probably on this machine, out of its sight: it publishes nothing with a new one. */
+  awaitsKey = false;
   /** The agent's address in its gossip pool. */
   memberAddress: string | undefined;
   /** Its newest records; `records` has them if others may have them. */
@@ -71,9 +73,9 @@ export class Self {
     this.writes.setRate(cadence.writesPerS, cadence.writeBurst);
   }
 
-  /** Another process uses this node's key: this one signs and publishes nothing until it is restarted. */
+  /** It signs and publishes nothing: while it awaits its key, or until a restart if another process uses its key. */
   get steppedDown(): boolean {
-    return this.problems.has("other-process") || this.problems.has("copied");
+    return this.awaitsKey || this.problems.has("other-process") || this.problems.has("copied");
   }
   set steppedDown(isSo: boolean) {
     this.problems.set("other-process", isSo ? "" : undefined);

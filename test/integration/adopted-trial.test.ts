@@ -2,10 +2,21 @@
  * A host that was tried and then installed: with a new state directory it is pin-conflict, and after `identity adopt`
  * it is itself again.
  */
-import { chmodSync, chownSync, existsSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import { loadOrCreateIdentity } from "../../src/sidecar/disk/identity.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listed, sidecarOf } from "../harness/observe.js";
@@ -91,4 +102,31 @@ onLinux(
     );
   },
   240_000,
+);
+
+onLinux(
+  "--create makes the directory with the trial of the user who calls sudo, or empty, and takes no other user's",
+  async () => {
+    // The only user of this host.
+    writeFileSync(join(home, "getent"), `#!/bin/sh\n[ "\${2:-ann}" = ann ] && echo ann:x:0:0::${home}:/bin/sh`, {
+      mode: 0o700,
+    });
+    const folder = join(home, "service");
+    const create = (caller: string) =>
+      runCli(["identity", "adopt", "--create", "--json", `--state-dir=${folder}`], {
+        PATH: `${home}:${process.env["PATH"] ?? ""}`,
+        SUDO_USER: caller,
+      });
+    mkdirSync(folder);
+    expect([(await create("ann")).code, readdirSync(folder)]).toEqual([0, []]);
+
+    const anns = join(home, ".local/state/hypercore-ibrl");
+    mkdirSync(anns, { recursive: true });
+    loadOrCreateIdentity(anns);
+    const key = await keyOf(anns);
+    expect(await refusal(create("bob"))).toBe("other-user");
+    for (const _ of ["moves it", "changes nothing"])
+      expect([(await create("ann")).code, await keyOf(folder)]).toEqual([0, key]);
+  },
+  60_000,
 );

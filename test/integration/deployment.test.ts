@@ -23,17 +23,26 @@ import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import { execChroot } from "../../src/dev/agents/exec-chroot.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { builtProject, plainEnvironment } from "../harness/built-cli.js";
-import { eventually, quiet, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { builtProject, finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
+import {
+  eventually,
+  quiet,
+  SHIPPED_RULES,
+  startTestCluster,
+  stopTestCluster,
+  testRunFolder,
+} from "../harness/cluster.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { nomadTls, type NomadTls } from "../harness/nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "../harness/observe.js";
+import { builtRelease, whyNoRelease } from "../harness/released.js";
 
 const JOB = "hypercore-ibrl";
 const INSTALLED = "/usr/lib/node_modules";
 const NODE_PROGRAM = "/usr/bin/node";
 const LONG = { timeoutMs: 120_000, everyMs: 500 };
 const NODES = ["node-1", "node-2"];
+const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
 /** Every Linux has it; an operator makes one for the sidecar. */
 const USER = "nobody";
 const project = builtProject();
@@ -41,6 +50,7 @@ let scratch: string;
 let cluster: LocalCluster;
 let nomadToken = "";
 let tls: NomadTls;
+let operatorKey: string;
 
 type Output = { stdout: string; stderr: string };
 const run = (program: string, args: string[], cwd: string, env: Record<string, string> = {}): Promise<Output> =>
@@ -57,6 +67,7 @@ const nomad = (...args: string[]): Promise<Output> =>
   });
 const volume = (kind: string, index: number): string => join(scratch, `${kind}-${String(index)}`);
 const userId = (): number => Number(execFileSync("id", ["-u", USER], { encoding: "utf8" }));
+const keyFile = (): string => `--key-file=${join(scratch, "operator.pem")}`;
 const consul = (): ConsulAgent => (cluster.nodes[0] as LocalNode).consul;
 
 /** As root would: files that only the sidecar's user reads. */
@@ -72,7 +83,10 @@ function fillConfig({ index, name, ports }: LocalNode): void {
   for (const [file, from] of Object.entries(files)) copyFileSync(from ?? "", join(config, file));
   writeFileSync(
     join(config, "settings.json"),
-    JSON.stringify({ "probe-bind-addr": `127.0.0.${String(index + 1)}:${String(ports.sidecarProbe)}` }),
+    JSON.stringify({
+      "probe-bind-addr": `127.0.0.${String(index + 1)}:${String(ports.sidecarProbe)}`,
+      "operator-key": [operatorKey],
+    }),
   );
   for (const path of [...readdirSync(config).map((file) => join(config, file)), config]) {
     chmodSync(path, path === config ? 0o500 : 0o400);
@@ -155,7 +169,7 @@ async function trust(): Promise<string[]> {
 async function runsEverywhere(version: number): Promise<void> {
   await eventually(async () => {
     expect((await running(version)).map(({ NodeName }) => NodeName).sort()).toEqual(NODES);
-    expect(await trust()).toEqual(["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"]);
+    expect(await trust()).toEqual(ALL_PINNED);
   }, LONG);
 }
 
@@ -173,12 +187,56 @@ function processes(): string[] {
   });
 }
 
+/** As `install -d` leaves them. */
+function emptyVolumes(): void {
+  for (const folder of [volume("state", 0), volume("state", 1)])
+    for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
+}
+
+const pinOf = async ({ name }: LocalNode): Promise<string> =>
+  (await consul().getJson<{ publicKey: string }>(`/v1/kv/ibrl/v1/pins/dc1/${name}?raw`)).publicKey;
+
+/** A sidecar that somebody runs by hand, and ends with Ctrl-C. Returns its state directory. */
+async function tryByHand(node: LocalNode, release: string): Promise<string> {
+  const { index, name, address, ports } = node;
+  const folder = join(scratch, `trial-${name}`);
+  const bound = Object.entries({ grpc: ports.sidecarGrpc, http: ports.sidecarHttp, probe: ports.sidecarProbe });
+  const trial = startCli(
+    ["sidecar", `--state-dir=${folder}`, ...bound.map(([port, at]) => `--${port}-bind-addr=${address}:${String(at)}`)],
+    { ...cluster.environment(index), CONSUL_HTTP_TOKEN_FILE: cluster.security?.tokenFile(name) ?? "" },
+    release,
+  );
+  const ended = finished(trial);
+  try {
+    await eventually(async () => expect(await beacons()).toHaveProperty([name]), LONG);
+  } finally {
+    trial.kill("SIGINT");
+    await ended;
+  }
+  return folder;
+}
+
+async function readiness({ address, ports }: LocalNode): Promise<string> {
+  const response = await fetch(`http://${address}:${String(ports.sidecarHttp)}/readyz`);
+  return `${String(response.status)} ${await response.text()}`;
+}
+
+const listingOf = async ({ index }: LocalNode): Promise<string> =>
+  (await runCli(["cluster", "metrics", "--format=table"], cluster.environment(index))).stdout;
+
+async function purge(): Promise<void> {
+  await nomad("job", "stop", "-purge", "-detach", JOB);
+  await eventually(async () => expect([processes(), await instances(consul())]).toEqual([[], []]), LONG);
+  await nomad("system", "gc");
+}
+
 describe("the system job", () => {
   // Without root there is no exec driver.
   const test = testUnless(notRoot ?? missing("nft"));
 
   beforeAll(async () => {
     scratch = mkdtempSync(join(tmpdir(), "ibrl-deployment-"));
+    chmodSync(scratch, 0o711); // `identity adopt` writes to a volume as its user
     writeFileSync(join(scratch, "package.json"), "{}");
     await install();
     for (const index of [0, 1]) {
@@ -257,6 +315,8 @@ describe("the system job", () => {
       `nomad/jobs/${JOB}`,
       `nomad_token=${(JSON.parse(made) as { SecretID: string }).SecretID}`,
     );
+    const operator = await runCli(["trust", "allow", "--new-key", keyFile(), "--json"]);
+    ({ operatorKey } = JSON.parse(operator.stdout) as { operatorKey: string });
     cluster.nodes.forEach(fillConfig);
   }, 400_000);
   afterAll(async () => {
@@ -340,6 +400,85 @@ describe("the system job", () => {
     await eventually(async () => expect((await nomad("job", "status")).stdout).toContain("No running jobs"), LONG);
     expect(readdirSync(volume("state", 0))).not.toEqual([]);
   }, 200_000);
+
+  testUnless(notRoot ?? missing("nft") ?? whyNoRelease())(
+    "after trials of both releases it publishes nothing, says what to type, and then continues with their keys by itself",
+    async () => {
+      const [one, two] = cluster.nodes as [LocalNode, LocalNode];
+      const folder = testRunFolder();
+      const trials = await builtRelease(folder)
+        .then((released) => Promise.all([tryByHand(one, released), tryByHand(two, project)]))
+        .finally(() => folder.remove());
+      const keys = await Promise.all(cluster.nodes.map(pinOf));
+      emptyVolumes();
+      await deploy("3");
+      try {
+        const advice = "run `sudo hypercore identity adopt` on this host";
+        for (const node of cluster.nodes) {
+          await eventually(async () => expect(await readiness(node)).toMatch(new RegExp(`^503 .*${advice}`)), LONG);
+          expect((await listingOf(node)).split("\n")[0]).toContain(advice);
+        }
+        const waiting = await eventually(async () => {
+          const all = await running(0);
+          return all.length === 2 && all;
+        }, LONG);
+        for (const { ID } of waiting as Allocation[])
+          expect((await nomad("alloc", "logs", "-stderr", ID)).stdout).toContain(advice);
+        expect(await instances(consul())).toEqual([]);
+        expect(await consul().getJson<string[]>("/v1/kv/ibrl/?keys")).not.toContainEqual(
+          expect.stringMatching(/state$/),
+        );
+        const before = processes();
+
+        const adopt = (trial: number, index: number) =>
+          runCli(["identity", "adopt", trials[trial] ?? "", `--state-dir=${volume("state", index)}`]);
+        expect(await adopt(1, 0)).toMatchObject({ code: 1 });
+        for (const index of [0, 1])
+          expect(await adopt(index, index)).toMatchObject({
+            code: 0,
+            stderr: "",
+            stdout: expect.stringMatching(/the job continues/) as string,
+          });
+        await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), { ...LONG, timeoutMs: 60_000 });
+        expect(await Promise.all(cluster.nodes.map(pinOf))).toEqual(keys);
+        expect(await Promise.all(cluster.nodes.map(readiness))).toEqual(
+          NODES.map(() => expect.stringMatching(/^200/) as string),
+        );
+        expect([processes(), trials.filter((trial) => existsSync(trial))]).toEqual([before, []]);
+      } finally {
+        await purge();
+      }
+    },
+    400_000,
+  );
+
+  testUnless(notRoot ?? missing("nft") ?? whyNoRelease())(
+    "if the keys are gone, a rebuilt machine publishes and the other one waits, until an operator accepts their new keys",
+    async () => {
+      const [one, rebuilt] = cluster.nodes as [LocalNode, LocalNode];
+      emptyVolumes();
+      await rebuilt.consul.restart({ wipe: true });
+      await deploy("4");
+      try {
+        const entries = await eventually(async () => {
+          const listing = await listingOf(one);
+          for (const name of NODES) expect(listing).toContain(`\`hypercore trust allow ${name}=`);
+          return new Set(listing.match(/node-.=[0-9a-f]{64}/g));
+        }, LONG);
+        expect(Object.keys(await beacons())).toEqual([rebuilt.name]);
+        const body = JSON.stringify({ Policies: [{ Name: "global-management" }] });
+        const token = await consul().request("/v1/acl/token", { method: "PUT", body });
+        const tokenFile = join(scratch, "operator.token");
+        writeFileSync(tokenFile, ((await token.json()) as { SecretID: string }).SecretID);
+        const env = { ...cluster.environment(), CONSUL_HTTP_TOKEN_FILE: tokenFile };
+        expect(await runCli(["trust", "allow", ...entries, keyFile()], env)).toMatchObject({ code: 0 });
+        await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), LONG);
+      } finally {
+        await purge();
+      }
+    },
+    400_000,
+  );
 
   test("the Docker job is one that Nomad takes; only the driver is missing here", async () => {
     const file = "nomad/sidecar-docker.nomad.hcl";

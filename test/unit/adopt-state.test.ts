@@ -22,6 +22,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { moveState, ownState } from "../../src/cli/local/adopt-state.js";
 import { copyFormerKey } from "../../src/cli/local/former-key.js";
+import { awaitKey, handOver, withHandedOver } from "../../src/cli/local/handed-over.js";
 import { FolderLock } from "../../src/sidecar/disk/folder-lock.js";
 import { EpochCounter, EPOCH_FILE, readEpoch } from "../../src/sidecar/disk/epoch.js";
 import { IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "../../src/sidecar/disk/identity.js";
@@ -194,6 +195,34 @@ describe("a sidecar with a new state directory", () => {
     lock.release();
     expect(filesOf(to)).toEqual(own);
     expect(await copy(keyOf(from))).toBeDefined();
+  });
+});
+
+describe("a sidecar in a job", () => {
+  beforeEach(() => makeState(to));
+
+  test("is handed only the key that it waits for, and none after it stopped waiting", () => {
+    const [files, names] = [filesOf(from), namesIn(to)];
+    awaitKey(to, "ab".repeat(32));
+    expect(handOver(from, to)).toBeUndefined();
+    awaitKey(to, keyOf(from));
+    awaitKey(to, undefined);
+    expect(handOver(from, to)).toBeUndefined();
+    expect([filesOf(from), namesIn(to)]).toEqual([files, names]);
+  });
+
+  test("starts again with all of the trial's state, and its own key is put aside", async () => {
+    const [files, own, stop] = [filesOf(from), keyOf(to), new AbortController()];
+    const keys: string[] = [];
+    const tried = keyOf(from);
+    await withHandedOver(to, stop.signal, async () => {
+      if (keys.push(keyOf(to)) === 2) return stop.abort();
+      awaitKey(to, tried);
+      handOver(from, to);
+    });
+    expect([keys, existsSync(from)]).toEqual([[own, tried], false]);
+    expect(filesOf(to)).toMatchObject(files);
+    expect(readdirSync(to).filter((name) => name.includes("-"))).toEqual([`replaced-${own.slice(0, 16)}`]);
   });
 });
 

@@ -89,6 +89,30 @@ describe("its own pin in KV", () => {
     expect([stored(kv), problems.list()]).toEqual([formatPin(pin(2)), []]);
   });
 
+  test.each([true, false])("in a job, is waited for if this is the machine that wrote it: %s", async (isSame) => {
+    const [{ trust, allow }, kv, problems] = [reader(), new KvStore(), new OwnProblems()];
+    await kv.kvPut(pinKey("dc1", "n1"), formatPin(pin(1)));
+    const awaited: (string | undefined)[] = [];
+    const ownPin = new OwnPin({
+      consul: kv,
+      self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false },
+      trust,
+      recoverKey: async () => {},
+      job: { awaitKey: (key) => awaited.push(key), isSameSince: async () => isSame },
+    });
+    const node = { ...place, nodeId: "", address: "" };
+    expect(await ownPin.recover(node, false, signal)).toBe(isSame);
+    expect(problems.list()).toMatchObject([
+      { detail: expect.stringMatching(/^(?!.*Stop).*identity adopt`/) as string },
+    ]);
+    // Its agent may join anew meanwhile.
+    expect(await ownPin.recover(node, true, signal)).toBe(true);
+    allow(2);
+    expect(await ownPin.recover(node, true, signal)).toBe(false);
+    await ownPin.publish(place, signal);
+    expect([awaited, problems.list()]).toEqual([[keyHex(1), keyHex(1), undefined], []]);
+  });
+
   test("is written again if it is gone, and costs no write while it is there", async () => {
     const [{ trust }, kv] = [reader(), new KvStore()];
     const ownPin = own(trust, kv);

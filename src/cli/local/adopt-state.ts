@@ -91,17 +91,24 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
   const aside = isOther ? join(to, `replaced-${there.id}`) : undefined;
   if (aside !== undefined) asUser(owner, () => putAside(to, aside));
   // The same key in both: an interrupted move, or somebody's copy. The one that was started last is up to date.
-  if (isOther || there === undefined || (own?.epoch ?? 0) > there.epoch)
-    for (const entry of ENTRIES) copy(from, to, entry, owner);
+  if (isOther || there === undefined || (own?.epoch ?? 0) > there.epoch) copyState(from, to, owner);
   if (keyIn(to)?.key !== own?.key) {
     throw new CommandError(
       "other-key",
       `A sidecar was started with ${to} at the same time. Stop it, then repeat the command with --replace.`,
     );
   }
-  for (const entry of ENTRIES) rmSync(join(from, entry), { recursive: true, force: true });
-  if (readdirSync(from).length === 0) rmdirSync(from);
+  removeState(from);
   return aside;
+}
+
+export function copyState(from: string, to: string, owner: Move["owner"]): void {
+  for (const entry of ENTRIES) copy(from, to, entry, owner);
+}
+
+export function removeState(folder: string): void {
+  for (const entry of ENTRIES) rmSync(join(folder, entry), { recursive: true, force: true });
+  if (readdirSync(folder).length === 0) rmdirSync(folder);
 }
 
 /**

@@ -5,9 +5,11 @@ import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stateDirFlag } from "../../cli/command/state-command.js";
 import { moveState, ownState } from "../../cli/local/adopt-state.js";
-import { hasState, SERVICE_FOLDER, serviceFolder, trialFolders } from "../../cli/local/host-folder.js";
+import { handOver } from "../../cli/local/handed-over.js";
+import { callerFolders, hasState, SERVICE_FOLDER, serviceFolder, trialFolders } from "../../cli/local/host-folder.js";
 import { asOwnerOf, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
 import { SettingsError } from "../../runtime/settings.js";
+import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
 import { FolderLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { noIdentityIn, readOwnIdentity } from "../../cli/local/state-folder.js";
@@ -19,7 +21,8 @@ export default class IdentityAdopt extends PlainCommand {
   static override summary = "Give the key and the known keys of a trial to this host's service.";
   static override description =
     "If you ran `hypercore sidecar` by hand before, the service would start with a new key, which the other hosts reject. " +
-    "This command moves the trial's state directory to the service. Stop both sidecars first. If the command is interrupted, run it again.";
+    "This command moves the trial's state directory to the service. Stop both sidecars first; a Nomad job can keep running. " +
+    "If the command is interrupted, run it again.";
   static override examples = [
     "$ sudo <%= config.bin %> <%= command.id %>",
     "$ sudo <%= config.bin %> <%= command.id %> --replace",
@@ -34,6 +37,9 @@ export default class IdentityAdopt extends PlainCommand {
     replace: Flags.boolean({
       summary: "Replace another key that the service has. The other one is kept in a subdirectory.",
     }),
+    create: Flags.boolean({
+      summary: "Create an empty state directory if there was no trial. Takes another user's trial only if you name it.",
+    }),
     "state-dir": stateDirFlag("State directory of the service. Default: /var/lib/hypercore-ibrl."),
   };
 
@@ -44,14 +50,41 @@ export default class IdentityAdopt extends PlainCommand {
       throw new UsageError("The service's state directory belongs to another user. Run the command with sudo.");
     }
     const to = serviceFolder(flags["state-dir"]);
-    const from = trialIn(args.folder === undefined ? trialFolders(to) : [args.folder], to);
-    for (const folder of [from ?? to, to]) if (existsSync(folder)) await refuseIfUsed(folder);
+    const trials = args.folder === undefined ? trialFolders(to) : [args.folder];
+    if (flags.create && args.folder === undefined) refuseStrangers(trials);
+    if (flags.create && trials.length === 0 && !hasState(to, [IDENTITY_FILE])) {
+      const owner = ownerOf(to);
+      makeStateFolder(to);
+      ownState(to, owner);
+      const made = { schemaVersion: 1, stateDir: to, movedFrom: null, replaced: null, user: userName(owner.uid) };
+      return this.show(made, ({ user }) => `There was no trial. ${to} belongs to ${user}, and has no key yet.`);
+    }
+    const from = trialIn(trials, to);
+    if (from !== undefined && (await isUsed(from))) throw running(from);
+    if (existsSync(to) && (await isUsed(to))) {
+      if (from === undefined) throw running(to);
+      const trial = asOwnerOf(from, () => readOwnIdentity(from));
+      const uid = handOver(from, to);
+      if (uid === undefined) throw running(to);
+      return this.show(
+        adoptionDocument({ ...trial, stateDir: to }, { from, replaced: undefined, user: userName(uid) }),
+        ({ beaconId }) => `Moved ${from} to ${to}. Within 10 s, the job continues with beacon ID ${beaconId}.`,
+      );
+    }
     const owner = ownerOf(to);
     const replaced = from === undefined ? undefined : moveState({ from, to, owner, replace: flags.replace });
     ownState(to, owner);
     const own = asOwnerOf(to, () => readOwnIdentity(to));
     return this.show(adoptionDocument(own, { from, replaced, user: userName(owner.uid) }), adoptionText);
   }
+}
+
+/** A step that is done on every host takes no key unasked: its user can sign in the name of this host. */
+function refuseStrangers(trials: readonly string[]): void {
+  const other = trials.find((folder) => !callerFolders(process.env).includes(folder));
+  if (other === undefined) return;
+  const command = `sudo hypercore identity adopt ${other}`;
+  throw new CommandError("other-user", `Another user has run a sidecar here. If you trust this user, run: ${command}`);
 }
 
 /** Undefined if there is none and the service has a key already. Throws CommandError. */
@@ -76,13 +109,18 @@ function isSame(folder: string, other: string): boolean {
   return one !== undefined && one.dev === two?.dev && one.ino === two.ino;
 }
 
-async function refuseIfUsed(folder: string): Promise<void> {
+function running(folder: string): CommandError {
+  return new CommandError("running", `A sidecar is running with ${folder}. Stop it first.`);
+}
+
+async function isUsed(folder: string): Promise<boolean> {
   const lock = new FolderLock(folder);
   try {
     await lock.take();
+    return false;
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
-    throw new CommandError("running", `A sidecar is running with ${folder}. Stop it first.`);
+    return true;
   } finally {
     lock.release();
   }

@@ -21,7 +21,8 @@ import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
 import type { Watch } from "../watch/create.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
 import { NodeMetadata } from "./node-metadata.js";
-import { OwnPin } from "./own-key/own-pin.js";
+import { OwnPin, type OwnPinDeps } from "./own-key/own-pin.js";
+import { isSameSince } from "./own-key/same-machine.js";
 import { Publisher } from "./publisher.js";
 import { RecordSigner } from "./record-signer.js";
 
@@ -42,14 +43,16 @@ export interface PublishDeps {
   proofs: Pick<Proofs, "proofOf">;
   bandwidth: Bandwidth;
   ports: { grpcPort: (address: string) => number };
-  copyFormerKey: CopyFormerKey | undefined;
+  formerKey: FormerKey | undefined;
 }
 
-/** Copies this host's former key, if it has it, to the state directory (cli/local/former-key.ts). */
-export type CopyFormerKey = (
-  publicKeyHex: string,
-  stateDir: string,
-) => Promise<{ from: string; epoch: number } | undefined>;
+/** How the sidecar gets the key that this host had before. */
+export interface FormerKey {
+  /** To the state directory, if it can read the key (cli/local/former-key.ts). */
+  copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
+  /** Only in a Nomad job (cli/local/handed-over.ts). */
+  awaitKey?: (publicKeyHex: string | undefined) => void;
+}
 
 export interface Publish {
   /** Measures, signs and publishes once, before anything reads this node. */
@@ -74,7 +77,7 @@ export function createPublish({
   proofs,
   bandwidth,
   ports,
-  copyFormerKey,
+  formerKey,
 }: PublishDeps): Publish {
   const { clock, random, backoff, logger } = base;
   const { consul, nomad, sources } = agents;
@@ -96,7 +99,7 @@ export function createPublish({
     capacityKbit: bandwidth.capacityKbit,
   });
   const recoverKey = async (publicKey: string): Promise<void> => {
-    const former = await copyFormerKey?.(publicKey, settings.stateDir);
+    const former = await formerKey?.copy(publicKey, settings.stateDir);
     const identity = former === undefined ? null : readIdentity(settings.stateDir);
     if (former === undefined || identity === null) return;
     self.identity = identity;
@@ -104,7 +107,12 @@ export function createPublish({
     self.epoch.raiseAbove(former.epoch);
     logger.info(former, "a sidecar ran on this host before: continuing with its key");
   };
-  const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey });
+  const job: OwnPinDeps["job"] = formerKey?.awaitKey && {
+    awaitKey: formerKey.awaitKey,
+    // In open mode no key is expected, and none could be accepted.
+    isSameSince: async (...asked) => settings.trustMode !== "open" && isSameSince(settings.consulEnv, ...asked),
+  };
+  const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey, ...(job && { job }) });
   const publisher = new Publisher({
     consul,
     sources,

@@ -25,8 +25,8 @@ export async function join(
   const node = { node: nodeName, nodeId, datacenter, address: advertiseAddr ?? agent.address };
   const before = self.joined ? self.node : undefined;
   const isKnown = before?.node === nodeName && before.nodeId === nodeId && before.datacenter === datacenter;
+  if (!isKnown || self.awaitsKey) self.awaitsKey = await pin.recover(node, self.awaitsKey, signal);
   if (!isKnown) {
-    await pin.recover(node, signal);
     // Above the epoch of this node's last record in KV: after a restored disk, peers would take new records for old
     // ones. At any age: only the order of the records matters here.
     const stored = await ownState(consul, nodeName, signal);

@@ -8,7 +8,7 @@ import { pinKey, rotationKey } from "../../../beacon/records/consul-documents.js
 import { formatPin, type KeyStanding, parsePin, type Pin } from "../../../beacon/trust/pins.js";
 import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { type Rotation, rotationDocument } from "../../../beacon/records/rotation.js";
-import { type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
+import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
 import type { Place, Self } from "../../self.js";
 
 export interface OwnPinDeps {
@@ -17,6 +17,13 @@ export interface OwnPinDeps {
   trust: Pick<TrustPolicy, "trustOf" | "howToAccept">;
   /** Continues with this key (lower-case hex) if another state directory of this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
+  /** Only in a Nomad job, which sees no other state directory. */
+  job?: {
+    /** Lets `identity adopt` hand this key over; undefined: none. */
+    awaitKey: (publicKeyHex: string | undefined) => void;
+    /** Whether this machine had the name already at that index of Consul. */
+    isSameSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
+  };
 }
 
 export class OwnPin {
@@ -27,16 +34,21 @@ export class OwnPin {
 
   /**
    * To be called before the first record: if the others never had this key, and expect one that this host had before,
-   * that is the one to sign with. Rejects with ConsulError or StateError.
+   * that is the one to sign with. Returns whether to wait for it; `waits` is the last answer. Rejects with ConsulError
+   * or StateError.
    */
-  async recover(place: Place, signal: AbortSignal): Promise<void> {
-    const { self, recoverKey } = this.deps;
-    if (recoverKey === undefined || this.#confirmed(place) !== undefined) return;
-    const { found } = await this.#read(place, signal).catch((error: unknown) => {
-      if (error instanceof ConsulError && error.code === "permission") return { found: null };
+  async recover(node: CatalogNode, waits: boolean, signal: AbortSignal): Promise<boolean> {
+    const { self, recoverKey, job } = this.deps;
+    if (recoverKey === undefined || this.#confirmed(node) !== undefined) return false;
+    const { key, value, found } = await this.#read(node, signal).catch((error: unknown) => {
+      if (error instanceof ConsulError && error.code === "permission") return { key: "", value: null, found: null };
       throw error;
     });
-    if (found !== null && !self.isOwnKey(found.publicKey)) await recoverKey(found.publicKey);
+    if (value === null || found === null) return false;
+    if (!self.isOwnKey(found.publicKey)) await recoverKey(found.publicKey);
+    if (job === undefined || self.isOwnKey(found.publicKey)) return false;
+    this.#report(node.node, { key, pinned: found.publicKey });
+    return waits || job.isSameSince(node, value.modifyIndex, signal);
   }
 
   /**
@@ -44,7 +56,7 @@ export class OwnPin {
    * Rejects with ConsulError.
    */
   async publish({ node, datacenter }: Place, signal: AbortSignal): Promise<Pin | undefined> {
-    const { consul, self, trust } = this.deps;
+    const { consul, self } = this.deps;
     const pin: Pin = { node, datacenter, publicKey: self.key, origin: "cluster" };
     const { key, value, found } = await this.#read(pin, signal);
     const isThere = found?.publicKey === self.key;
@@ -54,10 +66,17 @@ export class OwnPin {
     if (this.#announced !== key + self.key || (!isThere && mayWrite))
       for (const rotation of own) await this.announce(rotation, signal);
     this.#announced = key + self.key;
-    const howToAccept = isThere || mayWrite ? undefined : trust.howToAccept(node, self.key);
-    self.problems.set("other-key", howToAccept, { key, pinned: found?.publicKey ?? "not a pin" });
+    this.#report(node, isThere || mayWrite ? undefined : { key, pinned: found?.publicKey });
     if (isThere || !mayWrite) return undefined;
     return (await consul.kvPut(key, formatPin(pin), { cas: value?.modifyIndex ?? "0", signal })) ? pin : undefined;
+  }
+
+  /** `other`: what KV has in place of this node's key; undefined if the problem is over. */
+  #report(node: string, other: { key: string; pinned: string | undefined } | undefined): void {
+    const { self, trust, job } = this.deps;
+    const facts = { ...other, pinned: other?.pinned ?? "not a pin" };
+    self.problems.set(job ? "job-key" : "other-key", other && trust.howToAccept(node, self.key), facts);
+    job?.awaitKey(other?.pinned);
   }
 
   /** Who says that this key is the node's. */
