@@ -141,9 +141,19 @@ test("of two halves about one peer the newer counts", () => {
     expect(only([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
 });
 
+test("what an end measured with a copy of a node's key is not about that node", () => {
+  const misled = linkedView(1, [halfAbout(2, { peer: "node-copy", received: 0 })]);
+  expect(measuredLinks([misled, linkedView(2, [])], NOW_MS)).toEqual([]);
+  // So no end hides a link by giving its peer another name.
+  expect(only([misled, linkedView(2, [halfAbout(1, { received: 32 })])])).toMatchObject({
+    probedBy: "b",
+    lossRatio: 0.5,
+  });
+});
+
 test("of two nodes with one key, the one that signed last has the links", () => {
   const views = (twinAtMs: number) => [
-    linkedView(1, [halfAbout(2, { outgoing })]),
+    linkedView(1, [halfAbout(2, { outgoing, peer: twinAtMs > NOW_MS ? "node-twin" : "node-2" })]),
     linkedView(2, [reflecting(1, incoming)]),
     linkedView(2, [reflecting(1, incoming)], { node: "node-twin", issuedAtMs: twinAtMs }),
   ];

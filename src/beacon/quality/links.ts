@@ -216,8 +216,10 @@ function linkOf(a: Speaker, b: Speaker): LinkView {
   return Object.assign(link, worseOf(link.fromA, link.fromB));
 }
 
+/** A half with its key and another name is about a copy of its state folder. */
 function halfAbout({ isTwin, node }: Speaker, from: Speaker): LinkEnd | undefined {
-  return isTwin ? undefined : from.halves.get(node.publicKey);
+  const end = from.halves.get(node.publicKey);
+  return !isTwin && end?.half.peer === node.name ? end : undefined;
 }
 
 function withLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): LinkEnd {
