@@ -158,12 +158,16 @@ test("a host from a machine image says so, and costs the one whose key it has no
   await image.agent.stop();
 }, 400_000);
 
-test("if the image has the first release, hosts of this one still measure the innocent one", async () => {
+test("if the image has the first release, hosts of this one still measure the innocent one, and none blames it", async () => {
   const [one, , three, , five] = running() as [Host, Host, Host, Host, Host];
   const image = lab.hosts[7] as Host;
   await startImage(image, five);
   const copiedAtMs = Date.now();
+  const blamed = new Set<string>();
   await eventually(async () => {
+    for (const reader of [one, five])
+      for (const { from, to, what } of (await pageOf(reader)).verdict.bad)
+        if ([from.name, to.name].includes(five.name)) blamed.add(`${reader.name}: ${from.name} ${to.name} ${what}`);
     const { nodes } = await one.json<{ nodes: { node: string }[] }>("cluster", "metrics");
     expect(nodes.map(({ node }) => node)).toContain(image.name);
     const { links } = await one.json<LinksDocument>("cluster", "links");
@@ -174,9 +178,13 @@ test("if the image has the first release, hosts of this one still measure the in
         Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > copiedAtMs + 30_000,
     );
     expect(found.map(({ state }) => state)).toEqual(["agreed", "agreed"]);
+    // Hosts of the first release probe the copy, and do not answer the innocent one.
+    const withOld = links.filter(({ a, b }) => [a.node, b.node].includes(five.name) && /[246]/.test(a.node + b.node));
+    expect(withOld.filter(({ fromA, fromB }) => (fromA ?? fromB) !== null)).toEqual([]);
   }, WITHIN);
   await image.sidecar.stop();
   await image.agent.stop();
+  expect([...blamed]).toEqual([]);
 }, 300_000);
 
 test("renamed hosts of both releases keep their keys for both", async () => {

@@ -20,6 +20,7 @@ import type { Self } from "../self.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
 import type { Watch } from "../watch/create.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
+import { misledPeers } from "./own-key/misled-peers.js";
 import { NodeMetadata } from "./node-metadata.js";
 import { OwnPin, type OwnPinDeps } from "./own-key/own-pin.js";
 import { isSameSince } from "./own-key/same-machine.js";
@@ -113,6 +114,13 @@ export function createPublish({
     isSameSince: async (...asked) => settings.trustMode !== "open" && isSameSince(settings.consulEnv, ...asked),
   };
   const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey, ...(job && { job }) });
+  const withoutMisled = ({ links = [], ...others }: Awaited<ReturnType<Probe["ownLinks"]>>) => {
+    const misled = misledPeers(self, peerRecords);
+    const kept = links.filter(
+      ({ peer, peerKey }) => !misled.includes(peer) || probe.reach().get(peerKey)?.silentSinceMs === undefined,
+    );
+    return { ...others, ...(kept.length > 0 && { links: kept }) };
+  };
   const publisher = new Publisher({
     consul,
     sources,
@@ -129,7 +137,7 @@ export function createPublish({
     grpcPort: ports.grpcPort,
     signer: new RecordSigner(self, clock, settings.beaconReputation, proofs.proofOf),
     links: async () => ({
-      ...(await probe.ownLinks()),
+      ...withoutMisled(await probe.ownLinks()),
       ...withoutUnknown({ policy: policies.context, version: base.version }),
       ...(Object.keys(prices).length > 0 && { prices }),
       workOutcomes: placement.outcomes(),
