@@ -2,13 +2,16 @@
  * A state folder that came with a machine image: the host whose key it is must not be harmed. A renamed host is no
  * copy.
  */
-import { stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
+import { rotationKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { digestsIn, digestKey } from "../../src/beacon/records/record-digest.js";
+import { type Rotation, rotationDocument } from "../../src/beacon/records/rotation.js";
 import type { Identity } from "../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../src/sidecar/own-problems.js";
 import { CopiedFolder } from "../../src/sidecar/publish/own-key/copied-folder.js";
+import { misledPeers } from "../../src/sidecar/publish/own-key/misled-peers.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
+import { rotation } from "../harness/rotations.js";
 
 const { signal } = new AbortController();
 const HERE = "11111111-0000-4000-8000-000000000001";
@@ -16,13 +19,14 @@ const THERE = "22222222-0000-4000-8000-000000000002";
 
 /** This host is node-2, with the key of seed 1. */
 async function look(
-  other: { node?: string; nodeId?: string; by?: number; issuedAtMs?: number },
+  other: { node?: string; nodeId?: string; by?: number; issuedAtMs?: number; rotated?: Rotation },
   { isAlive = true, created = false } = {},
 ) {
   const kv = new KvStore();
   const { node = "node-1", by = 1, issuedAtMs = NOW_MS - 1_000, nodeId = THERE } = other;
   const state = verifiedState({ node, nodeId, issuedAtMs }, identity(by));
   await kv.kvPut(stateKey(node), stateDocument(state));
+  if (other.rotated) await kv.kvPut(rotationKey(other.rotated), JSON.stringify(rotationDocument(other.rotated)));
   const problems = new OwnProblems();
   const own = { node: "node-2", datacenter: "dc1" };
   const folder = new CopiedFolder({
@@ -49,7 +53,12 @@ test("another host that is alive with this key is the one whose folder it is", a
   expect(await look({})).toBe("node-1");
 });
 
+test("so is a host that has rotated this key since the image was made", async () => {
+  expect(await look({ node: "n1", by: 2, rotated: rotation(1, 2, 13) })).toBe("n1");
+});
+
 test.each([
+  ["a host that has rotated another key", { node: "n1", by: 3, rotated: rotation(2, 3, 13) }, {}],
   ["this host under its former name", { nodeId: HERE }, {}],
   ["a host that is gone", {}, { isAlive: false }],
   ["a host whose record has expired", { issuedAtMs: NOW_MS - 400_000 }, {}],
@@ -58,4 +67,20 @@ test.each([
   ["any host, if the key is new", {}, { created: true }],
 ] as const)("not %s", async (_, other, more) => {
   expect(await look(other, more)).toBeUndefined();
+});
+
+test.each([
+  ["another host has its key", { node: "copy", by: 1, address: "10.0.0.9" }, ["old", "copy"]],
+  ["it had another name before", { node: "before", by: 1, address: "10.0.0.1" }, []],
+  ["all have keys of their own", { node: "other", by: 4, address: "10.0.0.9" }, []],
+])("peers of the first release that may not know this host, if %s", (_, { node, by, address }, misled) => {
+  const own = verifiedState({ node: "node-1" }, identity(1));
+  const peers = [
+    verifiedState({ node: "old" }, identity(2)),
+    verifiedState({ node: "new", version: "0.2.0" }, identity(3)),
+    verifiedState({ node }, identity(by)),
+  ];
+  const self = { place: own.record, identity: { beaconId: own.beaconId } as Identity, memberAddress: "10.0.0.1" };
+  const nodes = digestsIn([own, ...peers].map(digestKey));
+  expect(misledPeers(self, { nodes, addressOf: () => address, records: () => peers })).toEqual(misled);
 });
