@@ -78,6 +78,9 @@ onLinux(
     await eventually(async () => expect((await seen())[1]).toEqual(["pin-conflict", "pinned"]), WITHIN);
 
     expect(await refusal(adopt("--replace", "--json"))).toBe("running");
+    expect(await runCli(["identity", "adopt", service(), "--create", `--state-dir=${service()}`])).toMatchObject({
+      code: 0,
+    });
     await sidecarOf(tried()).stop();
     expect(await refusal(adopt("--json"))).toBe("other-key");
     const moved = await adopt("--replace");

@@ -211,6 +211,14 @@ describe("a sidecar in a job", () => {
     expect([filesOf(from), namesIn(to)]).toEqual([files, names]);
   });
 
+  test("is not handed a key that its start would refuse", () => {
+    writePins(from, [{ ...pins[0]!, publicKey: keyOf(to) }]);
+    give(from, TRIAL);
+    awaitKey(to, keyOf(from));
+    expect(() => handOver(from, to)).toThrow("The other hosts expect the key of");
+    expect(existsSync(join(from, IDENTITY_FILE))).toBe(true);
+  });
+
   test("starts again with all of the trial's state, and its own key is put aside", async () => {
     const [files, own, stop] = [filesOf(from), keyOf(to), new AbortController()];
     const keys: string[] = [];

@@ -80,14 +80,7 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
       `${found} To use the key of ${from} instead, add --replace. The other one is kept.`,
     );
   }
-  if (isOther) {
-    const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
-    if (pinned.includes(there.key) && !pinned.includes(own?.key ?? ""))
-      throw new CommandError(
-        "other-key",
-        `The other hosts expect the key of ${to}, not that of ${from}. Use it as it is.`,
-      );
-  }
+  if (isOther) refuseIfExpected(from, to);
   const aside = isOther ? join(to, `replaced-${there.id}`) : undefined;
   if (aside !== undefined) asUser(owner, () => putAside(to, aside));
   // The same key in both: an interrupted move, or somebody's copy. The one that was started last is up to date.
@@ -100,6 +93,17 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
   }
   removeState(from);
   return aside;
+}
+
+/** Throws CommandError if `from` knows the key of `to` as a host's, and its own was never accepted. */
+export function refuseIfExpected(from: string, to: string): void {
+  const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
+  const [own, there] = [from, to].map((folder) => pinned.includes(keyIn(folder)?.key ?? ""));
+  if (there === true && own === false)
+    throw new CommandError(
+      "other-key",
+      `The other hosts expect the key of ${to}, not that of ${from}. Use it as it is.`,
+    );
 }
 
 export function copyState(from: string, to: string, owner: Move["owner"]): void {

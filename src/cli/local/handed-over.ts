@@ -12,7 +12,7 @@ import { every } from "../../runtime/loops.js";
 import { makeStateFolder, namesIn } from "../../sidecar/disk/atomic-file.js";
 import { FolderLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { copyState, keyIn, moveState, removeState } from "./adopt-state.js";
+import { copyState, keyIn, moveState, refuseIfExpected, removeState } from "./adopt-state.js";
 
 const AWAITED = "awaited-";
 const LOOK_MS = 5_000;
@@ -24,11 +24,12 @@ export function awaitKey(stateDir: string, publicKey: string | undefined): void 
   if (wanted !== undefined) makeStateFolder(wanted);
 }
 
-/** Moves the state if the sidecar of `to` waits for its key, and returns that sidecar's user ID. Throws StateError. */
+/** Moves the state if the sidecar of `to` waits for its key, and returns its user ID. Throws as moveState() does. */
 export function handOver(from: string, to: string): number | undefined {
   const folder = join(to, `${AWAITED}${keyIn(from)?.id}`);
   const owner = lstatSync(folder, { throwIfNoEntry: false });
   if (owner === undefined) return undefined;
+  refuseIfExpected(from, to);
   copyState(from, folder, owner);
   removeState(from);
   return owner.uid;

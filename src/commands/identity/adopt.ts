@@ -61,14 +61,15 @@ export default class IdentityAdopt extends PlainCommand {
     }
     const from = trialIn(trials, to);
     if (from !== undefined && (await isUsed(from))) throw running(from);
-    if (existsSync(to) && (await isUsed(to))) {
+    const isDone = flags.create && from === undefined && statSync(to).uid === ownerOf(to).uid;
+    if (!isDone && existsSync(to) && (await isUsed(to))) {
       if (from === undefined) throw running(to);
       const trial = asOwnerOf(from, () => readOwnIdentity(from));
       const uid = handOver(from, to);
       if (uid === undefined) throw running(to);
       return this.show(
         adoptionDocument({ ...trial, stateDir: to }, { from, replaced: undefined, user: userName(uid) }),
-        ({ beaconId }) => `Moved ${from} to ${to}. Within 10 s, the job continues with beacon ID ${beaconId}.`,
+        ({ beaconId }) => `Moved ${from} to ${to}. In a few seconds, the job continues with beacon ID ${beaconId}.`,
       );
     }
     const owner = ownerOf(to);
