@@ -96,6 +96,21 @@ test(
       async () => expect((await links()).filter(({ state }) => state === "agreed").length).toBeGreaterThanOrEqual(3),
       SOON,
     );
+    // Also if the image is older than the original's present key.
+    await image.sidecar.stop();
+    const { publicKey } = await json<{ publicKey: string }>(
+      two,
+      "identity",
+      "show",
+      `--state-dir=${two.sidecar.stateFolder}`,
+    );
+    await two.run("identity", "rotate", `--state-dir=${two.sidecar.stateFolder}`);
+    await eventually(
+      async () => expect(await kv(one, "ibrl/v1/nodes/host-2/?keys")).not.toContain(publicKey.slice(0, 16)),
+      SOON,
+    );
+    await image.sidecar.start();
+    await eventually(async () => expect(await headOf(image)).toContain("is a copy of host-2's"), SOON);
     expect(await kv(one, `${pinKey("dc1", "host-4")}?raw`)).toBe("");
 
     await image.sidecar.stop();

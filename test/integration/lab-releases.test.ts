@@ -164,28 +164,34 @@ test("if the image has the first release, hosts of this one still measure the in
   await startImage(image, five);
   const copiedAtMs = Date.now();
   const blamed = new Set<string>();
-  await eventually(async () => {
+  const linksNow = async () => {
     for (const reader of [one, five])
       for (const { from, to, what } of (await pageOf(reader)).verdict.bad)
         if ([from.name, to.name].includes(five.name)) blamed.add(`${reader.name}: ${from.name} ${to.name} ${what}`);
+    return (await one.json<LinksDocument>("cluster", "links")).links;
+  };
+  await eventually(async () => {
     const { nodes } = await one.json<{ nodes: { node: string }[] }>("cluster", "metrics");
     expect(nodes.map(({ node }) => node)).toContain(image.name);
-    const { links } = await one.json<LinksDocument>("cluster", "links");
-    const found = links.filter(
+    const found = (await linksNow()).filter(
       ({ a, b, fromA, fromB }) =>
         [a.node, b.node].includes(five.name) &&
         [one.name, three.name].some((name) => [a.node, b.node].includes(name)) &&
         Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > copiedAtMs + 30_000,
     );
     expect(found.map(({ state }) => state)).toEqual(["agreed", "agreed"]);
-    // Hosts of the first release probe the copy, and do not answer the innocent one.
-    const withOld = links.filter(({ a, b }) => [a.node, b.node].includes(five.name) && /[246]/.test(a.node + b.node));
+  }, WITHIN);
+  // Hosts of the first release probe the copy, and do not answer the innocent one.
+  await eventually(async () => {
+    const withOld = (await linksNow()).filter(
+      ({ a, b }) => [a.node, b.node].includes(five.name) && /[246]/.test(a.node + b.node),
+    );
     expect(withOld.filter(({ fromA, fromB }) => (fromA ?? fromB) !== null)).toEqual([]);
   }, WITHIN);
   await image.sidecar.stop();
   await image.agent.stop();
   expect([...blamed]).toEqual([]);
-}, 300_000);
+}, 400_000);
 
 test("renamed hosts of both releases keep their keys for both", async () => {
   const renamed = running().slice(4);
