@@ -406,9 +406,12 @@ describe("the system job", () => {
     async () => {
       const [one, two] = cluster.nodes as [LocalNode, LocalNode];
       const folder = testRunFolder();
-      const trials = await builtRelease(folder)
-        .then((released) => Promise.all([tryByHand(one, released), tryByHand(two, project)]))
-        .finally(() => folder.remove());
+      let trials: string[];
+      try {
+        trials = await Promise.all([tryByHand(one, await builtRelease(folder)), tryByHand(two, project)]);
+      } finally {
+        await folder.remove();
+      }
       const keys = await Promise.all(cluster.nodes.map(pinOf));
       emptyVolumes();
       await deploy("3");
