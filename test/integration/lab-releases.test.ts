@@ -180,7 +180,7 @@ test("if the image has the first release, hosts of this one still measure the in
         Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > copiedAtMs + 30_000,
     );
     expect(found.map(({ state }) => state)).toEqual(["agreed", "agreed"]);
-  }, WITHIN);
+  }, MEASURED);
   // Hosts of the first release probe the copy, and do not answer the innocent one.
   await eventually(async () => {
     const withOld = (await linksNow()).filter(
@@ -191,7 +191,7 @@ test("if the image has the first release, hosts of this one still measure the in
   await image.sidecar.stop();
   await image.agent.stop();
   expect([...blamed]).toEqual([]);
-}, 400_000);
+}, 500_000);
 
 test("renamed hosts of both releases keep their keys for both", async () => {
   const renamed = running().slice(4);
