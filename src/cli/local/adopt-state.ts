@@ -80,28 +80,39 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
       `${found} To use the key of ${from} instead, add --replace. The other one is kept.`,
     );
   }
-  if (isOther) {
-    const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
-    if (pinned.includes(there.key) && !pinned.includes(own?.key ?? ""))
-      throw new CommandError(
-        "other-key",
-        `The other hosts expect the key of ${to}, not that of ${from}. Use it as it is.`,
-      );
-  }
+  if (isOther) refuseIfExpected(from, to);
   const aside = isOther ? join(to, `replaced-${there.id}`) : undefined;
   if (aside !== undefined) asUser(owner, () => putAside(to, aside));
   // The same key in both: an interrupted move, or somebody's copy. The one that was started last is up to date.
-  if (isOther || there === undefined || (own?.epoch ?? 0) > there.epoch)
-    for (const entry of ENTRIES) copy(from, to, entry, owner);
+  if (isOther || there === undefined || (own?.epoch ?? 0) > there.epoch) copyState(from, to, owner);
   if (keyIn(to)?.key !== own?.key) {
     throw new CommandError(
       "other-key",
       `A sidecar was started with ${to} at the same time. Stop it, then repeat the command with --replace.`,
     );
   }
-  for (const entry of ENTRIES) rmSync(join(from, entry), { recursive: true, force: true });
-  if (readdirSync(from).length === 0) rmdirSync(from);
+  removeState(from);
   return aside;
+}
+
+/** Throws CommandError if `from` knows the key of `to` as a host's, and its own was never accepted. */
+export function refuseIfExpected(from: string, to: string): void {
+  const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
+  const [own, there] = [from, to].map((folder) => pinned.includes(keyIn(folder)?.key ?? ""));
+  if (there === true && own === false)
+    throw new CommandError(
+      "other-key",
+      `The other hosts expect the key of ${to}, not that of ${from}. Use it as it is.`,
+    );
+}
+
+export function copyState(from: string, to: string, owner: Move["owner"]): void {
+  for (const entry of ENTRIES) copy(from, to, entry, owner);
+}
+
+export function removeState(folder: string): void {
+  for (const entry of ENTRIES) rmSync(join(folder, entry), { recursive: true, force: true });
+  if (readdirSync(folder).length === 0) rmdirSync(folder);
 }
 
 /**
