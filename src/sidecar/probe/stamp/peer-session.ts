@@ -45,7 +45,8 @@ export type AnswerResult =
 
 export class PeerSession {
   readonly exchanges: ExchangeLog;
-  private readonly probes = new Map<number, SentProbe>();
+  /** A ring, by sequence number. */
+  private readonly probes: SentProbe[] = [];
   private nextSequence = 0;
   private highestAnswered = -1;
   private inFlight: SentProbe | undefined;
@@ -80,8 +81,7 @@ export class PeerSession {
       interrupted: false,
       state: "in-flight",
     };
-    this.probes.set(sequence, this.inFlight);
-    this.probes.delete(sequence - REMEMBERED_PROBES);
+    this.probes[sequence % REMEMBERED_PROBES] = this.inFlight;
     const packet = { sequence, timestamp, error: CLOCK_ERROR, ssid: this.ssid };
     return encodeSenderPacket(packet, this.target.key, this.packetBytes);
   }
@@ -111,29 +111,34 @@ export class PeerSession {
     const decoded = decodeReflectorPacket(bytes, this.target.key);
     if (!decoded.ok) return decoded;
     const { packet } = decoded;
-    const probe = this.probes.get(packet.senderSequence);
+    const { senderSequence: sequence, sequence: reflectorSequence } = packet;
+    const probe = this.probes[sequence % REMEMBERED_PROBES];
     // T1 comes back as it was sent, which a blind forger would have to guess.
-    if (probe === undefined || probe.timestamp !== packet.senderTimestamp || !this.isOurs(packet)) {
+    if (probe?.sequence !== sequence || probe.timestamp !== packet.senderTimestamp || !this.isOurs(packet)) {
       return { ok: false, reason: "unmatched" };
     }
-    const reordered = probe.sequence < this.highestAnswered;
-    const head = { sequence: probe.sequence, sentAtMs: probe.sentAtMs, reflectorSequence: packet.sequence, reordered };
-    if (probe.state === "answered") return { ok: true, sample: { outcome: "duplicate", ...head } };
-    this.highestAnswered = Math.max(this.highestAnswered, probe.sequence);
-    if (probe.state === "lost") {
+    const { sentAtMs, state } = probe;
+    const reordered = sequence < this.highestAnswered;
+    const untimed = (outcome: "duplicate" | "late" | "discarded"): AnswerResult => ({
+      ok: true,
+      sample: { outcome, sequence, sentAtMs, reflectorSequence, reordered },
+    });
+    if (state === "answered") return untimed("duplicate");
+    this.highestAnswered = Math.max(this.highestAnswered, sequence);
+    if (state === "lost") {
       probe.state = "answered";
-      return { ok: true, sample: { outcome: "late", ...head } };
+      return untimed("late");
     }
     const residenceNs = timestampDifferenceNs(packet.timestamp, packet.receiveTimestamp, packet.error);
     if (residenceNs < 0n || residenceNs > receivedNs - probe.earliestNs) return { ok: false, reason: "bad-residence" };
     const rttNs = receivedNs - probe.sentNs - residenceNs;
     probe.state = "answered";
-    this.exchanges.add(probe.sequence, probe.timestamp, packet.timestamp);
+    this.exchanges.add(sequence, probe.timestamp, packet.timestamp);
     this.settle(probe);
     // Below zero: the send was interrupted, the packet was gone before its middle.
-    return stalled || probe.interrupted || rttNs < 0n
-      ? { ok: true, sample: { outcome: "discarded", ...head } }
-      : { ok: true, sample: { outcome: "received", rttUs: Number(rttNs) / 1000, ...head } };
+    if (stalled || probe.interrupted || rttNs < 0n) return untimed("discarded");
+    const rttUs = Number(rttNs) / 1000;
+    return { ok: true, sample: { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered } };
   }
 
   /** A reflector older than RFC 8972 returns 0 for the session identifier. */

@@ -52,6 +52,7 @@ interface Slot {
 }
 
 const STEP_MS = 2;
+const STEP_NS = nsOf(STEP_MS);
 /** A timer that far away lets the loop read its sockets first. */
 const REREAD_MS = 1;
 
@@ -142,9 +143,9 @@ export class SessionSender {
       if (result.ok) {
         slot.greetings = 0;
         this.parts.onSample(session.target, result.sample);
-        // The timer that is set comes before anything that this makes due.
+        // The timer that is set comes before anything that this makes due. It stays after the last answer too: Node
+        // wakes for a timer that was cleared.
         if (this.running && slot === this.latest) this.probeNext();
-        if (this.isRoundOver()) this.schedule();
         return;
       }
       reason = result.reason;
@@ -161,11 +162,6 @@ export class SessionSender {
     const atOnce = Math.ceil((2 * STEP_MS * this.slots.size) / this.settings.intervalMs);
     if (this.stepNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
     this.schedule();
-  }
-
-  /** Every probe is answered: until the next round there is nothing to wake for. */
-  private isRoundOver(): boolean {
-    return this.waiting.length === 0 && ![...this.slots.values()].some(({ session }) => session.sentNs !== undefined);
   }
 
   private schedule(): void {
@@ -237,7 +233,7 @@ export class SessionSender {
       this.counters.sent += 1;
       slot.session.sent(beforeNs, clock.monotonicNs());
       this.latest = slot;
-      this.stepNs = beforeNs + nsOf(STEP_MS);
+      this.stepNs = beforeNs + STEP_NS;
       return;
     }
   }

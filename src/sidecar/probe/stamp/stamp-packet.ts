@@ -7,11 +7,9 @@
  * clock follows UTC), Z (timestamps are PTP's, RFC 8186), Scale and Multiplier. The error in seconds is
  * Multiplier × 2^(Scale − 32).
  */
-import { createHmac, timingSafeEqual } from "node:crypto";
+import { isSealed, seal } from "./stamp-hmac.js";
 import {
   AUTHENTICATED,
-  HMAC_BYTES,
-  HMAC_OFFSET,
   MAX_PACKET_BYTES,
   UNAUTHENTICATED,
   type ModeLayout,
@@ -48,16 +46,17 @@ export type HmacKey = Uint8Array;
 /** A sender packet of `lengthBytes` (at least the base length), padded with zeros. */
 export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBytes = 0): Buffer {
   const layout = layoutOf(key);
-  const bytes = Buffer.alloc(Math.min(MAX_PACKET_BYTES, Math.max(layout.baseBytes, lengthBytes)));
+  const bytes = zeros(Math.min(MAX_PACKET_BYTES, Math.max(layout.baseBytes, lengthBytes)));
   writeHead(viewOf(bytes), layout.sender, packet);
-  return seal(bytes, key);
+  if (key !== undefined) seal(bytes, key);
+  return bytes;
 }
 
 /** The answer to `received`: its length, and its content beyond the base packet. */
 export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Array, key?: HmacKey): Buffer {
   const { baseBytes, reflector: at } = layoutOf(key);
-  const bytes = Buffer.alloc(Math.max(baseBytes, received.length));
-  bytes.set(received.subarray(baseBytes), baseBytes);
+  const bytes = zeros(Math.max(baseBytes, received.length));
+  if (received.length > baseBytes) bytes.set(received.subarray(baseBytes), baseBytes);
   const view = viewOf(bytes);
   writeHead(view, at, packet);
   view.setBigUint64(at.receiveTimestamp, packet.receiveTimestamp);
@@ -65,29 +64,38 @@ export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Ar
   view.setBigUint64(at.senderTimestamp, packet.senderTimestamp);
   view.setUint16(at.senderError, packet.senderError);
   view.setUint8(at.senderTtl, packet.senderTtl);
-  return seal(bytes, key);
+  if (key !== undefined) seal(bytes, key);
+  return bytes;
 }
 
 export function decodeSenderPacket(bytes: Uint8Array, key?: HmacKey): Decoded<SenderPacket> {
-  const layout = layoutOf(key);
-  return decode(bytes, layout, key, (view) => readHead(view, layout.sender));
+  return decode(bytes, key, (view, { sender }) => readHead(view, sender));
 }
 
 export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded<ReflectorPacket> {
-  const layout = layoutOf(key);
-  const at = layout.reflector;
-  return decode(bytes, layout, key, (view) => ({
-    receiveTimestamp: view.getBigUint64(at.receiveTimestamp),
-    senderSequence: view.getUint32(at.senderSequence),
-    senderTimestamp: view.getBigUint64(at.senderTimestamp),
-    senderError: view.getUint16(at.senderError),
-    senderTtl: view.getUint8(at.senderTtl),
-    ...readHead(view, at), // last: V8 would give each packet a hidden class of its own
-  }));
+  return decode(bytes, key, (view, { reflector: at }) => {
+    const { sequence, timestamp, error, ssid } = readHead(view, at);
+    return {
+      sequence,
+      timestamp,
+      error,
+      ssid,
+      receiveTimestamp: view.getBigUint64(at.receiveTimestamp),
+      senderSequence: view.getUint32(at.senderSequence),
+      senderTimestamp: view.getBigUint64(at.senderTimestamp),
+      senderError: view.getUint16(at.senderError),
+      senderTtl: view.getUint8(at.senderTtl),
+    };
+  });
 }
 
 function layoutOf(key: HmacKey | undefined): ModeLayout {
   return key === undefined ? UNAUTHENTICATED : AUTHENTICATED;
+}
+
+/** From Node's pool: Buffer.alloc asks the system for memory each time. */
+function zeros(length: number): Buffer {
+  return Buffer.allocUnsafe(length).fill(0);
 }
 
 /** Its methods are part of V8. Those of Buffer are JavaScript, which is slow in a thread that wakes once a second. */
@@ -98,15 +106,14 @@ function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
 /** The HMAC is checked before any field is read, as RFC 8762 (4.4) asks. */
 function decode<T extends SenderPacket>(
   bytes: Uint8Array,
-  { baseBytes }: ModeLayout,
   key: HmacKey | undefined,
-  read: (view: DataView) => T,
+  read: (view: DataView, layout: ModeLayout) => T,
 ): Decoded<T> {
-  if (bytes.length < baseBytes) return { ok: false, reason: "short" };
+  const layout = layoutOf(key);
+  if (bytes.length < layout.baseBytes) return { ok: false, reason: "short" };
   if (bytes.length > MAX_PACKET_BYTES) return { ok: false, reason: "long" };
-  const claimed = bytes.subarray(HMAC_OFFSET, HMAC_OFFSET + HMAC_BYTES);
-  if (key !== undefined && !timingSafeEqual(claimed, hmacOf(bytes, key))) return { ok: false, reason: "bad-hmac" };
-  const packet = read(viewOf(bytes));
+  if (key !== undefined && !isSealed(bytes, key)) return { ok: false, reason: "bad-hmac" };
+  const packet = read(viewOf(bytes), layout);
   // RFC 4656 (4.1.2) calls a packet with a Multiplier of 0 corrupt.
   return (packet.error & 0xff) === 0 ? { ok: false, reason: "malformed" } : { ok: true, packet };
 }
@@ -125,13 +132,4 @@ function readHead(view: DataView, at: SenderLayout): SenderPacket {
     error: view.getUint16(at.error),
     ssid: view.getUint16(at.ssid),
   };
-}
-
-function seal(bytes: Buffer, key: HmacKey | undefined): Buffer {
-  if (key !== undefined) bytes.set(hmacOf(bytes, key), HMAC_OFFSET);
-  return bytes;
-}
-
-function hmacOf(bytes: Uint8Array, key: HmacKey): Buffer {
-  return createHmac("sha256", key).update(bytes.subarray(0, HMAC_OFFSET)).digest().subarray(0, HMAC_BYTES);
 }
