@@ -3,7 +3,7 @@ import {
   type JitterState,
   type ProbeSample,
   type ReceivedProbe,
-  stepJitter,
+  jitterAfter,
   summarizeProbes,
 } from "../../src/beacon/quality/statistics.js";
 import type { DirectionModel } from "../harness/network-model.js";
@@ -73,7 +73,7 @@ function truthOf({ samples, truth }: Measured): ReceivedProbe[] {
  */
 function meanJitterUs(probes: readonly ReceivedProbe[]): number {
   let state: JitterState | undefined;
-  const values = probes.map(({ rttUs }) => (state = stepJitter(state, rttUs)).jitterUs ?? 0);
+  const values = probes.map(({ rttUs }) => (state = jitterAfter(state, [rttUs]))?.jitterUs ?? 0);
   return values.reduce((sum, value) => sum + value, 0) / values.length;
 }
 

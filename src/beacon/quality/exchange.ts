@@ -14,7 +14,7 @@
  * show: an answer that the sender denies (it counts as loss against the sender's own link), delay
  * that one end adds, and two ends that agree to lie.
  */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 
 export const CHUNK_PROBES = 16;
 const DOMAIN = "hypercore-ibrl exchange v1";
@@ -103,15 +103,9 @@ export function newestChunks(record: ExchangeRecord | undefined, most: number): 
   return { ...record, firstChunk, chunks: record.chunks.slice((firstChunk - record.firstChunk) * CHUNK_BYTES) };
 }
 
-interface Exchange {
-  sequence: number;
-  sentTimestamp: bigint;
-  answeredTimestamp: bigint;
-}
-
 export class ExchangeLog {
-  private readonly open = new Map<number, Map<number, Exchange>>();
-  /** By index. */
+  /** Both by index. An open chunk has T1 and T3 of each of its sequence numbers. */
+  private readonly open = new Map<number, { bitmap: number; times: bigint[] }>();
   private readonly closed = new Map<number, Uint8Array>();
   private first: number | undefined;
   private nextToClose = 0;
@@ -130,8 +124,12 @@ export class ExchangeLog {
     this.first ??= sequence === 0 ? 0 : index + 1;
     if (index < this.first) return;
     let chunk = this.open.get(index);
-    if (chunk === undefined) this.open.set(index, (chunk = new Map()));
-    if (!chunk.has(sequence)) chunk.set(sequence, { sequence, sentTimestamp, answeredTimestamp });
+    if (chunk === undefined) this.open.set(index, (chunk = { bitmap: 0, times: [] }));
+    const at = sequence % CHUNK_PROBES;
+    if ((chunk.bitmap >> at) & 1) return;
+    chunk.bitmap |= 1 << at;
+    chunk.times[2 * at] = sentTimestamp;
+    chunk.times[2 * at + 1] = answeredTimestamp;
   }
 
   /** The log starts at sequence 0 whatever comes first: true for the sender, who numbers the probes. */
@@ -144,10 +142,10 @@ export class ExchangeLog {
     const end = Math.floor(sequence / CHUNK_PROBES);
     if (end <= this.nextToClose) return;
     this.nextToClose = end;
-    for (const [index, exchanges] of this.open) {
+    for (const [index, { bitmap, times }] of this.open) {
       if (index >= end) continue;
       this.open.delete(index);
-      this.closed.set(index, chunkOf(this.session, index, [...exchanges.values()]));
+      this.closed.set(index, chunkOf(this.session, index, bitmap, times));
     }
     for (const index of this.closed.keys()) if (index < end - this.capacity) this.closed.delete(index);
   }
@@ -164,21 +162,19 @@ export class ExchangeLog {
   }
 }
 
-/** The chunk over `exchanges`, all of which lie in it. Fixed widths, big-endian, in order of sequence. */
-function chunkOf(session: number, index: number, exchanges: readonly Exchange[]): Uint8Array {
-  const sorted = [...exchanges].sort((a, b) => a.sequence - b.sequence);
-  const bitmap = sorted.reduce((bits, { sequence }) => bits | (1 << (sequence % CHUNK_PROBES)), 0);
-  const head = Buffer.alloc(8);
-  head.writeUInt16BE(session & 0xffff, 0);
-  head.writeUInt32BE(index >>> 0, 2);
-  head.writeUInt16BE(bitmap, 6);
-  const hash = createHash("sha256").update(DOMAIN).update(head);
-  for (const exchange of sorted) {
-    const item = Buffer.alloc(20);
-    item.writeUInt32BE(exchange.sequence >>> 0, 0);
-    item.writeBigUInt64BE(BigInt.asUintN(64, exchange.sentTimestamp), 4);
-    item.writeBigUInt64BE(BigInt.asUintN(64, exchange.answeredTimestamp), 12);
-    hash.update(item);
+/** Hashes the domain, a head, and each exchange in order of sequence. Fixed widths, big-endian. */
+function chunkOf(session: number, index: number, bitmap: number, times: readonly bigint[]): Uint8Array {
+  const bytes = Buffer.allocUnsafe(DOMAIN.length + 8 + 20 * bitCount(bitmap));
+  const view = new DataView(bytes.buffer, bytes.byteOffset + bytes.write(DOMAIN));
+  view.setUint16(0, session);
+  view.setUint32(2, index);
+  view.setUint16(6, bitmap);
+  for (let i = 0, at = 8; i < CHUNK_PROBES; i += 1) {
+    if (((bitmap >> i) & 1) === 0) continue;
+    view.setUint32(at, index * CHUNK_PROBES + i);
+    view.setBigUint64(at + 4, times[2 * i] as bigint);
+    view.setBigUint64(at + 12, times[2 * i + 1] as bigint);
+    at += 20;
   }
-  return Buffer.concat([head.subarray(-BITMAP_BYTES), hash.digest()], CHUNK_BYTES);
+  return Uint8Array.of(bitmap >> 8, bitmap, ...hash("sha256", bytes, "buffer").subarray(0, CHUNK_BYTES - BITMAP_BYTES));
 }

@@ -98,7 +98,7 @@ export interface LinkSummary {
 
 /** What the window before leaves for this one, so that nothing falls between two windows. */
 export interface WindowCarry {
-  jitter?: JitterState;
+  jitter?: JitterState | undefined;
   direction?: DirectionAnchor;
 }
 
@@ -115,15 +115,23 @@ export function summarizeProbes(
   bounds: WindowBounds,
   carry: WindowCarry = {},
 ): LinkSummary {
-  const counted = (outcome: ProbeSample["outcome"]): number =>
-    samples.reduce((sum, sample) => sum + (sample.outcome === outcome ? 1 : 0), 0);
-  const measured = samples.filter((sample): sample is ReceivedProbe => sample.outcome === "received");
-  const [discarded, lost] = [counted("discarded"), counted("lost")];
-  const received = measured.length + discarded;
+  const counts = { discarded: 0, lost: 0, late: 0, duplicate: 0 };
+  const rttsUs: number[] = [];
+  let reordered = 0;
+  for (const sample of samples) {
+    if (sample.outcome === "received") rttsUs.push(sample.rttUs);
+    else counts[sample.outcome] += 1;
+    if (sample.outcome !== "lost" && sample.reordered) reordered += 1;
+  }
+  const { discarded, lost } = counts;
+  const received = rttsUs.length + discarded;
   const sent = received + lost;
-  const sorted = Float64Array.from(measured, (probe) => probe.rttUs).sort();
-  const jitter = measured.reduce((state, probe) => stepJitter(state, probe.rttUs), carry.jitter);
-  const direction = lossDirection(samples.flatMap(directionEvidence), bounds.reflector ?? "detect", carry.direction);
+  const sorted = new Float64Array(rttsUs).sort();
+  const jitter = jitterAfter(carry.jitter, rttsUs);
+  const { reflector = "detect" } = bounds;
+  // Of a stateful reflector, answers alone tell nothing.
+  const evidence = lost === 0 && reflector === "stateful" ? [] : samples.flatMap(directionEvidence);
+  const direction = lossDirection(evidence, reflector, carry.direction);
 
   const summary: LinkSummary = {
     startMs: bounds.startMs,
@@ -132,14 +140,14 @@ export function summarizeProbes(
     received,
     lost,
     discarded,
-    late: counted("late"),
-    duplicates: counted("duplicate"),
-    reordered: samples.reduce((sum, sample) => sum + ("reordered" in sample && sample.reordered ? 1 : 0), 0),
-    bursts: lossBursts(samples),
+    late: counts.late,
+    duplicates: counts.duplicate,
+    reordered,
+    bursts: lossBursts(lost === 0 ? [] : samples),
   };
   if (sent > 0) summary.lossRatio = lost / sent;
   if (direction !== undefined) summary.direction = direction;
-  if (jitter?.jitterUs !== undefined && measured.length > 0) summary.jitterUs = jitter.jitterUs;
+  if (jitter?.jitterUs !== undefined && rttsUs.length > 0) summary.jitterUs = jitter.jitterUs;
   const minUs = sorted[0];
   if (minUs !== undefined) {
     const [p50Us, p95Us, p99Us] = [percentile(sorted, 0.5), percentile(sorted, 0.95), percentile(sorted, 0.99)];
@@ -172,7 +180,6 @@ function directionEvidence(sample: ProbeSample): DirectionEvidence[] {
 }
 
 function lossBursts(samples: readonly ProbeSample[]): LossBursts {
-  if (!samples.some(({ outcome }) => outcome === "lost")) return { count: 0, longest: 0, open: 0 };
   const outcomes = samples
     .filter(({ outcome }) => outcome === "received" || outcome === "discarded" || outcome === "lost")
     .sort((a, b) => a.sequence - b.sequence);
@@ -203,14 +210,19 @@ function lossBursts(samples: readonly ProbeSample[]): LossBursts {
 export interface JitterState {
   lastTransitUs: number;
   /** Absent until a second probe was answered. */
-  jitterUs?: number;
+  jitterUs: number | undefined;
 }
 
 const GAIN = 1 / 16;
 
-export function stepJitter(state: JitterState | undefined, transitUs: number): JitterState {
-  if (state === undefined) return { lastTransitUs: transitUs };
-  const jitterUs = state.jitterUs ?? 0;
-  const difference = Math.abs(transitUs - state.lastTransitUs);
-  return { lastTransitUs: transitUs, jitterUs: jitterUs + (difference - jitterUs) * GAIN };
+export function jitterAfter(before: JitterState | undefined, transitsUs: readonly number[]): JitterState | undefined {
+  let { lastTransitUs, jitterUs } = before ?? {};
+  for (const transitUs of transitsUs) {
+    if (lastTransitUs !== undefined) {
+      jitterUs ??= 0;
+      jitterUs += (Math.abs(transitUs - lastTransitUs) - jitterUs) * GAIN;
+    }
+    lastTransitUs = transitUs;
+  }
+  return lastTransitUs === undefined ? undefined : { lastTransitUs, jitterUs };
 }

@@ -3,7 +3,7 @@
  * What leaves the window leaves its jitter and the last answer behind, so that the summary of the
  * rest is the one of an endless series. Times are the sender's Unix milliseconds, passed in.
  */
-import { type LinkSummary, type ProbeSample, stepJitter, summarizeProbes, type WindowCarry } from "./statistics.js";
+import { jitterAfter, type LinkSummary, type ProbeSample, summarizeProbes, type WindowCarry } from "./statistics.js";
 import type { ReflectorMode } from "./direction.js";
 import { isPast } from "../records/record.js";
 
@@ -42,7 +42,7 @@ export class ProbeWindow {
   private drop(count: number): void {
     for (const sample of this.samples.splice(0, count)) {
       if (sample.outcome !== "received" && sample.outcome !== "discarded") continue;
-      if (sample.outcome === "received") this.carry.jitter = stepJitter(this.carry.jitter, sample.rttUs);
+      if (sample.outcome === "received") this.carry.jitter = jitterAfter(this.carry.jitter, [sample.rttUs]);
       this.carry.direction = { sequence: sample.sequence, reflectorSequence: sample.reflectorSequence };
     }
   }
