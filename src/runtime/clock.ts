@@ -1,5 +1,4 @@
 /** The sidecar's clock. Tests inject another one to skip time. */
-import { setTimeout as delay } from "node:timers/promises";
 import { DEFAULT_SKEW_MS } from "../beacon/records/record.js";
 
 export interface Clock {
@@ -14,14 +13,26 @@ export interface Clock {
 export const systemClock: Clock = {
   nowMs: () => Date.now(),
   monoMs: () => performance.now(),
-  sleep: async (ms, signal) => {
-    try {
-      await delay(Math.max(0, ms), undefined, signal === undefined ? {} : { signal });
-    } catch {
-      // aborted: the caller checks its signal
-    }
-  },
+  sleep: (ms, signal) =>
+    new Promise((resolve) => {
+      if (signal?.aborted === true) return resolve();
+      const wake = (): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, Math.max(0, ms));
+      signal?.addEventListener("abort", wake);
+    }),
 };
+
+/** A timer can fire a little before its time, and must not meet the same beat again. */
+const EARLY_MS = 5;
+
+/** From `monoMs` to the next multiple of `periodMs`. */
+export function untilBeat(monoMs: number, periodMs: number): number {
+  return periodMs + EARLY_MS - ((monoMs + EARLY_MS) % periodMs);
+}
 
 /**
  * Tells whether the wall clock was set since it was asked last, or the host was suspended: what was signed or judged by

@@ -2,7 +2,7 @@
 import type { Logger } from "pino";
 import type { Backoff } from "./backoff.js";
 import { childOf } from "./child-signal.js";
-import type { Clock } from "./clock.js";
+import { type Clock, untilBeat } from "./clock.js";
 
 /** Until the signal aborts. */
 export type Loop = (signal: AbortSignal) => Promise<void>;
@@ -37,6 +37,20 @@ export function every(
       await clock.sleep(Math.max(leastMs, typeof pauseMs === "number" ? pauseMs : pauseMs()), signal);
     }
   };
+}
+
+/**
+ * Acts at once, and then at each multiple of the period on the monotonic clock; beats that pass during a turn are left
+ * out. So all loops on a beat wake the process together, which at rest costs far less than one after the other.
+ */
+export function onBeat(
+  clock: Pick<Clock, "monoMs" | "sleep">,
+  periodMs: number | (() => number),
+  act: (signal: AbortSignal) => unknown,
+  options?: LoopOptions,
+): Loop {
+  const pauseMs = () => untilBeat(clock.monoMs(), typeof periodMs === "number" ? periodMs : periodMs());
+  return every(clock, pauseMs, act, options);
 }
 
 /** With `index`, the agent answers when it has something newer, or after `waitMs`. */

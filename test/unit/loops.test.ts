@@ -2,9 +2,11 @@
  * When a loop acts again, what it asks an agent for next, and how it ends. Loops run together: one that fails ends the
  * others, and whoever started them hears of it only then.
  */
+import { getEventListeners } from "node:events";
 import { pino } from "pino";
 import { Backoff } from "../../src/runtime/backoff.js";
-import { every, follow, type Following, type LoopError, runAll } from "../../src/runtime/loops.js";
+import { systemClock } from "../../src/runtime/clock.js";
+import { every, follow, type Following, type LoopError, onBeat, runAll } from "../../src/runtime/loops.js";
 import { VirtualTime } from "../harness/virtual-time.js";
 
 const silent = pino({ level: "silent" });
@@ -37,6 +39,47 @@ test("a loop that has nothing more to do ends alone; a stop ends all, and is no 
   const running = runAll({ price: async () => {}, publisher: untilAborted }, stop.signal, silent);
   setTimeout(() => stop.abort(), 20);
   expect(await running).toBeUndefined();
+});
+
+test("a sleep ends with its signal, and leaves no listener on it", async () => {
+  const stop = new AbortController();
+  await systemClock.sleep(1, stop.signal);
+  expect(getEventListeners(stop.signal, "abort")).toEqual([]);
+  const sleeping = systemClock.sleep(3_600_000, stop.signal);
+  stop.abort();
+  await Promise.all([sleeping, systemClock.sleep(3_600_000, stop.signal)]);
+  expect(getEventListeners(stop.signal, "abort")).toEqual([]);
+});
+
+describe("onBeat", () => {
+  /** When the turns began, in the first half second. Its timers fire `earlyMs` before their time. */
+  async function turns(startMs: number, turnMs: number, earlyMs = 0): Promise<number[]> {
+    const [time, stop] = [new VirtualTime(0), new AbortController()];
+    await time.pass(startMs);
+    const clock = { monoMs: () => time.monoMs(), sleep: (ms: number) => time.sleep(ms - earlyMs, stop.signal) };
+    const beganMs: number[] = [];
+    const running = onBeat(clock, 100, () => {
+      beganMs.push(time.monoMs());
+      return time.sleep(turnMs, stop.signal);
+    })(stop.signal);
+    await time.pass(490 - startMs);
+    stop.abort();
+    await running;
+    return beganMs;
+  }
+
+  test("loops meet, whenever they began and however long their turns take", async () => {
+    expect(await turns(7, 10)).toEqual([7, 100, 200, 300, 400]);
+    expect(await turns(133, 40)).toEqual([133, 200, 300, 400]);
+  });
+
+  test("beats that pass during a turn are left out", async () => {
+    expect(await turns(0, 130)).toEqual([0, 200, 400]);
+  });
+
+  test("a timer that fires early does not make two turns of a beat", async () => {
+    expect(await turns(0, 0, 1)).toEqual([0, 99, 199, 299, 399]);
+  });
 });
 
 describe("every", () => {

@@ -2,7 +2,7 @@
 import { hostname } from "node:os";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Base } from "../../runtime/base.js";
-import { every, type Loops } from "../../runtime/loops.js";
+import { every, type Loops, onBeat } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import type { Agents } from "../agents.js";
 import type { Bandwidth } from "../bandwidth/create.js";
@@ -76,15 +76,12 @@ export function createPublish({
   ports,
   copyFormerKey,
 }: PublishDeps): Publish {
-  const { clock, random, backoff, logger } = base;
+  const { clock, backoff, logger } = base;
   const { consul, nomad, sources } = agents;
-  const { registry, peerRecords, pins, duplicates } = watch;
   const { measureIntervalMs } = settings;
   const reader = new ThisNode({
+    ...base,
     consul,
-    clock,
-    random,
-    logger,
     price,
     nomad,
     hostname: hostname(),
@@ -106,17 +103,12 @@ export function createPublish({
   };
   const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey });
   const publisher = new Publisher({
+    ...base,
+    ...watch,
     consul,
     sources,
-    clock,
-    random,
-    backoff,
     self,
     pin,
-    duplicates,
-    registry,
-    peerRecords,
-    pins,
     reader,
     grpcPort: ports.grpcPort,
     signer: new RecordSigner(self, clock, settings.beaconReputation, proofs.proofOf),
@@ -135,7 +127,7 @@ export function createPublish({
   const rotator = new KeyRotator({
     stateDir: settings.stateDir,
     self,
-    pins,
+    pins: watch.pins,
     pin,
     clock,
     logger,
@@ -143,10 +135,9 @@ export function createPublish({
   });
   const metadata = settings.nomadMetadata
     ? new NodeMetadata({
+        ...base,
         set: nomad.setNodeMeta,
         self,
-        clock,
-        random,
         backoff: backoff(),
         observer: telemetry.nodeMetadata,
       })
@@ -179,7 +170,7 @@ export function createPublish({
     },
     loops: {
       publisher: (until) => publisher.run(until),
-      "key rotation": every(clock, measureIntervalMs, (until) => rotator.look(until)),
+      "key rotation": onBeat(clock, measureIntervalMs, (until) => rotator.look(until)),
       price: (until) => price.run?.(until),
       "node metadata": metadata && every(clock, measureIntervalMs, (until) => metadata.offer(until)),
     },

@@ -9,7 +9,7 @@
 import { RecordError } from "../../beacon/records/fields.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
-import { every } from "../../runtime/loops.js";
+import { onBeat } from "../../runtime/loops.js";
 import type { NodeReader, Readings } from "../measure/reading.js";
 import type { SignedRecords } from "../self.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
@@ -48,10 +48,10 @@ export class Publisher {
 
   /** Until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { clock } = this.deps;
+    const { clock, limits } = this.deps;
     await Promise.all([
-      every(clock, this.#evenly(), (until) => this.publish(until))(signal),
-      every(clock, this.#evenly(), (until) => this.writes.passTtl(until))(signal),
+      onBeat(clock, limits.measureIntervalMs, (until) => this.publish(until))(signal),
+      onBeat(clock, limits.measureIntervalMs, (until) => this.writes.passTtl(until))(signal),
     ]);
     await this.writes.ended();
   }
@@ -70,16 +70,6 @@ export class Publisher {
     else if (self.steppedDown) return;
     // An agent that may not be asked who it is: its last answer still holds.
     if (agent !== undefined || (sources.refused && self.joined)) this.writes.offer(records, signal);
-  }
-
-  /** The pauses between turns that begin evenly spaced. Turns that a suspended process missed are skipped. */
-  #evenly(): () => number {
-    const { clock, limits } = this.deps;
-    let nextMs = clock.monoMs();
-    return () => {
-      nextMs = Math.max(nextMs + limits.measureIntervalMs, clock.monoMs() - limits.measureIntervalMs);
-      return nextMs - clock.monoMs();
-    };
   }
 
   async #askAgent(signal: AbortSignal): Promise<AgentSelf | undefined> {
