@@ -40,6 +40,7 @@ export async function runDaemon<S extends SidecarSettings>(
     settings = settingsOf();
     const { createLogger } = await import("../../runtime/log.js");
     logger = createLogger(settings);
+    (await import("../../runtime/heap.js")).keepHeapSmall();
     await run(settings, logger, stopSignal(logger));
   } catch (error) {
     if (!(error instanceof Error) || !NAMED.has(error.name)) throw error;
