@@ -159,6 +159,17 @@ test("changed settings and peers take effect without a restart", async () => {
   expect([a.crashes, b.crashes]).toEqual([[], []]);
 });
 
+test("the first answer of a peer, and the one after a loss, do not wait for others", async () => {
+  const [a, b] = await pair({ address: "127.0.0.1" });
+  await a.untilCounted("peer", 1);
+  expect(a.samples).toMatchObject([{ sequence: 0 }]);
+  b.prober.setPeers({ targets: [], senders: [] });
+  await a.until(() => a.samples.at(-1)?.outcome === "lost");
+  b.prober.setPeers({ targets: [], senders: [{ id: "peer", address: "127.0.0.1" }] });
+  await a.until(() => a.samples.at(-1)?.outcome !== "lost");
+  expect(a.samples.at(-2)?.outcome).toBe("lost");
+});
+
 test("an address that is taken is named when the prober starts, and nothing is left running", async () => {
   const taken = createSocket("udp4").bind(0, "127.0.0.1");
   await once(taken, "listening");

@@ -55,11 +55,11 @@ export function createProbe({
   self: Self;
   watch: Watch;
 }): Probe {
-  const { metrics, logger, clock } = base;
+  const { logger, clock } = base;
   const { health } = agents.sources;
   const { stateDir, probeIntervalMs: intervalMs, probeWindowMs: windowMs } = settings;
   const isOn = settings.probeBind !== null;
-  const telemetry = new ProbeTelemetry({ metrics, logger, sharesKey: inputs.probeKey !== undefined });
+  const telemetry = new ProbeTelemetry({ ...base, sharesKey: inputs.probeKey !== undefined });
   const keys = loadOrCreateProbeKeys(stateDir);
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");
   const prober = new Prober(
@@ -73,6 +73,7 @@ export function createProbe({
     {
       onSamples: (samples) => telemetry.sampled(samples),
       onReport: ({ reflector, callers }) => {
+        if (port.isPublished) links.judge(); // the report's samples, before the next state is signed
         telemetry.reported(links.headline(), links.linked(), reflector);
         void asked.called(callers);
       },
@@ -128,12 +129,8 @@ export function createProbe({
 }
 
 /** A peer probes us as often as we probe it. Twice that leaves room for its jitter and for a restart. */
-function reflectorSettings({ probeIntervalMs, probeOpenRate }: SidecarSettings) {
-  const answersPerSecond = Math.max(DEFAULT_PROBE_SETTINGS.reflector.answersPerSecond, 2_000 / probeIntervalMs);
-  return {
-    ...DEFAULT_PROBE_SETTINGS.reflector,
-    answersPerSecond,
-    burst: 2 * answersPerSecond,
-    openAnswersPerSecond: probeOpenRate,
-  };
+function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecond }: SidecarSettings) {
+  const { reflector } = DEFAULT_PROBE_SETTINGS;
+  const answersPerSecond = Math.max(reflector.answersPerSecond, 2_000 / probeIntervalMs);
+  return { ...reflector, answersPerSecond, burst: 2 * answersPerSecond, openAnswersPerSecond };
 }

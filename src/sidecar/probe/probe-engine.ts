@@ -6,6 +6,7 @@
 import { isSilent } from "../../beacon/quality/headline.js";
 import type { LinkSummary } from "../../beacon/quality/statistics.js";
 import { ProbeWindow } from "../../beacon/quality/window.js";
+import { untilBeat } from "../../runtime/clock.js";
 import { type AddressFamily, ANY_ADDRESS, familyOf, UdpSocket } from "./stamp/udp-socket.js";
 import { systemTimers, SystemProbeClock } from "./stamp/probe-clock.js";
 import type { ProbeEndpoint, ProbeSettings, ProbeTarget } from "./probe-settings.js";
@@ -14,6 +15,8 @@ import { Reflector } from "./stamp/reflector.js";
 import { SessionSender } from "./stamp/session-sender.js";
 
 const FIRST_REPORT_MS = 1_000;
+/** A report is made just before the beat on which the main thread signs it. Both threads have one monotonic clock. */
+const AHEAD_MS = 20;
 /** A link's window is minutes long, and costly to summarize: once in so many reports. */
 const LINK_REPORTS = 3;
 
@@ -32,12 +35,10 @@ export class ProbeEngine {
   >();
   private readonly sources = new Map<AddressFamily, UdpSocket>();
   private readonly listeners: UdpSocket[] = [];
-  private targets: ProbeTarget[] = [];
   private cancelReport: (() => void) | undefined;
   private running = false;
   /** No peer answered at the last report. */
   private isCutOff = false;
-  private startedMs = 0;
 
   constructor(
     private readonly settings: ProbeSettings,
@@ -60,12 +61,11 @@ export class ProbeEngine {
 
   /** Binds and begins. Rejects, with nothing left open, where an address cannot be bound. */
   async start(peers: ProbePeers): Promise<ProbeEndpoint[]> {
-    await this.listen(this.settings.listen);
+    for (const endpoint of this.settings.listen) await this.listen(endpoint);
     this.running = true;
-    this.startedMs = performance.now();
     await this.setPeers(peers);
     this.sender.start();
-    this.scheduleReport();
+    this.scheduleReport(performance.now());
     return this.listeners.map((socket) => socket.endpoint);
   }
 
@@ -81,8 +81,7 @@ export class ProbeEngine {
   async setPeers({ targets, senders }: ProbePeers): Promise<void> {
     this.reflector.setSenders(senders);
     await this.openSources(targets);
-    this.targets = targets;
-    this.keepWindows();
+    this.keepWindows(targets);
     this.sender.setTargets(targets);
   }
 
@@ -95,13 +94,16 @@ export class ProbeEngine {
     const sessions = new Map(this.sender.sessions().map((session) => [session.target.id, session]));
     const outgoing = [...this.windows].map(([id, windows]) => {
       const exchanges = sessions.get(id)?.exchanges.record();
-      if (windows.ofLink?.rtt === undefined || atMs - windows.ofLink.endMs >= LINK_REPORTS * this.settings.reportMs)
+      if (
+        windows.ofLink?.rtt === undefined ||
+        atMs - windows.ofLink.endMs > (LINK_REPORTS - 0.5) * this.settings.reportMs
+      )
         windows.ofLink = windows.link.summary(atMs);
       return {
         id,
         summary: windows.window.summary(atMs),
         link: windows.ofLink,
-        ...(exchanges === undefined ? {} : { exchanges }),
+        ...(exchanges && { exchanges }),
       };
     });
     const { sender, reflector } = this;
@@ -117,21 +119,19 @@ export class ProbeEngine {
     };
   }
 
-  private async listen(endpoints: readonly ProbeEndpoint[]): Promise<void> {
-    for (const { address, port } of endpoints) {
-      const socket: UdpSocket = await UdpSocket.open({
-        address,
-        port,
-        onMessage: (bytes, from, receivedNs) => {
-          const result = this.reflector.reflect(bytes, from, receivedNs);
-          if (result.ok) socket.send(result.reply, from);
-        },
-      }).catch(async (error: unknown) => {
-        await this.stop();
-        throw error;
-      });
-      this.listeners.push(socket);
-    }
+  private async listen({ address, port }: ProbeEndpoint): Promise<void> {
+    const socket: UdpSocket = await UdpSocket.open({
+      address,
+      port,
+      onMessage: (bytes, from, receivedNs) => {
+        const result = this.reflector.reflect(bytes, from, receivedNs);
+        if (result.ok) socket.send(result.reply, from);
+      },
+    }).catch(async (error: unknown) => {
+      await this.stop();
+      throw error;
+    });
+    this.listeners.push(socket);
   }
 
   /** One sending socket for each family that has a target. */
@@ -148,11 +148,11 @@ export class ProbeEngine {
   }
 
   /** A window belongs to one target as it is now; another address under the same id is another link. */
-  private keepWindows(): void {
+  private keepWindows(targets: readonly ProbeTarget[]): void {
     const before = new Map(this.windows);
     this.windows.clear();
     const { windowMs, linkWindowMs } = this.settings;
-    for (const target of this.targets) {
+    for (const target of targets) {
       const known = before.get(target.id);
       const isSame = known?.target.address === target.address && known.target.port === target.port;
       const windows = isSame ? known : { window: windowOf(target, windowMs), link: windowOf(target, linkWindowMs) };
@@ -173,17 +173,19 @@ export class ProbeEngine {
       delete known.ofLink;
     }
     this.sender.setTargets([]);
-    this.sender.setTargets(this.targets);
+    this.sender.setTargets([...this.windows.values()].map(({ target }) => target));
   }
 
-  private scheduleReport(): void {
-    const ageMs = performance.now() - this.startedMs;
-    this.cancelReport = systemTimers.after(Math.min(this.settings.reportMs, FIRST_REPORT_MS + ageMs / 4), () => {
+  private scheduleReport(startedMs: number): void {
+    const nowMs = performance.now();
+    const soonMs = FIRST_REPORT_MS + (nowMs - startedMs) / 4;
+    const beatMs = untilBeat(nowMs + AHEAD_MS, this.settings.reportMs);
+    this.cancelReport = systemTimers.after(Math.min(beatMs, soonMs), () => {
       this.clock.reanchor();
       const report = this.report();
       this.events.onReport(report);
       this.noticeOutage(report);
-      if (this.running) this.scheduleReport();
+      if (this.running) this.scheduleReport(startedMs);
     });
   }
 }

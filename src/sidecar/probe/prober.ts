@@ -6,6 +6,7 @@
  *                         ▲ └─cannot bind, first time─▶ stopped (start rejects)
  *                         └───backoff─── waiting ◀──died── running
  */
+import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { Backoff } from "../../runtime/backoff.js";
@@ -82,14 +83,13 @@ export class Prober {
     const worker = this.#worker;
     if (worker === undefined) return;
     const deadline = setTimeout(() => void worker.terminate(), STOP_DEADLINE_MS);
-    await new Promise<void>((resolve) => {
-      worker.once("exit", () => resolve());
-      this.#post({ type: "stop" });
-    });
+    this.#post({ type: "stop" });
+    await new Promise((resolve) => worker.once("exit", resolve));
     clearTimeout(deadline);
   }
 
   setPeers(peers: ProbePeers): void {
+    if (isDeepStrictEqual(peers, this.#peers)) return;
     this.#peers = peers;
     this.reach.keep(new Set(peers.targets.map(({ id }) => id)));
     this.#post({ type: "peers", peers });

@@ -1,9 +1,10 @@
 /**
  * The prober's thread: a ProbeEngine behind messages. Waking the main thread costs more than what it gets, so samples
- * wait for up to 2 s. A lost probe does not wait: it may be a node that just died.
+ * wait for the next report. News of whether a peer answers does not wait: a lost probe, the answer after it, and the first.
  */
 import { parentPort, workerData } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
+import { keepHeapSmall } from "../../runtime/heap.js";
 import { ping, type PingOptions } from "./ping.js";
 import { ProbeEngine } from "./probe-engine.js";
 import type { FromWorker, TargetSample, ToWorker, WorkerStart } from "./prober-messages.js";
@@ -13,21 +14,24 @@ const port = parentPort;
 if (port === null) throw new Error("this module runs as a worker");
 const post = (message: FromWorker): void => port.postMessage(message);
 
-const MOST_WAIT_MS = 2_000;
-let batch: TargetSample[] = [];
+const batch: TargetSample[] = [];
+/** Targets whose last probe was lost, since the peers changed. */
+const unanswered = new Set<string>();
 const flush = (): void => {
   if (batch.length > 0) post({ type: "samples", samples: batch.splice(0) });
 };
 
 // A probe that waits for the processor looks like a slow network.
 raiseThreadPriority();
+keepHeapSmall();
 
 const { settings, targets, senders } = workerData as WorkerStart;
 const engine = new ProbeEngine(settings, {
-  onSample: (sample) => {
-    batch.push(sample);
-    const waitedMs = sample.sample.sentAtMs - (batch[0]?.sample.sentAtMs ?? 0);
-    if (sample.sample.outcome === "lost" || waitedMs >= MOST_WAIT_MS) flush();
+  onSample: (of) => {
+    batch.push(of);
+    const { outcome, sequence } = of.sample;
+    if (outcome === "lost") unanswered.add(of.id);
+    if (outcome === "lost" || unanswered.delete(of.id) || sequence === 0) flush();
   },
   onReport: (report) => {
     flush();
@@ -52,7 +56,10 @@ async function pingOne(options: PingOptions): Promise<void> {
 }
 
 async function handle(message: ToWorker): Promise<void> {
-  if (message.type === "peers") return engine.setPeers(message.peers);
+  if (message.type === "peers") {
+    unanswered.clear();
+    return engine.setPeers(message.peers);
+  }
   if (message.type === "ping") return void pingOne(message.options);
   if (message.type === "end-ping") return pinging?.end.abort();
   if (message.type === "pause") {

@@ -26,7 +26,7 @@ interface Heard {
   probes: CountedProbe[];
   answeredAtMs?: number;
   /** When the first probe after the last answer left, and how many were lost since. */
-  unansweredSinceMs?: number;
+  unansweredSinceMs: number;
   unanswered: number;
 }
 
@@ -39,17 +39,15 @@ export class ReachHistory {
   add(samples: readonly TargetSample[]): void {
     for (const { id, sample } of samples) {
       if (sample.outcome === "duplicate") continue; // says nothing new, and anybody on the path can send it again
-      const { probes, ...before } = this.#heard.get(id) ?? { probes: [], unanswered: 0 };
-      const since =
-        sample.outcome === "lost"
-          ? { unansweredSinceMs: sample.sentAtMs, ...before, unanswered: before.unanswered + 1 }
-          : { answeredAtMs: sample.sentAtMs, unanswered: 0 };
+      let heard = this.#heard.get(id);
+      if (heard === undefined) this.#heard.set(id, (heard = { probes: [], unanswered: 0, unansweredSinceMs: 0 }));
+      if (heard.unanswered === 0) heard.unansweredSinceMs = sample.sentAtMs;
+      heard.unanswered = sample.outcome === "lost" ? heard.unanswered + 1 : 0;
+      if (sample.outcome !== "lost") heard.answeredAtMs = sample.sentAtMs;
       if (sample.outcome === "received" || sample.outcome === "discarded" || sample.outcome === "lost") {
-        forgetRestart(probes, sample);
-        probes.push(sample);
-        if (probes.length > KEPT_PROBES) probes.shift();
+        forgetRestart(heard.probes, sample);
+        if (heard.probes.push(sample) > KEPT_PROBES) heard.probes.shift();
       }
-      this.#heard.set(id, { probes, ...since });
     }
   }
 

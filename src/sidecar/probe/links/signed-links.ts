@@ -149,16 +149,17 @@ export class SignedLinks {
    */
   judge(): void {
     const { clock, prober, usualUs } = this.deps;
-    const linksOf = (keys: ReadonlySet<string>) =>
-      [...keys].flatMap((key) => {
+    const { linked, dead } = this.known;
+    const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
+    if (newestMs === this.#judgedMs) return;
+    this.#judgedMs = newestMs;
+    for (const keys of [linked, dead]) {
+      const links = [...keys].flatMap((key) => {
         const peer = this.known.get(key)?.name;
         return peer === undefined ? [] : [{ peer, probes: prober.reach.probes(key), usualUs: usualUs(peer) }];
       });
-    const links = [this.known.linked, this.known.dead].map(linksOf);
-    const newestMs = Math.max(...links.flat().map(({ probes }) => probes.at(-1)?.sentAtMs ?? 0));
-    if (newestMs === this.#judgedMs) return;
-    this.#judgedMs = newestMs;
-    for (const some of links) this.#faults.judge(some, clock.nowMs(), !this.standstill.isLong(clock.monoMs()));
+      this.#faults.judge(links, clock.nowMs(), !this.standstill.isLong(clock.monoMs()));
+    }
   }
 
   /** Notes what came of the peers that are probed now, before others are. Returns the present turn. */
