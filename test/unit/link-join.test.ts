@@ -143,6 +143,14 @@ test("order of arrival, repetition and what comes after closing change nothing",
   expect(log.record()).toEqual(honest);
 });
 
+test("chunks have the bytes that every release computes", () => {
+  const log = new ExchangeLog(7);
+  for (const sequence of [0, 15, 3, 17])
+    log.add(sequence, (0xen << 60n) + BigInt(sequence), (0xfn << 60n) + BigInt(sequence));
+  log.closeBelow(32);
+  expect(Buffer.from(log.record()?.chunks ?? []).toString("hex")).toBe("80097d66332000d2e0a60002424ec99cc7812cfd");
+});
+
 test("a log keeps its newest chunks, and a record can be cut to fewer", () => {
   const log = new ExchangeLog(77, 4);
   for (let sequence = 0; sequence < 3200; sequence += 1) {

@@ -29,7 +29,7 @@ export interface DirectionEvidence {
   sequence: number;
   lost: boolean;
   /** Absent without an answer. */
-  reflectorSequence?: number;
+  reflectorSequence?: number | undefined;
 }
 
 export type ReflectorMode = "stateful" | "stateless" | "detect";
@@ -41,8 +41,6 @@ export function lossDirection(
   anchor?: DirectionAnchor,
 ): LossDirection | undefined {
   if (mode === "stateless") return undefined;
-  if (mode === "stateful" && !evidence.some(({ lost }) => lost))
-    return { forwardLost: 0, backwardLost: 0, undetermined: 0 };
   const probes = mergeBySequence(evidence);
   if (mode === "detect" && !probes.some(differs)) return undefined;
 
@@ -81,12 +79,12 @@ function differs(probe: DirectionEvidence): boolean {
 function mergeBySequence(evidence: readonly DirectionEvidence[]): DirectionEvidence[] {
   const merged = new Map<number, DirectionEvidence>();
   for (const item of evidence) {
-    const known = merged.get(item.sequence);
-    if (known === undefined) merged.set(item.sequence, { ...item });
-    else {
-      known.lost ||= item.lost;
-      if (item.reflectorSequence !== undefined) known.reflectorSequence ??= item.reflectorSequence;
-    }
+    const { sequence, lost, reflectorSequence } = merged.get(item.sequence) ?? item;
+    merged.set(sequence, {
+      sequence,
+      lost: lost || item.lost,
+      reflectorSequence: reflectorSequence ?? item.reflectorSequence,
+    });
   }
   return [...merged.values()].sort((a, b) => a.sequence - b.sequence);
 }

@@ -143,7 +143,7 @@ export function summarizeProbes(
     late: counts.late,
     duplicates: counts.duplicate,
     reordered,
-    bursts: lossBursts(lost === 0 ? [] : samples),
+    bursts: lost === 0 ? { count: 0, longest: 0, open: 0 } : lossBursts(samples, lost),
   };
   if (sent > 0) summary.lossRatio = lost / sent;
   if (direction !== undefined) summary.direction = direction;
@@ -179,24 +179,15 @@ function directionEvidence(sample: ProbeSample): DirectionEvidence[] {
   return [{ sequence, lost: false, reflectorSequence: sample.reflectorSequence }];
 }
 
-function lossBursts(samples: readonly ProbeSample[]): LossBursts {
-  const outcomes = samples
-    .filter(({ outcome }) => outcome === "received" || outcome === "discarded" || outcome === "lost")
-    .sort((a, b) => a.sequence - b.sequence);
-  const lengths: number[] = [];
-  let run = 0;
-  for (const sample of outcomes) {
-    if (sample.outcome === "lost") run += 1;
-    else if (run > 0) {
-      lengths.push(run);
-      run = 0;
-    }
+function lossBursts(samples: readonly ProbeSample[], lost: number): LossBursts {
+  const counted = samples.filter(({ outcome }) => outcome !== "late" && outcome !== "duplicate");
+  let [count, longest, open] = [0, 0, 0];
+  for (const { outcome } of counted.sort((a, b) => a.sequence - b.sequence)) {
+    open = outcome === "lost" ? open + 1 : 0;
+    if (open === 1) count += 1;
+    longest = Math.max(longest, open);
   }
-  if (run > 0) lengths.push(run);
-  const total = lengths.reduce((sum, length) => sum + length, 0);
-  const bursts: LossBursts = { count: lengths.length, longest: Math.max(0, ...lengths), open: run };
-  if (lengths.length > 0) bursts.meanLength = total / lengths.length;
-  return bursts;
+  return { count, longest, open, meanLength: lost / count };
 }
 
 /**

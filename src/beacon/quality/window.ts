@@ -25,8 +25,7 @@ export class ProbeWindow {
   /** Samples in order of arrival. */
   add(sample: ProbeSample): void {
     this.samples.push(sample);
-    const maxSamples = this.settings.maxSamples ?? DEFAULT_MAX_SAMPLES;
-    if (this.samples.length > maxSamples) this.drop(this.samples.length - maxSamples);
+    if (this.samples.length > (this.settings.maxSamples ?? DEFAULT_MAX_SAMPLES)) this.drop(1);
   }
 
   /** Everything sent in the `windowMs` before `nowMs`. */

@@ -83,7 +83,7 @@ export async function ping(
   const engine = new ProbeEngine(settings, { onSample: ({ sample }) => take(sample), onReport: () => {} });
   signal.addEventListener("abort", finish, { once: true });
   try {
-    const target = { id: "", address, port, reflector: "detect" as const, ...(key === undefined ? {} : { key }) };
+    const target = { id: "", address, port, reflector: "detect" as const, ...(key && { key }) };
     await engine.start({ targets: [target], senders: [] });
     onStart(engine);
     if (!signal.aborted) await finished;

@@ -85,7 +85,7 @@ export class Probing {
     const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || answers(peer));
     const members = alive.length > 0 ? alive : known;
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
-    const { linked: before } = peers;
+    const before = peers.linked;
     peers.dead = keysOf(
       known.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
     );

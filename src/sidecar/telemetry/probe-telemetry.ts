@@ -45,21 +45,19 @@ export class ProbeTelemetry {
   /** `headline`: as it is signed; undefined while nothing is probed. */
   reported(headline: Headline | undefined, links: ReturnType<SignedLinks["linked"]>, totals: ReflectorTotals): void {
     const { metrics } = this.deps;
-    metrics.probePeers.set(headline?.peersProbed ?? 0);
-    metrics.probePeersAnswering.set(headline?.peersAnswering ?? 0);
-    metrics.jitter.set(headline?.jitterUs === undefined ? undefined : headline.jitterUs / 1e6);
-    metrics.lossRatio.set(headline?.lossRatio);
+    const { peersProbed = 0, peersAnswering = 0, jitterUs, lossRatio } = headline ?? {};
+    metrics.probePeers.set(peersProbed);
+    metrics.probePeersAnswering.set(peersAnswering);
+    metrics.jitter.set(jitterUs && jitterUs / 1e6);
+    metrics.lossRatio.set(lossRatio);
     this.#countReflected(totals);
-    this.#note(headline?.peersProbed ?? 0, headline?.peersAnswering ?? 0);
+    this.#note(peersProbed, peersAnswering);
     const probed = links.filter(({ measured }) => measured.summary.sent > 0);
     metrics.setLinks(
       probed.map(({ peer, measured: { summary } }) => {
         const { sent, received, rtt, direction } = summary;
         // If nobody can tell where a packet was lost, it counts for both ways.
-        const { forwardLost, backwardLost } = direction ?? {
-          forwardLost: sent - received,
-          backwardLost: sent - received,
-        };
+        const { forwardLost = sent - received, backwardLost = sent - received } = direction ?? {};
         return {
           peer: peer.name,
           lostTo: forwardLost / sent,
@@ -106,7 +104,7 @@ export class ProbeTelemetry {
     for (const [reason, count] of Object.entries(totals.dropped)) {
       metrics.reflectorDropped(reason, Math.max(0, count - (this.#totals.dropped[reason] ?? 0)));
     }
-    this.#totals = { answered: totals.answered, dropped: { ...totals.dropped } };
+    this.#totals = totals;
     if (this.deps.sharesKey !== true || this.#hasOtherKey || !totals.dropped["bad-hmac"]) return;
     this.#hasOtherKey = true;
     this.deps.logger.warn(

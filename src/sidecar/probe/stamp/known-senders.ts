@@ -22,15 +22,14 @@ export class SenderEntry {
   /** By source port from which a packet verified, the least recently used first: strangers would have to guess it. */
   readonly #proved = new Map<number, TokenBucket>();
   /** By source port and session identifier, the least recently used first. */
-  private readonly sessions = new Map<string, ReflectorSession>();
+  private readonly sessions = new Map<number, ReflectorSession>();
 
   constructor(
     readonly sender: KnownSender,
     private readonly settings: ReflectorSettings,
   ) {
-    const { answersPerSecond, burst } = settings;
-    this.answers = new TokenBucket(answersPerSecond, burst);
-    this.#unproved = this.#checks();
+    this.answers = this.#budget(1);
+    this.#unproved = this.#budget(CHECKS_PER_ANSWER);
   }
 
   /** When its last probe was answered, on the monotonic clock. */
@@ -47,30 +46,27 @@ export class SenderEntry {
 
   /** A packet from there verified. */
   prove(sourcePort: number): void {
-    const checks = this.#proved.get(sourcePort) ?? this.#checks();
-    this.#proved.delete(sourcePort);
-    this.#proved.set(sourcePort, checks);
-    for (const oldest of this.#proved.keys()) {
-      if (this.#proved.size <= this.settings.sessionsPerPeer) break;
-      this.#proved.delete(oldest);
-    }
+    this.#use(this.#proved, sourcePort, () => this.#budget(CHECKS_PER_ANSWER));
   }
 
-  #checks(): TokenBucket {
+  #budget(perAnswer: number): TokenBucket {
     const { answersPerSecond, burst } = this.settings;
-    return new TokenBucket(answersPerSecond * CHECKS_PER_ANSWER, burst * CHECKS_PER_ANSWER);
+    return new TokenBucket(answersPerSecond * perAnswer, burst * perAnswer);
   }
 
   session(sourcePort: number, ssid: number): ReflectorSession {
-    const name = `${sourcePort}/${ssid}`;
-    const session = this.sessions.get(name) ?? new ReflectorSession(ssid);
-    this.sessions.delete(name);
-    this.sessions.set(name, session);
-    for (const oldest of this.sessions.keys()) {
-      if (this.sessions.size <= this.settings.sessionsPerPeer) break;
-      this.sessions.delete(oldest);
-    }
-    return session;
+    return this.#use(this.sessions, sourcePort * 2 ** 16 + ssid, () => new ReflectorSession(ssid));
+  }
+
+  /** Makes the entry the most recently used one, and forgets the least recently used one if there are too many. */
+  #use<T>(entries: Map<number, T>, key: number, make: () => T): T {
+    const known = entries.get(key);
+    if (known !== undefined && entries.size === 1) return known;
+    const entry = known ?? make();
+    entries.delete(key);
+    entries.set(key, entry);
+    for (const oldest of entries.keys()) if (entries.size > this.settings.sessionsPerPeer) entries.delete(oldest);
+    return entry;
   }
 
   /**
@@ -112,7 +108,7 @@ export class KnownSenders {
     const entries = this.byAddress.get(address) ?? [];
     return entries.length < 2
       ? entries
-      : [...entries].sort((a, b) => Number(b.isProved(port)) - Number(a.isProved(port)));
+      : entries.toSorted((a, b) => Number(b.isProved(port)) - Number(a.isProved(port)));
   }
 
   entries(): SenderEntry[] {

@@ -12,13 +12,7 @@ import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "./ntp-time.js";
 import type { ProbeTarget } from "../probe-settings.js";
-import {
-  CLOCK_ERROR,
-  decodeReflectorPacket,
-  encodeSenderPacket,
-  type PacketFault,
-  type ReflectorPacket,
-} from "./stamp-packet.js";
+import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket, type PacketFault } from "./stamp-packet.js";
 
 /** How many probes back an answer is still recognised as late or duplicate. */
 const REMEMBERED_PROBES = 64;
@@ -68,9 +62,8 @@ export class PeerSession {
   /** The next packet; to be sent at once and followed by `sent`. None while a probe is in flight. */
   nextPacket(unixNs: bigint): Buffer | undefined {
     if (this.inFlight !== undefined) return undefined;
-    const sequence = this.nextSequence;
+    const sequence = this.nextSequence++;
     const timestamp = ntpFromUnixNs(unixNs);
-    this.nextSequence += 1;
     const sentAtMs = Number(unixNs / 1_000_000n);
     this.inFlight = {
       sequence,
@@ -113,8 +106,10 @@ export class PeerSession {
     const { packet } = decoded;
     const { senderSequence: sequence, sequence: reflectorSequence } = packet;
     const probe = this.probes[sequence % REMEMBERED_PROBES];
+    // A reflector older than RFC 8972 returns 0 for the session identifier.
+    const isOurs = packet.ssid === this.ssid || packet.ssid === 0;
     // T1 comes back as it was sent, which a blind forger would have to guess.
-    if (probe?.sequence !== sequence || probe.timestamp !== packet.senderTimestamp || !this.isOurs(packet)) {
+    if (probe?.sequence !== sequence || probe.timestamp !== packet.senderTimestamp || !isOurs) {
       return { ok: false, reason: "unmatched" };
     }
     const { sentAtMs, state } = probe;
@@ -139,11 +134,6 @@ export class PeerSession {
     if (stalled || probe.interrupted || rttNs < 0n) return untimed("discarded");
     const rttUs = Number(rttNs) / 1000;
     return { ok: true, sample: { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered } };
-  }
-
-  /** A reflector older than RFC 8972 returns 0 for the session identifier. */
-  private isOurs(packet: ReflectorPacket): boolean {
-    return packet.ssid === this.ssid || packet.ssid === 0;
   }
 
   private settle(probe: SentProbe): void {

@@ -10,7 +10,7 @@
  * of a received packet cannot be read in Node, so Session-Sender TTL is 0 (RFC 8762 wants a copy).
  */
 import type { ExchangeRecord } from "../../../beacon/quality/exchange.js";
-import { KnownSenders, type SenderEntry } from "./known-senders.js";
+import { KnownSenders } from "./known-senders.js";
 import { ntpFromUnixNs } from "./ntp-time.js";
 import type { ProbeClock } from "./probe-clock.js";
 import type { KnownSender, ProbeEndpoint, ReflectorSettings } from "../probe-settings.js";
@@ -53,14 +53,15 @@ export class Reflector {
   /** Addresses from which unknown senders probed. The owner empties it. */
   readonly callers = new Set<string>();
   private readonly known: KnownSenders;
-  private readonly open: TokenBucket | undefined;
+  private readonly open?: TokenBucket;
 
   constructor(
     settings: ReflectorSettings,
     private readonly clock: ProbeClock,
   ) {
     this.known = new KnownSenders(settings);
-    this.open = openBucket(settings);
+    const rate = settings.openAnswersPerSecond;
+    if (rate > 0) this.open = new TokenBucket(rate, rate);
   }
 
   setSenders(senders: readonly KnownSender[]): void {
@@ -69,11 +70,12 @@ export class Reflector {
 
   /** Of peers that probe this node now. */
   incoming(): IncomingSession[] {
+    const nowNs = this.clock.monotonicNs();
     return this.known.entries().flatMap((entry) => {
-      const session = entry.currentSession(this.clock.monotonicNs());
-      if (session === undefined || this.clock.monotonicNs() - entry.answeredNs > FORGET_AFTER_NS) return [];
+      const session = entry.currentSession(nowNs);
+      if (session === undefined || nowNs - entry.answeredNs > FORGET_AFTER_NS) return [];
       const exchanges = session.exchanges.record();
-      return [{ id: entry.sender.id, ...session.counters, ...(exchanges === undefined ? {} : { exchanges }) }];
+      return [{ id: entry.sender.id, ...session.counters, ...(exchanges && { exchanges }) }];
     });
   }
 
@@ -96,37 +98,30 @@ export class Reflector {
       if (this.callers.size < MOST_CALLERS) this.callers.add(from.address);
       return this.answerUnknown(bytes, receivedNs);
     }
+    const receivedMs = Number(receivedNs) / 1e6;
     let reason: DropReason = "unknown-peer";
     for (const entry of entries) {
       const { key } = entry.sender;
-      if (key !== undefined && !entry.mayCheck(from.port, Number(receivedNs) / 1e6)) {
+      if (key !== undefined && !entry.mayCheck(from.port, receivedMs)) {
         reason = "rate";
         continue;
       }
       const decoded = decodeSenderPacket(bytes, key);
-      if (decoded.ok) return this.answerKnown(entry, decoded.packet, bytes, from, receivedNs);
-      reason = decoded.reason;
+      if (!decoded.ok) {
+        reason = decoded.reason;
+        continue;
+      }
+      const { packet } = decoded;
+      const session = entry.session(from.port, packet.ssid);
+      if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
+      if (key !== undefined) entry.prove(from.port);
+      if (!entry.answers.tryTake(receivedMs)) return { ok: false, reason: "rate" };
+      entry.answeredNs = session.answeredNs = receivedNs;
+      const { reply, timestamp } = this.encode(packet, session.accept(packet.sequence), bytes, receivedNs, key);
+      session.answered(packet.sequence, packet.timestamp, timestamp);
+      return { ok: true, reply };
     }
     return { ok: false, reason };
-  }
-
-  private answerKnown(
-    entry: SenderEntry,
-    packet: SenderPacket,
-    bytes: Uint8Array,
-    from: ProbeEndpoint,
-    receivedNs: bigint,
-  ): Reflection {
-    const { key } = entry.sender;
-    const session = entry.session(from.port, packet.ssid);
-    if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
-    if (key !== undefined) entry.prove(from.port);
-    if (!entry.answers.tryTake(Number(receivedNs) / 1e6)) return { ok: false, reason: "rate" };
-    const sequence = session.accept(packet.sequence);
-    entry.answeredNs = session.answeredNs = receivedNs;
-    const { reply, timestamp } = this.encode(packet, sequence, bytes, receivedNs, key);
-    session.answered(packet.sequence, packet.timestamp, timestamp);
-    return { ok: true, reply };
   }
 
   private answerUnknown(bytes: Uint8Array, receivedNs: bigint): Reflection {
@@ -163,9 +158,4 @@ export class Reflector {
     );
     return { reply, timestamp };
   }
-}
-
-function openBucket(settings: ReflectorSettings): TokenBucket | undefined {
-  const rate = settings.openAnswersPerSecond;
-  return rate > 0 ? new TokenBucket(rate, rate) : undefined;
 }

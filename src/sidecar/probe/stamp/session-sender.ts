@@ -52,7 +52,6 @@ interface Slot {
 }
 
 const STEP_MS = 2;
-const STEP_NS = nsOf(STEP_MS);
 /** A timer that far away lets the loop read its sockets first. */
 const REREAD_MS = 1;
 
@@ -90,7 +89,6 @@ export class SessionSender {
   stop(): void {
     this.running = false;
     this.cancelWake?.();
-    this.cancelWake = undefined;
   }
 
   /**
@@ -109,16 +107,12 @@ export class SessionSender {
       const address = canonicalAddress(target.address);
       if (address === undefined) continue;
       const known = before.get(target.id);
-      const slot =
-        known !== undefined && isDeepStrictEqual(known.session.target, target)
-          ? known
-          : {
-              session: new PeerSession(target, this.freshSsid(), this.settings.packetBytes),
-              address,
-              overdue: false,
-              greetings: this.settings.greetingProbes,
-            };
-      this.slots.set(target.id, slot);
+      const isSame = known !== undefined && isDeepStrictEqual(known.session.target, target);
+      const { greetingProbes: greetings } = this.settings;
+      this.slots.set(
+        target.id,
+        isSame ? known : { session: this.newSession(target), address, overdue: false, greetings },
+      );
     }
     if (this.running) this.wake();
   }
@@ -188,17 +182,16 @@ export class SessionSender {
     const { session } = slot;
     const { sentNs } = session;
     const overdue = sentNs !== undefined && nowNs - sentNs >= nsOf(this.settings.timeoutMs);
-    if (overdue && slot.overdue && slot.greetings > 0) {
+    const isLost = overdue && slot.overdue;
+    slot.overdue = overdue && !isLost;
+    if (!isLost) return;
+    if (slot.greetings > 0) {
       // The peer may not know this node yet. Its first answer begins the session.
-      Object.assign(slot, {
-        session: new PeerSession(session.target, this.freshSsid(), this.settings.packetBytes),
-        overdue: false,
-        greetings: slot.greetings - 1,
-      });
+      slot.session = this.newSession(session.target);
+      slot.greetings -= 1;
       return;
     }
-    const sample = overdue && slot.overdue ? session.timeout() : undefined;
-    slot.overdue = overdue && sample === undefined;
+    const sample = session.timeout();
     if (sample !== undefined) this.parts.onSample(session.target, sample);
   }
 
@@ -233,17 +226,17 @@ export class SessionSender {
       this.counters.sent += 1;
       slot.session.sent(beforeNs, clock.monotonicNs());
       this.latest = slot;
-      this.stepNs = beforeNs + STEP_NS;
+      this.stepNs = beforeNs + nsOf(STEP_MS);
       return;
     }
   }
 
-  private freshSsid(): number {
+  private newSession(target: ProbeTarget): PeerSession {
     const taken = new Set(this.sessions().map((session) => session.ssid));
     let ssid: number;
     do ssid = 1 + Math.floor(this.parts.random() * 65_535);
     while (taken.has(ssid));
-    return ssid;
+    return new PeerSession(target, ssid, this.settings.packetBytes);
   }
 }
 

@@ -11,10 +11,12 @@ const DIGEST_BYTES = 32;
 const INNER = new Uint8Array(BLOCK_BYTES + HMAC_OFFSET);
 const OUTER = new Uint8Array(BLOCK_BYTES + DIGEST_BYTES);
 
-/** Writes it into the packet. */
-export function seal(packet: Uint8Array, key: Uint8Array): void {
+/** Writes it into the packet, if there is a key. */
+export function seal<P extends Uint8Array>(packet: P, key?: Uint8Array): P {
+  if (key === undefined) return packet;
   const hmac = hmacOf(packet, key);
   for (let i = 0; i < HMAC_BYTES; i += 1) packet[HMAC_OFFSET + i] = hmac.charCodeAt(i);
+  return packet;
 }
 
 /** Takes as long wherever it differs. */

@@ -48,8 +48,7 @@ export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBy
   const layout = layoutOf(key);
   const bytes = zeros(Math.min(MAX_PACKET_BYTES, Math.max(layout.baseBytes, lengthBytes)));
   writeHead(viewOf(bytes), layout.sender, packet);
-  if (key !== undefined) seal(bytes, key);
-  return bytes;
+  return seal(bytes, key);
 }
 
 /** The answer to `received`: its length, and its content beyond the base packet. */
@@ -64,8 +63,7 @@ export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Ar
   view.setBigUint64(at.senderTimestamp, packet.senderTimestamp);
   view.setUint16(at.senderError, packet.senderError);
   view.setUint8(at.senderTtl, packet.senderTtl);
-  if (key !== undefined) seal(bytes, key);
-  return bytes;
+  return seal(bytes, key);
 }
 
 export function decodeSenderPacket(bytes: Uint8Array, key?: HmacKey): Decoded<SenderPacket> {

@@ -2,7 +2,8 @@
  * A UDP socket for probing. Sends go to the kernel in the same turn: Node resolves even a numeric
  * address through a later callback, which would sit inside the measured time, so look-up is replaced.
  */
-import { createSocket, type RemoteInfo, type Socket } from "node:dgram";
+import { createSocket, type Socket } from "node:dgram";
+import { once } from "node:events";
 import type { ProbeEndpoint } from "../probe-settings.js";
 import { isIP, SocketAddress } from "node:net";
 
@@ -14,15 +15,15 @@ export interface UdpSocketOptions {
   address: string;
   /** 0: the kernel chooses. */
   port: number;
-  onMessage(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): void;
+  onMessage: (bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint) => void;
 }
 
 export class UdpSocket {
   private constructor(private readonly socket: Socket) {}
 
   /** Rejects with the system's error (EADDRINUSE, EACCES, EADDRNOTAVAIL) when it cannot bind. */
-  static async open(options: UdpSocketOptions): Promise<UdpSocket> {
-    const family = familyOf(options.address);
+  static async open({ address, port, onMessage }: UdpSocketOptions): Promise<UdpSocket> {
+    const family = familyOf(address);
     if (family === undefined) throw new TypeError("a numeric address is needed");
     const socket = createSocket({
       type: family === "ipv4" ? "udp4" : "udp6",
@@ -30,17 +31,10 @@ export class UdpSocket {
       lookup: (host, _options, done) => done(null, host, family === "ipv4" ? 4 : 6),
     });
     // Registered before binding, so that the first thing done for any packet is to read the clock.
-    socket.on("message", (bytes: Buffer, from: RemoteInfo) => {
-      const receivedNs = process.hrtime.bigint();
-      options.onMessage(bytes, from, receivedNs);
-    });
-    await new Promise<void>((resolve, reject) => {
-      socket.once("error", reject);
-      socket.bind({ address: options.address, port: options.port, exclusive: true }, () => {
-        socket.off("error", reject);
-        resolve();
-      });
-    }).catch((error: unknown) => {
+    socket.on("message", (bytes, from) => onMessage(bytes, from, process.hrtime.bigint()));
+    const listening = once(socket, "listening");
+    socket.bind({ address, port, exclusive: true });
+    await listening.catch((error: unknown) => {
       socket.close();
       throw error;
     });
@@ -63,14 +57,13 @@ export class UdpSocket {
     }
   }
 
-  async close(): Promise<void> {
-    await new Promise<void>((resolve) => this.socket.close(() => resolve()));
+  close(): Promise<void> {
+    return new Promise((resolve) => this.socket.close(resolve));
   }
 }
 
 export const ANY_ADDRESS: Record<AddressFamily, string> = { ipv4: "0.0.0.0", ipv6: "::" };
 
-/** One spelling for each numeric address, the kernel's, so that addresses can be compared as text. */
 export type AddressFamily = "ipv4" | "ipv6";
 
 /** Absent for anything that is not a numeric address: names are the owner's to resolve. */
@@ -80,7 +73,7 @@ export function familyOf(address: string): AddressFamily | undefined {
   return version === 4 ? "ipv4" : "ipv6";
 }
 
-/** `0:0::1` becomes `::1`; the zone of a link-local address stays. */
+/** The kernel's spelling, to compare as text: `0:0::1` becomes `::1`. The zone of a link-local address stays. */
 export function canonicalAddress(address: string): string | undefined {
   const family = familyOf(address);
   if (family === undefined) return undefined;
