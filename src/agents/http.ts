@@ -133,8 +133,8 @@ export class AgentHttp {
     const proxy = secure ? undefined : address.proxy;
     const target = proxy === undefined ? "" : displayAddress({ ...address, pathPrefix: "" });
     return request({
-      ...(proxy ?? (socketPath === null ? { host, port } : { socketPath })),
       protocol: secure ? "https:" : "http:",
+      ...(proxy ?? (socketPath === null ? { host, port } : { socketPath })),
       agent: this.#connections,
       method,
       path: `${target}${pathPrefix}${path}${search === "" ? "" : `?${search}`}`,

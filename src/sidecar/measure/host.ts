@@ -47,14 +47,11 @@ async function opensReadWrite(path: string): Promise<boolean> {
 
 function accepts(socketPath: string, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
-    const socket = createConnection({ path: socketPath });
-    const settle = (answer: boolean): void => {
-      clearTimeout(timer);
+    const socket = createConnection({ path: socketPath, timeout: timeoutMs });
+    const settle = (answer: boolean) => (): void => {
       socket.destroy();
       resolve(answer);
     };
-    const timer = setTimeout(() => settle(false), timeoutMs);
-    socket.once("connect", () => settle(true));
-    socket.on("error", () => settle(false));
+    socket.on("connect", settle(true)).on("error", settle(false)).on("timeout", settle(false));
   });
 }

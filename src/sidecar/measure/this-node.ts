@@ -71,7 +71,7 @@ export class ThisNode implements NodeReader {
   }
 
   async #read(self: AgentSelf | undefined, signal: AbortSignal): Promise<Readings> {
-    const { price, hostname, extraCapabilities } = this.deps;
+    const { price, hostname, extraCapabilities, logger } = this.deps;
     const identity = self === undefined ? { hostname } : { hostname, consulNode: self.nodeName };
     const [distance, local, host, serfQueues] = await Promise.all([
       this.#readDistance(self, signal),
@@ -89,12 +89,15 @@ export class ThisNode implements NodeReader {
         ? unmeasured("consul-absent")
         : await this.deps.uplink.used(self.address, promised.value ?? new Map(), signal);
     const detected = capabilitiesOf(local.node, host, extraCapabilities);
-    this.#log("coordinate", distance);
-    this.#log("queue depth", queue);
-    this.#log("workloads", workloads);
-    this.#log("price", microUsd);
-    this.#log("bandwidth in use", usedKbit);
-    this.deps.logger.debug({ ...detected, nomad: local.node.reason ?? "answers" }, "reading of capabilities");
+    const all = {
+      coordinate: distance,
+      "queue depth": queue,
+      workloads,
+      price: microUsd,
+      "bandwidth in use": usedKbit,
+    };
+    for (const [reading, found] of Object.entries(all)) logger.debug({ reading, ...found }, "reading");
+    logger.debug({ nomad: local.node.reason ?? "answers", ...detected }, "reading of capabilities");
     return withoutUnknown({
       capabilities: detected.names,
       ...this.#network(distance.value),
@@ -170,10 +173,6 @@ export class ThisNode implements NodeReader {
       this.#host = { value: await readHost(hostPaths), atMs: clock.monoMs() };
     }
     return this.#host.value;
-  }
-
-  #log(reading: string, { value, ...why }: Reading<unknown>): void {
-    this.deps.logger.debug({ reading, value, ...why }, "reading");
   }
 }
 

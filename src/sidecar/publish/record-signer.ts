@@ -3,9 +3,10 @@
  * is verified at once as any reader does it, so that nothing is published that readers reject.
  */
 import { BEACON, verifyRecord, type Purpose, signRecord, STATE, type Verified } from "../../beacon/records/envelope.js";
-import type { NodeState, ProofReference, RecordHeader, Workload } from "../../beacon/records/record.js";
+import type { NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
 import { withBatches } from "../../beacon/records/consul-documents.js";
 import { batchesOf, batchNames } from "../../beacon/records/workload-codec.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import type { Readings } from "../measure/reading.js";
@@ -39,17 +40,18 @@ export class RecordSigner {
       issuedAtMs: this.clock.nowMs(),
       validityMs,
     };
-    const state: NodeState = { ...header, nodeId: who.nodeId, address: who.address, ...links };
-    if (coordinate !== undefined) state.coordinate = coordinate;
-    if (zone !== undefined) state.zone = zone;
-    if (nomadNodeId !== undefined) state.nomadNodeId = nomadNodeId;
-    const proved = workloads?.map((workload) => this.#proved(workload));
+    const { nodeId, address } = who;
+    const state: NodeState = withoutUnknown({ nodeId, address, coordinate, zone, nomadNodeId, ...header, ...links });
+    const proved = workloads?.map((workload) => {
+      const proof = this.proofOf(workload.id);
+      return proof === undefined ? workload : { ...workload, proof };
+    });
     const batches = batchesOf(proved ?? []);
     const names = batchNames(batches, proved?.length ?? 0);
     if (names !== undefined) state.batches = names;
     else if (proved !== undefined) state.workloads = proved;
     return {
-      beacon: this.#signOne(BEACON, { ...header, ...headline, declaredReputation: this.declaredReputation }),
+      beacon: this.#signOne(BEACON, { declaredReputation: this.declaredReputation, ...header, ...headline }),
       state: this.#withWorkloads(this.#signOne(STATE, state), batches),
     };
   }
@@ -59,11 +61,6 @@ export class RecordSigner {
     if (!whole.ok)
       throw new Error(`this node's signed state does not fit its workloads: ${whole.reason}: ${whole.detail}`);
     return whole.verified;
-  }
-
-  #proved(workload: Workload): Workload {
-    const proof = this.proofOf(workload.id);
-    return proof === undefined ? workload : { ...workload, proof };
   }
 
   #signOne<R extends RecordHeader>(purpose: Purpose<R>, record: R): Verified<R> {

@@ -41,18 +41,13 @@ export class Registration {
         id: CHECK_ID,
         name: "IBRL sidecar",
         notes: "The sidecar passes this check while it runs.",
-        ttlMs: this.ttlMs,
+        ttlMs: 3 * this.measureIntervalMs, // one lost beat and one slow one do not flap the check
         deregisterAfterMs: DEREGISTER_AFTER_MS,
       },
     };
     await this.consul.registerService(service, { signal });
     this.#sealed = service.meta[META_SEALED];
     await this.consul.passTtl(CHECK_ID, { signal });
-  }
-
-  /** Three beats: one lost beat and one slow one do not flap the check. */
-  get ttlMs(): number {
-    return 3 * this.measureIntervalMs;
   }
 
   /** False when the agent does not know the check: it restarted empty, or somebody removed the service. */

@@ -15,7 +15,6 @@ export class ThrottledWriter<R> {
   #last: R | undefined;
   #dueAtMs = 0;
   #notBeforeMs = 0;
-  #failing = false;
 
   constructor(
     private readonly deps: {
@@ -56,13 +55,10 @@ export class ThrottledWriter<R> {
     try {
       await write(why);
     } catch (error) {
-      this.#failing = true;
       this.#notBeforeMs = this.deps.monoMs() + this.deps.backoff.next(); // from here: the try itself may have taken its deadline
       throw error;
     }
-    if (this.#failing) this.deps.backoff.reset();
-    this.#failing = false;
-    this.#notBeforeMs = 0;
+    this.deps.backoff.reset();
     this.#last = record;
     // Counted from the write's end, since Consul holds a write until there is a leader. Up to a tenth later, so that
     // nodes that started together drift apart and the rate stays below its bound.
