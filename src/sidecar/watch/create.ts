@@ -14,7 +14,7 @@ import { PinStore } from "../../beacon/trust/pins.js";
 import { Registry, TRUST_STATES, type TrustState } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import type { Base } from "../../runtime/base.js";
-import { every, type Loops } from "../../runtime/loops.js";
+import { type Loops, onBeat } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import type { Agents } from "../agents.js";
 import type { Comparisons } from "../comparisons.js";
@@ -257,12 +257,12 @@ export function createWatch({
       },
     },
     loops: {
-      sources: every(
+      sources: onBeat(
         clock,
         () => sources.pauseMs,
         (until) => sources.look(until),
       ),
-      "own place": every(clock, settings.measureIntervalMs, (until) => ownPlace.look(until), {
+      "own place": onBeat(clock, settings.measureIntervalMs, (until) => ownPlace.look(until), {
         ended: sources.health("consul own record").ended,
       }),
       watcher: (until) =>
@@ -274,7 +274,7 @@ export function createWatch({
           hasAudience = false;
         }, until),
       events: (until) => joined(until).then(() => events(until)),
-      sweep: every(clock, () => (hasAudience ? SWEEP_MS : SWEEP_UNWATCHED_MS), sweep),
+      sweep: onBeat(clock, () => (hasAudience ? SWEEP_MS : SWEEP_UNWATCHED_MS), sweep),
       "allow-list": lists.hasOperator ? (until) => joined(until).then(() => allowList.run(until)) : undefined,
     },
   };
