@@ -15,7 +15,7 @@ export function keepHeapSmall(): void {
     if (process.memoryUsage().heapUsed > MOST_BYTES) return;
     // Only for a moment: V8 refuses code that was compiled with other flags, and kept on disk.
     setFlagsFromString("--expose-gc");
-    runInNewContext("globalThis.gc?.()");
+    runInNewContext("gc()");
     setFlagsFromString("--no-expose-gc");
   }, EVERY_MS).unref();
 }

@@ -4,7 +4,6 @@
  */
 import { parentPort, workerData } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
-import { keepHeapSmall } from "../../runtime/heap.js";
 import { ping, type PingOptions } from "./ping.js";
 import { ProbeEngine } from "./probe-engine.js";
 import type { FromWorker, TargetSample, ToWorker, WorkerStart } from "./prober-messages.js";
@@ -23,7 +22,6 @@ const flush = (): void => {
 
 // A probe that waits for the processor looks like a slow network.
 raiseThreadPriority();
-keepHeapSmall();
 
 const { settings, targets, senders } = workerData as WorkerStart;
 const engine = new ProbeEngine(settings, {
