@@ -6,7 +6,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
 const EVERY_MS = 600_000;
-/** The thread stands still for about a millisecond for each MB. V8's own collections do not stop it for so long. */
+/** The thread stands still meanwhile. A larger heap is left to V8, which collects in steps. */
 const MOST_BYTES = 64e6;
 
 /** Until the thread ends, which this does not delay. */
@@ -15,7 +15,7 @@ export function keepHeapSmall(): void {
     if (process.memoryUsage().heapUsed > MOST_BYTES) return;
     // Only for a moment: V8 refuses code that was compiled with other flags, and kept on disk.
     setFlagsFromString("--expose-gc");
-    runInNewContext("gc()");
+    runInNewContext("globalThis.gc?.()");
     setFlagsFromString("--no-expose-gc");
   }, EVERY_MS).unref();
 }
