@@ -170,6 +170,16 @@ test("the first answer of a peer, and the one after a loss, do not wait for othe
   expect(a.samples.at(-2)?.outcome).toBe("lost");
 });
 
+test("a peer that is probed no more is forgotten, also if its last samples came later", async () => {
+  const [a] = await pair({ address: "127.0.0.1" });
+  await a.untilCounted("peer", 10);
+  a.prober.setPeers({ targets: [], senders: [] });
+  await a.until(() => a.lastReport?.outgoing.length === 0);
+  a.prober.reach.add([{ id: "peer", sample: { outcome: "lost", sequence: 99, sentAtMs: 1 } }]);
+  a.prober.setPeers({ targets: [], senders: [] });
+  expect(a.prober.reach.list().size).toBe(0);
+});
+
 test("an address that is taken is named when the prober starts, and nothing is left running", async () => {
   const taken = createSocket("udp4").bind(0, "127.0.0.1");
   await once(taken, "listening");

@@ -89,9 +89,10 @@ export class Prober {
   }
 
   setPeers(peers: ProbePeers): void {
+    // Each time: the last samples of a target come after it was left out.
+    this.reach.keep(new Set(peers.targets.map(({ id }) => id)));
     if (isDeepStrictEqual(peers, this.#peers)) return;
     this.#peers = peers;
-    this.reach.keep(new Set(peers.targets.map(({ id }) => id)));
     this.#post({ type: "peers", peers });
   }
 
