@@ -12,13 +12,7 @@ import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "./ntp-time.js";
 import type { ProbeTarget } from "../probe-settings.js";
-import {
-  CLOCK_ERROR,
-  decodeReflectorPacket,
-  encodeSenderPacket,
-  type PacketFault,
-  type ReflectorPacket,
-} from "./stamp-packet.js";
+import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket, type PacketFault } from "./stamp-packet.js";
 
 /** How many probes back an answer is still recognised as late or duplicate. */
 const REMEMBERED_PROBES = 64;
@@ -45,7 +39,8 @@ export type AnswerResult =
 
 export class PeerSession {
   readonly exchanges: ExchangeLog;
-  private readonly probes = new Map<number, SentProbe>();
+  /** A ring, by sequence number. */
+  private readonly probes: SentProbe[] = [];
   private nextSequence = 0;
   private highestAnswered = -1;
   private inFlight: SentProbe | undefined;
@@ -67,9 +62,8 @@ export class PeerSession {
   /** The next packet; to be sent at once and followed by `sent`. None while a probe is in flight. */
   nextPacket(unixNs: bigint): Buffer | undefined {
     if (this.inFlight !== undefined) return undefined;
-    const sequence = this.nextSequence;
+    const sequence = this.nextSequence++;
     const timestamp = ntpFromUnixNs(unixNs);
-    this.nextSequence += 1;
     const sentAtMs = Number(unixNs / 1_000_000n);
     this.inFlight = {
       sequence,
@@ -80,8 +74,7 @@ export class PeerSession {
       interrupted: false,
       state: "in-flight",
     };
-    this.probes.set(sequence, this.inFlight);
-    this.probes.delete(sequence - REMEMBERED_PROBES);
+    this.probes[sequence % REMEMBERED_PROBES] = this.inFlight;
     const packet = { sequence, timestamp, error: CLOCK_ERROR, ssid: this.ssid };
     return encodeSenderPacket(packet, this.target.key, this.packetBytes);
   }
@@ -111,34 +104,36 @@ export class PeerSession {
     const decoded = decodeReflectorPacket(bytes, this.target.key);
     if (!decoded.ok) return decoded;
     const { packet } = decoded;
-    const probe = this.probes.get(packet.senderSequence);
+    const { senderSequence: sequence, sequence: reflectorSequence } = packet;
+    const probe = this.probes[sequence % REMEMBERED_PROBES];
+    // A reflector older than RFC 8972 returns 0 for the session identifier.
+    const isOurs = packet.ssid === this.ssid || packet.ssid === 0;
     // T1 comes back as it was sent, which a blind forger would have to guess.
-    if (probe === undefined || probe.timestamp !== packet.senderTimestamp || !this.isOurs(packet)) {
+    if (probe?.sequence !== sequence || probe.timestamp !== packet.senderTimestamp || !isOurs) {
       return { ok: false, reason: "unmatched" };
     }
-    const reordered = probe.sequence < this.highestAnswered;
-    const head = { sequence: probe.sequence, sentAtMs: probe.sentAtMs, reflectorSequence: packet.sequence, reordered };
-    if (probe.state === "answered") return { ok: true, sample: { outcome: "duplicate", ...head } };
-    this.highestAnswered = Math.max(this.highestAnswered, probe.sequence);
-    if (probe.state === "lost") {
+    const { sentAtMs, state } = probe;
+    const reordered = sequence < this.highestAnswered;
+    const untimed = (outcome: "duplicate" | "late" | "discarded"): AnswerResult => ({
+      ok: true,
+      sample: { outcome, sequence, sentAtMs, reflectorSequence, reordered },
+    });
+    if (state === "answered") return untimed("duplicate");
+    this.highestAnswered = Math.max(this.highestAnswered, sequence);
+    if (state === "lost") {
       probe.state = "answered";
-      return { ok: true, sample: { outcome: "late", ...head } };
+      return untimed("late");
     }
     const residenceNs = timestampDifferenceNs(packet.timestamp, packet.receiveTimestamp, packet.error);
     if (residenceNs < 0n || residenceNs > receivedNs - probe.earliestNs) return { ok: false, reason: "bad-residence" };
     const rttNs = receivedNs - probe.sentNs - residenceNs;
     probe.state = "answered";
-    this.exchanges.add(probe.sequence, probe.timestamp, packet.timestamp);
+    this.exchanges.add(sequence, probe.timestamp, packet.timestamp);
     this.settle(probe);
     // Below zero: the send was interrupted, the packet was gone before its middle.
-    return stalled || probe.interrupted || rttNs < 0n
-      ? { ok: true, sample: { outcome: "discarded", ...head } }
-      : { ok: true, sample: { outcome: "received", rttUs: Number(rttNs) / 1000, ...head } };
-  }
-
-  /** A reflector older than RFC 8972 returns 0 for the session identifier. */
-  private isOurs(packet: ReflectorPacket): boolean {
-    return packet.ssid === this.ssid || packet.ssid === 0;
+    if (stalled || probe.interrupted || rttNs < 0n) return untimed("discarded");
+    const rttUs = Number(rttNs) / 1000;
+    return { ok: true, sample: { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered } };
   }
 
   private settle(probe: SentProbe): void {

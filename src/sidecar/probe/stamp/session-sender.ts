@@ -89,7 +89,6 @@ export class SessionSender {
   stop(): void {
     this.running = false;
     this.cancelWake?.();
-    this.cancelWake = undefined;
   }
 
   /**
@@ -108,16 +107,12 @@ export class SessionSender {
       const address = canonicalAddress(target.address);
       if (address === undefined) continue;
       const known = before.get(target.id);
-      const slot =
-        known !== undefined && isDeepStrictEqual(known.session.target, target)
-          ? known
-          : {
-              session: new PeerSession(target, this.freshSsid(), this.settings.packetBytes),
-              address,
-              overdue: false,
-              greetings: this.settings.greetingProbes,
-            };
-      this.slots.set(target.id, slot);
+      const isSame = known !== undefined && isDeepStrictEqual(known.session.target, target);
+      const { greetingProbes: greetings } = this.settings;
+      this.slots.set(
+        target.id,
+        isSame ? known : { session: this.newSession(target), address, overdue: false, greetings },
+      );
     }
     if (this.running) this.wake();
   }
@@ -142,9 +137,9 @@ export class SessionSender {
       if (result.ok) {
         slot.greetings = 0;
         this.parts.onSample(session.target, result.sample);
-        // The timer that is set comes before anything that this makes due.
+        // The timer that is set comes before anything that this makes due. It stays after the last answer too: Node
+        // wakes for a timer that was cleared.
         if (this.running && slot === this.latest) this.probeNext();
-        if (this.isRoundOver()) this.schedule();
         return;
       }
       reason = result.reason;
@@ -161,11 +156,6 @@ export class SessionSender {
     const atOnce = Math.ceil((2 * STEP_MS * this.slots.size) / this.settings.intervalMs);
     if (this.stepNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
     this.schedule();
-  }
-
-  /** Every probe is answered: until the next round there is nothing to wake for. */
-  private isRoundOver(): boolean {
-    return this.waiting.length === 0 && ![...this.slots.values()].some(({ session }) => session.sentNs !== undefined);
   }
 
   private schedule(): void {
@@ -192,17 +182,16 @@ export class SessionSender {
     const { session } = slot;
     const { sentNs } = session;
     const overdue = sentNs !== undefined && nowNs - sentNs >= nsOf(this.settings.timeoutMs);
-    if (overdue && slot.overdue && slot.greetings > 0) {
+    const isLost = overdue && slot.overdue;
+    slot.overdue = overdue && !isLost;
+    if (!isLost) return;
+    if (slot.greetings > 0) {
       // The peer may not know this node yet. Its first answer begins the session.
-      Object.assign(slot, {
-        session: new PeerSession(session.target, this.freshSsid(), this.settings.packetBytes),
-        overdue: false,
-        greetings: slot.greetings - 1,
-      });
+      slot.session = this.newSession(session.target);
+      slot.greetings -= 1;
       return;
     }
-    const sample = overdue && slot.overdue ? session.timeout() : undefined;
-    slot.overdue = overdue && sample === undefined;
+    const sample = session.timeout();
     if (sample !== undefined) this.parts.onSample(session.target, sample);
   }
 
@@ -242,12 +231,12 @@ export class SessionSender {
     }
   }
 
-  private freshSsid(): number {
+  private newSession(target: ProbeTarget): PeerSession {
     const taken = new Set(this.sessions().map((session) => session.ssid));
     let ssid: number;
     do ssid = 1 + Math.floor(this.parts.random() * 65_535);
     while (taken.has(ssid));
-    return ssid;
+    return new PeerSession(target, ssid, this.settings.packetBytes);
   }
 }
 
