@@ -60,6 +60,20 @@ describe("the adapter on a real agent", () => {
     expect((await api.failedNodes()).value).toEqual(["lost"]);
   });
 
+  it("a node's entry has its ID, and a higher index after a change; an unknown node has none", async () => {
+    const ID = "0f3c2d1e-0a9b-4c8d-8e7f-112233445566";
+    const at = async (Address: string) => {
+      const body = JSON.stringify({ Node: "entry", ID, Address });
+      expect((await one.agent.request("/v1/catalog/register", { method: "PUT", body })).status).toBe(200);
+      return api.nodeEntry("entry");
+    };
+    expect(await api.nodeEntry("entry")).toBeNull();
+    const first = await at("127.0.0.9");
+    expect(first).toMatchObject({ node: "entry", nodeId: ID });
+    expect(await at("127.0.0.9")).toEqual(first);
+    expect((await at("127.0.0.10"))?.modifyIndex).toBeGreaterThan(first?.modifyIndex ?? Infinity);
+  });
+
   it("a job's lock that is taken is waited for without a write", async () => {
     let asked = 0;
     const counted: ConsulConnection = { ...api, acquireLock: (...call) => ((asked += 1), api.acquireLock(...call)) };

@@ -55,6 +55,7 @@ export interface LinksDocument {
     a: { node: string };
     b: { node: string };
     state: string;
+    probedBy: string | null;
     fromA: { endMs: number } | null;
     fromB: { endMs: number } | null;
   }[];

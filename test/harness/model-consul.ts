@@ -186,6 +186,7 @@ export class ModelConsul {
           this.#index,
         );
       },
+      nodeEntry: () => Promise.reject(new Error("only a sidecar in a Nomad job asks this")),
       failedNodes: async () => {
         sent(0);
         return read([], this.#index);

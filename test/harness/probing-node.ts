@@ -40,6 +40,8 @@ export class ProbingNode {
   lossRatio = 0;
   /** Every read fails, as without a Consul agent. */
   consulAway = false;
+  /** Names of peers that take a copy of its state folder for it. */
+  misled: readonly string[] = [];
   /** By how much its wall clock is wrong. */
   aheadMs = 0;
   /** What it has on its disk. */
@@ -104,6 +106,7 @@ export class ProbingNode {
         learnPin: async () => {},
       }),
       clock,
+      misled: () => this.misled,
       portHealth: HEALTH,
       recordsHealth: HEALTH,
       diskHealth: HEALTH,

@@ -181,12 +181,17 @@ test("if the image has the first release, hosts of this one still measure the in
     );
     expect(found.map(({ state }) => state)).toEqual(["agreed", "agreed"]);
   }, MEASURED);
-  // Hosts of the first release probe the copy, and do not answer the innocent one.
+  // Hosts of the first release probe the copy, and do not answer the innocent one. No alert goes by that.
+  const alerts = await (await five.sidecar.request("/metrics")).text();
+  expect(alerts.match(/^hypercore_ibrl_link_fault\{.*no-answer.* [01]$/gm)?.map((line) => line.at(-1))).toEqual([
+    "0",
+    "0",
+  ]);
   await eventually(async () => {
     const withOld = (await linksNow()).filter(
       ({ a, b }) => [a.node, b.node].includes(five.name) && /[246]/.test(a.node + b.node),
     );
-    expect(withOld.filter(({ fromA, fromB }) => (fromA ?? fromB) !== null)).toEqual([]);
+    expect(withOld.filter(({ probedBy }) => probedBy !== null)).toEqual([]);
   }, WITHIN);
   await image.sidecar.stop();
   await image.agent.stop();

@@ -8,7 +8,7 @@ import { type Rotation, rotationDocument } from "../../src/beacon/records/rotati
 import type { Identity } from "../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../src/sidecar/own-problems.js";
 import { CopiedFolder } from "../../src/sidecar/publish/own-key/copied-folder.js";
-import { misledPeers } from "../../src/sidecar/publish/own-key/misled-peers.js";
+import { misledPeers } from "../../src/sidecar/probe/links/misled-peers.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
 import { rotation } from "../harness/rotations.js";

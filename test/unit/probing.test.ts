@@ -31,6 +31,25 @@ test.each([
   expect(node.probing.headline()).toMatchObject({ peersProbed: peers - dead.length });
 });
 
+test.each([[[1, 2, 3]], [[1, 2, 3, 4]]])(
+  "peers %j answer a copy in its place: no link with them, and no fault, until they answer",
+  async (silent) => {
+    await started(4);
+    const probed = () => node.probing.halves().filter(({ sent }) => sent > 0);
+    node.misled = [1, 2, 3, 4].map((n) => `node-${String(n)}`);
+    kill(...silent);
+    for (let second = 0; second < 90; second += 1) {
+      await node.pass(1_000);
+      expect(probed().flatMap(({ faults = [] }) => faults)).toEqual([]);
+    }
+    expect(node.probing.headline()?.lossRatio).toBe(silent.length === 4 ? undefined : 0);
+    expect(probed()).toHaveLength(4 - silent.length);
+    node.unreachable.clear();
+    await node.pass(20_000);
+    expect(probed()).toHaveLength(4);
+  },
+);
+
 test("three of four peers die: the last values hold, but not for long unless Consul tells that they are dead; then the fourth shows them", async () => {
   await started(4);
   kill(1, 2, 3);

@@ -149,6 +149,8 @@ export interface ConsulApi {
     options?: BlockingOptions & { serviceId?: string; node?: string; maxAnswerBytes?: number },
   ): Promise<Read<ServiceInstance[]>>;
   nodes(options?: BlockingOptions): Promise<Read<CatalogNode[]>>;
+  /** With the index of its last change; null if the catalog does not have it. */
+  nodeEntry(node: string, options?: ReadOptions): Promise<(CatalogNode & { modifyIndex: number }) | null>;
   /** Names of the nodes with which Consul has lost contact. */
   failedNodes(options?: BlockingOptions): Promise<Read<string[]>>;
   /** Null if the node has none, as in its first seconds. */

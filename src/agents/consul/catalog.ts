@@ -1,5 +1,17 @@
 /** Reads of the whole cluster: instances of a service with their checks, nodes, coordinates. */
-import { array, finite, type Json, object, objects, ShapeError, string, stringMap, strings, text } from "../json.js";
+import {
+  array,
+  count,
+  finite,
+  type Json,
+  object,
+  objects,
+  ShapeError,
+  string,
+  stringMap,
+  strings,
+  text,
+} from "../json.js";
 import type {
   BlockingOptions,
   CatalogNode,
@@ -11,7 +23,7 @@ import type {
 } from "./api.js";
 import { type CallSpec, LIST_ANSWER_BYTES, type Transport } from "./transport.js";
 
-type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "failedNodes" | "coordinate">;
+type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "coordinate">;
 
 export function catalogCalls(transport: Transport): CatalogCalls {
   const { requests } = transport;
@@ -49,6 +61,19 @@ export function catalogCalls(transport: Transport): CatalogCalls {
       list(
         { operation: "catalog.nodes", needs: "node:read", request: requests.catalog.node.list() },
         catalogNode,
+        options,
+      ),
+    nodeEntry: (node, options) =>
+      transport.call(
+        {
+          operation: "catalog.node",
+          needs: `node:read on "${node}"`,
+          request: requests.catalog.node.services(node),
+          decode: (answer) => {
+            const { Node } = object(answer.json() ?? {}, "the answer");
+            return Node ? { ...catalogNode(Node), modifyIndex: count(object(Node, "Node"), "ModifyIndex") } : null;
+          },
+        },
         options,
       ),
     failedNodes: (options) =>

@@ -23,6 +23,8 @@ export type ProbingDeps = ProbePortDeps &
   SignedLinksDeps & {
     prober: Pick<Prober, "setPeers">;
     clock: Clock;
+    /** Names of peers that may take a copy of this node's state folder for this node (links/misled-peers.ts). */
+    misled?: () => readonly string[];
     /** Of the peers' records. */
     recordsHealth: Pick<HealthLog, "ended">;
     logger: Pick<Logger, "debug">;
@@ -83,7 +85,10 @@ export class Probing {
       return answeredAtMs !== undefined && silentSinceMs === undefined;
     };
     const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || answers(peer));
-    const members = alive.length > 0 ? alive : known;
+    const misled = this.deps.misled?.() ?? [];
+    const members = (alive.length > 0 ? alive : known).filter(
+      ({ name, key }) => !misled.includes(name) || prober.reach.of(key).silentSinceMs === undefined,
+    );
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
     const before = peers.linked;
     peers.dead = keysOf(

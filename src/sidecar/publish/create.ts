@@ -1,5 +1,6 @@
 /** Publishing, put together: what this node measures, signs and writes to Consul and Nomad. */
 import { hostname } from "node:os";
+import { unless } from "../../agents/agent-error.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Base } from "../../runtime/base.js";
 import { every, type Loops, onBeat } from "../../runtime/loops.js";
@@ -20,10 +21,8 @@ import type { Self } from "../self.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
 import type { Watch } from "../watch/create.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
-import { misledPeers } from "./own-key/misled-peers.js";
 import { NodeMetadata } from "./node-metadata.js";
 import { OwnPin, type OwnPinDeps } from "./own-key/own-pin.js";
-import { isSameSince } from "./own-key/same-machine.js";
 import { Publisher } from "./publisher.js";
 import { RecordSigner } from "./record-signer.js";
 
@@ -107,17 +106,15 @@ export function createPublish({
   };
   const job: OwnPinDeps["job"] = formerKey?.awaitKey && {
     awaitKey: formerKey.awaitKey,
-    // In open mode no key is expected, and none could be accepted.
-    isSameSince: async (...asked) => settings.trustMode !== "open" && isSameSince(settings.consulEnv, ...asked),
+    // A rebuilt machine's agent has another node ID, so its entry in the catalog is newer than the pin. This decides
+    // only if the sidecar waits, never who is trusted.
+    isSameSince: async ({ node, nodeId }, index, signal) => {
+      if (settings.trustMode === "open") return false; // no key is expected, and none could be accepted
+      const entry = await unless("permission", consul.nodeEntry(node, { signal }));
+      return entry?.nodeId === nodeId && entry.modifyIndex < Number(index);
+    },
   };
   const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey, ...(job && { job }) });
-  const withoutMisled = ({ links = [], ...others }: Awaited<ReturnType<Probe["ownLinks"]>>) => {
-    const misled = misledPeers(self, peerRecords);
-    const kept = links.filter(
-      ({ peer, peerKey }) => !misled.includes(peer) || probe.reach().get(peerKey)?.silentSinceMs === undefined,
-    );
-    return { ...others, ...(kept.length > 0 && { links: kept }) };
-  };
   const publisher = new Publisher({
     ...base,
     ...watch,
@@ -129,7 +126,7 @@ export function createPublish({
     grpcPort: ports.grpcPort,
     signer: new RecordSigner(self, clock, settings.beaconReputation, proofs.proofOf),
     links: async () => ({
-      ...withoutMisled(await probe.ownLinks()),
+      ...(await probe.ownLinks()),
       ...withoutUnknown({ policy: policies.context, version: base.version }),
       ...(Object.keys(prices).length > 0 && { prices }),
       workOutcomes: placement.outcomes(),

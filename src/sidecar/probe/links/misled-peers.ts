@@ -1,7 +1,7 @@
 /**
  * A sidecar of the first release knows one address for each key. If a host with a copy of this node's state folder has
  * published a record, such a peer probes the copy in place of this node, and answers only the copy. That silence says
- * nothing about the network, so this node does not sign it as a link.
+ * nothing about the network, so this node has no link with such a peer until it answers again.
  */
 import type { Self } from "../../self.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
