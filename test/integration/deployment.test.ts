@@ -13,6 +13,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
@@ -448,6 +449,31 @@ describe("the system job", () => {
           NODES.map(() => expect.stringMatching(/^200/) as string),
         );
         expect([processes(), trials.filter((trial) => existsSync(trial))]).toEqual([before, []]);
+      } finally {
+        await purge();
+      }
+    },
+    400_000,
+  );
+
+  testUnless(notRoot ?? missing("nft") ?? whyNoRelease())(
+    "if its Consul agent is a new one, it says the same, and continues with the trial's key too",
+    async () => {
+      const [, two] = cluster.nodes as [LocalNode, LocalNode];
+      const [key, trial] = [await pinOf(two), join(scratch, "trial")];
+      mkdirSync(trial, { mode: 0o700 });
+      for (const name of readdirSync(volume("state", 1))) renameSync(join(volume("state", 1), name), join(trial, name));
+      chownSync(trial, userId(), 0);
+      await two.consul.restart({ wipe: true });
+      await deploy("5");
+      try {
+        await eventually(async () => expect(await readiness(two)).toContain("`sudo hypercore identity adopt`"), LONG);
+        await eventually(async () => expect(await trust()).toContain("node-2 pin-conflict"), LONG);
+        expect(await runCli(["identity", "adopt", trial, `--state-dir=${volume("state", 1)}`])).toMatchObject({
+          code: 0,
+        });
+        await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), LONG);
+        expect(await pinOf(two)).toBe(key);
       } finally {
         await purge();
       }

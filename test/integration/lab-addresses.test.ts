@@ -25,6 +25,17 @@ beforeAll(async () => {
 afterAll(() => lab?.end(), 60_000);
 const all = () => lab.hosts.map(({ name }) => name);
 
+test("a name in place of an address is refused at the start, with its flag, and nothing is published", async () => {
+  for (const name of ["localhost", "web-17.example"]) {
+    const folder = `--state-dir=${onWildcard.sidecar.stateFolder}`;
+    const { code, stderr } = await onWildcard.run("sidecar", folder, `--advertise-addr=${name}`);
+    expect([code, stderr]).toEqual([2, expect.stringContaining("--advertise-addr")]);
+  }
+  expect(await one.agent.getJson<string[]>("/v1/kv/ibrl/?keys")).not.toContainEqual(
+    expect.stringContaining(onWildcard.name),
+  );
+});
+
 test(
   "behind 1:1 NAT and on a wildcard, all are measured",
   async () => {

@@ -1,0 +1,59 @@
+/** Hosts that Consul or their own clocks confuse for a while: a name in other capitals, and a machine that slept. */
+import { eventually } from "../harness/cluster.js";
+import { type Host, Lab, whyNoLab } from "../harness/lab.js";
+import { areMeasured } from "../harness/lab-outputs.js";
+import { testUnless } from "../harness/needs.js";
+
+const test = testUnless(whyNoLab);
+const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
+const TEST_MS = 500_000;
+const SLEPT_MS = 5 * 3_600_000;
+let lab: Lab;
+let [one, two, three] = [] as unknown as [Host, Host, Host];
+
+beforeAll(async () => {
+  lab = await Lab.start(2, { spare: 1, before: (host) => host.setClock("+0") });
+  [one, two, three] = lab.hosts as [Host, Host, Host];
+}, 120_000);
+afterAll(() => lab?.end(), 60_000);
+
+async function shown(name: string) {
+  type Node = { node: string; trust: string; current: boolean; publicKey: string | null };
+  return (await one.json<{ nodes: Node[] }>("cluster", "metrics")).nodes.find(({ node }) => node === name);
+}
+
+test(
+  "a host whose name changes only in its capitals keeps its key",
+  async () => {
+    three.consul["node_name"] = "DB-Main";
+    await three.agent.start();
+    await three.sidecar.start();
+    await eventually(async () => expect(await shown("DB-Main")).toMatchObject({ trust: "pinned" }), WITHIN);
+    const publicKey = (await shown("DB-Main"))?.publicKey;
+    await three.agent.stop();
+    // As docs/how-to/troubleshoot.md says. Otherwise Consul removes the old name each minute, and the new one with it.
+    const prune = "http://127.0.0.1:8500/v1/agent/force-leave/DB-Main?prune";
+    expect(await one.exec("curl", "-sf", "-X", "PUT", prune)).toMatchObject({ code: 0 });
+    three.consul["node_name"] = "db-main";
+    await three.agent.start();
+    await eventually(async () => expect(await shown("db-main")).toMatchObject({ trust: "pinned", publicKey }), WITHIN);
+  },
+  TEST_MS,
+);
+
+test(
+  "after all hosts slept for hours, a record from before is not current, and they measure each other again by themselves",
+  async () => {
+    await eventually(async () => expect(await shown(two.name)).toMatchObject({ current: true }), WITHIN);
+    two.sidecar.kill();
+    // As in a suspended machine, the monotonic clock does not move with it.
+    for (const host of lab.hosts) host.setClock("+5h");
+    const wokeMs = Date.now() + SLEPT_MS;
+    expect(await shown(two.name)).toMatchObject({ trust: "expired", current: false });
+    await two.sidecar.exited;
+    await two.sidecar.start();
+    await eventually(() => areMeasured(one, wokeMs, one.name, two.name, "db-main"), WITHIN);
+    for (const { sidecar } of lab.hosts) expect((await sidecar.request("/readyz")).status).toBe(200);
+  },
+  TEST_MS,
+);
