@@ -4,7 +4,7 @@
  */
 import type { NodeView } from "../beacon/trust/node-view.js";
 import { every } from "../runtime/loops.js";
-import type { Shared } from "../sidecar/proofs/shared.js";
+import type { Shared } from "../sidecar/inputs.js";
 import type { Attestor } from "../sidecar/view/attestor.js";
 import { connectionTo, reachability } from "./endpoint.js";
 import { Federation } from "./federation.js";

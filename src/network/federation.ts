@@ -11,7 +11,7 @@ import { leafOf, NETWORK_ROOT, verifyMember, viewOf } from "./record.js";
 import { federatedName, type NodeView } from "../beacon/trust/node-view.js";
 import { type Beacon, isPast } from "../beacon/records/record.js";
 import type { Attestor } from "../sidecar/view/attestor.js";
-import type { Shared } from "../sidecar/proofs/shared.js";
+import type { Shared } from "../sidecar/inputs.js";
 
 /** Statements between two lists. */
 const LIST_EVERY = 3;

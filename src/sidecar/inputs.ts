@@ -14,6 +14,7 @@ import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
 import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
 import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "./placement/choose/cluster-policy.js";
+import type { Self } from "./self.js";
 import { wasmObserver } from "./telemetry/policy-telemetry.js";
 
 export interface Inputs {
@@ -27,6 +28,15 @@ export interface Inputs {
   price: PriceSource;
   /** For some destinations. */
   prices: Prices;
+}
+
+/** What main.ts gives to every part of the sidecar. */
+export interface Shared {
+  settings: SidecarSettings;
+  inputs: Inputs;
+  base: Base;
+  agents: Agents;
+  self: Self;
 }
 
 /** Throws SettingsError. */

@@ -6,7 +6,7 @@ import { readInterfaces } from "../measure/interfaces.js";
 import { Uplink } from "../measure/uplink.js";
 import type { Probe } from "../probe/create.js";
 import type { Proofs } from "../proofs/create.js";
-import type { Shared } from "../proofs/shared.js";
+import type { Shared } from "../inputs.js";
 import { receive } from "./receive.js";
 import { BandwidthSender } from "./sender.js";
 import { BandwidthTesting } from "./testing.js";

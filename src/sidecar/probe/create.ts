@@ -2,15 +2,12 @@
 import { ownDraws } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import type { Base } from "../../runtime/base.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
-import type { Inputs } from "../inputs.js";
+import type { Shared } from "../inputs.js";
 import { readHistory } from "../disk/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
 import type { OwnLinks } from "../publish/record-signer.js";
-import type { Self } from "../self.js";
 import { ProbeTelemetry } from "../telemetry/probe-telemetry.js";
 import { LinkHistory } from "../view/link-history.js";
 import type { Watch } from "../watch/create.js";
@@ -48,12 +45,7 @@ export function createProbe({
   agents,
   self,
   watch: { peerRecords },
-}: {
-  settings: SidecarSettings;
-  inputs: Pick<Inputs, "probeKey">;
-  base: Base;
-  agents: Agents;
-  self: Self;
+}: Shared & {
   watch: Watch;
 }): Probe {
   const { logger, clock } = base;

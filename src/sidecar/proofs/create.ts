@@ -6,7 +6,7 @@ import type { Traffic } from "../../beacon/records/record.js";
 import type { Loops } from "../../runtime/loops.js";
 import { openOwn, SeriesFolder, TRAFFIC_REPORTS } from "../disk/signed-series.js";
 import type { Probe } from "../probe/create.js";
-import type { Shared } from "./shared.js";
+import type { Shared } from "../inputs.js";
 import type { Watch } from "../watch/create.js";
 import { addressesOf, type PeerNode } from "./counters.js";
 import { ProofRecorder } from "./recorder.js";

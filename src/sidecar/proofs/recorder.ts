@@ -7,7 +7,7 @@ import type { ProofReference, Traffic } from "../../beacon/records/record.js";
 import { every } from "../../runtime/loops.js";
 import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
 import { storedIn } from "../placement/choose/stored-records.js";
-import type { Shared } from "./shared.js";
+import type { Shared } from "../inputs.js";
 import { RUN_LOGS, type RunLog, SeriesFolder } from "../disk/signed-series.js";
 import { AllocationChain, type Signing } from "./allocation-chain.js";
 import { type AllocationRun, runOf } from "./allocation-run.js";

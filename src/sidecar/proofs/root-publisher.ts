@@ -9,7 +9,7 @@ import { merkleRoot } from "../../beacon/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "../disk/signed-series.js";
-import type { Shared } from "./shared.js";
+import type { Shared } from "../inputs.js";
 
 export class RootPublisher {
   /** By allocation, the hash of its newest segment on the disk. */

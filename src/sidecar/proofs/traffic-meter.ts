@@ -10,7 +10,7 @@ import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { type Added, TrafficAccounts } from "./accounts.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
-import type { Shared } from "./shared.js";
+import type { Shared } from "../inputs.js";
 import { trafficHealth } from "../telemetry/traffic-telemetry.js";
 import type { UsageLedger } from "./usage-ledger.js";
 import type { UsagePublisher } from "./usage-publisher.js";

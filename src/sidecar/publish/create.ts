@@ -2,22 +2,18 @@
 import { hostname } from "node:os";
 import { unless } from "../../agents/agent-error.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
-import type { Base } from "../../runtime/base.js";
 import { every, type Loops, onBeat } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
 import type { Bandwidth } from "../bandwidth/create.js";
 import type { Comparisons } from "../comparisons.js";
 import { keepIdentity, readIdentity } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
-import type { Inputs } from "../inputs.js";
+import type { Shared } from "../inputs.js";
 import { defaultHostPaths } from "../measure/host.js";
 import { ThisNode } from "../measure/this-node.js";
 import type { Policies } from "../placement/choose/create.js";
 import type { Placement } from "../placement/create.js";
 import type { Probe } from "../probe/create.js";
 import type { Proofs } from "../proofs/create.js";
-import type { Self } from "../self.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
 import type { Watch } from "../watch/create.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
@@ -29,12 +25,7 @@ import { RecordSigner } from "./record-signer.js";
 /** Leaving Consul takes at most this long of the 10 s that a stop may take. */
 const LEAVE_MS = 4_000;
 
-export interface PublishDeps {
-  settings: SidecarSettings;
-  inputs: Pick<Inputs, "price" | "prices">;
-  base: Base;
-  agents: Agents;
-  self: Self;
+export interface PublishDeps extends Shared {
   watch: Watch;
   probe: Probe;
   telemetry: PublishTelemetry;

@@ -2,14 +2,11 @@
 import { judged } from "../../beacon/quality/judged.js";
 import { verdictOf } from "../../beacon/quality/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import type { Base } from "../../runtime/base.js";
 import type { Troubles } from "../../runtime/metrics.js";
 import type { Loops } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
 import { writeHistory } from "../disk/history-file.js";
+import type { Shared } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
-import type { Self } from "../self.js";
 import type { Watch } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
 import { type HistoryKeeperDeps, keepHistory, type LinkHistory } from "./link-history.js";
@@ -18,11 +15,7 @@ import { LiveView } from "./live-state.js";
 /** How long the metrics keep their counts. A scrape each 15 s would be too much for a large cluster. */
 const COUNTED_PER_NODE_MS = 30;
 
-export interface ViewDeps {
-  settings: Pick<SidecarSettings, "stateDir" | "placement">;
-  base: Base;
-  agents: Agents;
-  self: Self;
+export interface ViewDeps extends Shared {
   watch: Watch;
   probe: Probe;
   /** Nodes of other clusters, without those whose names are in `local`. */

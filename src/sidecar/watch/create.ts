@@ -13,18 +13,14 @@ import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import { PinStore } from "../../beacon/trust/pins.js";
 import { Registry, TRUST_STATES, type TrustState } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
-import type { Base } from "../../runtime/base.js";
 import { type Loops, onBeat } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../agents.js";
 import type { Comparisons } from "../comparisons.js";
 import { readPrivate, removeLeftovers, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
 import { RUN_LOGS, TRAFFIC_REPORTS } from "../disk/signed-series.js";
-import type { Inputs } from "../inputs.js";
+import type { Shared } from "../inputs.js";
 import { DuplicateKeyGuard } from "../publish/own-key/duplicate-key-guard.js";
-import type { Self } from "../self.js";
 import { ClockTelemetry } from "../telemetry/clock-telemetry.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
 import { WatchTelemetry } from "../telemetry/watch-telemetry.js";
@@ -56,12 +52,7 @@ export interface Watch {
   loops: Loops;
 }
 
-export interface WatchDeps {
-  settings: SidecarSettings;
-  inputs: Pick<Inputs, "operatorKeys">;
-  base: Base;
-  agents: Agents;
-  self: Self;
+export interface WatchDeps extends Shared {
   telemetry: Pick<PublishTelemetry, "duplicate">;
   /** Ends what is under way. */
   signal: AbortSignal;

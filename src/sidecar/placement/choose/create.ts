@@ -1,9 +1,5 @@
-import type { Base } from "../../../runtime/base.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
-import type { SidecarSettings } from "../../../runtime/settings.js";
-import type { Agents } from "../../agents.js";
-import type { Inputs } from "../../inputs.js";
-import type { Self } from "../../self.js";
+import type { Shared } from "../../inputs.js";
 import { wasmObserver } from "../../telemetry/policy-telemetry.js";
 import type { ClusterView } from "../../view/cluster-view.js";
 import { storeUsed } from "./cluster-policy.js";
@@ -22,12 +18,7 @@ export function createPolicies({
   agents,
   self,
   view,
-}: {
-  settings: SidecarSettings;
-  inputs: Pick<Inputs, "clusterPolicy">;
-  base: Base;
-  agents: Agents;
-  self: Self;
+}: Shared & {
   view: ClusterView;
 }) {
   const { logger } = base;
