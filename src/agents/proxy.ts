@@ -69,12 +69,12 @@ export class TunnelAgent extends Agent {
     done: (error: Error | null, socket?: unknown) => void,
   ): undefined {
     const { host = "", port = 443 } = options;
-    const path = `${isIP(host) === 6 ? `[${host}]` : host}:${String(port)}`;
+    const path = `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
     request({ ...this.proxy, method: "CONNECT", path, headers: { host: path, ...this.proxy.headers } })
       .once("connect", ({ statusCode = 0 }, socket) => {
         if (statusCode === 200) return done(null, connect({ ...options, socket }));
         socket.destroy();
-        done(new Error(`the proxy ${this.proxy.host}:${String(this.proxy.port)} answered ${String(statusCode)}`));
+        done(new Error(`the proxy ${this.proxy.host}:${this.proxy.port} answered ${statusCode}`));
       })
       .once("error", done)
       .end();

@@ -40,7 +40,7 @@ export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer
   } finally {
     if (file !== undefined) closeSync(file);
   }
-  return fail(`is too large. The limit is ${String(Math.round(maxBytes / 10_000) / 100)} MB`);
+  return fail(`is too large. The limit is ${Math.round(maxBytes / 10_000) / 100} MB`);
 }
 
 /** Throws SettingsError, which names the line. */

@@ -32,7 +32,7 @@ export function tlsOptions(
   return {
     rejectUnauthorized: verify,
     // One context for all connections: options would be parsed again for each of them.
-    secureContext: usable(`${prefix}_CLIENT_KEY`, `${String(keyFile)} is not the PEM key of ${String(certFile)}`, () =>
+    secureContext: usable(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
       createSecureContext({ ca, ...pair }),
     ),
     // RFC 6066 has no IP address in SNI. The certificate is checked for it all the same.

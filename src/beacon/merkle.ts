@@ -19,8 +19,7 @@ export function merkleRoot(leaves: readonly Uint8Array[]): Uint8Array {
 
 /** The hashes that lead from leaf `index` to the root, the lowest first. Throws RangeError if there is no such leaf. */
 export function inclusionProof(leaves: readonly Uint8Array[], index: number): Uint8Array[] {
-  if (!(index >= 0 && index < leaves.length))
-    throw new RangeError(`no leaf ${String(index)} of ${String(leaves.length)}`);
+  if (!(index >= 0 && index < leaves.length)) throw new RangeError(`no leaf ${index} of ${leaves.length}`);
   if (leaves.length === 1) return [];
   const at = split(leaves.length);
   const [left, right] = [leaves.slice(0, at), leaves.slice(at)];

@@ -79,7 +79,7 @@ export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase
   }
   function read(levels: number): unknown {
     if (levels > MAX_LEVELS)
-      throw new JsonError(lineAt(text, at), `there are more than ${String(MAX_LEVELS)} brackets inside each other`);
+      throw new JsonError(lineAt(text, at), `there are more than ${MAX_LEVELS} brackets inside each other`);
     if (take(QUOTE) !== undefined) return string();
     const literal = take(LITERAL);
     if (literal !== undefined) return JSON.parse(literal);
@@ -111,7 +111,7 @@ function refuse(name: string, _: unknown, __: unknown, where: string): never {
 }
 
 function lineAt(text: string, at: number): string {
-  return `line ${String(text.slice(0, at).split(/\r\n?|\n/).length)}`;
+  return `line ${text.slice(0, at).split(/\r\n?|\n/).length}`;
 }
 
 /** By what is before and after the place where a text stops being JSON. The first that fits counts. */

@@ -81,7 +81,7 @@ export class GrpcConnection {
     const [send, read] = [requestSerialize, responseDeserialize];
     const stream = this.client.makeServerStreamRequest(path, send, read, request, this.#metadata);
     const forget = onAbort(signal, () => stream.cancel());
-    const late = { code: status.DEADLINE_EXCEEDED, details: `no answer in ${String(Number(firstMs) / 1_000)} s` };
+    const late = { code: status.DEADLINE_EXCEEDED, details: `no answer in ${Number(firstMs) / 1_000} s` };
     let isLate = false;
     const timer =
       firstMs === undefined

@@ -185,11 +185,10 @@ export class HttpApi {
     answer: Answer | ((body: Buffer) => Answer | Promise<Answer>),
   ): Promise<Answer> {
     const body = await bodyOf(request, this.#limits.maxBodyBytes);
-    if (body === undefined)
-      return errorAnswer(413, `the body is longer than ${String(this.#limits.maxBodyBytes)} bytes`);
+    if (body === undefined) return errorAnswer(413, `the body is longer than ${this.#limits.maxBodyBytes} bytes`);
     if (typeof answer !== "function") return answer;
     const { remoteAddress, remotePort } = request.socket;
-    const clientsTurn = this.#connections.working(`${String(remoteAddress)}:${String(remotePort)}`);
+    const clientsTurn = this.#connections.working(`${remoteAddress}:${remotePort}`);
     try {
       return await attempt(() => answer(body));
     } finally {

@@ -48,7 +48,7 @@ export function toBits(names: Iterable<string>): CapabilityBits {
     const bit = BIT_OF.get(name);
     if (bit !== undefined) bits = (bits | (1 << bit)) >>> 0;
     else if (isCapabilityName(name)) others.push(name);
-    else throw new RangeError(`capability ${JSON.stringify(name)} does not match ${String(CAPABILITY_NAME_RULE)}`);
+    else throw new RangeError(`capability ${JSON.stringify(name)} does not match ${CAPABILITY_NAME_RULE}`);
   }
   return { bits, others };
 }

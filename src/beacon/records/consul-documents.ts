@@ -83,7 +83,7 @@ export function rotationsPrefix(datacenter: string): string {
 }
 /** If a key is rotated twice, both documents have their own place, so that every reader finds both. */
 export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): string {
-  return `${rotationsPrefix(datacenter)}${node}/${String(epoch)}-${newKey.slice(0, 16)}`;
+  return `${rotationsPrefix(datacenter)}${node}/${epoch}-${newKey.slice(0, 16)}`;
 }
 
 /** Consul allows 512 characters for a value in metadata. In base64, the largest beacon has 468. */
@@ -257,15 +257,12 @@ export function withBatches(state: Verified<NodeState>, came: readonly Uint8Arra
       ? { ok: true, verified: state }
       : reject("readable-mismatch", "batches of workloads came with a state that names none");
   if (came.length !== batches.hashes.length)
-    return reject(
-      "incomplete",
-      `${String(came.length)} batches of workloads; the state names ${String(batches.hashes.length)}`,
-    );
+    return reject("incomplete", `${came.length} batches of workloads; the state names ${batches.hashes.length}`);
   const bytes = came.map((each) => Uint8Array.from(each)); // the caller may reuse its buffer
   for (const [i, each] of bytes.entries()) {
-    const name = `batch ${String(i + 1)} of the workloads`;
+    const name = `batch ${i + 1} of the workloads`;
     if (each.length > MAX_BATCH_BYTES)
-      return reject("oversized", `${name}: ${String(each.length)} bytes; at most ${String(MAX_BATCH_BYTES)}`);
+      return reject("oversized", `${name}: ${each.length} bytes; at most ${MAX_BATCH_BYTES}`);
     if (batchHash(each) !== batches.hashes[i])
       return reject("incomplete", `${name} has other bytes than those that were signed`);
   }

@@ -94,9 +94,7 @@ export class RecordSizeError extends Error {
       [BEACON.domain]: ". Shorten the node name or remove capability names",
       [STATE.domain]: ". Probe fewer peers",
     };
-    super(
-      `the record ${domain} is too large: ${String(sizeBytes)} bytes, limit ${String(maxBytes)}${advice[domain] ?? ""}`,
-    );
+    super(`the record ${domain} is too large: ${sizeBytes} bytes, limit ${maxBytes}${advice[domain] ?? ""}`);
   }
 }
 
@@ -124,13 +122,13 @@ export function signRecord<R>(
  */
 export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): VerifiedStatement<S> {
   if (bytes.length > purpose.maxBytes) {
-    return reject("oversized", `${String(bytes.length)} bytes; at most ${String(purpose.maxBytes)}`);
+    return reject("oversized", `${bytes.length} bytes; at most ${purpose.maxBytes}`);
   }
   const sealed = new Uint8Array(bytes); // decoded fields alias their input; the caller may reuse its buffer
   const envelope = parseEnvelope(sealed);
   if (envelope === null) return reject("malformed-envelope", "not an ibrl.v1.Envelope in its one encoding");
   if (envelope.payload_type !== purpose.type) {
-    return reject("wrong-purpose", `payload type ${String(envelope.payload_type)}; expected ${String(purpose.type)}`);
+    return reject("wrong-purpose", `payload type ${envelope.payload_type}; expected ${purpose.type}`);
   }
   const { public_key: key, payload, signature } = envelope;
   const fault = keyFault(key);
@@ -176,12 +174,11 @@ export function verifyRecord<R extends RecordHeader>(
   if (record.epoch > record.issuedAtMs / 1_000) {
     return reject(
       "malformed-payload",
-      `epoch ${String(record.epoch)}; at most the second of its issue, ${String(Math.floor(record.issuedAtMs / 1_000))}`,
+      `epoch ${record.epoch}; at most the second of its issue, ${Math.floor(record.issuedAtMs / 1_000)}`,
     );
   }
   const ageMs = nowMs - record.issuedAtMs;
-  if (ageMs < -skewMs)
-    return reject("issued-in-future", `${String(-ageMs)} ms ahead of this clock; at most ${String(skewMs)}`);
+  if (ageMs < -skewMs) return reject("issued-in-future", `${-ageMs} ms ahead of this clock; at most ${skewMs}`);
   const over = expiry(record, nowMs);
   if (over !== undefined) return over;
   const result: Omit<Verified<R>, typeof verified> = { ageMs, ...statement.signed };
@@ -191,7 +188,7 @@ export function verifyRecord<R extends RecordHeader>(
 /** Why the record no longer counts; undefined while it does. */
 export function expiry({ issuedAtMs, validityMs }: RecordHeader, nowMs: number): Rejection | undefined {
   const ageMs = nowMs - issuedAtMs;
-  return ageMs > validityMs ? reject("expired", `${String(ageMs)} ms old; valid for ${String(validityMs)}`) : undefined;
+  return ageMs > validityMs ? reject("expired", `${ageMs} ms old; valid for ${validityMs}`) : undefined;
 }
 
 /** Why a record cannot follow the one that is held by the same key; undefined if it is newer, or the same. */
@@ -207,7 +204,7 @@ export function orderFault(held: Signed<RecordHeader>, next: Signed<RecordHeader
 }
 
 function orderText({ record: { epoch, sequence } }: Signed<RecordHeader>): string {
-  return `epoch ${String(epoch)} sequence ${String(sequence)}`;
+  return `epoch ${epoch} sequence ${sequence}`;
 }
 
 /** The key in the bytes, before anything is verified. Null if `verifyRecord` rejects them whatever the key is. */

@@ -21,7 +21,7 @@ export const exchanges = message(
   (record) => {
     const count = record.lastChunk - record.firstChunk + 1;
     if (count < 1 || count > MAX_CHUNKS || record.chunks.length > count * CHUNK_BYTES)
-      throw new RecordError("chunks", `are not 1 to ${String(MAX_CHUNKS)}, or outside their range`);
+      throw new RecordError("chunks", `are not 1 to ${MAX_CHUNKS}, or outside their range`);
   },
 );
 

@@ -64,7 +64,7 @@ export function int(max = Number.MAX_SAFE_INTEGER, min = 0): Field<number> {
     read(value) {
       const n = typeof value === "number" ? value : isAbsent(value) ? 0 : (value as Long).toNumber();
       if (Number.isSafeInteger(n) && n >= min && n <= max) return n;
-      throw new RecordError("", `${String(value)} is not an integer from ${String(min)} to ${String(max)}`);
+      throw new RecordError("", `${value} is not an integer from ${min} to ${max}`);
     },
     write: (value) => value,
   };
@@ -122,7 +122,7 @@ export function matching(rule: RegExp): Field<string> {
   return {
     read(value = "") {
       if (typeof value === "string" && rule.test(value)) return value;
-      throw new RecordError("", `${JSON.stringify(value)} does not match ${String(rule)}`);
+      throw new RecordError("", `${JSON.stringify(value)} does not match ${rule}`);
     },
     write: (value) => value,
   };
@@ -135,7 +135,7 @@ export const text: Field<string> = {
   read(value) {
     const s = (value ?? "") as string;
     if (s.length <= MAX_TEXT && !CONTROL.test(s)) return s;
-    throw new RecordError("", `longer than ${String(MAX_TEXT)} characters, or has control characters`);
+    throw new RecordError("", `longer than ${MAX_TEXT} characters, or has control characters`);
   },
   write: (value) => value,
 };
@@ -145,8 +145,8 @@ export function bytes(length: number, max = length): Field<Uint8Array> {
     read(value) {
       const found = (value ?? new Uint8Array()) as Uint8Array;
       if (found.length >= length && found.length <= max) return found;
-      const allowed = max === length ? String(length) : `${String(length)} to ${String(max)}`;
-      throw new RecordError("", `${String(found.length)} bytes; it must have ${allowed}`);
+      const allowed = max === length ? String(length) : `${length} to ${max}`;
+      throw new RecordError("", `${found.length} bytes; it must have ${allowed}`);
     },
     write: (value) => value,
   };
@@ -179,7 +179,7 @@ export function oneOf<const T extends string>(all: readonly T[], first = 1): Fie
     read(value) {
       const found = all[((value ?? 0) as number) - first];
       if (found !== undefined) return found;
-      throw new RecordError("", `${String(value)} is none of ${all.join(", ")}`);
+      throw new RecordError("", `${value} is none of ${all.join(", ")}`);
     },
     write: (value) => all.indexOf(value) + first,
   };
@@ -204,7 +204,7 @@ export function list<T>(
   return {
     read(value) {
       const listed = (value ?? []) as readonly unknown[];
-      if (listed.length > max) throw new RecordError("", `${String(listed.length)} entries; at most ${String(max)}`);
+      if (listed.length > max) throw new RecordError("", `${listed.length} entries; at most ${max}`);
       const all = listed.map((each) => item.read(each));
       if (all.every((each, i) => i === 0 || isInOrder(all[i - 1] as T, each))) return all;
       throw new RecordError("", "must be in their order, each once");

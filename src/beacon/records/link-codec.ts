@@ -109,7 +109,7 @@ const half = {
 /** One host's measurements of a link, over a time window. statistics.ts explains each value. */
 export interface SignedLinkHalf extends Of<typeof half> {}
 export const linkHalf = message(half, ({ sent, received, startMs, endMs, rtt }) => {
-  if (received > sent) throw new RecordError("received", `${String(received)} of ${String(sent)} sent`);
+  if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
   // An answer without a round trip is possible: its time was discarded because the event loop had stalled.
   if (rtt !== undefined && received === 0) throw new RecordError("rtt_p50_us", "a round trip without an answer");

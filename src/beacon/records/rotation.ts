@@ -32,8 +32,7 @@ export const ROTATION: Purpose<KeyRotation> = {
     () => wire.KeyRotation,
     message(fields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
       if (oldKey === newKey) throw new RecordError("new_key", "is the old one");
-      if (epoch > issuedAtMs / 1_000)
-        throw new RecordError("epoch", `${String(epoch)}; at most the second of its issue`); // as in verifyRecord()
+      if (epoch > issuedAtMs / 1_000) throw new RecordError("epoch", `${epoch}; at most the second of its issue`); // as in verifyRecord()
     }),
   ),
 };

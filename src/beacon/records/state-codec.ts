@@ -39,7 +39,7 @@ const count = int(MAX_U32);
 const workloads = as(
   message({ workloadCount: optional(int(MAX_WORKLOADS)), workloads: list(workload, MAX_WORKLOADS) }, (counted) => {
     if (counted.workloads.length !== (counted.workloadCount ?? 0))
-      throw new RecordError("workload_count", `is not that of the ${String(counted.workloads.length)} workloads`);
+      throw new RecordError("workload_count", `is not that of the ${counted.workloads.length} workloads`);
   }),
   (counted) => (counted.workloadCount === undefined ? undefined : counted.workloads),
   (listed) => ({ workloadCount: listed.length, workloads: listed }),
@@ -59,7 +59,7 @@ export interface WorkloadBatches extends Of<typeof batchFields> {
 const batches: Field<WorkloadBatches | undefined> = together(batchFields, "", (named) => {
   const { size } = new Set(named.hashes);
   if (size !== named.hashes.length || size !== Math.ceil(named.count / BATCH_SIZE))
-    throw new RecordError("workload_batches", `${String(size)} different ones for ${String(named.count)} workloads`);
+    throw new RecordError("workload_batches", `${size} different ones for ${named.count} workloads`);
 });
 
 const policyFields = {

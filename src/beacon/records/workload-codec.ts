@@ -122,7 +122,7 @@ export function readBatches(batches: readonly Uint8Array[], count: number): Work
     if (workloads.length !== expected)
       throw new RecordError(
         "workload_batches",
-        `batch ${String(i + 1)} has ${String(workloads.length)} workloads; it must have ${String(expected)}`,
+        `batch ${i + 1} has ${workloads.length} workloads; it must have ${expected}`,
       );
     return workloads;
   });

@@ -131,13 +131,10 @@ export class AllowListStore {
       if (by < 0)
         return reject(
           "superseded",
-          `serial ${String(signed.record.serial)} is older than ${String(held.record.serial)}, which was read before`,
+          `serial ${signed.record.serial} is older than ${held.record.serial}, which was read before`,
         );
       if (by === 0)
-        return reject(
-          "equivocation",
-          `two lists with serial ${String(held.record.serial)}: ${held.hash} and ${signed.hash}`,
-        );
+        return reject("equivocation", `two lists with serial ${held.record.serial}: ${held.hash} and ${signed.hash}`);
     }
     this.#held = signed;
     this.#keys = new Map(signed.record.nodes.map(({ node, publicKey }) => [node, publicKey]));

@@ -134,5 +134,5 @@ export function checkAttestation(
 }
 
 function orderText({ epoch, sequence }: RecordHeader): string {
-  return `${String(epoch)}/${String(sequence)}`;
+  return `${epoch}/${sequence}`;
 }

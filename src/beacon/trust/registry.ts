@@ -139,7 +139,7 @@ export class Registry {
 
   /** Another text after each change of pins or lists, and after forget(): what was refused may be accepted now. */
   get trustVersion(): string {
-    return `${this.trust.version} ${String(this.#forgotten)}`;
+    return `${this.trust.version} ${this.#forgotten}`;
   }
 
   /** By Consul's catalog; undefined before it was read. */

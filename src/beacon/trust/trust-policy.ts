@@ -64,7 +64,7 @@ export class TrustPolicy {
 
   get version(): string {
     const { held, refusal } = this.lists;
-    return `${this.pins.version} ${held?.hash ?? refusal?.detail ?? ""} ${String(this.#hasEnded())}`;
+    return `${this.pins.version} ${held?.hash ?? refusal?.detail ?? ""} ${this.#hasEnded()}`;
   }
 
   #listedKey(node: string, datacenter: string): string | undefined {
@@ -83,7 +83,7 @@ export class TrustPolicy {
     }
     const { serial, expiresAtMs } = list;
     if (this.#hasEnded())
-      return `the allow-list, serial ${String(serial)}, expired at ${new Date(expiresAtMs ?? 0).toISOString()}`;
-    return `${node} is not on the allow-list, serial ${String(serial)}`;
+      return `the allow-list, serial ${serial}, expired at ${new Date(expiresAtMs ?? 0).toISOString()}`;
+    return `${node} is not on the allow-list, serial ${serial}`;
   }
 }

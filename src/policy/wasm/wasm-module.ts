@@ -41,7 +41,7 @@ export function inspectModule(bytes: Uint8Array): ModuleVerdict {
   } catch (error) {
     return {
       ok: false,
-      detail: `the module ${error instanceof Refusal ? error.message : `cannot be read: ${String(error)}`}`,
+      detail: `the module ${error instanceof Refusal ? error.message : `cannot be read: ${error}`}`,
     };
   }
 }

@@ -32,7 +32,7 @@ export class FolderLock {
       return; // another user's: the first file that is read says so, and what to do
     }
     // The path of a socket can have 107 bytes.
-    const path = process.platform === "linux" ? `/proc/self/fd/${String(fd)}/${NAME}` : join(this.folder, NAME);
+    const path = process.platform === "linux" ? `/proc/self/fd/${fd}/${NAME}` : join(this.folder, NAME);
     try {
       for (let left = TRIES; left > 0; left -= 1) {
         const server = createServer((socket) => socket.destroy()).unref();

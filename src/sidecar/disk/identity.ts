@@ -57,7 +57,7 @@ function identityOf(pem: string, path: string, created: boolean): Identity {
   let privateKey: KeyObject;
   try {
     privateKey = createPrivateKey(pem);
-    if (privateKey.asymmetricKeyType !== "ed25519") throw new Error(`an ${String(privateKey.asymmetricKeyType)} key`);
+    if (privateKey.asymmetricKeyType !== "ed25519") throw new Error(`an ${privateKey.asymmetricKeyType} key`);
   } catch (error) {
     if (pem.includes("ENCRYPTED"))
       throw new StateError("content", path, "has a passphrase, which is not supported", "Name a file without one.");

@@ -39,5 +39,5 @@ export function capabilitiesOf(
 /** Why a capability of the operator is not valid; undefined if it is. */
 export function capabilityProblem(name: string): string | undefined {
   if (isCapabilityName(name)) return undefined;
-  return `${JSON.stringify(name)} is not a valid capability name: it must match ${String(CAPABILITY_NAME_RULE)}`;
+  return `${JSON.stringify(name)} is not a valid capability name: it must match ${CAPABILITY_NAME_RULE}`;
 }

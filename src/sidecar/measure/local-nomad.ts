@@ -63,7 +63,7 @@ export async function readLocalNomad(
  */
 function complete(self: NomadAgentSelf & { isClient: true }, shown: NodeAllocation[]): Reading<NodeAllocation[]> {
   if (!self.aclEnabled || shown.length >= self.heldAllocations) return measured(shown);
-  return unmeasured("nomad-allocations-hidden", `${String(self.heldAllocations)} held, ${String(shown.length)} shown`);
+  return unmeasured("nomad-allocations-hidden", `${self.heldAllocations} held, ${shown.length} shown`);
 }
 
 function isThisNode(node: NomadNode, identity: LocalIdentity): boolean {

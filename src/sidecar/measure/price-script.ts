@@ -55,7 +55,7 @@ export class PriceScript implements PriceSource {
     if (this.#good === undefined) return unmeasured("price-script-no-value");
     const ageMs = this.deps.clock.monoMs() - this.#good.atMs;
     if (ageMs > LONGEST_PRICE_AGE_MS)
-      return unmeasured("price-script-stale", `last good ${String(Math.round(ageMs / 1_000))} s ago`);
+      return unmeasured("price-script-stale", `last good ${Math.round(ageMs / 1_000)} s ago`);
     return measured(this.#good.microUsdPerGb);
   }
 
@@ -123,14 +123,14 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
   child.stdout?.setEncoding("utf8").on("data", (text: string) => {
     output += text;
     if (Buffer.byteLength(output) > MAX_OUTPUT_BYTES)
-      end("too-much-output", `printed more than ${String(MAX_OUTPUT_BYTES)} bytes`);
+      end("too-much-output", `printed more than ${MAX_OUTPUT_BYTES} bytes`);
   });
   child.stderr?.setEncoding("utf8").on("data", (text: string) => {
     complaint = (complaint + text).slice(0, MAX_COMPLAINT);
   });
   const onAbort = (): void => end("aborted", "stopped");
   signal.addEventListener("abort", onAbort, { once: true });
-  const deadline = setTimeout(() => end("deadline", `did not end within ${String(deadlineMs / 1_000)} s`), deadlineMs);
+  const deadline = setTimeout(() => end("deadline", `did not end within ${deadlineMs / 1_000} s`), deadlineMs);
   try {
     // `close` comes when the program has ended and its output was read or closed.
     const [code, by] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve, reject) => {
@@ -143,7 +143,7 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
     if (verdict !== undefined) throw verdict;
     const said = complaint.trim() === "" ? "" : `: ${complaint.trim()}`;
     if (by !== null) throw new ProgramError("killed", `was ended by ${by}${said}`);
-    if (code !== 0) throw new ProgramError("exit", `exited with ${String(code)}${said}`);
+    if (code !== 0) throw new ProgramError("exit", `exited with ${code}${said}`);
     return output;
   } finally {
     clearTimeout(deadline);

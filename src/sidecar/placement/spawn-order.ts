@@ -153,8 +153,7 @@ function imageRefOf(value: unknown): string {
 
 function requestIdOf(value: unknown, newId: () => string): string {
   if ((value ?? "") === "") return newId();
-  if (typeof value !== "string" || !REQUEST_ID.test(value))
-    throw invalid("request_id", `must match ${String(REQUEST_ID)}`);
+  if (typeof value !== "string" || !REQUEST_ID.test(value)) throw invalid("request_id", `must match ${REQUEST_ID}`);
   return value;
 }
 

@@ -85,7 +85,7 @@ interface Neighbours {
 
 /** Before and after `self` in a ring, as it was drawn so many draws ago. Of two equal hashes, the name decides. */
 function neighbours({ self, members, seed, epoch }: Draw, ring: number, ago: number): Neighbours {
-  const salt = hash(`${seed}/${String(ring)}/${String(Math.floor((epoch + ring) / REDRAW_EPOCHS) - ago)}`, 0);
+  const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / REDRAW_EPOCHS) - ago}`, 0);
   const own = hash(self, salt);
   const found = { next: self, previous: self };
   let [ahead, behind] = [Infinity, Infinity];

@@ -97,7 +97,7 @@ export class ProbePort {
         "port",
         code === "EADDRNOTAVAIL"
           ? `it does not have the address ${host} of --probe-bind-addr. Correct it or leave it out.`
-          : `UDP port ${String(port)} at ${host} cannot be used (${code}). Stop the program that uses it, or set --probe-bind-addr.`,
+          : `UDP port ${port} at ${host} cannot be used (${code}). Stop the program that uses it, or set --probe-bind-addr.`,
       );
     }
   }

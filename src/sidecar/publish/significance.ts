@@ -139,7 +139,7 @@ function hasNewLink(before: NodeState, now: NodeState): boolean {
 /** Each link, and what is measured of it. It begins anew if one end has another address, or was restarted. */
 function linksBegun({ links = [] }: NodeState): string[] {
   return links.flatMap(({ peerKey, rtt, outgoing, incoming }) =>
-    ["", rtt && "rtt", outgoing && `to ${String(outgoing.session)}`, incoming && `from ${String(incoming.session)}`]
+    ["", rtt && "rtt", outgoing && `to ${outgoing.session}`, incoming && `from ${incoming.session}`]
       .filter((what) => what !== undefined)
       .map((what) => `${peerKey} ${what}`),
   );

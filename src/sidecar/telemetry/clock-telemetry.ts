@@ -35,7 +35,7 @@ export class ClockTelemetry {
   #tell({ whose, medianMs = 0, peers }: ClockFaults): void {
     const { logger, problems } = this.deps;
     const aheadMs = Object.fromEntries([...peers].map(([node, ms]) => [node, Math.round(ms)]));
-    const offset = `${String(Math.round(Math.abs(medianMs) / 1_000))} s ${medianMs > 0 ? "behind" : "ahead of"}`;
+    const offset = `${Math.round(Math.abs(medianMs) / 1_000)} s ${medianMs > 0 ? "behind" : "ahead of"}`;
     problems.set("clock", whose === "own" ? offset : undefined, { peersAheadMs: Math.round(medianMs) });
     if (whose === "fleet")
       logger.error(

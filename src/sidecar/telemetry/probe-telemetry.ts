@@ -77,7 +77,7 @@ export class ProbeTelemetry {
   #note(peers: number, answering: number): void {
     const { logger } = this.deps;
     const isSilent = peers > 0 && answering === 0;
-    const found = `${String(peers)} ${String(isSilent)}`;
+    const found = `${peers} ${isSilent}`;
     this.#sameReports = found === this.#found ? this.#sameReports + 1 : 1;
     this.#found = found;
     if (this.#sameReports < STEADY_REPORTS || found === this.#logged) return;

@@ -59,7 +59,7 @@ export class Attestor {
     if (!isNonce(question.nonce))
       throw new AttestError(
         "invalid",
-        `nonce: ${String(question.nonce.length)} bytes; it takes ${String(NONCE_BYTES.least)} to ${String(NONCE_BYTES.most)}, random`,
+        `nonce: ${question.nonce.length} bytes; it takes ${NONCE_BYTES.least} to ${NONCE_BYTES.most}, random`,
       );
     const state = self.records?.state;
     if (state === undefined)

@@ -132,7 +132,7 @@ export class StateStore {
   #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, Stored>): StateResult {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
-      return reject("oversized", `${stateKey(node)} has more than ${String(LIMIT.maxValueBytes)} bytes`);
+      return reject("oversized", `${stateKey(node)} has more than ${LIMIT.maxValueBytes} bytes`);
     const contents = [...stored].filter(([key]) => key.startsWith(batchesPrefix(node))).flat();
     const { result, isNew } = this.#records.read(node, [value, ...contents], () =>
       this.#verify(value, node, datacenter, stored),
