@@ -1,5 +1,5 @@
 /**
- * Synthetic members of a beacon network, for network-heartbeats.ts: each with a key, a connection and a Heartbeat
+ * Synthetic members of a federation, for network-heartbeats.ts: each with a key, a connection and a Heartbeat
  * stream of its own. What a span states is sealed before it begins, over a nonce that the server gave the member just
  * then (it holds for a minute): in the span itself the client writes bytes and counts answers.
  */

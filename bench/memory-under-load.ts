@@ -1,6 +1,6 @@
 /**
  * Memory of a server whose clients take all that they can get: strangers at the port of bandwidth tests, a neighbour
- * that only sends lines, pages that stop reading, and at a beacon network a client that reads no answer, and one that
+ * that only sends lines, pages that stop reading, and at a federation a client that reads no answer, and one that
  * asks for policies without a pause. Each row has a server process of its own.
  */
 import { type ChildProcess, fork } from "node:child_process";
@@ -35,8 +35,8 @@ const LOADS: readonly { what: string; server: keyof typeof SERVERS; load: Load }
   { what: "bandwidth tests: 1,000 connections of strangers", server: "tests", load: strangers },
   { what: "bandwidth tests: a neighbour that only sends lines", server: "tests", load: lines },
   { what: "100 open pages, none read", server: "page", load: pages },
-  { what: "beacon network: 500 lists, none read", server: "network", load: (port) => ask(port, "ListNodes", 0) },
-  { what: "beacon network: 500 policies", server: "network", load: (port) => ask(port, "QueryPolicy", 65_535) },
+  { what: "federation: 500 lists, none read", server: "network", load: (port) => ask(port, "ListNodes", 0) },
+  { what: "federation: 500 policies", server: "network", load: (port) => ask(port, "QueryPolicy", 65_535) },
 ];
 
 const SERVERS = {

@@ -1,5 +1,5 @@
 /**
- * How many heartbeats a second one server of a beacon network holds: `hypercore beacon serve` with a real Consul agent
+ * How many heartbeats a second one server of a federation holds: `hypercore beacon serve` with a real Consul agent
  * as its store, and members with a key and a connection each, at a rate that grows until answers fall behind. Beside it
  * bare verifications, two of which a heartbeat takes, and a gRPC server that does nothing with the same messages.
  * Linux: /proc.
@@ -248,7 +248,7 @@ function reportOf(
 ): Report {
   const sealUs = median(steps.map((step) => step.sealUs));
   return {
-    title: "Heartbeats of a beacon network",
+    title: "Heartbeats of a federation",
     method:
       `Method: ${String(count)} members, a key, a connection and a stream each, in one process, to one server over loopback in plain text; a Consul agent\n` +
       `is its store. Each rate for ${String(seconds)} s after one that is not counted, statements at an even pace. Sealed before, over the nonce of the member's\n` +

@@ -1,4 +1,4 @@
-/** One connection to a beacon network: a stream of statements, and the list of nodes, which federation.ts verifies. */
+/** One connection to a federation: a stream of statements, and the list of nodes, which federation.ts verifies. */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { pemAt } from "../agents/pem.js";
 import { withoutUnknown } from "../beacon/without-unknown.js";
@@ -72,13 +72,13 @@ export class NetworkClient extends GrpcConnection {
       this.#waiting = undefined;
     });
     this.#stream.on("error", (error: ServiceError) => this.#end(errorOf(error)));
-    this.#stream.on("end", () => this.#end(new NetworkError("ended", true, "the beacon network ended the stream")));
+    this.#stream.on("end", () => this.#end(new NetworkError("ended", true, "the federation ended the stream")));
   }
 
   /** Resolves with the nonce for the next statement. An empty one only asks for it. Rejects with NetworkError. */
   async send(statement: StatementMessage): Promise<Uint8Array> {
     const timer = setTimeout(
-      () => this.#end(new NetworkError("timeout", true, "the beacon network did not answer within 10 s")),
+      () => this.#end(new NetworkError("timeout", true, "the federation did not answer within 10 s")),
       ANSWER_WITHIN_MS,
     );
     const abort = () => this.#end(new NetworkError("aborted", true, "stopping"));

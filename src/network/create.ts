@@ -1,5 +1,5 @@
 /**
- * This sidecar as a member of a beacon network, the federation between clusters (--beacon-endpoint), put together. The
+ * This sidecar as a member of a federation of clusters (--beacon-endpoint), put together. The
  * connection is opened again after a failure, and never delays local work.
  */
 import type { NodeView } from "../beacon/trust/node-view.js";
@@ -36,6 +36,6 @@ export function createMembership(deps: Shared & { url: URL | undefined; attestor
     state: () => connectionTo(health),
     /** Nodes of other clusters, without those whose names are in `local`. */
     views: (local: readonly NodeView[]) => federation?.views(local) ?? [],
-    loops: { "beacon network": every(clock, 0, session, { backoff: own, ended }) },
+    loops: { federation: every(clock, 0, session, { backoff: own, ended }) },
   };
 }

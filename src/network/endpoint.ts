@@ -1,5 +1,5 @@
 /**
- * The URL of `--beacon-endpoint`. With grpc and grpcs this node is a member of the beacon network there (federation.ts).
+ * The URL of `--beacon-endpoint`. With grpc and grpcs this node is a member of the federation there (federation.ts).
  * With http, https and tcp only reachability is checked: an answer below 500, or a connection.
  */
 import { once } from "node:events";

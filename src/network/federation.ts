@@ -1,5 +1,5 @@
 /**
- * This node in a beacon network, the federation between clusters. It sends each new beacon, and reads the nodes of
+ * This node in a federation of clusters. It sends each new beacon, and reads the nodes of
  * other clusters from the network's list. Each is verified here: signatures, age, and that the root signed by the network
  * includes it. Only the network confirms that a key is its node's, so these nodes are `federated` and not trusted.
  */
@@ -51,14 +51,14 @@ export class Federation {
   async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
     const { clock, metrics, logger } = this.deps.base;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
-    if (!result.ok) throw new Error(`the beacon network's root is not valid: ${result.reason}: ${result.detail}`);
+    if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
     // Without --beacon-network-key, the first key that is seen is expected from then on.
     const { networkKeys } = this.deps.inputs;
     if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#networkKey ?? key.hex)) {
-      throw new Error(`the beacon network's root is signed by ${key.hex}, which is not the key that is expected`);
+      throw new Error(`the federation's root is signed by ${key.hex}, which is not the key that is expected`);
     }
-    if (this.#networkKey === undefined) logger.info({ key: key.hex }, "the beacon network signs with this key");
+    if (this.#networkKey === undefined) logger.info({ key: key.hex }, "the federation signs with this key");
     this.#networkKey = key.hex;
     const taken: Verified<Beacon>[] = [];
     let refused = 0;

@@ -1,5 +1,5 @@
 /**
- * The composition root of `hypercore beacon serve`: a server of a beacon network, the federation between clusters, with a
+ * The composition root of `hypercore beacon serve`: a server of a federation of clusters, with a
  * Consul cluster as its store.
  * It is not a sidecar: it measures nothing, places nothing, and signs for no node.
  */
@@ -164,7 +164,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
 }
 
 const refuse = (): Promise<never> =>
-  Promise.reject(new PlacementError("not-a-placer", "a beacon network runs no workloads"));
+  Promise.reject(new PlacementError("not-a-placer", "a federation runs no workloads"));
 const NO_WORKLOADS: Workloads = {
   spawn: refuse,
   stop: refuse,

@@ -1,5 +1,5 @@
 /**
- * The allow-lists of a beacon network's member clusters, read from files at the start and again while it runs. A newer
+ * The allow-lists of a federation's member clusters, read from files at the start and again while it runs. A newer
  * list replaces the one before. If a file cannot be used, the list before it still counts, and the log says why once.
  */
 import { readUpTo, SMALL_FILE_BYTES } from "../agents/read-file.js";

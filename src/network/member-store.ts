@@ -1,5 +1,5 @@
 /**
- * The nodes of a beacon network on one of its servers. The member clusters' signed allow-lists say which key signs for
+ * The nodes of a federation on one of its servers. The member clusters' signed allow-lists say which key signs for
  * which node. Statements are verified here, and the newest of each node is kept. Pure but for its memory, which those
  * lists limit.
  */

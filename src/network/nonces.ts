@@ -1,5 +1,5 @@
 /**
- * The numbers that a beacon network's server gives its members to sign, so that no old statement is taken. They need no
+ * The numbers that a federation's server gives its members to sign, so that no old statement is taken. They need no
  * memory: time and random bytes with an HMAC by this process. So a flood of requests cannot push out another member's.
  * One is valid for a minute. It is not used twice, because a record must be newer than the one before.
  */

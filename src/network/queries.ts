@@ -1,5 +1,5 @@
 /**
- * What a beacon network answers besides its list of nodes: their order by a policy, and whether a file of run records
+ * What a federation answers besides its list of nodes: their order by a policy, and whether a file of run records
  * is valid. Both use the keys on the member clusters' allow-lists. The network signs the decision, which can be
  * replayed anywhere.
  */
@@ -37,7 +37,7 @@ export function queryCalls({
       if (policy.length > MAX_POLICY_BYTES)
         throw new CallError(`the policy has ${policy.length} bytes; at most ${MAX_POLICY_BYTES}`);
       if (WASM_MAGIC.equals(policy.subarray(0, WASM_MAGIC.length)))
-        throw new CallError("a beacon network does not run policy modules: send a policy file");
+        throw new CallError("a federation does not run policy modules: send a policy file");
       const answer = await policies.ask(() => ({ policy, nodes: views(), identity, nowMs: clock.nowMs() }));
       if ("problems" in answer) throw new CallError(`not a valid policy: ${answer.problems}`);
       return answer;

@@ -1,5 +1,5 @@
 /**
- * The records of a beacon network, the federation between clusters. A node's statement is its short signed record (the
+ * The records of a federation of clusters. A node's statement is its short signed record (the
  * beacon) with an attestation that it is fresh. The network signs the Merkle root over all statements. A leaf is the
  * SHA-256 of two hashes: that of the signed beacon, and that of the signed attestation. Pure.
  */

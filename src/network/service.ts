@@ -1,5 +1,5 @@
 /**
- * The calls of a beacon network's server. A refused statement ends its call and is counted, and so is a stream that
+ * The calls of a federation's server. A refused statement ends its call and is counted, and so is a stream that
  * sends too many. The port limits connections and calls.
  */
 import { status } from "@grpc/grpc-js";

@@ -1,5 +1,5 @@
 /**
- * A beacon network's nodes in the KV of the Consul cluster that it runs on. After a restart, and on the network's other
+ * A federation's nodes in the KV of the Consul cluster that it runs on. After a restart, and on the network's other
  * servers, they are read from there and verified again. A node is written if it or its epoch is new, and then once a
  * minute: each statement would be too many writes.
  */

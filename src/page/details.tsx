@@ -16,7 +16,7 @@ const STATES: Readonly<Record<LiveLink["state"], string>> = {
 
 const EVIDENCE = {
   equivocation: "Two records with the same number say different things",
-  "id-collision": "Another key has the same beacon ID",
+  "id-collision": "Another key has the same key ID",
   "duplicate-process": "Two processes sign with this key",
 } as const satisfies Readonly<Record<NonNullable<LiveNode["evidence"]>[number]["kind"], string>>;
 

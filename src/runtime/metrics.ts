@@ -217,7 +217,8 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   );
   scraped(
     "hypercore_ibrl_faults",
-    "What the first sentence of the page counts, by kind (hosts-down, hosts-bad, links-bad). Only from sidecars that read the whole cluster: those that place jobs, and others while somebody looks.",
+    "What the first sentence of the page counts, by kind (hosts-down, hosts-bad, links-bad). " +
+      "Only from sidecars that read the whole cluster: those that place jobs, and others while somebody looks.",
     ["kind"],
     async function () {
       const counts = await troubles?.cluster();
@@ -264,7 +265,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     registry,
 
     // Names that Vistara Hypercore had.
-    beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the beacon network answers."),
+    beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the federation answers."),
     bandwidthLimit: gauge(
       "hypercore_ibrl_bandwidth_limit_bits_per_second",
       "What this node can send, as its operator declared it.",
@@ -296,14 +297,14 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     stateChanges: counter("hypercore_state_changes_total", "Changes of this node's values that were published."),
 
     // Records and nodes.
-    beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a beacon network is configured."),
+    beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a federation is configured."),
     networkStatements: counter(
       "hypercore_ibrl_beacon_statements_total",
-      "Records of this node that the beacon network accepted.",
+      "Records of this node that the federation accepted.",
     ),
     networkRefused: counter(
       "hypercore_ibrl_beacon_listed_refused_total",
-      "Nodes in the beacon network's list that failed the checks here.",
+      "Nodes in the federation's list that failed the checks here.",
     ),
     recordAccepted: countBy(
       "hypercore_ibrl_records_accepted_total",

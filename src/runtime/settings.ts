@@ -185,12 +185,13 @@ export const SETTINGS = [
   beacon(
     "beacon-endpoint",
     "text",
-    "URL of a beacon network to join (grpc or grpcs). With http, https or tcp, the sidecar only checks if it answers.",
+    "URL of a federation to join (grpc or grpcs). With http, https or tcp, the sidecar only checks if it answers.",
   ),
   beacon(
     "beacon-network-key",
     "list",
-    "Public key of the beacon network, or of each of its servers: 64 hex digits or a file. Default: the first key that is seen after the start.",
+    "Public key of the federation, or of each of its servers: 64 hex digits or a file. " +
+      "Default: the first key that is seen after the start.",
     { env: "IBRL_BEACON_NETWORK_KEYS", items: "keys" },
   ),
   beacon("beacon-ca-file", "path", "CA certificates (PEM) to check a grpcs endpoint with. Default: those of Node.js."),

@@ -21,7 +21,7 @@ export interface Inputs {
   clusterPolicy: ClusterPolicy | undefined;
   /** Of those who may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
-  /** Of the beacon network. Empty: the first that is seen. */
+  /** Of the federation. Empty: the first that is seen. */
   networkKeys: ReadonlySet<string>;
   /** That all nodes share for their probes. Undefined: each two nodes agree on one. */
   probeKey: Uint8Array | undefined;

@@ -1,5 +1,5 @@
 /**
- * Statements to a beacon network as nodes make them: a sealed beacon and an attestation of the same sequence over a
+ * Statements to a federation as nodes make them: a sealed beacon and an attestation of the same sequence over a
  * nonce.
  */
 import { ATTESTATION } from "../../src/beacon/trust/attestation.js";

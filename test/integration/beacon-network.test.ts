@@ -1,5 +1,5 @@
 /**
- * Two clusters and a beacon network that runs on one of them: `hypercore beacon serve`, as a user starts it, over mTLS,
+ * Two clusters and a federation that runs on one of them: `hypercore beacon serve`, as a user starts it, over mTLS,
  * with a secured Consul as its store and the shipped policy.
  */
 import { type ChildProcess } from "node:child_process";

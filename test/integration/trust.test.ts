@@ -114,7 +114,7 @@ test("allowed nodes are believed, and a sidecar that is not on the list is not, 
     code: 0,
     stderr: "",
     stdout: expect.stringMatching(
-      /^Allow-list of dc1, serial 2, .*\n {2}\+ node-3 {2}beacon ID [0-9a-f]{16} {2}key [0-9a-f]{64}\nThe list has 3 nodes\. Written to /,
+      /^Allow-list of dc1, serial 2, .*\n {2}\+ node-3 {2}key ID [0-9a-f]{16} {2}key [0-9a-f]{64}\nThe list has 3 nodes\. Written to /,
     ),
   });
   await eventually(async () => expect(await seenBy(byList)).toMatchObject({ "node-3": "pinned" }), WITHIN);

@@ -99,7 +99,7 @@ describe("another key that the service has", () => {
 
   test("is refused, and nothing changes", () => {
     const [trial, service] = [filesOf(from), filesOf(to)];
-    expect(() => move()).toThrow(`another key already (beacon ID ${other})`);
+    expect(() => move()).toThrow(`another key already (key ID ${other})`);
     expect([filesOf(from), filesOf(to)]).toEqual([trial, service]);
   });
 

@@ -1,5 +1,5 @@
 /**
- * A beacon network: what its server accepts and refuses, what a member makes of its listing, and the service over real
+ * A federation: what its server accepts and refuses, what a member makes of its listing, and the service over real
  * sockets.
  */
 import { once } from "node:events";

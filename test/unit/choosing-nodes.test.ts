@@ -170,7 +170,7 @@ describe("filter", () => {
 describe("--node", () => {
   const names = (...wanted: string[]): string[] => selectNodes(pool, wanted).map(({ name }) => name);
 
-  test("takes names, node IDs and beacon IDs, whole or shortened, and keeps the order of the nodes", () => {
+  test("takes names, node IDs and key IDs, whole or shortened, and keeps the order of the nodes", () => {
     const three = pool[3] as NodeView;
     expect(names("node-3", "node-1")).toEqual(["node-1", "node-3"]);
     expect(names(three.id.toUpperCase())).toEqual(["node-3"]);

@@ -1,5 +1,5 @@
 /**
- * The allow-lists that a beacon network admits: newer ones count, others leave the one before, and an end is an end.
+ * The allow-lists that a federation admits: newer ones count, others leave the one before, and an end is an end.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

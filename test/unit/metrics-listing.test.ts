@@ -133,7 +133,7 @@ test.each(REJECTED)("%s: no beacon and no workloads, even where the view still h
   expect(text).not.toContain(BEACON_ID);
 });
 
-test("a node of open mode is shown, and its beacon ID says that nothing of it is verified", () => {
+test("a node of open mode is shown, and its key ID says that nothing of it is verified", () => {
   const open = fullView({ view: { trust: "unverified", detail: "open mode" } });
   expect(printed(open)).toBe(ANCESTOR.replace(BEACON_ID, `${BEACON_ID} (unverified)`));
   expect(warnings([open])).toEqual(["warning: node-1: unverified: open mode"]);

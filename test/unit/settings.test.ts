@@ -92,7 +92,7 @@ test.each<[string, RawSettings, Record<string, string>, RawSettings | undefined,
     '--measure-interval: "5" is not a duration from 200ms to 30s. Write a number and its unit: ms, s, m, h or d.',
   ],
   [
-    "a beat at which no beacon network takes a node, whose nonces last a minute",
+    "a beat at which no federation takes a node, whose nonces last a minute",
     { "measure-interval": "60s" },
     {},
     undefined,

@@ -76,9 +76,9 @@ describe("the next allow-list", () => {
     expect(allowListChange(document, "KV")).toBe(
       [
         `Allow-list of dc1, serial 2, does not expire, signed by ${hex(operator.publicKey)}`,
-        `  ~ n1  beacon ID ${idOf(1)} becomes ${idOf(9)}  key ${keyOf(9)}`,
-        `  - n2  beacon ID ${idOf(2)}`,
-        `  + n3  beacon ID ${idOf(3)}  key ${keyOf(3)}`,
+        `  ~ n1  key ID ${idOf(1)} becomes ${idOf(9)}  key ${keyOf(9)}`,
+        `  - n2  key ID ${idOf(2)}`,
+        `  + n3  key ID ${idOf(3)}  key ${keyOf(3)}`,
         "The list has 3 nodes. Written to KV.",
       ].join("\n"),
     );
@@ -251,7 +251,7 @@ describe("views", () => {
       host: null,
     };
     expect(pinChange(change, { path: "/var/lib/x", isThere: false })).toMatch(
-      /expected key set to .* \(beacon ID .*\)\n {2}KV: replaced, was .*\n {2}This host: \/var\/lib\/x has no keys.*\n {2}Other hosts: /,
+      /expected key set to .* \(key ID .*\)\n {2}KV: replaced, was .*\n {2}This host: \/var\/lib\/x has no keys.*\n {2}Other hosts: /,
     );
     const gone = {
       ...change,

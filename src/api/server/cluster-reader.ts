@@ -16,7 +16,7 @@ export interface ReadyStatus {
   standalone: boolean;
   /** Absent while there is none. */
   silent?: readonly SilentSource[];
-  /** Absent if no beacon network is configured. It does not affect `ready`. */
+  /** Absent if no federation is configured. It does not affect `ready`. */
   beaconNetwork?: "connecting" | "connected" | "unreachable";
 }
 

@@ -29,7 +29,7 @@ export const TRUST_STATES = [
   "unlisted", // allow-list mode: not on the list
   "unverified", // has a sidecar, but none of its records was accepted; in open mode every node, whose record is shown
   "no-sidecar",
-  "federated", // in another cluster: well signed, and the beacon network confirms that the key is the node's
+  "federated", // in another cluster: well signed, and the federation confirms that the key is the node's
 ] as const; // append only: decisions contain the number
 export type TrustState = (typeof TRUST_STATES)[number];
 

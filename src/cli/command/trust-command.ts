@@ -65,7 +65,7 @@ export function wholeKey(given: string): string {
   const text = typed(given);
   if (!/^[0-9a-fA-F]{64}$/.test(text))
     throw new UsageError(
-      `${JSON.stringify(text.slice(0, 80))} is not a public key. Write all 64 hex digits; the beacon ID is only the first 16.`,
+      `${JSON.stringify(text.slice(0, 80))} is not a public key. Write all 64 hex digits; the key ID is only the first 16.`,
     );
   const fault = namedKeyFault(Buffer.from(text, "hex"));
   if (fault !== null) throw new UsageError(`${text} is not a valid public key: ${fault}`);

@@ -15,7 +15,7 @@ import { printable } from "../terminal/printable.js";
 const MIN_PREFIX = 4;
 const SUGGESTIONS = 10;
 
-/** By name, or by node ID or beacon ID, whole or from its first four characters on. */
+/** By name, or by node ID or key ID, whole or from its first four characters on. */
 function matchesName(view: NodeView, wanted: string): boolean {
   if (view.name === wanted) return true;
   const prefix = wanted.toLowerCase();

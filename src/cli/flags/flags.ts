@@ -61,7 +61,7 @@ export const readingFlags = {
     summary: "Exit with code 3 if a record fails verification, or if the values may be out of date.",
   }),
   node: Flags.string({
-    summary: "Show only this node: name, node ID or beacon ID (at least 4 characters of an ID). Repeatable.",
+    summary: "Show only this node: name, node ID or key ID (at least 4 characters of an ID). Repeatable.",
     helpValue: "NAME|ID",
     ...repeatable,
     ...choice,
@@ -100,7 +100,7 @@ export const trustedKeys = {
 export const nodesArgument = {
   args: {
     node: Args.string({
-      description: "Show only these nodes: name, node ID or beacon ID (at least 4 characters of an ID).",
+      description: "Show only these nodes: name, node ID or key ID (at least 4 characters of an ID).",
       multiple: true,
     }),
   },

@@ -74,7 +74,7 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
   const [own, there] = [keyIn(from), keyIn(to)];
   const isOther = there !== undefined && there.key !== own?.key;
   if (isOther && !replace) {
-    const found = `${to} has another key already (beacon ID ${there.id}): a sidecar has run with it.`;
+    const found = `${to} has another key already (key ID ${there.id}): a sidecar has run with it.`;
     throw new CommandError(
       "other-key",
       `${found} To use the key of ${from} instead, add --replace. The other one is kept.`,

@@ -1,7 +1,7 @@
 /**
  * How the state of a trial reaches a sidecar in a Nomad job, which sees no home directory and is not stopped on one host.
  *
- *   the sidecar makes awaited-ID/ in its state directory ─▶ `identity adopt` moves the trial with that beacon ID there
+ *   the sidecar makes awaited-ID/ in its state directory ─▶ `identity adopt` moves the trial with that key ID there
  *       ─▶ the sidecar ends its loops, takes the files as its own, and starts again in the same process
  */
 import { existsSync, lstatSync, rmdirSync } from "node:fs";

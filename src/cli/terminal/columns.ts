@@ -19,6 +19,11 @@ export function textOptions(): TableOptions {
     : { columns: Infinity, color: false };
 }
 
+/** The first 8 bytes of a node's key. In a pipe they have the label that programs look for. */
+export function keyIdLabel(): string {
+  return process.stdout.isTTY ? "Key ID" : "Beacon ID";
+}
+
 /** Of a terminal on which a table keeps all its columns. */
 export const UNLIMITED = Number.MAX_SAFE_INTEGER;
 

@@ -15,7 +15,7 @@ const SHARED: ReadonlySet<string> = new Set([
 ]);
 
 export default class BeaconServe extends Command {
-  static override summary = "Run a beacon network, where clusters see each other's nodes.";
+  static override summary = "Run a server of a federation, where clusters see each other's nodes.";
   static override description =
     "Stores its data in the local Consul cluster. Its Consul token needs the policy of `<%= config.bin %> acl render --role network`. Stops on SIGTERM or Ctrl-C.\n\n" +
     "Each member cluster is admitted by its signed allow-list, the FILE.list that `<%= config.bin %> trust allow` writes. If a list file changes, the change applies within seconds. Steps: docs/how-to/connect-clusters.md.";
@@ -25,7 +25,7 @@ export default class BeaconServe extends Command {
   static override flags = {
     "state-dir": Flags.string({
       summary:
-        "Directory for the network's key (mode 0700). Default: beacon-network in the sidecar's default state directory.",
+        "Directory for the federation's key (mode 0700). Default: beacon-network in the sidecar's default state directory.",
       helpValue: "DIR",
     }),
     admit: Flags.string({
@@ -61,7 +61,7 @@ export default class BeaconServe extends Command {
       }),
       admit,
     });
-    await runDaemon(this, "beacon network", settingsOf, async (...running) =>
+    await runDaemon(this, "federation", settingsOf, async (...running) =>
       (await import("../../network/main.js")).runBeaconNetwork(...running),
     );
   }

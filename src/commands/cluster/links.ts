@@ -22,7 +22,7 @@ export default class ClusterLinks extends ReadingCommand {
   static override examples = this.usedWith("", "node-1 --watch --interval 2s", "--matrix --consul", "--json --strict");
   static override args = {
     node: Args.string({
-      description: "Show only the links of this node: name, node ID or beacon ID (at least 4 characters of an ID).",
+      description: "Show only the links of this node: name, node ID or key ID (at least 4 characters of an ID).",
     }),
   };
   static override flags = {

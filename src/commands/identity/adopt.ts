@@ -69,7 +69,7 @@ export default class IdentityAdopt extends PlainCommand {
       if (uid === undefined) throw running(to);
       return this.show(
         adoptionDocument({ ...trial, stateDir: to }, { from, replaced: undefined, user: userName(uid) }),
-        ({ beaconId }) => `Moved ${from} to ${to}. In a few seconds, the job continues with beacon ID ${beaconId}.`,
+        ({ beaconId }) => `Moved ${from} to ${to}. In a few seconds, the job continues with key ID ${beaconId}.`,
       );
     }
     const owner = ownerOf(to);

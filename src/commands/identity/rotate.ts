@@ -14,7 +14,7 @@ export default class IdentityRotate extends StateCommand {
     const { publicKey, created } = this.withFolder(flags, prepareRotation);
     const forms = keyForms(publicKey);
     this.log(
-      `${created ? "New key" : "A new key is already prepared"}: beacon ID ${forms.beaconId}, ${forms.fingerprint}`,
+      `${created ? "New key" : "A new key is already prepared"}: key ID ${forms.beaconId}, ${forms.fingerprint}`,
     );
     this.log(
       "The sidecar switches to it within seconds, or at its next start. To check, run `hypercore identity show`.",

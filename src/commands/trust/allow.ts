@@ -27,7 +27,8 @@ export default class TrustAllow extends TrustCommand {
   static override description =
     "Signs the allow-list and stores it in Consul KV. Sidecars that were started with --operator-key then expect this key. In their default trust mode, nodes that are not on the list stay as they are. " +
     "The first call creates the operator's key.\n\n" +
-    "Without KEY, NODE is added with the key that Consul KV has for it. Compare the printed beacon ID with `hypercore identity show` on the node.\n\n" +
+    "Without KEY, NODE is added with the key that Consul KV has for it. " +
+    "Compare the printed key ID with `hypercore identity show` on the node.\n\n" +
     "The signed list is also saved next to the operator's key, as FILE.list. New sidecars can start with it (--allow-list). Steps: docs/explain/trust.md.";
   static override examples = this.usedWith(
     "node-3=817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",

@@ -13,7 +13,7 @@ export default class TrustShow extends TrustCommand {
   static override args = {
     node: Args.string({
       required: true,
-      description: "Node name, node ID or beacon ID (at least 4 characters of an ID).",
+      description: "Node name, node ID or key ID (at least 4 characters of an ID).",
     }),
   };
   static override flags = sourceFlags;

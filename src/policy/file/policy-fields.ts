@@ -104,7 +104,7 @@ export const VERSION_2 = {
     "Choose only nodes whose signed record was verified. Default: true in enforce, false in permissive.",
   ),
   federated: choice(
-    "Nodes of other clusters, from the beacon network: refuse never chooses them (the default), use treats them as verified.",
+    "Nodes of other clusters, from the federation: refuse never chooses them (the default), use treats them as verified.",
     ["refuse", "use"],
   ),
   disputed: choice(

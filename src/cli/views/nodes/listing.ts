@@ -6,7 +6,7 @@
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { figuresOf } from "../../terminal/figures.js";
-import type { TableOptions } from "../../terminal/columns.js";
+import { keyIdLabel, type TableOptions } from "../../terminal/columns.js";
 import { facts, lines } from "../../terminal/printable.js";
 import { dollars, lastLabel, milliseconds, percent, score } from "../../terminal/wording.js";
 
@@ -28,7 +28,7 @@ export function listing(
 export function beaconLine({ trust }: NodeView, beaconId: string | undefined): string {
   return beaconId === undefined
     ? "  Beacon: Not available"
-    : `  Beacon ID:       ${beaconId}${isTrusted(trust) ? "" : ` (${trust})`}`;
+    : `${`  ${keyIdLabel()}:`.padEnd(19)}${beaconId}${isTrusted(trust) ? "" : ` (${trust})`}`;
 }
 
 function block(view: NodeView, isForPeople: boolean): string[] {

@@ -1,7 +1,7 @@
 /** `cluster list` in a terminal: a line for each node, then one for each workload, then why some do not run. */
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { type Columns, keyIdLabel, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { type Figures, figuresOf } from "../../terminal/figures.js";
 import { printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";
@@ -18,7 +18,7 @@ const COLUMNS: Columns<Figures & { view: NodeView; state: StateText | undefined 
   address: { cell: ({ view }) => view.address, isLeft: true, drop: 5 },
   datacenter: { cell: ({ view }) => view.datacenter, isLeft: true, drop: 2, isForDifferences: true },
   policy: { cell: ({ policy }) => policy && `${policy.id} (${policy.enforcement})`, isLeft: true, drop: 3 },
-  beacon: { heading: "BEACON ID", cell: ({ beaconId }) => beaconId, isLeft: true, drop: 1 },
+  beacon: { heading: keyIdLabel().toUpperCase(), cell: ({ beaconId }) => beaconId, isLeft: true, drop: 1 },
   version: { isLeft: true, drop: 4, isForDifferences: true },
 };
 

@@ -1,4 +1,4 @@
-/** What `trust allow` changes: with beacon IDs to compare, and whole keys in JSON. */
+/** What `trust allow` changes: with key IDs to compare, and whole keys in JSON. */
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { EditedList } from "../../../beacon/trust/allow-list.js";
 import { known, lines } from "../../terminal/printable.js";
@@ -34,9 +34,9 @@ export function allowListChange(document: ReturnType<typeof allowDocument>, plac
   return lines(
     `Allow-list of ${datacenter}, serial ${serial}, ${end}, signed by ${operatorKey}`,
     changes.map(({ node, before, after }) => {
-      if (after === null) return `  - ${node}  beacon ID ${idOf(before ?? "")}`;
+      if (after === null) return `  - ${node}  key ID ${idOf(before ?? "")}`;
       const id = before === null ? idOf(after) : `${idOf(before)} becomes ${idOf(after)}`;
-      return `  ${before === null ? "+" : "~"} ${node}  beacon ID ${id}  key ${after}`;
+      return `  ${before === null ? "+" : "~"} ${node}  key ID ${id}  key ${after}`;
     }),
     `The list has ${counted(nodes.length, "node")}. ${written ? `Written to ${place}.` : "Nothing was written."}`,
   );

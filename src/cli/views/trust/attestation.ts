@@ -33,7 +33,7 @@ export function attestationText(document: ReturnType<typeof attestationDocument>
   return lines(
     `${document.type}: ${document.node}, ${document.datacenter} (Consul node ID ${document.nodeId})`,
     facts(13, {
-      "  signed by": `${publicKey} (beacon ID ${beaconId}, ${trust}), ${document.ageMs} ms ago`,
+      "  signed by": `${publicKey} (key ID ${beaconId}, ${trust}), ${document.ageMs} ms ago`,
       "  nonce": document.nonce,
       "  record": `epoch ${state.epoch}, sequence ${state.sequence}, SHA-256 ${state.sha256}`,
       "  workload":

@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { beaconId, publicKeyPem } from "../../../beacon/records/keys.js";
 import type { OwnIdentity } from "../../local/state-folder.js";
+import { keyIdLabel } from "../../terminal/columns.js";
 import { facts, known, lines, pick } from "../../terminal/printable.js";
 import { counted, iso } from "../../terminal/wording.js";
 
@@ -37,7 +38,7 @@ export function identityText(document: ReturnType<typeof identityDocument>): str
   const { pins, rotations, prepared } = document;
   return lines(
     facts(14, {
-      "Beacon ID:": document.beaconId,
+      [`${keyIdLabel()}:`]: document.beaconId,
       "Public key:": document.publicKey,
       "Fingerprint:": document.fingerprint,
       "Starts:": `${document.epoch ?? "none yet"}`,
@@ -78,7 +79,7 @@ export function adoptionText(document: ReturnType<typeof adoptionDocument>): str
   const nodes = pins.map(({ node, datacenter }) => ` of ${node} in ${datacenter}`);
   return lines(
     movedFrom === null ? `Nothing to move. The key is in ${place}.` : `Moved ${movedFrom} to ${place}.`,
-    `The service has the key${nodes.join(" and")}, beacon ID ${beaconId}. It knows ${counted(pinsOfOthers, "key")} of other nodes.`,
+    `The service has the key${nodes.join(" and")}, key ID ${beaconId}. It knows ${counted(pinsOfOthers, "key")} of other nodes.`,
     replaced && `Its former key is in ${replaced}. Delete this directory if you do not need it.`,
     "You can start the service now.",
   );

@@ -22,7 +22,7 @@ export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDo
   const [set, which, more] =
     publicKey === null
       ? ["deleted", "the old", " If the node's sidecar runs, it stores its key again: stop it first."]
-      : [`set to ${publicKey} (beacon ID ${beaconId(Buffer.from(publicKey, "hex"))})`, "another", ""];
+      : [`set to ${publicKey} (key ID ${beaconId(Buffer.from(publicKey, "hex"))})`, "another", ""];
   return lines(
     `${node} in ${datacenter}: expected key ${set}`,
     kv && `  KV: ${kv.change}${was(kv.before)}`,

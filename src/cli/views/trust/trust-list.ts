@@ -1,6 +1,6 @@
 /** `trust list` and `trust show`: each node's trust state, and why. Unknown is null in JSON, never empty. */
 import { isRejected, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, layOut, type TableOptions } from "../../terminal/columns.js";
+import { type Columns, keyIdLabel, layOut, type TableOptions } from "../../terminal/columns.js";
 import { node as nodeJson } from "../nodes/documents.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { facts, lines } from "../../terminal/printable.js";
@@ -11,7 +11,7 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
   pinned: { means: "verified; the key is the expected one", todo: "nothing" },
   "first-use": {
     means: "verified, but the reader cannot know which key to expect: its token may not read the keys in KV",
-    todo: "compare the beacon ID with the output of `hypercore identity show` on the node",
+    todo: "compare the key ID with the output of `hypercore identity show` on the node",
   },
   expired: { means: "its last record has expired", todo: "check the node's sidecar, its Consul token and its clock" },
   "pin-conflict": {
@@ -36,7 +36,7 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
     todo: "the reason says which check failed; in open mode choose another mode",
   },
   federated: {
-    means: "a node of another cluster; only the beacon network says that the key is the node's",
+    means: "a node of another cluster; only the federation says that the key is the node's",
     todo: "nothing; a policy uses it only with `federated: use`",
   },
   "no-sidecar": { means: "a Consul node without a sidecar", todo: "start one, or ignore it" },
@@ -49,7 +49,7 @@ const COLUMNS: Columns<NodeView> = {
     isLeft: true,
     color: (_, { trust }) => (isRejected(trust) ? 31 : undefined),
   },
-  beaconId: { heading: "BEACON ID", cell: (view) => figuresOf(view).beaconId, isLeft: true },
+  beaconId: { heading: keyIdLabel().toUpperCase(), cell: (view) => figuresOf(view).beaconId, isLeft: true },
   why: { cell: ({ detail = "" }) => detail, isLeft: true, shrink: 1 },
 };
 
@@ -85,7 +85,7 @@ export function trustShow(view: NodeView, { pin, list }: TrustRecords): string {
       "Trust:": `${view.trust}: ${means}`,
       "Why:": view.detail,
       "Do:": todo,
-      "Beacon ID:": beaconId,
+      [`${keyIdLabel()}:`]: beaconId,
       "Key:": publicKey,
       "Key in KV:": "problem" in pin ? `unknown: ${pin.problem}` : (pin.publicKey ?? "none"),
       "Allow-list:": listText(list),
