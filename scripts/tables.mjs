@@ -65,7 +65,7 @@ function fieldRows(fields, at = "") {
   });
 }
 
-/** The page has the headings and the order. A line with a metric's name alone is enough for a new one. */
+/** The page has the headings and the order. A table row with a metric's name alone is enough for a new one. */
 async function metricTables(before) {
   const { registry } = createMetrics({ defaults: false });
   const rows = new Map(

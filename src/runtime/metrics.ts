@@ -264,7 +264,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   return {
     registry,
 
-    // Names that Vistara Hypercore had.
+    // Vistara Hypercore had this one, and those that begin with `hypercore_` alone.
     beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the federation answers."),
     bandwidthLimit: gauge(
       "hypercore_ibrl_bandwidth_limit_bits_per_second",
@@ -308,7 +308,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     ),
     recordAccepted: countBy(
       "hypercore_ibrl_records_accepted_total",
-      "Verified records that were new or already known, by the source that they were read from.",
+      "Verified records that were newer than the known ones, by the source that they were read from.",
       "carrier",
       CARRIERS,
     ),

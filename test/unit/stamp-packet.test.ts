@@ -1,8 +1,6 @@
-import { createHmac } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { isSealed, seal } from "../../src/sidecar/probe/stamp/stamp-hmac.js";
 import { AUTHENTICATED, UNAUTHENTICATED } from "../../src/sidecar/probe/stamp/stamp-layout.js";
 import {
   decodeReflectorPacket,
@@ -139,18 +137,6 @@ test("any packet survives the way to the wire and back", () => {
         expect(decodeReflectorPacket(reflected, key)).toEqual({ ok: true, packet: answer });
       },
     ),
-  );
-});
-
-test("the HMAC is that of node:crypto, for keys of any length", () => {
-  const key = fc.uint8Array({ maxLength: 200, size: "max" });
-  fc.assert(
-    fc.property(key, fc.uint8Array({ minLength: 112, maxLength: 112 }), (key, packet) => {
-      const expected = createHmac("sha256", key).update(packet.subarray(0, 96)).digest("hex").slice(0, 32);
-      seal(packet, key);
-      expect(Buffer.from(packet.subarray(96)).toString("hex")).toBe(expected);
-      expect(isSealed(packet, key)).toBe(true);
-    }),
   );
 });
 

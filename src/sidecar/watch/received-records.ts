@@ -1,9 +1,10 @@
 /**
- * How a record of another node is verified, wherever it was read. Beacons (record-intake.ts), states (state-store.ts)
- * and key rotations (rotation-reader.ts) go the same way:
+ * Remembers what came of verifying other nodes' records, so that each is verified once. Beacons (record-intake.ts),
+ * states (state-store.ts) and key rotations (rotation-reader.ts) go the same way:
  *
  *   1. The same contents at the same place keep their result, until time or trust can change it.
- *   2. verifyRecord() checks size, key, signature, payload, place and age (beacon/records/envelope.ts).
+ *   2. verifyRecord() checks size, key, signature, payload, place and age (beacon/records/envelope.ts). Rotations have
+ *      no age: verifyRotation().
  *   3. The reader checks what else must agree: readable copies, order, trust.
  */
 import { hash } from "node:crypto";
