@@ -3,7 +3,7 @@
  * hosts. It is a table with one Tab stop: arrows move, Enter opens what is there, Escape goes back.
  */
 import { computed, signal } from "@preact/signals";
-import { useEffect, useRef } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { type Band, folded } from "../cli/views/nodes/fold.js";
 import { type Cell, cellsOf, SHADES } from "./cells.js";
 import { choose, cluster, isOld, justOver, type Measure, measure, MEASURES, nameAt, shared } from "./state.js";
@@ -89,11 +89,13 @@ const STEPS: Readonly<Record<string, readonly [number, number]>> = {
 
 export function Matrix() {
   const table = useRef<HTMLTableElement>(null);
-  useEffect(() => {
-    const watcher = new ResizeObserver(() => {
+  useLayoutEffect(() => {
+    const fit = (): void => {
       const rem = Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
       widthRem.value = (table.current?.parentElement?.clientWidth ?? 0) / rem;
-    });
+    };
+    fit(); // before the first picture, so that no column moves after it
+    const watcher = new ResizeObserver(fit);
     if (table.current?.parentElement) watcher.observe(table.current.parentElement);
     return () => watcher.disconnect();
   }, []);
