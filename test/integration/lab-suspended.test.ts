@@ -18,7 +18,7 @@ beforeAll(async () => {
 afterAll(() => lab?.end(), 60_000);
 
 async function shown(name: string) {
-  type Node = { node: string; trust: string; current: boolean; publicKey: string | null };
+  type Node = { node: string; trust: string; publicKey: string | null };
   return (await one.json<{ nodes: Node[] }>("cluster", "metrics")).nodes.find(({ node }) => node === name);
 }
 
@@ -42,14 +42,14 @@ test(
 );
 
 test(
-  "after all hosts slept for hours, a record from before is not current, and they measure each other again by themselves",
+  "after all hosts slept for hours, a record from before has expired, and they measure each other again by themselves",
   async () => {
-    await eventually(async () => expect(await shown(two.name)).toMatchObject({ current: true }), WITHIN);
+    await eventually(async () => expect(await shown(two.name)).toMatchObject({ verified: true }), WITHIN);
     two.sidecar.kill();
     // As in a suspended machine, the monotonic clock does not move with it.
     for (const host of lab.hosts) host.setClock("+5h");
     const wokeMs = Date.now() + SLEPT_MS;
-    expect(await shown(two.name)).toMatchObject({ trust: "expired", current: false });
+    expect(await shown(two.name)).toMatchObject({ trust: "expired", verified: false, latency: null });
     await two.sidecar.exited;
     await two.sidecar.start();
     await eventually(() => areMeasured(one, wokeMs, one.name, two.name, "db-main"), WITHIN);
