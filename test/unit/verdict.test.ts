@@ -95,6 +95,17 @@ test.each([
   expect(verdictOf(inputs).suspects.map(({ node }) => node)).toEqual(expected);
 });
 
+test.each(["loss", "no-answer"] as const)(
+  "a host has its %s since that began, not since another link of it was slow",
+  (what) => {
+    const faults = {
+      ...all({ what, lossRatio: 0.15, sinceMs: at("03:00:00") }, "1-4", "2-4", "3-4"),
+      "4-5": { ...slow, sinceMs: at("02:41:07") },
+    };
+    expect(verdictOf(cluster({ faults })).suspects).toMatchObject([{ node: "node-4", sinceMs: at("03:00:00") }]);
+  },
+);
+
 const wasSlow = { ...slow, sinceMs: at("06:32:20", 1), untilMs: at("06:46:20", 1) };
 test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: string]>([
   [

@@ -310,7 +310,8 @@ function suspectsOf(bad: readonly Trouble[], links: readonly LinkView[]): Omit<S
   return suspectNames(bad, neighbours(links.map(({ a, b }) => [a, b]))).flatMap((node) => {
     const own = bad.filter(touches(node));
     const [worst] = own;
-    const times = own.flatMap(({ sinceMs }) => sinceMs ?? []);
+    // A link that is bad in another way can be so because of its other end, and for longer.
+    const times = own.flatMap(({ what, sinceMs }) => (what === worst?.what ? (sinceMs ?? []) : []));
     return worst === undefined
       ? []
       : [{ node, worst, links: own.length, ...(times.length === 0 ? {} : { sinceMs: Math.min(...times) }) }];
