@@ -80,3 +80,16 @@ export function trueRoundTripsUs(packets: readonly RelayedPacket[]): Map<number,
     }),
   );
 }
+
+/**
+ * What the machine adds to each round trip: the way from the relay to the reflector and back, less the residence. It is
+ * two wake-ups of a thread, as the way between sender and relay is. A busy virtual machine takes milliseconds for them.
+ */
+export function wakeUpsUs(packets: readonly RelayedPacket[]): number[] {
+  const forward = packets.filter(({ direction }) => direction === "forward");
+  const departures = new Map(forward.map(({ sequence, leftUs }) => [sequence, leftUs[0]]));
+  return packets.flatMap(({ direction, sequence, arrivedUs, residenceUs }) => {
+    const departedUs = departures.get(sequence);
+    return direction === "forward" || departedUs === undefined ? [] : arrivedUs - departedUs - residenceUs;
+  });
+}

@@ -8,7 +8,7 @@ import {
 } from "../../src/beacon/quality/statistics.js";
 import type { DirectionModel } from "../harness/network-model.js";
 import { ProberBench } from "../harness/prober-bench.js";
-import { trueRoundTripsUs, UdpRelay, type RelayedPacket } from "../harness/udp-relay.js";
+import { trueRoundTripsUs, UdpRelay, type RelayedPacket, wakeUpsUs } from "../harness/udp-relay.js";
 
 jest.setTimeout(60_000);
 
@@ -71,16 +71,13 @@ function truthOf({ samples, truth }: Measured): ReceivedProbe[] {
  * The mean of the smoothed jitter over the series. Its last value remembers some 16 probes, so one
  * late wake-up of a busy machine would decide the comparison.
  */
-function meanJitterUs(probes: readonly ReceivedProbe[]): number {
+function meanJitterUs(roundTripsUs: readonly number[]): number {
   let state: JitterState | undefined;
-  const values = probes.map(({ rttUs }) => (state = jitterAfter(state, [rttUs]))?.jitterUs ?? 0);
-  return values.reduce((sum, value) => sum + value, 0) / values.length;
+  return mean(roundTripsUs.map((rttUs) => (state = jitterAfter(state, [rttUs]))?.jitterUs ?? 0));
 }
 
-const within = (value: number | undefined, truth: number | undefined, absolute: number, ratio: number): void => {
-  if (value === undefined || truth === undefined) throw new Error("unmeasured");
-  expect(Math.abs(value - truth)).toBeLessThanOrEqual(Math.max(absolute, truth * ratio));
-};
+const mean = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length;
+const timesOf = (probes: readonly ReceivedProbe[]): number[] => probes.map(({ rttUs }) => rttUs);
 
 const paths: Record<string, Path> = {
   "a fixed delay": { forward: { delayMs: 9 }, backward: { delayMs: 15 }, probes: 150 },
@@ -105,9 +102,24 @@ const paths: Record<string, Path> = {
 test.each(Object.entries(paths))("%s is measured as the relay made it", async (name, path) => {
   const measured = await measure(path);
   const truth = truthOf(measured);
-  within(measured.summary.rtt?.p50Us, summarizeProbes(truth, bounds).rtt?.p50Us, 500, 0.05);
+  const [times, trueTimes] = [timesOf(received(measured.samples)), timesOf(truth)];
+  const trueMedianUs = summarizeProbes(truth, bounds).rtt?.p50Us ?? NaN;
+
+  // An error of the prober is also in the tenth of the probes that the machine held up least. A machine only adds time.
+  const errors = times.map((rttUs, at) => rttUs - trueTimes[at]!).sort((a, b) => a - b);
+  const leastErrorUs = errors[Math.floor(errors.length / 10)];
+  expect(leastErrorUs).toBeGreaterThanOrEqual(-0.01 * trueMedianUs);
+  expect(leastErrorUs).toBeLessThanOrEqual(0.05 * trueMedianUs);
+
+  // The others are off by the machine's wake-ups too, which the relay measured in the same run.
+  const wakeUps = wakeUpsUs(measured.truth);
+  const medianErrorUs = Math.abs((measured.summary.rtt?.p50Us ?? NaN) - trueMedianUs);
+  expect(medianErrorUs).toBeLessThanOrEqual(0.05 * trueMedianUs + mean(wakeUps));
   // Of a fixed delay there is no jitter to be 10 % of: what is left is the machine's.
-  if (name.includes("jitter")) within(meanJitterUs(received(measured.samples)), meanJitterUs(truth), 0, 0.1);
+  if (name.includes("jitter")) {
+    const jitterErrorUs = Math.abs(meanJitterUs(times) - meanJitterUs(trueTimes));
+    expect(jitterErrorUs).toBeLessThanOrEqual(0.1 * meanJitterUs(trueTimes) + meanJitterUs(wakeUps));
+  }
   expect(measured.summary).toMatchObject({ lost: 0, lossRatio: 0 });
 });
 
