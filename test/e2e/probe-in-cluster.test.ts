@@ -2,9 +2,11 @@
  * `hypercore probe` to hosts of a cluster, on real agents in network namespaces: what it says if the network loses
  * packets, and if not. With HYPERCORE_TEST_SECURED=1, Consul and the sidecars' gRPC ports use mTLS.
  */
-import { spawn } from "node:child_process";
+import { type ChildProcessByStdio, spawn } from "node:child_process";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Readable } from "node:stream";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { SummaryDocument } from "../../src/cli/views/probe/probe-output.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -55,13 +57,11 @@ afterAll(async () => {
   await network?.remove();
 }, 60_000);
 
-/** Typed on the first host. */
-function probe(...args: string[]): Promise<Finished> {
-  const { address, ports } = cluster.nodes[0] as LocalNode;
-  return probeWith(`${address}:${String(ports.sidecarGrpc)}`, ...args);
-}
+const probe = (...args: string[]): Promise<Finished> => finished(startProbe(args));
+const ownSidecar = (): string => `${node(0).address}:${String(node(0).ports.sidecarGrpc)}`;
 
-function probeWith(sidecar: string, ...args: string[]): Promise<Finished> {
+/** Typed on the first host. */
+function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio<null, Readable, Readable> {
   const [program = "", ...rest] = [
     ...network.nodes[0]!.prefix,
     process.execPath,
@@ -70,9 +70,10 @@ function probeWith(sidecar: string, ...args: string[]): Promise<Finished> {
     ...args,
     ...tlsFlags,
   ];
-  return finished(
-    spawn(program, rest, { env: plainEnvironment({ IBRL_GRPC_ADDR: sidecar }), stdio: ["ignore", "pipe", "pipe"] }),
-  );
+  return spawn(program, rest, {
+    env: plainEnvironment({ IBRL_GRPC_ADDR: sidecar }),
+    stdio: ["ignore", "pipe", "pipe"],
+  });
 }
 
 /** The last line of --json, as the schema says. */
@@ -177,18 +178,22 @@ test("a name that does not exist", async () => {
 });
 
 test("the sidecar sends for one user at a time, and never more than it may", async () => {
-  const first = probe(node(1).name, "-c", "100", ...PATIENT);
-  await eventually(
-    async () =>
-      flat((await probe(node(2).name, "-c", "1", "-W", "100ms")).stdout).includes("sends probes for another user now"),
-    { everyMs: 0 },
-  );
-  expect((await first).code).toBe(0);
+  const first = startProbe([node(1).name, "-c", "300", ...PATIENT]);
+  // Its first line says that the sidecar has taken its order. Until then the second user could be the first.
+  await once(first.stdout, "readable");
+  const second = await probe(node(2).name, "-c", "1", "-W", "100ms");
+  first.kill("SIGINT");
+  expect(second.code).toBe(1);
+  expect(flat(second.stdout)).toContain("sends probes for another user now");
+  expect((await finished(first)).stdout).toContain(`PROBE ${node(1).name} `);
+  await eventually(async () => (await probe(node(2).name, "-c", "1", ...PATIENT)).code === 0);
   expect(await probe(node(1).name, "-c", "301")).toMatchObject({ code: 2, stderr: expect.stringContaining("-c 300") });
 });
 
 test("no sidecar on this host: not measured, and what to type", async () => {
-  const { code, stdout } = await probeWith(`${node(0).address}:1`, node(1).address, "-c", "2", "-W", "100ms");
+  const { code, stdout } = await finished(
+    startProbe([node(1).address, "-c", "2", "-W", "100ms"], `${node(0).address}:1`),
+  );
   expect(code).toBe(1);
   expect(stdout).toContain("not measured: 2 probes sent, none answered");
   expect(stdout).toContain("Start one with `hypercore sidecar`");
