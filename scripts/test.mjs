@@ -29,6 +29,7 @@ const ALONE = [
   "integration/distribution",
   "integration/lab-states",
   "integration/limited-link",
+  "integration/measured-bandwidth",
   "integration/measuring",
   "integration/partition-of-workloads",
   "integration/placement-spread",
