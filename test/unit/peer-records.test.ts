@@ -121,6 +121,20 @@ describe("the store of states, which listings feed too", () => {
     expect(made.trusted()).toEqual(["n1"]);
   });
 
+  test("a state by another key that a listing reads does not end the probes of a peer, until its digest says so", async () => {
+    const { write, look, store, states, records, trusted } = cluster();
+    await write("n1", 1);
+    await look();
+    const forged = verifiedState({ node: "n1", probe: { ...probe, port: 9 } }, identity(2));
+    await store.kvPut(stateKey("n1"), stateDocument(forged));
+    await states.read("dc1");
+    expect(states.get("n1")).toMatchObject({ ok: true, verified: { key: { hex: keyOf(2) } } });
+    expect(records.records().map(({ key, record }) => [key.hex, record.probe])).toEqual([[keyOf(1), probe]]);
+    await write("n1", 2);
+    expect(await look()).toEqual(["n1"]);
+    expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
+  });
+
   test("a record that is gone from KV is forgotten when it has expired", async () => {
     const { write, states, store, clock } = cluster();
     await write("n1", 1);

@@ -86,10 +86,12 @@ export class StateStore {
     this.keepOnly(found);
   }
 
-  /** Reads one. Rejects with ConsulError. */
+  /** Reads one. Only this takes a state by another key as the last good one. Rejects with ConsulError. */
   async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<void> {
     const folder = await readFolder(this.consul, NODES_PREFIX, node, { ...options, ...LIMIT });
-    if (!(await this.#take(folder, datacenter)).includes(node)) this.#hold(node, undefined);
+    const isThere = (await this.#take(folder, datacenter)).includes(node);
+    const result = isThere ? this.#held.get(node)?.result : undefined;
+    this.#held.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
   }
 
   /** Forgets all others; which state was their newest, only once that has expired. */
@@ -101,7 +103,8 @@ export class StateStore {
   }
 
   #hold(node: string, result: StateResult | undefined): void {
-    this.#held.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
+    const [read, good] = [result?.ok === true ? result.verified : undefined, this.lastGood(node)];
+    this.#held.set(node, { result, good: good === undefined || read?.key.hex === good.key.hex ? read : good });
   }
 
   /** Returns the nodes that have a state there. */
