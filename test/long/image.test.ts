@@ -3,14 +3,14 @@
  * clients with a Docker engine each and Consul with ACLs. No registry is asked: what its FROM names is made here of
  * Debian's packages and Node.js.
  */
-import { execFile } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { chmodSync, chownSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { builtProject, plainEnvironment } from "../harness/built-cli.js";
+import { builtProject, finished, plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { addNode, makeDebianTree, whyNoDebianTree } from "../harness/debian-tree.js";
 import { DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
@@ -22,6 +22,7 @@ const BASE = "node:22-bookworm-slim";
 const IMAGE = "hypercore-ibrl:0.2.0";
 const JOB = "hypercore-ibrl";
 const NODES = ["node-1", "node-2"];
+const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
 /** Of the image's user, `node`. */
 const USER = 1000;
 const TOKEN = randomUUID();
@@ -167,7 +168,7 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
   async function runsEverywhere(version: number): Promise<void> {
     await eventually(async () => {
       expect((await running(version)).map(({ NodeName }) => NodeName).sort()).toEqual(NODES);
-      expect(await trust()).toEqual(["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"]);
+      expect(await trust()).toEqual(ALL_PINNED);
     }, WITHIN);
   }
 
@@ -262,4 +263,55 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
       for (const engine of engines) expect(await engine.docker("ps", "--all", "--quiet")).toBe("");
     }, WITHIN);
   }, 180_000);
+
+  test("after a trial on each host the job waits, says what to type, and continues with the trial's key", async () => {
+    chmodSync(folder.path, 0o711); // `identity adopt` writes to a volume as its user
+    await consul("/v1/kv/ibrl/?recurse", "DELETE");
+    const trials = network.nodes.map(({ prefix: [program = "", ...prefix] }, index) => {
+      for (const name of readdirSync(volume("state", index)))
+        rmSync(join(volume("state", index), name), { recursive: true });
+      const sidecar = [
+        process.execPath,
+        join(project, "bin/run.js"),
+        "sidecar",
+        `--state-dir=${volume("trial", index)}`,
+      ];
+      return spawn(program, [...prefix, ...sidecar], { env: plainEnvironment({ CONSUL_HTTP_TOKEN: TOKEN }) });
+    });
+    const ended = Promise.all(trials.map(finished));
+    const keys = async () =>
+      Object.entries(await beacons())
+        .map(([name, { key }]) => `${name} ${key}`)
+        .sort();
+    let tried: string[];
+    try {
+      await eventually(async () => expect(await trust()).toEqual(ALL_PINNED), WITHIN);
+      tried = await keys();
+    } finally {
+      for (const trial of trials) trial.kill("SIGINT");
+      await ended;
+    }
+
+    await deploy();
+    for (const namespace of network.nodes)
+      await eventually(async () => {
+        const readiness = await namespace.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
+        expect(readiness).toContain("run `sudo hypercore identity adopt` on this host");
+      }, WITHIN);
+    expect(await instances()).toEqual([]);
+    const containers = () => Promise.all(engines.map((engine) => engine.docker("ps", "--quiet")));
+    const before = await containers();
+    for (const index of NODES.keys()) {
+      const adopted = await runCli([
+        "identity",
+        "adopt",
+        volume("trial", index),
+        `--state-dir=${volume("state", index)}`,
+      ]);
+      expect(adopted).toMatchObject({ code: 0, stderr: "", stdout: expect.stringContaining("the job continues") });
+      expect(existsSync(volume("trial", index))).toBe(false);
+    }
+    await runsEverywhere(0);
+    expect([await keys(), await containers()]).toEqual([tried, before]);
+  }, 400_000);
 });
