@@ -17,9 +17,11 @@ import { listedNode, sidecarOf } from "../harness/observe.js";
 
 const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
-const EVERYWHERE = "ibrl-test/web:1";
-const ON_NODE_2 = "ibrl-test/second:1";
-const NOWHERE = "ibrl-test/nowhere:1";
+/** A closed port of the node itself. For a name without a registry, Docker would ask its public one. */
+const REGISTRY = "127.0.0.1:1";
+const EVERYWHERE = `${REGISTRY}/web:1`;
+const ON_NODE_2 = `${REGISTRY}/second:1`;
+const NOWHERE = `${REGISTRY}/nowhere:1`;
 const MB = 1_000_000;
 /** A greeting, or as many bytes as the path says. */
 const SERVER = `
@@ -197,9 +199,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
       const answer = await spawned(ON_NODE_2, "--ports", "auto:80");
       expect(answer).toMatchObject({
         node: "node-2",
-        passedOver: [
-          { node: "node-1", reason: expect.stringMatching(/Failed to pull `ibrl-test\/second:1`/) as string },
-        ],
+        passedOver: [{ node: "node-1", reason: expect.stringContaining(`Failed to pull \`${ON_NODE_2}\``) as string }],
       });
       expect(await eventually(() => ask(0, answer.url), WITHIN)).toBe("nobody ");
       expect((await cli("cluster", "stop", "--id", answer.id)).code).toBe(0);
@@ -212,7 +212,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
     async () => {
       const { code, stderr } = await spawn(NOWHERE);
       expect(code).toBe(1);
-      expect(stderr.replaceAll(/\s+›?\s*/g, " ")).toMatch(/node-1: .*Failed to pull .*node-2: .*Failed to pull /);
+      expect(stderr.replaceAll(/\s+›?\s*/g, " ")).toMatch(/node-1 and node-2: .*Failed to pull .*nowhere:1/);
       expect(
         (await nomad<{ Status: string }[]>("/v1/jobs?prefix=ibrl-")).filter(({ Status }) => Status !== "dead"),
       ).toEqual([]);
