@@ -185,7 +185,7 @@ test("the sidecar sends for one user at a time, and never more than it may", asy
   first.kill("SIGINT");
   expect(second.code).toBe(1);
   expect(flat(second.stdout)).toContain("sends probes for another user now");
-  expect((await finished(first)).stdout).toContain(`PROBE ${node(1).name} `);
+  expect(await finished(first)).toMatchObject({ code: 0, stdout: expect.stringContaining(`PROBE ${node(1).name} `) });
   await eventually(async () => (await probe(node(2).name, "-c", "1", ...PATIENT)).code === 0);
   expect(await probe(node(1).name, "-c", "301")).toMatchObject({ code: 2, stderr: expect.stringContaining("-c 300") });
 });

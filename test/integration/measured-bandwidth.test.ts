@@ -40,7 +40,8 @@ test("within minutes each host's limit is known, by both others, and everyone sh
       const { views } = await listCluster({ address });
       for (const [i, { capacity }] of views.entries()) {
         expect(capacity?.testers).toBe(2);
-        expect(Math.abs((capacity?.kbit ?? 0) / ipKbit({ mbit: LIMITS[i] ?? 0 }) - 1)).toBeLessThan(0.25); // beside three sidecars and agents; limited-link.test.ts is exact
+        // Beside three sidecars and their agents; limited-link.test.ts is exact.
+        expect(Math.abs((capacity?.kbit ?? 0) / ipKbit({ mbit: LIMITS[i] ?? 0 }) - 1)).toBeLessThan(0.25);
       }
       expect(linksOf(views, Date.now()).map(({ aToBTest, bToATest }) => [aToBTest?.state, bToATest?.state])).toEqual([
         ["agreed", "agreed"],
