@@ -67,6 +67,9 @@ export function testRunFolder(): RunFolder {
   return RunFolder.create(TEST_FOLDER_PREFIX);
 }
 
+/** What they return is added to the message of a wait that fails: logs are gone when the test file ends. */
+export const witnesses = new Set<() => Promise<string>>();
+
 /**
  * Calls `attempt` until it neither throws (so `expect` may stand in it) nor returns false; resolves with what it
  * returns. Rejects with the last reason after `timeoutMs`.
@@ -83,5 +86,11 @@ export function eventually<T>(
       return { result };
     },
     { timeoutMs, everyMs },
-  ).then(({ result }) => result);
+  ).then(
+    ({ result }) => result,
+    async (error: Error) => {
+      const said = await Promise.all([...witnesses].map((witness) => witness()));
+      throw said.length === 0 ? error : new Error([error.message, ...said].join("\n\n"));
+    },
+  );
 }

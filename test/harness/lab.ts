@@ -23,7 +23,7 @@ import type { Program } from "../../src/dev/binaries/program.js";
 import { nodeEndpoints } from "../../src/dev/ports.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
-import { quiet, TEST_FOLDER_PREFIX, testRunFolder } from "./cluster.js";
+import { quiet, TEST_FOLDER_PREFIX, testRunFolder, witnesses } from "./cluster.js";
 import { missing, notRoot } from "./needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "./netns.js";
 
@@ -50,7 +50,9 @@ export class Lab {
   private constructor(
     readonly hosts: readonly Host[],
     private readonly network: NamespaceNetwork,
-  ) {}
+  ) {
+    witnesses.add(this.#logs);
+  }
 
   /** Resolves when all agents are in the catalog and all sidecars are ready: they have not measured each other yet. */
   static async start(
@@ -86,8 +88,21 @@ export class Lab {
   }
 
   async end(): Promise<void> {
+    witnesses.delete(this.#logs);
     await this.network.remove();
   }
+
+  /** Of each sidecar, and of each agent that has ended. */
+  readonly #logs = async (): Promise<string> => {
+    const programs = this.hosts
+      .flatMap(({ sidecar, agent }) => (agent.running ? [sidecar] : [sidecar, agent]))
+      .filter(({ logFile }) => existsSync(logFile));
+    const said = programs.map(async (program) => {
+      const state = program.running ? "runs" : `ended: ${JSON.stringify(await program.exited)}`;
+      return `${program.name} ${state}\n${program.tail(program.running ? 6 : 30)}`;
+    });
+    return (await Promise.all(said)).join("\n\n");
+  };
 }
 
 export class Host {
