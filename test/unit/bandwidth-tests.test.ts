@@ -1,7 +1,7 @@
 /** Tests of bandwidth between two ends on loopback: who is answered, and what an end signs that hears lies. */
 import { pino } from "pino";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { type AddressInfo, connect, createServer, Socket } from "node:net";
 import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../src/beacon/records/record.js";
@@ -122,6 +122,46 @@ describe("two ends", () => {
   test("a tester that says more than it took: the node signs what it saw itself", async () => {
     await liar({ from: 10_000, to: 60_000, kbit: 9_000_000, isSteady: true });
     expect(ended[0]?.kbit).toBeLessThan(10_000);
+  });
+
+  /** As a sender that stood still reads them: in one piece. Resolves with what it signs. */
+  async function saidAtOnce(to: number, kbit: number): Promise<number | undefined> {
+    const socket = await admitted();
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    socket.write([{ octets: 1_000 }, { octets: to }, { from: 1_000, to, kbit }].map(line).join(""));
+    await new Promise((resolve) => socket.once("close", resolve));
+    return ended[0]?.kbit;
+  }
+
+  test.each([
+    [200_000, 50_000],
+    [20_000_000, 9_400_000],
+  ])("acknowledgements of %i octets that are read at once do not raise the rate above %i kbit/s", async (to, kbit) => {
+    expect(await saidAtOnce(to, kbit)).toBe(kbit);
+  });
+
+  test("a tester that says less than it took in the whole test: the node signs that mean", async () => {
+    const kbit = await saidAtOnce(200_000, 5);
+    expect(kbit).toBeGreaterThan(100);
+    expect(kbit).toBeLessThan(9_000);
+  });
+
+  test.each([2 ** 32, 2 ** 50])("%i kbit/s, which no record can have, give no result", async (kbit) => {
+    expect(await saidAtOnce(20_000_000, kbit)).toBeUndefined();
+  });
+
+  test("while a tester takes all at once, the process does its other work between any two writes", async () => {
+    const writes = jest.spyOn(Socket.prototype, "write");
+    const socket = await admitted();
+    const perTurn: number[] = [];
+    while (perTurn.length < 200) {
+      writes.mockClear();
+      await new Promise(setImmediate);
+      perTurn.push(writes.mock.calls.length);
+    }
+    writes.mockRestore();
+    socket.destroy();
+    expect(Math.max(...perTurn)).toBe(1);
   });
 
   test.each([

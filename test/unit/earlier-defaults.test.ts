@@ -6,14 +6,17 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type RawSettings, resolveSettings } from "../../src/runtime/settings.js";
+import { readBandwidthTests } from "../../src/sidecar/disk/bandwidth-file.js";
 import { withEarlierDefaults } from "../../src/sidecar/disk/earlier-defaults.js";
+
+const TEST = { id: 7, peer: "host-2", endedAtMs: 1_766_532_451_436, kbit: 99_046, isSteady: true, hasSent: false };
 
 let dir: string;
 beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-earlier-"))));
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-function tested(): void {
-  const tests = [{ id: 7, peer: "host-2", endedAtMs: 1_766_532_451_436, kbit: 99_046, isSteady: true, hasSent: false }];
+function tested(...more: object[]): void {
+  const tests = [TEST, ...more];
   const turns = [["host-2", { dueMs: 1_766_600_000_000 }]];
   writeFileSync(join(dir, "bandwidth-tests.json"), `${JSON.stringify({ v: 1, tests, turns, transfers: [] })}\n`, {
     mode: 0o600,
@@ -31,6 +34,11 @@ function start(flags: RawSettings = {}): [number, boolean, number] {
   const settings = withEarlierDefaults(given, { info: () => (lines += 1) });
   return [settings.bandwidthTestMb, settings.countTraffic, lines];
 }
+
+test("a rate that kept the host from signing any record is left out, and its other tests stay", () => {
+  tested({ ...TEST, id: 8, kbit: 30_962_688_515, hasSent: true });
+  expect(readBandwidthTests(dir).tests).toEqual([TEST]);
+});
 
 test("a new host does neither, at no start", () => {
   expect([start(), start()]).toEqual([

@@ -4,6 +4,7 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
+import { MAX_U32 } from "../../beacon/records/fields.js";
 import { CONNECTION_LIMITS, Connections } from "../../runtime/connections.js";
 import type { HostPort } from "../../runtime/settings.js";
 import { kbitBetween } from "./rate-meter.js";
@@ -30,6 +31,7 @@ interface Running {
   tester: string;
   id: number;
   sockets: Set<Socket>;
+  beganMs: number;
   deadline: NodeJS.Timeout;
   /** What the tester has said. */
   lines: number;
@@ -106,17 +108,16 @@ export class BandwidthSender {
     socket.on("close", () => this.#end(test, undefined));
     socket.write(line({ go: true }));
     const octets = randomBytes(OCTETS_AT_ONCE);
-    const send = (): void => {
-      while (!socket.destroyed && socket.write(octets));
-    };
-    socket.on("drain", send);
+    // One write in a turn of the event loop: on a link that takes all at once, nothing else would run.
+    const send = (): void => void socket.write(octets, (error) => error ?? setImmediate(send));
     send();
     return test;
   }
 
   #begin(tester: string, id: number): Running {
     const deadline = setTimeout(() => this.#end(this.#running, undefined), WHOLE_MS).unref();
-    return (this.#running = { tester, id, sockets: new Set(), deadline, lines: 0, arrived: new Map() });
+    const beganMs = performance.now();
+    return (this.#running = { tester, id, sockets: new Set(), beganMs, deadline, lines: 0, arrived: new Map() });
   }
 
   #hear(test: Running, { octets, from, to, kbit, isSteady }: Message): void {
@@ -125,9 +126,12 @@ export class BandwidthSender {
     if (isCount(octets)) test.arrived.set(octets, performance.now());
     if (!isCount(from) || !isCount(to) || !isCount(kbit)) return;
     const [begin, end] = [test.arrived.get(from), test.arrived.get(to)];
-    if (begin === undefined || end === undefined || end <= begin || to > octetsOf(test))
+    if (begin === undefined || end === undefined || end <= begin || to > octetsOf(test) || kbit > MAX_U32)
       return this.#end(test, undefined);
-    const own = Math.round(kbitBetween({ atMs: begin, octets: from }, { atMs: end, octets: to }));
+    const last = { atMs: end, octets: to };
+    // Acknowledgements that are read together can give any rate. Only the whole test can show more than the tester says.
+    const most = Math.max(kbit, kbitBetween({ atMs: test.beganMs, octets: 0 }, last));
+    const own = Math.round(Math.min(most, kbitBetween({ atMs: begin, octets: from }, last)));
     const isNear = Math.abs(own - kbit) <= NEAR_SHARE * kbit;
     this.#end(test, { tester: test.tester, id: test.id, kbit: isNear ? kbit : own, isSteady: isSteady === true });
   }
