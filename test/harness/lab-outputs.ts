@@ -10,7 +10,7 @@ import { metric } from "./observe.js";
 const DOCUMENTS = ["top", "links", "metrics", "list"] as const;
 
 /** The page's state: the first one that it gets. */
-export async function pageOf(host: Host): Promise<LiveState> {
+export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }): Promise<LiveState> {
   const closing = new AbortController();
   const response = await host.sidecar.request("/page/live", { signal: closing.signal });
   try {

@@ -22,6 +22,7 @@ import {
   type SilentSource,
   SOURCE_NAMES,
 } from "../../beacon/trust/node-view.js";
+import { recordable } from "../../beacon/records/fields.js";
 import { policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/registry.js";
@@ -257,8 +258,7 @@ function comparable(value: BeaconMessage[keyof BeaconMessage]): string {
   return String(typeof value === "object" ? (value?.toNumber() ?? "") : (value ?? ""));
 }
 
-/** Replaces control and direction characters, because the server's text is printed on terminals. */
+/** The server's text is printed on terminals. */
 function printable(text: string): string {
-  // oxlint-disable-next-line no-control-regex -- control characters are exactly what is replaced
-  return text.slice(0, 512).replace(/[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/g, "\ufffd");
+  return recordable(text, 512);
 }

@@ -54,7 +54,7 @@ const MAX_TEXT = 1_024;
 const FEW_KEYS = 16;
 /** Not allowed in texts, because they can rewrite a terminal. */
 // oxlint-disable-next-line no-control-regex -- control characters are exactly what is refused
-export const CONTROL = /[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/;
+const CONTROL = /[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/;
 /** For Consul node names and datacenters. They become parts of KV keys and DNS names. */
 export const NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
@@ -139,6 +139,12 @@ export const text: Field<string> = {
   },
   write: (value) => value,
 };
+
+/** Somebody else's text as `text` allows it, and as a terminal can show it. */
+export function recordable(given: string, most = MAX_TEXT): string {
+  // The cut may split a surrogate pair.
+  return given.slice(0, most).toWellFormed().replace(new RegExp(CONTROL, "g"), "\ufffd");
+}
 
 export function bytes(length: number, max = length): Field<Uint8Array> {
   return {

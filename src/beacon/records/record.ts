@@ -15,7 +15,7 @@ export type {
   WorkOutcome,
 } from "./state-codec.js";
 export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, WorkloadSource } from "./workload-codec.js";
-export { CONTROL, NAME_RULE } from "./fields.js";
+export { NAME_RULE } from "./fields.js";
 
 /**
  * How far the clocks of two hosts can be apart. NTP keeps them within milliseconds, and within a second at a leap

@@ -2,7 +2,7 @@
  * An Evaluator judges candidates by one policy, which is a JSON file (json-evaluator.ts) or a WebAssembly module
  * (wasm-evaluator.ts). Verdicts and scores are made for all candidates, reasons only for those that are asked for.
  */
-import { CONTROL } from "../../beacon/records/record.js";
+import { recordable } from "../../beacon/records/fields.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
 import type { Handling, Mode, Policy, Range } from "../file/policy.js";
@@ -133,11 +133,6 @@ export interface Evaluator {
 /** Longest policy name that a decision record can have. Version 2 allows only shorter ones. */
 const MAX_NAME = 128;
 
-/** Text as signed records can have it: well-formed, and without control characters. */
-export function recordable(text: string): string {
-  return text.toWellFormed().replace(new RegExp(CONTROL, "g"), "\ufffd");
-}
-
 export function recordableName(name: string): string {
-  return recordable(recordable(name).slice(0, MAX_NAME)); // the cut may have split a surrogate pair
+  return recordable(name, MAX_NAME);
 }

@@ -3,6 +3,7 @@
  * excluded. A module has no mode and counts as `enforce`, also if a workload moves after a failure. If it fails
  * (WasmPolicyError), there is no decision, so no node is chosen. A lenient module passes a node with a low score.
  */
+import { recordable } from "../../beacon/records/fields.js";
 import { applyRules } from "../evaluate/apply-rules.js";
 import { type Candidate, isVerified } from "../evaluate/candidate.js";
 import {
@@ -11,7 +12,6 @@ import {
   type Evaluator,
   type PolicyIdentity,
   type Reasons,
-  recordable,
   recordableName,
   type TermStatement,
 } from "../evaluate/evaluator.js";

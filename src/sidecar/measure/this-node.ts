@@ -10,6 +10,7 @@ import type { NomadApi, NomadNode } from "../../agents/nomad/api.js";
 import { capabilitiesOf } from "./capabilities.js";
 import { signedCoordinate } from "../../beacon/quality/coordinate.js";
 import type { Headline } from "../../beacon/quality/headline.js";
+import { MAX_U32, recordable } from "../../beacon/records/fields.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
@@ -89,6 +90,7 @@ export class ThisNode implements NodeReader {
         ? unmeasured("consul-absent")
         : await this.deps.uplink.used(self.address, promised.value ?? new Map(), signal);
     const detected = capabilitiesOf(local.node, host, extraCapabilities);
+    const zone = self?.zone ?? zoneOf(local.node.value);
     const all = {
       coordinate: distance,
       "queue depth": queue,
@@ -104,14 +106,15 @@ export class ThisNode implements NodeReader {
       queueDepth: queue.value?.total,
       serfQueueDepth: queue.value?.serf,
       nomadNodeId: local.node.value?.id,
-      zone: self?.zone ?? zoneOf(local.node.value),
+      zone: zone && recordable(zone),
       workloads: workloads.value,
       priceMicroUsdPerGb: microUsd.value,
       isDefaultPrice: (microUsd.value !== undefined && price.isDefault) || undefined,
       bandwidthLimitKbit: Math.round(this.deps.bandwidthLimitMbit * 1_000) || undefined,
       bandwidthMeasuredKbit: this.deps.capacityKbit(),
       bandwidthUsedKbit: usedKbit.value,
-      bandwidthPromisedKbit: promised.value && [...promised.value.values()].reduce((sum, kbit) => sum + kbit, 0),
+      bandwidthPromisedKbit:
+        promised.value && [...promised.value.values()].reduce((sum, kbit) => Math.min(sum + kbit, MAX_U32), 0),
     });
   }
 

@@ -4,7 +4,8 @@
  */
 import { basename, join } from "node:path";
 import type { PolicyContext } from "../../../beacon/records/record.js";
-import { type Evaluator, type PolicyIdentity, recordable } from "../../../policy/evaluate/evaluator.js";
+import { recordable } from "../../../beacon/records/fields.js";
+import type { Evaluator, PolicyIdentity } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import type { WasmHostObserver } from "../../../policy/wasm/wasm-host.js";
 import { WASM_LIMITS } from "../../../policy/wasm/wasm-module.js";
@@ -71,5 +72,5 @@ export function storeUsed(stateDir: string, policy: ClusterPolicy | undefined): 
 }
 
 export function policyContext({ name, hash, mode }: PolicyIdentity, tags: readonly string[]): PolicyContext {
-  return { id: `${name}@${hash.slice(0, 16)}`, tags: tags.map(recordable), enforcement: mode };
+  return { id: `${name}@${hash.slice(0, 16)}`, tags: tags.map((tag) => recordable(tag)), enforcement: mode };
 }

@@ -1,0 +1,63 @@
+/** Whatever a real Nomad accepts of its users, the host that runs it stays in the cluster. */
+import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import { runCli } from "../harness/built-cli.js";
+import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { pageOf } from "../harness/lab-outputs.js";
+
+const WITHIN = { timeoutMs: 60_000, everyMs: 1_000 };
+
+let cluster: LocalCluster;
+let node: LocalNode;
+
+beforeAll(async () => {
+  cluster = await startTestCluster({
+    nodes: 1,
+    nomad: true,
+    sidecarArgs: () => ["--measure-interval=500ms", "--publish-interval-min=2s"],
+  });
+  [node] = cluster.nodes as [LocalNode];
+}, 600_000);
+afterAll(() => stopTestCluster(cluster), 60_000);
+
+async function toNomad(path: string, body: object): Promise<void> {
+  const response = await fetch(`${node.nomad?.httpUrl}${path}`, { method: "POST", body: JSON.stringify(body) });
+  expect([response.status, await response.text()]).toEqual([200, expect.any(String)]);
+}
+
+function run(ID: string, group: object, Meta = {}): Promise<void> {
+  const Config = { command: "sleep", args: ["600"] };
+  const Tasks = [{ Name: "sleep", Driver: "raw_exec", Config, Resources: { CPU: 20, MemoryMB: 20 } }];
+  const TaskGroups = [{ Name: "sleepers", Tasks, ...group }];
+  return toNomad("/v1/jobs", { Job: { ID, Type: "batch", Datacenters: ["*"], Meta, TaskGroups } });
+}
+
+function lists(command: "list" | "metrics", expected: object): Promise<void> {
+  return eventually(async () => {
+    const { stdout } = await runCli(["cluster", command, "--json"], cluster.environment(0));
+    expect(JSON.parse(stdout)).toMatchObject({ nodes: [expected] });
+  }, WITHIN);
+}
+
+test("names that would rewrite a terminal, or are too long, are listed without what does not fit", async () => {
+  await run("a\u202eb", { Name: "two\nlines" });
+  await run("long", { Name: "g".repeat(2_000) });
+  await lists("list", {
+    workloads: expect.arrayContaining([
+      expect.objectContaining({ job: "a\ufffdb", taskGroup: "two\ufffdlines" }),
+      expect.objectContaining({ job: "long", taskGroup: "g".repeat(1_024) }),
+    ]),
+  });
+});
+
+test("more promised bandwidth than a record can count leaves none free", async () => {
+  await run("greedy", { Count: 5 }, { ibrl_bandwidth_mbit: "1000000" });
+  await lists("metrics", { bandwidth: { promisedMbit: 4_294_967.295 } });
+});
+
+test("a zone with the line break of the command that printed it", async () => {
+  await toNomad("/v1/client/metadata", { Meta: { zone: "eu-west-1a\n" } });
+  await eventually(
+    async () => expect((await pageOf({ sidecar: node.sidecar! })).nodes).toMatchObject([{ zone: "eu-west-1a\ufffd" }]),
+    WITHIN,
+  );
+});
