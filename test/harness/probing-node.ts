@@ -29,6 +29,8 @@ const OWN = "192.0.2.100";
 const KEY = Buffer.alloc(32, 7);
 const HEALTH = { ended: () => {} };
 const RTT_MS = 4;
+const OWN_KEY = 200;
+const COPY = 99;
 /** Unix time when it begins. */
 export const STARTS_AT_MS = 1_795_464_000_000;
 const { windowMs, linkWindowMs } = DEFAULT_PROBE_SETTINGS;
@@ -40,8 +42,10 @@ export class ProbingNode {
   lossRatio = 0;
   /** Every read fails, as without a Consul agent. */
   consulAway = false;
-  /** Names of peers that take a copy of its state folder for it. */
-  misled: readonly string[] = [];
+  /** How often it has listed who is there. */
+  lists = 0;
+  /** Probes of hosts that it does not know. */
+  strangers = 0;
   /** By how much its wall clock is wrong. */
   aheadMs = 0;
   /** What it has on its disk. */
@@ -71,6 +75,7 @@ export class ProbingNode {
     const published = { address: OWN, port: 8862, publicKey: "22".repeat(32) };
     const self = {
       key: "00".repeat(32),
+      identity: verifiedState({}, identity(OWN_KEY)),
       place: { node: "node-0", datacenter: "dc1" },
       memberAddress: OWN,
       newest: undefined,
@@ -86,11 +91,12 @@ export class ProbingNode {
     };
     const probing = new Probing({
       prober: this.#prober(),
-      agree: () => ({ outgoing: KEY, incoming: KEY }),
+      // A copy has this node's probing key too, with which there is no agreement.
+      agree: (peer) => (peer === `node-${COPY}` ? undefined : { outgoing: KEY, incoming: KEY }),
       publicKey: published.publicKey,
       peerRecords: new PeerRecords({
         consul: {
-          kvKeys: async (...args) => this.#ask(() => this.#store.kvKeys(...args)),
+          kvKeys: async (...args) => ((this.lists += 1), this.#ask(() => this.#store.kvKeys(...args))),
           members: async () => this.#ask(async () => this.#members),
         },
         clock,
@@ -106,7 +112,6 @@ export class ProbingNode {
         learnPin: async () => {},
       }),
       clock,
-      misled: () => this.misled,
       portHealth: HEALTH,
       recordsHealth: HEALTH,
       diskHealth: HEALTH,
@@ -130,12 +135,13 @@ export class ProbingNode {
   }
 
   /** The peer writes its record, as when it joins. `by`: whose key it has. */
-  publish(n: number, by = n, port = 8862): void {
+  publish(n: number, by = n, port = 8862, version?: string): void {
     const record = {
       node: `node-${String(n)}`,
       sequence: this.#monoMs(),
       issuedAtMs: this.#nowMs(),
       probe: { address: peerAddress(n), port, publicKey: "11".repeat(32) },
+      ...(version !== undefined && { version }),
     };
     const state = verifiedState(record, identity(by));
     void this.#store.kvTxn([
@@ -145,6 +151,12 @@ export class ProbingNode {
       { set: stateKey(state.record.node), value: stateDocument(state) },
       { set: digestKey(state), value: "" },
     ]);
+  }
+
+  /** One more host joins, with a copy of this node's state folder. */
+  copyJoins(): void {
+    this.#members = [...this.#members, { name: `node-${COPY}`, address: peerAddress(COPY), status: "alive" }];
+    this.publish(COPY, OWN_KEY);
   }
 
   consulSays(alive: (n: number) => boolean): void {
@@ -234,6 +246,10 @@ export class ProbingNode {
           exchanges: { session: 7, firstChunk: 0, lastChunk, chunks: new Uint8Array() },
         };
       });
+    const counters = () => ({
+      ...reflector.counters,
+      dropped: { ...reflector.counters.dropped, "unknown-peer": this.strangers },
+    });
     /** As of the moment when somebody reads it. */
     const report: ProbeReport = {
       get atMs() {
@@ -251,7 +267,9 @@ export class ProbingNode {
         }));
       },
       sender: sender.counters,
-      reflector: reflector.counters,
+      get reflector() {
+        return counters();
+      },
       callers: [],
     };
     return {

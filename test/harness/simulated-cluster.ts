@@ -359,6 +359,7 @@ export class SimulatedCluster {
         return {
           ...(probing.port.contact && { probe: probing.port.contact }),
           draws,
+          version: "0.2.0",
           ...(links.length > 0 && { links }),
         };
       },

@@ -26,7 +26,11 @@ beforeAll(async () => {
     nomad: 2,
     before: (host) => {
       host.flags.push(`--operator-key=${operatorKey}`);
-      if (isOld(host)) host.project = released;
+      if (isOld(host)) {
+        host.project = released;
+        // On a link as fast as these, the first release can find a rate that it cannot sign, and then signs nothing.
+        host.flags.push("--bandwidth-test-mb=0");
+      }
       if (host.number === 3) host.setClock("+0");
     },
   });
@@ -158,19 +162,16 @@ test("a host from a machine image says so, and costs the one whose key it has no
   await image.agent.stop();
 }, 400_000);
 
-test("if the image has the first release, hosts of this one still measure the innocent one, and no blame stays on it", async () => {
+test("if the image has the first release, hosts of this one still measure the innocent one, and none blames it", async () => {
   const [one, , three, , five] = running() as [Host, Host, Host, Host, Host];
   const image = lab.hosts[7] as Host;
   await startImage(image, five);
   const copiedAtMs = Date.now();
-  const everBlamed = new Set<string>();
   const blamed = new Set<string>();
   const linksNow = async () => {
-    blamed.clear();
     for (const reader of [one, five])
       for (const { from, to, what } of (await pageOf(reader)).verdict.bad)
         if ([from.name, to.name].includes(five.name)) blamed.add(`${reader.name}: ${from.name} ${to.name} ${what}`);
-    for (const line of blamed) everBlamed.add(line);
     return (await one.json<LinksDocument>("cluster", "links")).links;
   };
   await eventually(async () => {
@@ -195,12 +196,10 @@ test("if the image has the first release, hosts of this one still measure the in
       ({ a, b }) => [a.node, b.node].includes(five.name) && /[246]/.test(a.node + b.node),
     );
     expect(withOld.filter(({ probedBy }) => probedBy !== null)).toEqual([]);
-    expect([...blamed]).toEqual([]);
   }, WITHIN);
   await image.sidecar.stop();
   await image.agent.stop();
-  // A host of the first release can find the copy before the innocent one does, which then signs its silence at first.
-  expect([...everBlamed].filter((line) => !/: host-5 host-[246] no-answer$/.test(line))).toEqual([]);
+  expect([...blamed]).toEqual([]);
 }, 500_000);
 
 test("renamed hosts of both releases keep their keys for both", async () => {

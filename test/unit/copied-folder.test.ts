@@ -8,7 +8,7 @@ import { type Rotation, rotationDocument } from "../../src/beacon/records/rotati
 import type { Identity } from "../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../src/sidecar/own-problems.js";
 import { CopiedFolder } from "../../src/sidecar/publish/own-key/copied-folder.js";
-import { misledPeers } from "../../src/sidecar/probe/links/misled-peers.js";
+import { hasCopy } from "../../src/sidecar/probe/links/misled-peers.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
 import { rotation } from "../harness/rotations.js";
@@ -70,17 +70,12 @@ test.each([
 });
 
 test.each([
-  ["another host has its key", { node: "copy", by: 1, address: "10.0.0.9" }, ["old", "copy"]],
-  ["it had another name before", { node: "before", by: 1, address: "10.0.0.1" }, []],
-  ["all have keys of their own", { node: "other", by: 4, address: "10.0.0.9" }, []],
-])("peers of the first release that may not know this host, if %s", (_, { node, by, address }, misled) => {
+  ["another host has its key", { node: "copy", by: 1, address: "10.0.0.9" }, true],
+  ["it had another name before", { node: "before", by: 1, address: "10.0.0.1" }, false],
+  ["all have keys of their own", { node: "other", by: 4, address: "10.0.0.9" }, false],
+])("whether peers of the first release can take a copy for this host, if %s", (_, { node, by, address }, expected) => {
   const own = verifiedState({ node: "node-1" }, identity(1));
-  const peers = [
-    verifiedState({ node: "old" }, identity(2)),
-    verifiedState({ node: "new", version: "0.2.0" }, identity(3)),
-    verifiedState({ node }, identity(by)),
-  ];
-  const self = { place: own.record, identity: { beaconId: own.beaconId } as Identity, memberAddress: "10.0.0.1" };
-  const nodes = digestsIn([own, ...peers].map(digestKey));
-  expect(misledPeers(self, { nodes, addressOf: () => address, records: () => peers })).toEqual(misled);
+  const self = { place: own.record, identity: own, memberAddress: "10.0.0.1" };
+  const nodes = digestsIn([own, verifiedState({ node }, identity(by))].map(digestKey));
+  expect(hasCopy(self, { nodes, addressOf: () => address })).toBe(expected);
 });

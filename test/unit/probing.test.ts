@@ -31,24 +31,60 @@ test.each([
   expect(node.probing.headline()).toMatchObject({ peersProbed: peers - dead.length });
 });
 
-test.each([[[1, 2, 3]], [[1, 2, 3, 4]]])(
-  "peers %j answer a copy in its place: no link with them, and no fault, until they answer",
-  async (silent) => {
-    await started(4);
-    const probed = () => node.probing.halves().filter(({ sent }) => sent > 0);
-    node.misled = [1, 2, 3, 4].map((n) => `node-${String(n)}`);
+const probed = () => node.probing.halves().filter(({ sent }) => sent > 0);
+const faults = () => probed().flatMap(({ peer, faults: all = [] }) => all.map(({ what }) => `${peer} ${what}`));
+
+/** `afterMs`: after a list of who is there, which is made every 15 s, or every minute among 40. */
+test.each([
+  { peers: 4, silent: [1], afterMs: 0 },
+  { peers: 4, silent: [1, 2, 3], afterMs: 1_000 },
+  { peers: 4, silent: [1, 2, 3, 4], afterMs: 11_000 },
+  { peers: 40, silent: [7], afterMs: 3_000 },
+])(
+  "of $peers peers, $silent find a copy before this node does: no link with them, and no fault, until they answer",
+  async ({ peers, silent, afterMs }) => {
+    await started(peers);
+    for (const { lists } = node; node.lists === lists;) await node.pass(100);
+    await node.pass(afterMs);
+    node.copyJoins();
     kill(...silent);
     for (let second = 0; second < 90; second += 1) {
       await node.pass(1_000);
-      expect(probed().flatMap(({ faults = [] }) => faults)).toEqual([]);
+      expect(faults()).toEqual([]);
     }
-    expect(node.probing.headline()?.lossRatio).toBe(silent.length === 4 ? undefined : 0);
-    expect(probed()).toHaveLength(4 - silent.length);
+    expect(node.probing.headline()?.lossRatio).toBe(silent.length === peers ? undefined : 0);
+    expect(probed()).toHaveLength(peers - silent.length);
     node.unreachable.clear();
     await node.pass(20_000);
-    expect(probed()).toHaveLength(4);
+    expect(probed()).toHaveLength(peers);
   },
 );
+
+test.each([
+  ["the first release, and there is no copy", undefined, false, 1],
+  ["a later release, whether there is a copy or not", "0.2.0", true, 0],
+])("the silence of a peer is a fault if it has %s", async (_, version, isCopied, listsMore) => {
+  node = new ProbingNode(40, 8);
+  for (let n = 1; n <= 40; n += 1) node.publish(n, n, 8862, version);
+  if (isCopied) node.copyJoins();
+  await node.pass(65_000);
+  const [peer, lists] = [probed()[0]?.peer ?? "", node.lists];
+  kill(Number(peer.slice(5)));
+  await node.pass(45_000);
+  expect(faults()).toEqual([`${peer} no-answer`]);
+  expect(node.lists - lists).toBe(listsMore);
+});
+
+test("while strangers probe it all the time, a peer's death is still taken from Consul within seconds", async () => {
+  node = new ProbingNode(4);
+  for (let second = 0; second < 65; second += 1) {
+    node.strangers += 1;
+    if (second === 20) kill(1);
+    if (second === 60) node.consulSays((n) => n !== 1);
+    await node.pass(1_000);
+  }
+  expect(probed().map(({ peer }) => peer)).toEqual(["node-2", "node-3", "node-4"]);
+});
 
 test("three of four peers die: the last values hold, but not for long unless Consul tells that they are dead; then the fourth shows them", async () => {
   await started(4);

@@ -16,7 +16,6 @@ import type { SignedLinks } from "./links/signed-links.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
 import { DEFAULT_PROBE_SETTINGS } from "./probe-settings.js";
 import { Prober } from "./prober.js";
-import { misledPeers } from "./links/misled-peers.js";
 import { Probing } from "./probing.js";
 
 export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"> {
@@ -87,7 +86,6 @@ export function createProbe({
       return undefined;
     },
     peerRecords,
-    misled: () => misledPeers(self, peerRecords),
     bind: settings.probeBind ?? undefined,
     advertiseAddr: settings.advertiseAddr,
     peers: settings.probePeers,

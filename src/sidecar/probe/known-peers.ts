@@ -29,6 +29,8 @@ export interface ProbePeer {
   estimateUs?: number;
   /** Numbers that draw who observes it. */
   draws?: readonly string[];
+  /** Of its sidecar. The first release signs none. */
+  version?: string;
 }
 
 export interface KnownPeersDeps {
@@ -48,7 +50,10 @@ export interface KnownPeersDeps {
  */
 const LIST_MIN_MS = 15_000;
 const LIST_PER_NODE_MS = 1_500;
-/** Sooner if a stranger probes this node: it may have joined. */
+/**
+ * Sooner if a stranger probes this node: it may have joined. And if a peer of the first release falls silent: it may
+ * have found a copy of this node (links/misled-peers.ts), which has to be known before that silence is a fault.
+ */
 const STRANGER_MIN_MS = 2_000;
 const STRANGER_PER_NODE_MS = 50;
 /** Peers are drawn again, a quarter of them, this often; the same on every machine whose clock is about right. */
@@ -73,6 +78,8 @@ export class KnownPeers {
   readonly #guests = new Map<string, number>();
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #strangers = 0;
+  /** Keys of the peers of the first release that were silent at the last list, and have been since. */
+  #silent: readonly string[] = [];
 
   constructor(private readonly deps: KnownPeersDeps) {}
 
@@ -88,6 +95,11 @@ export class KnownPeers {
   /** Those whose reputation is also made from what this node observes. */
   observed(): ProbePeer[] {
     return this.all().filter((peer) => this.deps.peerRecords.isAlive(peer.name) && this.observes(peer));
+  }
+
+  silentOfFirstRelease(): ProbePeer[] {
+    const { reach } = this.deps.prober;
+    return this.all().filter(({ key, version }) => version === undefined && reach.of(key).silentSinceMs !== undefined);
   }
 
   /** By any of the subject's numbers, since those who are drawn next begin early. */
@@ -131,13 +143,17 @@ export class KnownPeers {
     const size = peerRecords.nodes?.size ?? 0;
     const { "unknown-peer": unknown = 0, "bad-hmac": otherKey = 0 } = prober.report?.reflector.dropped ?? {};
     const hasStranger = unknown + otherKey !== this.#strangers;
-    const waitMs = hasStranger
-      ? Math.max(STRANGER_MIN_MS, size * STRANGER_PER_NODE_MS)
-      : Math.max(LIST_MIN_MS, size * LIST_PER_NODE_MS);
+    const silent = this.silentOfFirstRelease().map(({ key }) => key);
+    this.#silent = this.#silent.filter((key) => silent.includes(key));
+    const waitMs =
+      hasStranger || silent.length > this.#silent.length
+        ? Math.max(STRANGER_MIN_MS, size * STRANGER_PER_NODE_MS)
+        : Math.max(LIST_MIN_MS, size * LIST_PER_NODE_MS);
     const isListing = clock.monoMs() - this.#listedAtMs >= waitMs;
     if (isListing) {
       this.#listedAtMs = clock.monoMs();
       this.#strangers = unknown + otherKey;
+      this.#silent = silent;
       await peerRecords.list(signal);
       if (hasStranger) peerRecords.retry();
     }
@@ -153,8 +169,8 @@ export class KnownPeers {
       },
       signal,
     );
-    if (hasNews) this.#take();
-    return hasNews;
+    if (hasNews || isListing) this.#take();
+    return hasNews || isListing;
   }
 
   #take(): void {
@@ -170,7 +186,11 @@ export class KnownPeers {
     }
   }
 
-  #peerOf(key: string, { node, probe, coordinate, draws }: NodeState, before?: ProbePeer): ProbePeer | undefined {
+  #peerOf(
+    key: string,
+    { node, probe, coordinate, draws, version }: NodeState,
+    before?: ProbePeer,
+  ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
     const own = this.deps.self.newest?.state.record.coordinate;
     return withoutUnknown({
@@ -180,6 +200,7 @@ export class KnownPeers {
       keys: before?.contact.publicKey === probe.publicKey ? before.keys : this.deps.agree(node, probe.publicKey),
       estimateUs: own && coordinate && signedDistanceUs(own, coordinate),
       draws,
+      version,
     });
   }
 

@@ -12,9 +12,12 @@ import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { every } from "../../runtime/loops.js";
+import type { PeerRecords } from "../watch/peer-records.js";
 import { choosePeers } from "./choose-peers.js";
 import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./known-peers.js";
+import { hasCopy } from "./links/misled-peers.js";
 import { SignedLinks, type SignedLinksDeps } from "./links/signed-links.js";
+import type { AgreedKeys } from "./probe-keys.js";
 import { ProbePort, type ProbePortDeps } from "./probe-port.js";
 import type { Prober } from "./prober.js";
 
@@ -23,8 +26,8 @@ export type ProbingDeps = ProbePortDeps &
   SignedLinksDeps & {
     prober: Pick<Prober, "setPeers">;
     clock: Clock;
-    /** Names of peers that may take a copy of this node's state folder for this node (links/misled-peers.ts). */
-    misled?: () => readonly string[];
+    self: Parameters<typeof hasCopy>[0];
+    peerRecords: Pick<PeerRecords, "addressOf">;
     /** Of the peers' records. */
     recordsHealth: Pick<HealthLog, "ended">;
     logger: Pick<Logger, "debug">;
@@ -77,7 +80,8 @@ export class Probing {
     const { prober, peerRecords, self, logger } = this.deps;
     const { peers, links } = this;
     const turn = links.endTurn();
-    const known = peers.all();
+    // One that cannot be probed, such as a copy of this node, takes no other's place.
+    const known = peers.all().filter((peer): peer is ProbePeer & { keys: AgreedKeys } => peer.keys !== undefined);
     // Every known peer is answered: what the gossip pool says of its agent says nothing of its probes. There are no
     // links with those that are dead, unless all seem to be: then it may be us who are cut off.
     const answers = ({ key }: ProbePeer): boolean => {
@@ -85,10 +89,8 @@ export class Probing {
       return answeredAtMs !== undefined && silentSinceMs === undefined;
     };
     const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || answers(peer));
-    const misled = this.deps.misled?.() ?? [];
-    const members = (alive.length > 0 ? alive : known).filter(
-      ({ name, key }) => !misled.includes(name) || prober.reach.of(key).silentSinceMs === undefined,
-    );
+    const misled = hasCopy(self, peerRecords) ? peers.silentOfFirstRelease() : [];
+    const members = (alive.length > 0 ? alive : known).filter((peer) => !misled.includes(peer));
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
     const before = peers.linked;
     peers.dead = keysOf(
@@ -101,13 +103,11 @@ export class Probing {
     const inTurn = links.observed.choose(self.place?.node ?? "", turn, free);
     prober.setPeers({
       targets: known.flatMap(({ key: id, name, contact: { address, port }, keys }) =>
-        keys !== undefined && (peers.linked.has(id) || peers.dead.has(id) || inTurn.includes(name))
+        peers.linked.has(id) || peers.dead.has(id) || inTurn.includes(name)
           ? [{ id, address, port, key: keys.outgoing, reflector: "stateful" }]
           : [],
       ),
-      senders: known.flatMap(({ key: id, contact: { address }, keys }) =>
-        keys === undefined ? [] : [{ id, address, key: keys.incoming }],
-      ),
+      senders: known.map(({ key: id, contact: { address }, keys }) => ({ id, address, key: keys.incoming })),
     });
     if ([...before].sort().join() !== [...peers.linked].sort().join())
       logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");

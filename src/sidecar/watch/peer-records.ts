@@ -113,7 +113,9 @@ export class PeerRecords {
     signal: AbortSignal,
   ): Promise<boolean> {
     const wanted = new Set(nodes);
-    let hasNews = await this.#readMembers(signal);
+    const membersMs = Math.max(MEMBERS_MIN_MS, (this.#members?.size ?? 0) * MEMBERS_PER_NODE_MS);
+    let hasNews = this.deps.clock.monoMs() - this.#membersAtMs >= membersMs;
+    if (hasNews) await this.#readMembers(signal);
     for (const node of this.#held.keys()) if (!wanted.has(node)) hasNews = this.#held.delete(node);
     const due = [...wanted].filter((node) => {
       const [held, digest] = [this.#held.get(node), this.#digests?.get(node)];
@@ -160,11 +162,9 @@ export class PeerRecords {
     this.#held.clear();
   }
 
-  /** From the local agent, which costs the servers nothing. Whether it was read: not more often than needed. */
-  async #readMembers(signal: AbortSignal): Promise<boolean> {
+  /** From the local agent, which costs the servers nothing. */
+  async #readMembers(signal: AbortSignal): Promise<void> {
     const { clock, consul } = this.deps;
-    if (clock.monoMs() - this.#membersAtMs < Math.max(MEMBERS_MIN_MS, (this.#members?.size ?? 0) * MEMBERS_PER_NODE_MS))
-      return false;
     this.#membersAtMs = clock.monoMs();
     try {
       const members = new Map((await consul.members({ signal })).map((member) => [member.name, member]));
@@ -179,7 +179,6 @@ export class PeerRecords {
       if (!(error instanceof ConsulError) || error.code !== "permission") throw error;
       this.#members = undefined;
     }
-    return true;
   }
 
   async #read(node: string, signal: AbortSignal): Promise<void> {

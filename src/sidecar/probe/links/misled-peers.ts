@@ -6,18 +6,14 @@
 import type { Self } from "../../self.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 
-/** Names of the peers that may take a copy for this node. */
-export function misledPeers(
-  { place, identity, memberAddress }: Pick<Self, "place" | "identity" | "memberAddress">,
-  peerRecords: Pick<PeerRecords, "nodes" | "addressOf" | "records">,
-): string[] {
+/** Whether another host has published a record by this node's key, as of the last list. */
+export function hasCopy(
+  { place, identity, memberAddress }: Pick<Self, "place" | "memberAddress"> & { identity: { beaconId: string } },
+  peerRecords: Pick<PeerRecords, "nodes" | "addressOf">,
+): boolean {
   // A renamed host has the same address as before.
-  const hasCopy = [...(peerRecords.nodes ?? [])].some(
+  return [...(peerRecords.nodes ?? [])].some(
     ([node, { keyId }]) =>
       keyId === identity.beaconId && node !== place?.node && peerRecords.addressOf(node) !== memberAddress,
   );
-  // The first release signs no version.
-  return hasCopy
-    ? peerRecords.records().flatMap(({ record }) => (record.version === undefined ? record.node : []))
-    : [];
 }
