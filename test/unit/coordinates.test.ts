@@ -157,6 +157,8 @@ describe("the headline", () => {
     ["no coordinate of its own", [peer("a", 1)], "own-coordinate-missing"],
     ["an initial one", [{ node: "me", ...INITIAL }, peer("a", 1)], "own-coordinate-initial"],
     ["one that is not finite", [{ ...own, adjustment: Number.NaN }, peer("a", 1)], "own-coordinate-invalid"],
+    ["one that is hours away", [{ ...own, vector: [0, -20_000, 0] }, peer("a", 1)], "own-coordinate-invalid"],
+    ["only a peer that is an hour away", [own, peer("a", 1, { height: 4_000 })], "no-peer-coordinate"],
     ["nobody else", [own], "no-peer-coordinate"],
     ["only peers that say nothing", [own, { node: "a", ...INITIAL }], "no-peer-coordinate"],
   ])("is unmeasured with %s", async (_, coordinates, reason) => {

@@ -10,6 +10,8 @@ type Coordinate = Omit<NodeCoordinate, "node">;
 
 /** How many members an estimate is made from. */
 const SAMPLE = 8;
+/** Serf takes no round trip above 10 s, but a member's wrong coordinate pulls the others beyond what a record can have. */
+const FARTHEST_S = 100;
 
 export interface LatencyEstimate {
   /** Median over the peers, whole microseconds. */
@@ -31,7 +33,8 @@ export function estimateRttUs(a: Coordinate, b: Coordinate): number | undefined 
 export function usableCoordinate(own: NodeCoordinate | null): Reading<NodeCoordinate> {
   if (own === null) return unmeasured("own-coordinate-missing");
   if (isInitial(own)) return unmeasured("own-coordinate-initial");
-  return isUsable(own) ? measured(own) : unmeasured("own-coordinate-invalid");
+  const isNear = [...own.vector, own.height, own.adjustment].every((seconds) => Math.abs(seconds) <= FARTHEST_S);
+  return isUsable(own) && isNear ? measured(own) : unmeasured("own-coordinate-invalid");
 }
 
 /** The median estimate from `own` to the peers. */
