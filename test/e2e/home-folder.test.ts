@@ -7,6 +7,7 @@ import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { builtProject, finished, type Finished, plainEnvironment } from "../harness/built-cli.js";
+import { testUnless } from "../harness/needs.js";
 
 /** Where nothing answers. The first reads the cluster, the second prints a file of the package. */
 const COMMANDS = [["cluster", "metrics", "--grpc-addr=127.0.0.1:1"], ["acl", "render", "--node=node-1"], ["--help"]];
@@ -73,8 +74,8 @@ test.each([
   WITHIN_MS,
 );
 
-/** Linux only, and not in every container. */
-const withNamespaces = spawnSync(NAMELESS[0] ?? "", [...NAMELESS.slice(1), "true"]).status === 0 ? test : test.skip;
+const hasNamespaces = spawnSync(NAMELESS[0] ?? "", [...NAMELESS.slice(1), "true"]).status === 0;
+const withNamespaces = testUnless(hasNamespaces ? null : "needs Linux's user namespaces");
 
 withNamespaces(
   "a user that the system does not know, whose home is not set or another user's",

@@ -9,6 +9,7 @@ import { Ajv2020 } from "ajv/dist/2020.js";
 import { ProbeEngine } from "../../src/sidecar/probe/probe-engine.js";
 import { type KnownSender } from "../../src/sidecar/probe/probe-settings.js";
 import { builtProject, runCli, startCli } from "../harness/built-cli.js";
+import { testUnless } from "../harness/needs.js";
 import { FAST_PROBING } from "../harness/prober-bench.js";
 
 const KEY = "0123456789abcdef";
@@ -130,7 +131,7 @@ test("authenticated: with the shared key it answers, with another one nothing do
 const hasIpv6 = Object.values(networkInterfaces())
   .flat()
   .some((at) => at?.address === "::1");
-(hasIpv6 ? test : test.skip)("IPv6, by its address in brackets and by family", async () => {
+testUnless(hasIpv6 ? null : "needs the address ::1")("IPv6, by its address in brackets and by family", async () => {
   const address = await reflector("::1");
   expect(await probe(address, "-6", "-c", "2", "-i", "20ms")).toMatchObject({
     code: 0,

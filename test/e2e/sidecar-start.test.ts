@@ -18,6 +18,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { builtProject, finished, type Finished, runCli, startCli } from "../harness/built-cli.js";
+import { notLinux, testUnless } from "../harness/needs.js";
 
 let folder: string;
 let stateDir: string;
@@ -145,7 +146,7 @@ describe("an address that cannot be bound: exit 1", () => {
   });
 });
 
-(process.platform === "linux" ? test : test.skip)(
+testUnless(notLinux)(
   "a state folder in a place that takes none is refused at once",
   async () => {
     const child = start(["--state-dir=/proc/nope"]);

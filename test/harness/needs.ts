@@ -52,6 +52,7 @@ export function missing(...needs: Need[]): string | null {
 }
 
 /** For `testUnless`. */
+export const notLinux = process.platform === "linux" ? null : "needs Linux";
 export const notRoot = process.platform === "linux" && process.geteuid?.() === 0 ? null : "needs root on Linux";
 
 /**

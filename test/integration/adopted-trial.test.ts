@@ -19,6 +19,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { loadOrCreateIdentity } from "../../src/sidecar/disk/identity.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { notLinux, testUnless } from "../harness/needs.js";
 import { listed, sidecarOf } from "../harness/observe.js";
 
 const WITHIN = { timeoutMs: 60_000 };
@@ -64,7 +65,7 @@ afterAll(async () => {
   rmSync(home, { recursive: true, force: true });
 }, 60_000);
 
-const onLinux = process.platform === "linux" ? test : test.skip;
+const onLinux = testUnless(notLinux);
 onLinux(
   "the service has a key of its own and is rejected; with the trial's key it is pinned, and no second copy is left",
   async () => {
