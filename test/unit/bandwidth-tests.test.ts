@@ -127,7 +127,8 @@ describe("two ends", () => {
   /** As a sender that stood still reads them: in one piece. Resolves with what it signs. */
   async function saidAtOnce(to: number, kbit: number): Promise<number | undefined> {
     const socket = await admitted();
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    do await new Promise((resolve) => setTimeout(resolve, 200));
+    while (socket.bytesRead < to);
     socket.write([{ octets: 1_000 }, { octets: to }, { from: 1_000, to, kbit }].map(line).join(""));
     await new Promise((resolve) => socket.once("close", resolve));
     return ended[0]?.kbit;
