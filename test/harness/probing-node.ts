@@ -29,8 +29,8 @@ const OWN = "192.0.2.100";
 const KEY = Buffer.alloc(32, 7);
 const HEALTH = { ended: () => {} };
 const RTT_MS = 4;
-const OWN_KEY = 200;
-const COPY = 99;
+const OWN_KEY = 0;
+const COPY = 999;
 /** Unix time when it begins. */
 export const STARTS_AT_MS = 1_795_464_000_000;
 const { windowMs, linkWindowMs } = DEFAULT_PROBE_SETTINGS;
@@ -294,4 +294,4 @@ export class ProbingNode {
   }
 }
 
-export const peerAddress = (n: number): string => `192.0.2.${String(n)}`;
+export const peerAddress = (n: number): string => (n < 100 ? `192.0.2.${n}` : `10.0.${n >> 8}.${n & 255}`);

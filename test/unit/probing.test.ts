@@ -61,6 +61,30 @@ test.each([
 );
 
 test.each([
+  ["there is a copy", true, false, false],
+  ["there is none", false, false, true],
+  ["Consul is away", false, true, true],
+])(
+  "among 400 hosts the next list is 20 s away: an old peer's silence waits for it, and %s",
+  async (_, isCopied, isAway, isFault) => {
+    node = new ProbingNode(400, 8);
+    await node.pass(30_000);
+    node.strangers += 1;
+    for (const { lists } = node; node.lists === lists;) await node.pass(100);
+    const peer = probed()[0]?.peer ?? "";
+    if (isCopied) node.copyJoins();
+    node.consulAway = isAway;
+    kill(Number(peer.slice(5)));
+    const seen = new Set<string>();
+    for (let second = 0; second < 25; second += 1) {
+      await node.pass(1_000);
+      for (const fault of faults()) seen.add(fault);
+    }
+    expect([...seen]).toEqual(isFault ? [`${peer} no-answer`] : []);
+  },
+);
+
+test.each([
   ["the first release, and there is no copy", undefined, false, 1],
   ["a later release, whether there is a copy or not", "0.2.0", true, 0],
 ])("the silence of a peer is a fault if it has %s", async (_, version, isCopied, listsMore) => {

@@ -102,6 +102,11 @@ export class KnownPeers {
     return this.all().filter(({ key, version }) => version === undefined && reach.of(key).silentSinceMs !== undefined);
   }
 
+  /** One of them has fallen silent since the last list, which would show if a copy of this node is the reason. */
+  get hasNewSilence(): boolean {
+    return this.silentOfFirstRelease().some(({ key }) => !this.#silent.includes(key));
+  }
+
   /** By any of the subject's numbers, since those who are drawn next begin early. */
   observes(
     { name, draws = [] }: { name: string; draws?: readonly string[] | undefined },
@@ -146,22 +151,35 @@ export class KnownPeers {
     const silent = this.silentOfFirstRelease().map(({ key }) => key);
     this.#silent = this.#silent.filter((key) => silent.includes(key));
     const waitMs =
-      hasStranger || silent.length > this.#silent.length
+      hasStranger || this.hasNewSilence
         ? Math.max(STRANGER_MIN_MS, size * STRANGER_PER_NODE_MS)
         : Math.max(LIST_MIN_MS, size * LIST_PER_NODE_MS);
-    const isListing = clock.monoMs() - this.#listedAtMs >= waitMs;
-    if (isListing) {
-      this.#listedAtMs = clock.monoMs();
-      this.#strangers = unknown + otherKey;
-      this.#silent = silent;
+    if (clock.monoMs() - this.#listedAtMs < waitMs) {
+      if (isNewTurn) this.#related = this.#findRelated();
+      const hasNews = await this.#readRecords(signal);
+      if (hasNews) this.#take();
+      return hasNews;
+    }
+    this.#listedAtMs = clock.monoMs();
+    this.#strangers = unknown + otherKey;
+    try {
       await peerRecords.list(signal);
       if (hasStranger) peerRecords.retry();
+      this.#related = this.#findRelated();
+      await this.#readRecords(signal);
+      this.#take();
+      return true;
+    } finally {
+      this.#silent = silent; // also without Consul: faults do not wait for it
     }
-    if (isListing || isNewTurn) this.#related = this.#findRelated();
+  }
+
+  #readRecords(signal: AbortSignal): Promise<boolean> {
+    const { clock, prober, peerRecords } = this.deps;
     for (const [name, untilMs] of this.#guests)
       if (clock.monoMs() >= untilMs || this.#related.includes(name)) this.#guests.delete(name);
     const keys = new Map(this.all().map(({ name, key }) => [name, key]));
-    const hasNews = await peerRecords.read(
+    return peerRecords.read(
       [...this.#related, ...this.#guests.keys()],
       {
         linked: (node) => this.linked.has(keys.get(node) ?? ""),
@@ -169,8 +187,6 @@ export class KnownPeers {
       },
       signal,
     );
-    if (hasNews || isListing) this.#take();
-    return hasNews || isListing;
   }
 
   #take(): void {

@@ -153,12 +153,13 @@ export class SignedLinks {
     const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
     if (newestMs === this.#judgedMs) return;
     this.#judgedMs = newestMs;
+    const canJudge = !this.standstill.isLong(clock.monoMs()) && !this.known.hasNewSilence;
     for (const keys of [linked, dead]) {
       const links = [...keys].flatMap((key) => {
         const peer = this.known.get(key)?.name;
         return peer === undefined ? [] : [{ peer, probes: prober.reach.probes(key), usualUs: usualUs(peer) }];
       });
-      this.#faults.judge(links, clock.nowMs(), !this.standstill.isLong(clock.monoMs()));
+      this.#faults.judge(links, clock.nowMs(), canJudge);
     }
   }
 
