@@ -51,7 +51,7 @@ test("names that would rewrite a terminal, or are too long, are listed without w
 
 test("more promised bandwidth than a record can count leaves none free", async () => {
   await run("greedy", { Count: 5 }, { ibrl_bandwidth_mbit: "1000000" });
-  await lists("metrics", { bandwidth: { promisedMbit: 4_294_967.295 } });
+  await lists("metrics", { bandwidth: { promisedMbit: 4_294_967.295, freeMbit: 0 } });
 });
 
 test("a zone with the line break of the command that printed it", async () => {

@@ -86,7 +86,8 @@ test.each([
 
 test.each([
   ["the first release, and there is no copy", undefined, false, 1],
-  ["a later release, whether there is a copy or not", "0.2.0", true, 0],
+  ["a later release, and there is no copy", "0.2.0", false, 0],
+  ["a later release, also if there is a copy", "0.2.0", true, 0],
 ])("the silence of a peer is a fault if it has %s", async (_, version, isCopied, listsMore) => {
   node = new ProbingNode(40, 8);
   for (let n = 1; n <= 40; n += 1) node.publish(n, n, 8862, version);
