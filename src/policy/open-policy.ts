@@ -8,7 +8,12 @@ import { type WasmHostOptions, WasmPolicyError } from "./wasm/wasm-host.js";
 const WASM_MAGIC = Buffer.from("\0asm");
 
 export type OpenedPolicy =
-  | { ok: true; evaluator: JsonEvaluator | WasmEvaluator; warnings: readonly Problem[] }
+  | {
+      ok: true;
+      evaluator: JsonEvaluator | WasmEvaluator;
+      warnings: readonly Problem[];
+      ineffectiveRules: readonly Problem[];
+    }
   | { ok: false; problems: readonly Problem[] };
 
 /**
@@ -19,10 +24,12 @@ export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOption
   if (Buffer.compare(bytes.subarray(0, WASM_MAGIC.length), WASM_MAGIC) !== 0) {
     const now = readPolicy(bytes);
     const read = now.ok || !isInUse ? now : readEarlierPolicy(bytes);
-    return read.ok ? { ok: true, evaluator: new JsonEvaluator(read.file), warnings: read.file.warnings } : read;
+    if (!read.ok) return read;
+    const { warnings, ineffectiveRules } = read.file;
+    return { ok: true, evaluator: new JsonEvaluator(read.file), warnings, ineffectiveRules };
   }
   try {
-    return { ok: true, evaluator: new WasmEvaluator(bytes, name, wasm), warnings: [] };
+    return { ok: true, evaluator: new WasmEvaluator(bytes, name, wasm), warnings: [], ineffectiveRules: [] };
   } catch (error) {
     if (!(error instanceof WasmPolicyError)) throw error;
     return {

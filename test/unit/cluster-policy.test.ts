@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { decodeState, encodeState } from "../../src/beacon/records/state-codec.js";
 import { listDocument, metricsDocument } from "../../src/cli/views/nodes/documents.js";
 import { workloadListing } from "../../src/cli/views/nodes/workload-listing.js";
+import { readPolicy } from "../../src/policy/file/policy-file.js";
 import { policyHash } from "../../src/policy/stored-policy.js";
 import { ibrl } from "../../src/proto/messages.js";
 import { messageOf, type NodeStateMessage } from "../../src/api/messages/contract.js";
@@ -71,7 +72,52 @@ test("a rule without effect is refused, and elsewhere in the file a field withou
   });
 });
 
+const NEAR = '"name": "near", "mode": "enforce"';
+const MANY_NOTES = Array.from({ length: 30 }, (_, i) => `"note${i}": "x"`).join();
+const readText = (fields: string) => {
+  writeFileSync(join(folder, "text.json"), `{${NEAR}, ${fields}}`);
+  return readClusterPolicy(join(folder, "text.json"), silent);
+};
+
 test.each([
+  ['"rule": {"max_latency_ms": 0.001}', "rule: unknown field. Did you mean rules?"],
+  ['"max_latency_ms": 5', "max_latency_ms: unknown field"],
+  ['"maxPricePerGb": "0.5"', "maxpricepergb: unknown field"],
+  ['"capabilities": ["gpu"]', "capabilities: unknown field"],
+  ['"spec": {"limits": [{"jitter": 1}]}', "spec: unknown field"],
+  ['"scorring": {}', "scorring: unknown field"],
+  ['"verison": 2', "verison: unknown field"],
+  ['"verified_only": true', 'verified_only: has no effect without "version": 2'],
+  ['"federated": "refuse"', 'federated: has no effect without "version": 2'],
+  ['"rules": {"max_latency_ms": 1, "max_latency_ms": 50}', "max_latency_ms: is there twice"],
+  ['"rules": {"max_jitter_ms": 1}, "rules": {"max_jitter_ms": 50}', "rules: is there twice"],
+  ['"mode": "permissive"', "mode: is there twice"],
+  ['"rules": {"required_capabilities": ["vm", "Docker"]}', 'required_capabilities[1]: no node can have "Docker"'],
+  [`${MANY_NOTES}, "rules": {"max_latency": 1}`, "rules.max_latency: unknown field"],
+])("readClusterPolicy refuses a rule without effect anywhere in the file: %#", (fields, message) => {
+  expect(() => readText(fields)).toThrow(message);
+});
+
+test.each([
+  '"role": "web"',
+  '"revision": 7',
+  '"latency_comment": "see the wiki"',
+  '"metadata": {"owner": "me", "version": "1.4", "created": "2026-01-05"}',
+  '"tags": ["eu"]',
+  '"rules": {"max_jitter_ms": 1}, "rules": {"max_latency_ms": 50}',
+])("readClusterPolicy only warns of %s", (fields) => {
+  expect(readText(fields)).toMatchObject({ fault: undefined, warnings: [expect.any(String)] });
+});
+
+test("readPolicy warns of each capability of version 1 that no node can have", () => {
+  const rules = '"rules": {"required_capabilities": ["Docker", "kvm", "gpu, ssd"]}';
+  expect(readPolicy(Buffer.from(`{${NEAR}, ${rules}}`))).toMatchObject({
+    file: { warnings: [{ path: "rules.required_capabilities[0]" }, { path: "rules.required_capabilities[2]" }] },
+  });
+});
+
+test.each([
+  ["a rule outside rules", `{${NEAR}, "rule": {"max_latency_ms": 1}}`, /rule: unknown field/],
   ["a rule without effect", '{"name": "near", "mode": "enforce", "rules": {"max_latency": 1}}', /rules\.max_latency/],
   [
     "rules twice",

@@ -4,9 +4,11 @@
  */
 import { createHash } from "node:crypto";
 import { JsonError, readJson, textOf } from "../../beacon/read-json.js";
+import { isCapabilityName } from "../../beacon/records/capabilities.js";
 import { contradictionsIn, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
 import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.js";
 import { type Findings, isObject, type Problem, readFields } from "./read-fields.js";
+import { isDecidingField, isStrayRule } from "./stray-rules.js";
 
 /** A decision record carries the file's bytes. */
 export const MAX_POLICY_BYTES = 64 * 1024;
@@ -17,6 +19,8 @@ export interface PolicyFile {
   bytes: Uint8Array;
   hash: string;
   warnings: readonly Problem[];
+  /** The warnings that are about a rule or a weight. A cluster policy must have none. */
+  ineffectiveRules: readonly Problem[];
 }
 
 export type ReadPolicy = { ok: true; file: PolicyFile } | { ok: false; problems: readonly Problem[] };
@@ -39,16 +43,17 @@ export function readEarlierPolicy(bytes: Uint8Array): ReadPolicy {
   });
 }
 
-type Read = Findings & { policy: () => Policy };
+type Read = Findings & { ineffectiveRules: Problem[]; policy: () => Policy };
 
 function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPolicy {
   if (bytes.length > MAX_POLICY_BYTES)
     return failed("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
-    const { problems, unknown, policy } = read(textOf(bytes));
+    const { problems, unknown, ineffectiveRules, policy } = read(textOf(bytes));
     if (problems.length > 0) return { ok: false, problems: firstOf(problems) };
     const hash = createHash("sha256").update(bytes).digest("hex");
-    return { ok: true, file: { policy: policy(), bytes: Uint8Array.from(bytes), hash, warnings: firstOf(unknown) } };
+    const found = { warnings: firstOf(unknown), ineffectiveRules: firstOf(ineffectiveRules) };
+    return { ok: true, file: { policy: policy(), bytes: Uint8Array.from(bytes), hash, ...found } };
   } catch (error) {
     if (error instanceof JsonError) return failed(error.where, error.fault);
     if (error instanceof SyntaxError) return failed("", error.message);
@@ -58,17 +63,25 @@ function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPolicy {
 
 function fieldsOf(text: string): Read {
   const repeated: Problem[] = [];
+  const overridden: Problem[] = [];
   const value = readJson(text, {
     lowerCase: true,
     twice: (path, earlier, later, where) => {
       repeated.push({ path, message: `is there twice (${where}). Both count, and the later value of each field` });
+      if (isDecidingField(path) && overrides(earlier, later))
+        overridden.push({ path, message: `is there twice (${where}), so an earlier value has no effect. Keep one` });
       return merged(earlier, later);
     },
   });
   const version = isObject(value) ? value["version"] : undefined;
   if (version === 2) return readV2(readJson(text));
   const read = readV1(value);
-  if (version === undefined) return { ...read, unknown: [...repeated, ...read.unknown] };
+  if (version === undefined)
+    return {
+      ...read,
+      unknown: [...repeated, ...read.unknown],
+      ineffectiveRules: [...overridden, ...read.ineffectiveRules],
+    };
   const message = `${JSON.stringify(version)} is not valid. Use 2, or leave it out for a policy of Vistara Hypercore`;
   return { ...read, problems: [{ path: "version", message }] };
 }
@@ -77,14 +90,33 @@ function readV1(value: unknown): Read {
   const file = withoutNulls(value);
   const { problems, unknown } = readFields(VERSION_1, file);
   const unknownIn2 = new Set(readFields(VERSION_2, value).unknown.map(({ path }) => path));
-  return {
-    problems,
-    unknown: unknown.map(({ path, message }) => ({
+  const warnings = [
+    ...unknown.map(({ path, message }) => ({
       path,
       message: unknownIn2.has(path) ? message : 'has no effect without "version": 2 in the file',
     })),
+    ...(problems.length === 0 ? impossibleCapabilities(file as FileV1) : []),
+  ];
+  const isAboutRule = ({ path }: Problem): boolean =>
+    /^(?:rules|scoring)\./.test(path) || (isObject(file) && isStrayRule(path, file[path]));
+  return {
+    problems,
+    unknown: warnings,
+    ineffectiveRules: warnings.filter(isAboutRule),
     policy: () => policyOfV1(file as FileV1),
   };
+}
+
+/** Version 1 accepts any text as a capability, also one that no node can publish. */
+function impossibleCapabilities({ rules }: FileV1): Problem[] {
+  return (rules?.required_capabilities ?? []).flatMap((name, i) =>
+    isCapabilityName(name)
+      ? []
+      : {
+          path: `rules.required_capabilities[${i}]`,
+          message: `no node can have ${JSON.stringify(name)}. Use one name for each entry, of at most 32 lower-case letters, digits, . _ -`,
+        },
+  );
 }
 
 function readV2(file: unknown): Read {
@@ -93,6 +125,7 @@ function readV2(file: unknown): Read {
   return {
     problems: all.length > 0 ? all : contradictionsIn(file as FileV2),
     unknown: [],
+    ineffectiveRules: [],
     policy: () => policyOfV2(file as FileV2),
   };
 }
@@ -116,6 +149,14 @@ function merged(earlier: unknown, later: unknown): unknown {
     Object.defineProperty(earlier, key, { value, enumerable: true, configurable: true, writable: true }); // also __proto__
   }
   return earlier;
+}
+
+/** Whether merged() loses a value of `earlier`. */
+function overrides(earlier: unknown, later: unknown): boolean {
+  if (earlier === null) return false;
+  if (later === null) return Array.isArray(earlier);
+  if (!isObject(earlier) || !isObject(later)) return JSON.stringify(earlier) !== JSON.stringify(later);
+  return Object.entries(later).some(([key, item]) => Object.hasOwn(earlier, key) && overrides(earlier[key], item));
 }
 
 function firstOf(problems: readonly Problem[]): readonly Problem[] {

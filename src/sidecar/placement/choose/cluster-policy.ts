@@ -42,7 +42,7 @@ export function readClusterPolicy(
     value: readUpTo(path, WASM_LIMITS.moduleBytes, "--cluster-policy"),
   };
   const now = openPolicy(document.value, document.name, { observer });
-  const wrong = now.ok ? now.warnings.filter((warning) => /^(?:rules|scoring)\./.test(warning.path)) : now.problems;
+  const wrong = now.ok ? now.ineffectiveRules : now.problems;
   const fault = wrong.length === 0 ? undefined : `${path} is not a valid policy: ${wrong.map(problemText).join("; ")}`;
   const opened = now.ok ? now : openPolicy(document.value, document.name, { observer }, true);
   if (!opened.ok || (fault !== undefined && !wasUsed(policyHash(document.value))))
