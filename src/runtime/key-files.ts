@@ -4,7 +4,7 @@
  * comment.
  */
 import { createPublicKey } from "node:crypto";
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
 import { readTextFile } from "../agents/read-file.js";
 import { pathOf } from "../agents/typed-text.js";
 import { namedKeyFault } from "../beacon/trust/named-key.js";
@@ -78,6 +78,8 @@ function hexOf(pem: string): string | undefined {
  * allows any length (RFC 2104).
  */
 const MAX_KEY_BYTES = 1_024;
+/** A key in hex, with its prefix and line ends. */
+const MAX_FILE_BYTES = 2 * MAX_KEY_BYTES + 16;
 const OTHERS = 0o077;
 
 export interface KeyFile {
@@ -93,9 +95,9 @@ export interface KeyFile {
 
 /** Throws the system's error, or a RangeError that says what is wrong with the content. */
 export function readKeyFile(path: string): KeyFile {
-  const { mode, size } = statSync(path);
-  if (size > 2 * MAX_KEY_BYTES + 16) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);
-  const content = readFileSync(path);
+  const { mode } = statSync(path);
+  const content = readStart(path, MAX_FILE_BYTES + 1);
+  if (content.length > MAX_FILE_BYTES) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);
   const bytes = content.at(-1) === 0x0a ? content.subarray(0, content.at(-2) === 0x0d ? -2 : -1) : content;
   const text = content.toString("latin1");
   const isHex = text.startsWith("hex:");
@@ -107,6 +109,23 @@ export function readKeyFile(path: string): KeyFile {
     exposed: process.platform !== "win32" && (mode & OTHERS) !== 0,
     isNearlyHex: !isHex && /(^|\W)hex:[\da-f\s]+\W*$/i.test(text),
   };
+}
+
+/** A device or a pipe reports the size 0 and can be endless, so the read itself has the limit. */
+function readStart(path: string, maxBytes: number): Buffer {
+  const buffer = Buffer.alloc(maxBytes);
+  const file = openSync(path, "r");
+  try {
+    let length = 0;
+    while (length < maxBytes) {
+      const read = readSync(file, buffer, length, maxBytes - length, null);
+      if (read === 0) break;
+      length += read;
+    }
+    return buffer.subarray(0, length);
+  } finally {
+    closeSync(file);
+  }
 }
 
 function fromHex(digits: string): Buffer {

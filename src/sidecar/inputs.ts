@@ -13,6 +13,7 @@ import type { Agents } from "./agents.js";
 import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
 import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
+import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "./placement/choose/cluster-policy.js";
 import type { Self } from "./self.js";
 import { wasmObserver } from "./telemetry/policy-telemetry.js";
@@ -52,11 +53,14 @@ export function readInputs(settings: SidecarSettings, { metrics, logger, clock }
       "--node-name",
       `${JSON.stringify(nodeName)} is not a name: use letters, digits, ., _ and -`,
     );
+  checkNamedFiles(settings, process.env["PATH"] ?? "");
+  const operatorKeys = readOperatorKeys(settings.operatorKeys);
+  checkAllowList(settings.allowListFile, operatorKeys);
   return {
     clusterPolicy: readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>
       wasUsedIn(settings.stateDir, hash),
     ),
-    operatorKeys: readOperatorKeys(settings.operatorKeys),
+    operatorKeys,
     networkKeys: readPublicKeys("--beacon-network-key", settings.beaconNetworkKeys),
     probeKey: probeKeyIn(settings.probeKeyFile, logger),
     prices: pricesIn(settings.beaconPriceTo),

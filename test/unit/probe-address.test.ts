@@ -84,6 +84,10 @@ describe("the key file", () => {
     expect(keyOf(content)).toMatchObject({ key, exposed: false });
   });
 
+  test.each(["/dev/urandom", "/dev/zero"])("%s is refused, not read without end", (path) => {
+    expect(() => readKeyFile(path)).toThrow("is longer than 1024 bytes");
+  });
+
   test.each([
     ["hex:00ff", false],
     ["my hex: a spell", false],

@@ -19,8 +19,8 @@ export const ALLOW_LIST_FILE = "allow-list.json";
 type ListSource = "disk" | "file" | "kv";
 
 export class AllowListWatch {
-  /** Logged last. */
-  #refused = "";
+  /** The rejection that was logged last for each source. */
+  readonly #refused = new Map<ListSource, string>();
 
   constructor(
     private readonly deps: {
@@ -91,10 +91,13 @@ export class AllowListWatch {
 
   /** Logs each rejected list once. */
   #refuse(source: ListSource, reason: string, detail: string): void {
-    const said = `${source} ${reason} ${detail}`;
-    if (said !== this.#refused)
-      this.deps.logger.warn({ source, reason, detail }, "rejected an allow-list: still using the old one");
-    this.#refused = said;
+    const { lists, logger } = this.deps;
+    const said = `${reason} ${detail}`;
+    if (said === this.#refused.get(source)) return;
+    this.#refused.set(source, said);
+    const fields = { source, reason, detail };
+    if (lists.held === undefined) logger.error(fields, "rejected an allow-list: this sidecar has no valid one");
+    else logger.warn(fields, "rejected an allow-list: still using the old one");
   }
 }
 

@@ -1,0 +1,77 @@
+/**
+ * Checks the files that settings name but that the sidecar uses only later, or only with another setting. Without this
+ * check, a wrong path would start a sidecar that lacks a protection. The other files are read at the start anyway.
+ */
+import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { consulSettingsFrom } from "../agents/consul/settings.js";
+import { nomadSettingsFrom } from "../agents/nomad/settings.js";
+import { pemAt } from "../agents/pem.js";
+import { readUpTo, SMALL_FILE_BYTES, tokenAt } from "../agents/read-file.js";
+import { tlsOptions } from "../agents/tls.js";
+import { verifyAllowList } from "../beacon/trust/allow-list.js";
+import { SettingsError, type SidecarSettings } from "../runtime/settings.js";
+
+/** `searchPath`: the value of PATH. Throws SettingsError, which names the setting and the file. */
+export function checkNamedFiles(settings: SidecarSettings, searchPath: string): void {
+  const { consulEnv, nomadEnv, beaconTls, beaconPriceScript, placement } = settings;
+  const consul = consulSettingsFrom({ ...consulEnv, CONSUL_DATACENTER: undefined });
+  if (consul.tokenFile !== null) tokenAt("CONSUL_HTTP_TOKEN_FILE", consul.tokenFile);
+  // A connection with TLS reads its certificates itself.
+  for (const [prefix, { address, tls }] of Object.entries({ CONSUL: consul, NOMAD: nomadSettingsFrom(nomadEnv) }))
+    if (!address.secure && (tls.caFile ?? tls.caPath ?? tls.certFile) !== null) tlsOptions(tls, prefix);
+  if (beaconTls.caFile !== "") pemAt("--beacon-ca-file", beaconTls.caFile, "certificate");
+  if (beaconTls.certFile !== "") pemAt("--beacon-cert-file", beaconTls.certFile, "certificate");
+  if (beaconTls.keyFile !== "") pemAt("--beacon-key-file", beaconTls.keyFile, "private key");
+  if (beaconPriceScript !== "") checkProgram("--beacon-price-script", beaconPriceScript, searchPath);
+  if (placement.jobTemplates !== "") checkDirectory("--job-templates", placement.jobTemplates);
+}
+
+/**
+ * Throws SettingsError unless one of the operators signed the file of --allow-list. The sidecar would otherwise accept
+ * an older list from Consul KV.
+ */
+export function checkAllowList(path: string, operatorKeys: ReadonlySet<string>): void {
+  if (path === "") return;
+  const content = readUpTo(path, SMALL_FILE_BYTES, "--allow-list");
+  const result = verifyAllowList(content, undefined);
+  if (!result.ok)
+    throw new SettingsError(
+      "--allow-list",
+      `${path} is not a signed allow-list (${result.reason}: ${result.detail}). Use the file that \`hypercore trust allow\` saves beside the operator's key`,
+    );
+  const { hex } = result.signed.key;
+  if (operatorKeys.size > 0 && !operatorKeys.has(hex))
+    throw new SettingsError(
+      "--allow-list",
+      `${path} is signed with the key ${hex}. Add --operator-key with it, if it is yours`,
+    );
+}
+
+/** A name without a slash is looked up in the working directory, then in PATH, as when the program is run. */
+function checkProgram(flag: string, path: string, searchPath: string): void {
+  const inPath = path.includes("/") ? [] : searchPath.split(delimiter).map((directory) => join(directory, path));
+  const found = [path, ...inPath].filter((candidate) => existsSync(candidate));
+  if (found.some(isExecutable)) return;
+  const hint = path.includes(" ") ? ". Arguments are not possible: write a script that has them" : "";
+  const problem = found.length === 0 ? `does not exist${hint}` : "is not a program that this user may run";
+  throw new SettingsError(flag, `${path}: ${problem}`);
+}
+
+function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
+}
+
+function checkDirectory(flag: string, path: string): void {
+  try {
+    readdirSync(path);
+  } catch (cause) {
+    const { code = "unknown error" } = cause as NodeJS.ErrnoException;
+    throw new SettingsError(flag, `${path}: is not a folder that can be read (${code})`, { cause });
+  }
+}
