@@ -21,6 +21,13 @@ const PROBLEMS = {
     `on this host: the job then continues with that key. If the key is gone, run ${howToAccept}.`,
   copied: (node: string) =>
     `${OUT} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
+  "other-host": (node: string) =>
+    `${OUT} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
+    `CONSUL_HTTP_ADDR to an agent on this host. If the sidecar runs in a container on ${node}, set --advertise-addr ` +
+    `to that host's address.`,
+  address: (address: string) =>
+    `This host has lost its address ${address}: look at its network interface, DHCP or VPN. ` +
+    `If the host has a new address, restart its Consul agent with that one.`,
   clock: (offset: string) =>
     `${OUT} this node's clock is wrong, ${offset} most others, which reject its records. Correct it, such as with \`timedatectl set-ntp true\`.`,
   record: (reason: string) => `${OUT} ${reason}`,

@@ -73,9 +73,13 @@ export class Self {
     this.writes.setRate(cadence.writesPerS, cadence.writeBurst);
   }
 
-  /** It signs and publishes nothing: while it awaits its key, or until a restart if another process uses its key. */
+  /**
+   * It signs and publishes nothing: while it awaits its key or its Consul agent is on another host, or until a restart
+   * if another process uses its key.
+   */
   get steppedDown(): boolean {
-    return this.awaitsKey || this.problems.has("other-process") || this.problems.has("copied");
+    const { problems } = this;
+    return this.awaitsKey || problems.has("other-host") || problems.has("other-process") || problems.has("copied");
   }
   set steppedDown(isSo: boolean) {
     this.problems.set("other-process", isSo ? "" : undefined);

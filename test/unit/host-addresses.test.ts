@@ -1,6 +1,12 @@
 /** Where the probes' ports are bound, and which address is published for them. */
 import { OwnProblems } from "../../src/sidecar/own-problems.js";
-import { type AddressInputs, hostAddresses, isOnThisHost } from "../../src/sidecar/host-addresses.js";
+import {
+  type AddressInputs,
+  AddressWatch,
+  hostAddresses,
+  isAgentOnThisHost,
+  isOnThisHost,
+} from "../../src/sidecar/host-addresses.js";
 
 const MEMBER = "10.99.0.5";
 const at = (host: string, port = 8862) => ({ host, port });
@@ -102,4 +108,51 @@ test("a problem of this host is logged when it begins, changes and ends, and is 
     "error This host is not measured: sec",
     "info This host's problem is over",
   ]);
+});
+
+test.each([
+  ["on loopback, behind NAT", { host: "127.0.0.1" }, ["127.0.0.1"], true],
+  ["at a wildcard", { host: "0.0.0.0" }, [], true],
+  ["at a socket", { host: "localhost", socketPath: "/run/consul.sock" }, [], true],
+  ["at a dummy interface, behind NAT", { host: "169.254.1.1" }, ["169.254.1.1"], true],
+  ["behind a proxy, with this host's address", { host: "10.99.0.9" }, [MEMBER], true],
+  ["on another host", { host: MEMBER }, ["10.99.0.6"], false],
+])("isAgentOnThisHost: an agent %s", async (_, http, here, expected) => {
+  const isHere = (address: string) => here.some((own) => own === address);
+  expect(await isAgentOnThisHost({ socketPath: null, ...http }, MEMBER, isHere)).toBe(expected);
+});
+
+test("isAgentOnThisHost resolves a name", async () => {
+  expect(await isAgentOnThisHost({ host: "localhost", socketPath: null }, "192.0.2.1")).toBe(true);
+});
+
+describe("AddressWatch", () => {
+  test("reports a lost address until it is back, or until the agent has another one", async () => {
+    const problems = new OwnProblems();
+    let here: string[] = [];
+    const watch = new AddressWatch(problems, async (address) => here.includes(address));
+    const after = async (addresses: string[], member = MEMBER) => {
+      here = addresses;
+      await watch.check(member);
+      return problems.list().map(({ detail }) => detail?.split(":")[0]);
+    };
+    const lost = [`This host has lost its address ${MEMBER}`];
+    expect(await after([MEMBER])).toEqual([]);
+    expect(await after([])).toEqual(lost);
+    expect(await after(["10.99.0.6"])).toEqual(lost);
+    expect(await after([MEMBER])).toEqual([]);
+    expect(await after([])).toEqual(lost);
+    expect(await after([], "10.99.0.7")).toEqual([]);
+  });
+
+  test.each(["127.0.0.1", "192.0.2.1"])(
+    "reports nothing for %s, which the host has always or never",
+    async (member) => {
+      const problems = new OwnProblems();
+      const watch = new AddressWatch(problems);
+      await watch.check(member);
+      await watch.check(member);
+      expect(problems.list()).toEqual([]);
+    },
+  );
 });

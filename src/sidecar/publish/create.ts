@@ -1,12 +1,14 @@
 /** Publishing, put together: what this node measures, signs and writes to Consul and Nomad. */
 import { hostname } from "node:os";
 import { unless } from "../../agents/agent-error.js";
+import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import { every, type Loops, onBeat } from "../../runtime/loops.js";
 import type { Bandwidth } from "../bandwidth/create.js";
 import type { Comparisons } from "../comparisons.js";
 import { keepIdentity, readIdentity } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
+import { AddressWatch, isAgentOnThisHost } from "../host-addresses.js";
 import type { Shared } from "../inputs.js";
 import { defaultHostPaths } from "../measure/host.js";
 import { ThisNode } from "../measure/this-node.js";
@@ -106,6 +108,8 @@ export function createPublish({
     },
   };
   const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey, ...(job && { job }) });
+  const { address: consulAddress } = consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined });
+  const ownAddress = new AddressWatch(self.problems);
   const publisher = new Publisher({
     ...base,
     ...watch,
@@ -127,6 +131,7 @@ export function createPublish({
     observer: telemetry,
     standalone: { node: settings.nodeName, address: settings.advertiseAddr ?? "127.0.0.1" },
     advertiseAddr: settings.advertiseAddr,
+    isConsulHere: (member) => isAgentOnThisHost(consulAddress, member),
   });
   const rotator = new KeyRotator({
     stateDir: settings.stateDir,
@@ -149,7 +154,7 @@ export function createPublish({
   return {
     first: async (signal) => {
       await publisher.publish(signal);
-      if (self.joined) return;
+      if (self.joined || self.steppedDown) return;
       logger.info(
         { node: settings.nodeName, consul: consul.address },
         "Consul does not answer yet: showing this node alone until it does",
@@ -175,6 +180,7 @@ export function createPublish({
     loops: {
       publisher: (until) => publisher.run(until),
       "key rotation": onBeat(clock, measureIntervalMs, (until) => rotator.look(until)),
+      "own address": onBeat(clock, measureIntervalMs, () => ownAddress.check(self.memberAddress)),
       price: (until) => price.run?.(until),
       "node metadata": metadata && every(clock, measureIntervalMs, (until) => metadata.offer(until)),
     },

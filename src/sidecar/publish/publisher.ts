@@ -22,9 +22,9 @@ import type { OwnPin } from "./own-key/own-pin.js";
 import type { OwnLinks, RecordSigner } from "./record-signer.js";
 import { RecordWrites, type RecordWritesDeps } from "./record-writes.js";
 
-export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "advertiseAddr"> {
+export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "advertiseAddr" | "isConsulHere"> {
   sources: Pick<Sources, "look" | "refused">;
-  pin: Pick<OwnPin, "publish" | "recover">;
+  pin: Pick<OwnPin, "publish" | "recover" | "isOwn">;
   duplicates: DuplicateKeyGuard;
   signer: RecordSigner;
   registry: Pick<Registry, "admit">;
@@ -76,8 +76,8 @@ export class Publisher {
     const { self, sources, observer, standalone, peerRecords, limits } = this.deps;
     const agent = await sources.look(signal);
     try {
-      if (agent !== undefined) {
-        const news = await join(agent, this.deps, signal);
+      const news = agent && (await join(agent, this.deps, signal));
+      if (agent !== undefined && news !== "other-host") {
         if (news === "cluster") this.writes.anew();
         // Others are told at once.
         if (news === "address") this.writes.again();

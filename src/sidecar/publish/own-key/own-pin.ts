@@ -8,6 +8,7 @@ import { pinKey, rotationKey } from "../../../beacon/records/consul-documents.js
 import { formatPin, type KeyStanding, parsePin, type Pin } from "../../../beacon/trust/pins.js";
 import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { type Rotation, rotationDocument } from "../../../beacon/records/rotation.js";
+import { unless } from "../../../agents/agent-error.js";
 import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
 import type { Place, Self } from "../../self.js";
 
@@ -49,6 +50,13 @@ export class OwnPin {
     if (job === undefined || self.isOwnKey(found.publicKey)) return false;
     this.#report(node.node, { key, pinned: found.publicKey });
     return waits || job.isSameSince(node, value.modifyIndex, signal);
+  }
+
+  /** Whether this sidecar's key is the node's already: in its stored pins, or in KV. Rejects with ConsulError. */
+  async isOwn(node: Place, signal: AbortSignal): Promise<boolean> {
+    if (this.#confirmed(node) !== undefined) return true;
+    const pinned = (await unless("permission", this.#read(node, signal)))?.found?.publicKey;
+    return pinned !== undefined && this.deps.self.isOwnKey(pinned);
   }
 
   /**
