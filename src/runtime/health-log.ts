@@ -23,6 +23,8 @@ export interface HealthLogDeps {
   clock: Pick<Clock, "monoMs">;
   /** True if another dependency caused the failure and logs it. It is then ignored here. */
   explained?: (error: unknown) => boolean;
+  /** What to do about an error. A misconfiguration is logged also if the dependency is down already. */
+  advice?: (error: unknown) => { text: string; isMisconfigured: boolean } | undefined;
 }
 
 export class HealthLog {
@@ -58,11 +60,18 @@ export class HealthLog {
     if (this.#failures === 0) this.#sinceMs = clock.monoMs();
     this.#failures += 1;
     const state = transient ? "down" : "refused";
-    const reason = transient ? "" : `${code} ${permission}`;
-    if (this.#state === state && this.#reason === reason) return;
+    const advice = this.deps.advice?.(error);
+    const reason = advice?.isMisconfigured === true ? advice.text : transient ? "" : `${code} ${permission}`;
+    if (this.#state === state && (reason === "" || reason === this.#reason)) return;
     this.#state = state;
     this.#reason = reason;
-    const logged = { dependency, reason: message, ...(code && { code }), ...(permission && { permission }) };
+    const logged = {
+      dependency,
+      reason: message,
+      ...(code && { code }),
+      ...(permission && { permission }),
+      ...(advice && { advice: advice.text }),
+    };
     if (state === "down") logger.warn(logged, "Dependency is down");
     else logger.error(logged, "Dependency refuses us");
   }

@@ -180,7 +180,9 @@ test("errors say what to do, and their exit code says whose they are", async () 
   );
   const noConsul = await runCli(["cluster", "list", "--consul"], { CONSUL_HTTP_ADDR: "127.0.0.1:1" });
   expect(noConsul.code).toBe(1);
-  expect(noConsul.stderr).toContain("Set CONSUL_HTTP_ADDR");
+  expect(noConsul.stderr.replace(/\s+(›\s+)?/g, " ")).toContain(
+    "Nothing listens on http://127.0.0.1:1. Start the Consul agent, or set CONSUL_HTTP_ADDR",
+  );
 });
 
 test.each([

@@ -11,7 +11,9 @@ const errors = [
   ["ApiError", API_ADVICE],
   ["ConsulError", CONSUL_ADVICE],
 ].flatMap(([name, advice]) =>
-  Object.keys(advice as object).map((code) => Object.assign(new Error("it failed"), { name: name as string, code })),
+  Object.keys(advice as object).map((code) =>
+    Object.assign(new Error("it failed"), { name: name as string, code, fields: {} }),
+  ),
 );
 const said = (error: Error, flags: Advised["flags"]): string => failureOf(error, { flags, baseFlags: {} }).message;
 

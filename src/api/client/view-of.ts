@@ -19,6 +19,7 @@ import {
   type NodeFault,
   type NodeView,
   SILENCE_REASONS,
+  NO_DATE,
   type SilentSource,
   SOURCE_NAMES,
 } from "../../beacon/trust/node-view.js";
@@ -80,7 +81,7 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   const fault = faultOf(message);
   if (fault !== undefined) view.fault = fault;
   const knownUntilMs = Number(message.known_until_ms ?? 0);
-  if (knownUntilMs > 0) view.knownUntilMs = knownUntilMs;
+  if (knownUntilMs > 0 || knownUntilMs === NO_DATE) view.knownUntilMs = knownUntilMs;
   const detail = evidence.ok ? claim.detail : `${evidence.reason}: ${evidence.detail}`;
   if (detail !== undefined) view.detail = printable(detail);
   if (!isTrusted(trust)) {

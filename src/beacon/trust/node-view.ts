@@ -41,6 +41,9 @@ export interface SilentSource {
   forMs: number;
 }
 
+/** `knownUntilMs` of a key whose value is not a date. It is in the past, so it hides no trouble from any reader. */
+export const NO_DATE = -1;
+
 /** What is wrong with a node or its sidecar. */
 export const NODE_FAULTS = [
   "node-down", // Consul lost contact with the node
@@ -82,7 +85,7 @@ export interface NodeView {
   fault?: NodeFault;
   /**
    * Unix milliseconds: until then an operator knows what is wrong with it (`consul kv put ibrl/v1/nodes/NODE/known
-   * DATE`).
+   * DATE`). NO_DATE if that key has another value.
    */
   knownUntilMs?: number;
   /** Absent if the node has no sidecar or is not trusted. In open mode an `unverified` node has one. */

@@ -1,6 +1,7 @@
 /** What went wrong, as a code, a sentence with what to do, and the exit code. Matched by code, never by text. */
 import { type Command, Errors } from "@oclif/core";
-import type { ConsulErrorCode } from "../../agents/consul/api.js";
+import { connectionAdvice } from "../../agents/consul/advice.js";
+import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
 import type { ApiErrorCode } from "../../api/messages/api-error.js";
 import { printableLines } from "../terminal/printable.js";
 
@@ -33,17 +34,19 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
     "Set --api-token-file to the file api.token in the sidecar's state directory, or set NOMAD_TOKEN to a Nomad token.",
   ],
   busy: ["Try again in a second."],
-  protocol: ["--grpc-addr must be the sidecar's gRPC port (default 8000), not its HTTP port."],
+  protocol: [
+    "Another program may have this port.",
+    "Set --grpc-addr (IBRL_GRPC_ADDR) to the sidecar's gRPC address, its IBRL_GRPC_BIND_ADDR, not to its HTTP port.",
+  ],
   unimplemented: ["--grpc-addr must be the gRPC address of a sidecar."],
 };
+/** For errors that are not about the connection. connectionAdvice() has the others. */
 export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> = {
-  unreachable: ["Set CONSUL_HTTP_ADDR to the address of a Consul agent."],
-  timeout: ["The agent is overloaded or cannot reach its servers. Try again later."],
+  timeout: ["The agent is overloaded or cannot reach its servers. Try again later, or check CONSUL_HTTP_ADDR."],
   permission: [
     "Set CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE to a token with this permission. `hypercore acl render` prints the policies.",
   ],
   "no-leader": ["Consul has no leader at the moment. Try again when its servers have elected one."],
-  protocol: ["CONSUL_HTTP_ADDR must be the HTTP address of a Consul agent."],
 };
 
 export function failureOf(error: unknown, command: Advised): Failure {
@@ -75,7 +78,9 @@ function exitCodeOf(error: Error): number {
 function adviceOf(error: Error): readonly string[] {
   const code = codeOf(error);
   if (error.name === "ApiError") return API_ADVICE[code as ApiErrorCode] ?? [];
-  return (error.name === "ConsulError" ? CONSUL_ADVICE[code as ConsulErrorCode] : undefined) ?? [];
+  if (error.name !== "ConsulError") return [];
+  const advice = connectionAdvice(error as ConsulError);
+  return advice === undefined ? (CONSUL_ADVICE[code as ConsulErrorCode] ?? []) : [advice.text];
 }
 
 function codeOf(error: Error): string | undefined {

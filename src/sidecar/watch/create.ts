@@ -109,6 +109,7 @@ export function createWatch({
     clock,
     (node, rejection) => telemetry.rejected("kv", node, rejection),
     (earlier, later) => registry.reportEquivocation(earlier, later),
+    (key) => logger.warn({ key }, "a key for a known trouble has no effect: its value must be a date as YYYY-MM-DD"),
   );
   const rotations = new RotationReader();
   const learnPin = async (of: { node: string; datacenter: string }, until: AbortSignal) =>

@@ -7,6 +7,7 @@
  */
 import type { SilenceReason, SilentSource, SourceName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
+import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { OwnProblems } from "../own-problems.js";
 import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
@@ -70,8 +71,8 @@ export class Sources {
       error: undefined,
     });
     const read = (dependency: string): Source => source(this.health(dependency));
-    this.#agent = source(new HealthLog({ dependency: "consul", logger, clock }));
-    this.#servers = source(new HealthLog({ dependency: "consul leader", logger, clock }));
+    this.#agent = source(new HealthLog({ dependency: "consul", logger, clock, advice: adviceOn }));
+    this.#servers = source(new HealthLog({ dependency: "consul leader", logger, clock, advice: adviceOn }));
     this.#reads = {
       catalog: read("consul catalog"),
       pins: read("consul pins"),
@@ -239,7 +240,9 @@ export class Sources {
     const hasSpoken = name === "consul-agent" && askedMs !== undefined && this.#agentSpokeMs >= askedMs;
     const isOverdue = askedMs !== undefined && !hasSpoken && nowMs - askedMs > OVERDUE_MS;
     if (error === undefined && !isOverdue) return undefined;
-    const detail = error instanceof Error ? error.message : "";
+    // The catalog is read only after the agent has answered, so its address and TLS settings are right.
+    const advice = name === "consul-catalog" ? undefined : adviceOn(error);
+    const detail = error instanceof Error ? withAdvice(error.message, advice?.text) : "";
     return {
       source: name,
       reason: reasonOf(error),
@@ -248,6 +251,10 @@ export class Sources {
       forMs: Math.round(nowMs - heard.monoMs),
     };
   }
+}
+
+function adviceOn(error: unknown): ConnectionAdvice | undefined {
+  return error instanceof ConsulError ? connectionAdvice(error) : undefined;
 }
 
 /** Also an error may be an answer: that there is no leader, or no right to know. */

@@ -24,6 +24,7 @@ import {
 import { expiry, orderFault, STATE, type Verified, verifyRecord } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
+import { NO_DATE } from "../../beacon/trust/node-view.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import { ReceivedRecords } from "./received-records.js";
@@ -58,6 +59,8 @@ export class StateStore {
     private readonly clock: Clock,
     private readonly onRejected: (node: string, rejection: Rejection) => void = () => {},
     private readonly onEquivocation: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void = () => {},
+    /** Called once when the key for a node's known trouble gets a value that is not a date. */
+    private readonly onUndated: (key: string) => void = () => {},
   ) {}
 
   /** What the last read found, as it counts now. Undefined if the node has no state, or none was read. */
@@ -126,7 +129,10 @@ export class StateStore {
     const stored = [...ofNode].filter(([node, folder]) => node !== "" && folder.has(stateKey(node)));
     for (const [i, [node, folder]] of stored.entries()) {
       if (i % BATCH === BATCH - 1) await nextTurn();
-      this.#hold(node, withNote(this.#resultOf(node, datacenter, folder), folder.get(knownKey(node))));
+      const result = withNote(this.#resultOf(node, datacenter, folder), folder.get(knownKey(node)));
+      if (result.knownUntilMs === NO_DATE && this.#held.get(node)?.result?.knownUntilMs !== NO_DATE)
+        this.onUndated(knownKey(node));
+      this.#hold(node, result);
     }
     return stored.map(([node]) => node);
   }
@@ -175,7 +181,16 @@ export class StateStore {
 }
 
 function withNote(result: StateResult, note: Stored | undefined): StateResult {
-  const knownUntilMs =
-    note === undefined || note === "oversized" ? NaN : Date.parse(Buffer.from(note).toString().trim());
-  return Number.isNaN(knownUntilMs) ? result : { ...result, knownUntilMs };
+  if (note === undefined) return result;
+  return { ...result, knownUntilMs: note === "oversized" ? NO_DATE : dateIn(Buffer.from(note).toString().trim()) };
+}
+
+/**
+ * Date.parse() guesses: it reads `05.01.2027` as 1 May, and `ticket 12` as a day in 2001. So a date must begin with its
+ * year, or have a year and the name of its month.
+ */
+function dateIn(text: string): number {
+  const hasMonthName = /\b(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)/i.test(text) && /\b\d{4}\b/.test(text);
+  const atMs = hasMonthName || /^\d{4}(?:$|[-/.]\d)/.test(text) ? Date.parse(text) : NaN;
+  return Number.isNaN(atMs) ? NO_DATE : atMs;
 }

@@ -1,7 +1,9 @@
 /** What is wrong, and since when: with the sidecar's sources, and with single nodes. */
+import { splitAdvice } from "../../../agents/consul/advice.js";
 import {
   isCurrent,
   isTrusted,
+  NO_DATE,
   type NodeFault,
   type NodeView,
   type SilentSource,
@@ -27,12 +29,26 @@ export function silenceLines(silent: readonly SilentSource[], nowMs: number): st
   if (silent.length === 0) return [];
   const blind = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
   return [
-    ...silent.map((one) => sentence(one, since(one.sinceMs, nowMs))),
+    ...silent.map((one) => {
+      const { advice } = splitAdvice(one.detail ?? "");
+      const text = sentence(one, since(one.sinceMs, nowMs));
+      return advice === undefined ? text : `${text} ${printable(advice)}`;
+    }),
     ...(blind.length === 0
       ? []
       : [`Consul cannot say which nodes are alive. Values below are up to ${age(Math.max(...blind))} old.`]),
     "",
   ];
+}
+
+/** What to do about a source of Consul that is silent. The sidecar's own advice names the setting that is wrong. */
+export function consulAdvice({ source, reason, detail = "" }: SilentSource): string {
+  const { advice } = splitAdvice(detail);
+  if (advice !== undefined) return advice;
+  if (reason === "refused") return "Look at the sidecar's Consul token.";
+  return source === "consul-agent"
+    ? "Look at this host's Consul agent, and at the sidecar's CONSUL_HTTP_ADDR."
+    : "Look at Consul's servers.";
 }
 
 /** More would push the listing off the screen. Each node's own row has it too. */
@@ -58,10 +74,15 @@ export function awayLines(nodes: readonly NodeView[], nowMs: number): string[] {
 
 /**
  * For stderr: why a node has no beacon here, or what is wrong with one that is trusted. Nothing for a node without a
- * sidecar.
+ * sidecar. It also names each key for a known trouble whose value is not a date.
  */
 export function warnings(nodes: readonly NodeView[]): string[] {
-  return nodes.flatMap(({ name, trust, detail }) => {
+  const undated = nodes
+    .filter(({ knownUntilMs }) => knownUntilMs === NO_DATE)
+    .map(({ name }) =>
+      printable(`warning: ${name}: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`),
+    );
+  const untrusted = nodes.flatMap(({ name, trust, detail }) => {
     if (trust === "no-sidecar" || trust === "federated") return [];
     // awayLines has the detail of a conflict.
     const why = [isTrusted(trust) ? undefined : trust, trust === "pin-conflict" ? undefined : detail].filter(
@@ -69,11 +90,12 @@ export function warnings(nodes: readonly NodeView[]): string[] {
     );
     return why.length === 0 ? [] : [printable(`warning: ${name}: ${why.join(": ")}`)];
   });
+  return [...untrusted, ...undated];
 }
 
 function sentence({ source, reason, detail = "" }: SilentSource, when: string): string {
   // Without the name of the call that failed.
-  const why = detail === "" ? "" : `: ${detail.replace(/^[a-z.]+: /, "")}`;
+  const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
   if (reason === "refused") return printable(`Consul has refused the sidecar ${when}${why}.`);

@@ -10,7 +10,7 @@ import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
 import { age, counted, iso } from "../../terminal/wording.js";
-import { awayLines, silenceLines } from "./silence.js";
+import { awayLines, consulAdvice, silenceLines } from "./silence.js";
 
 export interface Sentence {
   suspect: string;
@@ -120,7 +120,7 @@ const SENTENCES: Record<
         reached > 0 ? `Other values are up to ${age(oldestMs)} old.` : undefined,
         othersText(verdict),
       ],
-      reason === "refused" ? "Look at the sidecar's Consul token." : "Look at Consul's servers.",
+      consulAdvice(cause),
     ];
   },
   "hosts-down": (verdict, nowMs) => {

@@ -1,0 +1,76 @@
+/**
+ * What to do if the connection to the Consul agent fails: the cause, and the variable to set. The log, /readyz, the
+ * listings and the commands all use these sentences.
+ */
+import type { ConsulError } from "./api.js";
+
+export interface ConnectionAdvice {
+  text: string;
+  /** True if the agent is running and a TLS setting is wrong. False if the agent may only have stopped. */
+  isMisconfigured: boolean;
+}
+
+/** Each pattern is matched against the codes and messages of Node.js and OpenSSL. The first match counts. */
+const TLS_FAILURES: readonly [RegExp, (address: string) => string][] = [
+  [
+    /wrong.version.number|packet.length.too.long/i,
+    (address) =>
+      `This port does not use TLS. Set CONSUL_HTTP_ADDR to the agent's HTTPS port, or to ${address.replace(/^https:/, "http:")} without CONSUL_HTTP_SSL.`,
+  ],
+  [
+    /alert.(?:certificate.required|bad.certificate|unknown.ca|certificate.expired)/i,
+    () =>
+      "The agent requires a valid client certificate. Set CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY to one that Consul's CA signed.",
+  ],
+  [
+    /UNABLE_TO_VERIFY_LEAF|UNABLE_TO_GET_ISSUER|SELF_SIGNED_CERT|CERT_SIGNATURE_FAILURE/,
+    () => "The agent's certificate is not trusted. Set CONSUL_CACERT to the file of Consul's CA.",
+  ],
+  [
+    /CERT_ALTNAME_INVALID/,
+    () => "The agent's certificate is for another name. Set CONSUL_TLS_SERVER_NAME to a name in it.",
+  ],
+  [
+    /CERT_HAS_EXPIRED|CERT_NOT_YET_VALID/,
+    () => "The agent's certificate has expired or is not valid yet. Renew it, or correct this host's clock.",
+  ],
+];
+
+/** Undefined if the error is not about the connection, such as a missing permission or a missing leader. */
+export function connectionAdvice({ code, message, fields, cause }: ConsulError): ConnectionAdvice | undefined {
+  const { address = "its address", errno = "", status } = fields;
+  // Go's HTTP server and nginx answer plain text on a TLS port with status 400, and say why.
+  if (status === 400 && /\bHTTPS\b/.test(message)) {
+    const text = address.startsWith("http:")
+      ? `The agent expects HTTPS. Set CONSUL_HTTP_ADDR to ${address.replace(/^http:/, "https:")}.`
+      : "The agent expects HTTPS. Set CONSUL_HTTP_SSL to true.";
+    return { text, isMisconfigured: true };
+  }
+  if (code === "protocol")
+    return { text: "CONSUL_HTTP_ADDR must be the HTTP address of a Consul agent.", isMisconfigured: false };
+  if (code !== "unreachable") return undefined;
+  const reported = `${errno} ${(cause as Error | undefined)?.message ?? ""}`;
+  const [, tlsAdvice] = TLS_FAILURES.find(([pattern]) => pattern.test(reported)) ?? [];
+  return { text: tlsAdvice?.(address) ?? addressAdvice(errno, address), isMisconfigured: tlsAdvice !== undefined };
+}
+
+function addressAdvice(errno: string, address: string): string {
+  if (errno === "ECONNREFUSED" || errno === "ENOENT")
+    return `Nothing listens on ${address}. Start the Consul agent, or set CONSUL_HTTP_ADDR to its address.`;
+  if (errno === "EACCES" && address.startsWith("unix:"))
+    return `This user may not open ${address}. Allow it with unix_sockets in the agent, or set CONSUL_HTTP_ADDR to another address.`;
+  return `The connection to ${address} fails. If the Consul agent runs, set CONSUL_HTTP_ADDR to its HTTP address.`;
+}
+
+/** A silent source carries its advice at the end of `detail`, so that clients of every release can show it. */
+const SEPARATOR = ". Advice: ";
+
+export function withAdvice(failure: string, advice: string | undefined): string {
+  return advice === undefined ? failure : `${failure.replace(/\.$/, "")}${SEPARATOR}${advice}`;
+}
+
+/** The reverse of withAdvice(). */
+export function splitAdvice(detail: string): { failure: string; advice?: string } {
+  const at = detail.lastIndexOf(SEPARATOR);
+  return at < 0 ? { failure: detail } : { failure: detail.slice(0, at), advice: detail.slice(at + SEPARATOR.length) };
+}
