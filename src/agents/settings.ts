@@ -4,6 +4,7 @@
  * cannot read), we refuse, because it continues without TLS. No message contains a value: it could be the token, in the
  * wrong variable.
  */
+import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { type Proxy, proxyIn } from "./proxy.js";
 import { booleanOf, hostPortIn, pathOf, SettingsError, tokenOf, typed } from "./typed-text.js";
@@ -50,6 +51,17 @@ export function textIn(env: Environment, variable: string): string | null {
 
 export function pathIn(env: Environment, variable: string): string | null {
   return env[variable] ? pathOf(variable, env[variable]) : null;
+}
+
+/** Refuses a token in the place of its file, which "does not exist" would print. Throws SettingsError. */
+export function tokenPathOf(where: string, path: string): string {
+  if (!/^[\da-f-]{32,}$/i.test(path) || existsSync(path)) return path;
+  throw new SettingsError(where, "looks like a token. Write the path of the file that contains it");
+}
+
+/** For a client, Go reads `:8500` as this host. */
+export function withLocalHost(address: string): string {
+  return address.replace(/^(?=:\d+$)/, "127.0.0.1");
 }
 
 export function booleanIn(env: Environment, variable: string): boolean | null {
@@ -126,7 +138,7 @@ export function addressIn(env: Environment, variable: string, fallback: string, 
   if (!["", "http", "https"].includes(scheme)) throw new SettingsError(variable, `unknown scheme: ${FORM}`);
   if (rest.includes("@")) throw new SettingsError(variable, "a user name is not allowed here");
   const [, at = "", path = ""] = /^([^/]*)(\/[^?#\s]*)?$/.exec(rest) ?? [];
-  const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : hostPortIn(at)) ?? {};
+  const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : hostPortIn(withLocalHost(at))) ?? {};
   if (host === undefined || port === 0) throw new SettingsError(variable, `not an address: ${FORM}`);
   const pathPrefix = path.replace(/\/+$/, "").replace(/\/v1$/, ""); // each request adds the version of the API
   if (scheme === "" && pathPrefix !== "")

@@ -118,9 +118,10 @@ function lineAt(text: string, at: number): string {
 const FAULTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
   [/^\s*$/, /^$/, "is empty"],
   [/(?:)/, /^```/, "this is a mark of Markdown. Delete this line"],
+  [/^\s*$/, /^(?:#.*[\r\n]\s*)*(?:export )?[A-Z][A-Z\d_]*=/, "this is an environment file. Write it as JSON"],
+  [/^\s*$/, /^(?:(?:#|\/\/).*[\r\n]\s*)*[\w$.-]+ *("[^"]*" *)*[={]/, "this is HCL. Write it as JSON"],
   [/(?:)/, /^(?:\/[/*]|#)/, "JSON has no comments. Delete this one"],
   [/^\s*$/, /^(?:---|- |[\w$.-]+:)/, "this is YAML. Write it as JSON"],
-  [/^\s*$/, /^[\w$.-]+ *("[^"]*" *)*[={]/, "this is HCL. Write it as JSON"],
   [/\d,$/, /^\d/, "there is a comma in a number. Write a point, such as 0.5"],
   [/,\s*$/, /^[}\]]/, "there is a comma before the closing bracket. Delete it"],
   [/(?:)/, /^['`´‘’‚‛“”„‟«»‹›]/, 'write straight double quotes: "'],

@@ -141,13 +141,13 @@ export const SETTINGS = [
     "bandwidth-limit",
     "number",
     "The most that this node may send, in Mbit/s. Default: what other nodes measure.",
-    { default: "0", min: 0, max: 4_000_000 },
+    { default: "0", min: 0, max: 4_000_000, unit: "Mbit/s" },
   ),
   measuring(
     "bandwidth-test-mb",
     "number",
     "Measure how much hosts can send, with at most this many MB a day, sent and received. 2000 is enough for most: a test takes about 100 MB at 1 Gbit/s, and each node has about six a day. 0: no tests.",
-    { default: "0", min: 0, max: 1_000_000 },
+    { default: "0", min: 0, max: 1_000_000, unit: "MB" },
   ),
   measuring(
     "usage-period",

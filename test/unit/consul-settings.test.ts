@@ -83,7 +83,7 @@ describe("consulSettingsFrom", () => {
     ["CONSUL_HTTP_ADDR", "http://127.1:8500", "host:port"],
     ["CONSUL_HTTP_ADDR", "http://0x7f000001", "host:port"],
     ["CONSUL_HTTP_ADDR", "10.0.0.256", "host:port"],
-    ["CONSUL_HTTP_ADDR", ":8500", "host:port"],
+    ["CONSUL_HTTP_ADDR", ":85000", "host:port"],
     ["CONSUL_HTTP_ADDR", "consul:0", "1 to 65535"],
     ["CONSUL_HTTP_ADDR", "consul:70000", "1 to 65535"],
     ["CONSUL_HTTP_ADDR", "consul:port", "host:port"],

@@ -110,7 +110,7 @@ test.each<[string, RawSettings, Record<string, string>, RawSettings | undefined,
     undefined,
     'IBRL_LOG_LEVEL: "loud" is not one of debug, info, warn, error',
   ],
-  ["a boolean that is none", {}, { IBRL_INSECURE_BIND: "yes" }, undefined, "not true or false"],
+  ["a boolean that is none", {}, { IBRL_INSECURE_BIND: "maybe" }, undefined, "not true or false"],
   [
     "an unknown key in the file",
     {},

@@ -1,5 +1,5 @@
 /** One table for each kind of value: what people write for a setting, and what it means or why it is refused. */
-import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TokenSource } from "../../src/agents/consul/token.js";
@@ -9,6 +9,7 @@ import { publicKeyPem } from "../../src/beacon/records/keys.js";
 import { ALLOW_LIST, allowListDocument } from "../../src/beacon/trust/allow-list.js";
 import { callerHeaders } from "../../src/cli/flags/sidecar-flags.js";
 import { readPublicKeys } from "../../src/runtime/key-files.js";
+import { parseQuantity } from "../../src/runtime/setting-values.js";
 import { mistypedVariables, type RawSettings, resolveSettings, SettingsError } from "../../src/runtime/settings.js";
 import { identity, NOW_MS } from "../harness/records.js";
 import { runCli } from "../harness/built-cli.js";
@@ -56,6 +57,38 @@ describe("paths", () => {
     for (const name of ["state-dir", "cluster-policy", "tls-key-file", "consul-ca-file", "allow-list"])
       expect(() => resolve({ [name]: text })).toThrow(new RegExp(`^--${name}: .*${why.replace("?", "\\\\?")}`));
   });
+
+  test.each([
+    ["ibrl # the key", "a comment"],
+    ["ibrl\t; the key", "a comment"],
+    ["ibrl/$USER", "a variable"],
+    ["${STATE_DIRECTORY}", "a variable"],
+    ["%S/ibrl", "a variable"],
+    ["{{ state }}", "a variable"],
+    ['ibrl"', "a stray quote"],
+    ["ibrl;", "a stray character"],
+    ["ibrl\nother", "a line break"],
+    ["ibrl\u200b", "a line break or an invisible character"],
+    ["ibrl CONSUL_HTTP_TOKEN=hunter2", "a part of another setting"],
+    ["ibrl --log-level debug", "a part of another setting"],
+  ])("state-dir: %j is refused, unless an earlier start made it", (name, why) => {
+    const env = { IBRL_STATE_DIR: `${folder}/${name}` };
+    expect(() => resolve({}, env)).toThrow(new RegExp(`^IBRL_STATE_DIR: (?!.*hunter2).* contains ${why}`));
+    mkdirSync(env.IBRL_STATE_DIR, { recursive: true });
+    expect(resolve({}, env).stateDir).toBe(env.IBRL_STATE_DIR);
+    expect(resolve({ "state-dir": `${env.IBRL_STATE_DIR}/new` }).stateDir).toBe(`${env.IBRL_STATE_DIR}/new`);
+  });
+
+  test.each(["/srv/o'brien/ibrl", "/srv/My Files/ibrl", "/srv/dc=1/node#2", "/srv/a - b/100%", "../ibrl-state"])(
+    "state-dir: %j is an ordinary new path",
+    (path) => expect(resolve({ "state-dir": path }).stateDir).toBe(path),
+  );
+
+  test("sidecar: a comment after the state directory makes no key", async () => {
+    const env = { IBRL_STATE_DIR: `${folder}/state # the key`, CONSUL_HTTP_ADDR: `unix://${folder}/none` };
+    expect(await runCli(["sidecar"], env)).toMatchObject({ code: 2, stderr: expect.stringContaining("comment") });
+    expect(readdirSync(folder)).toEqual([]);
+  }, 60_000);
 
   test("an empty variable is an unset one, and an empty text in the file where none is the default", () => {
     expect(resolve({}, { IBRL_STATE_DIR: "" }).stateDir).toBe("/var/lib/hypercore-ibrl");
@@ -134,6 +167,13 @@ describe("tokens", () => {
     }
   });
 
+  test("a token in the place of its file is not printed", () => {
+    const token = "6f1c0a52-9d3e-4b7a-8c21-0e5f4d3b2a19";
+    const refused = /: looks like a token\. Write the path of the file that contains it$/;
+    expect(() => consulSettingsFrom({ CONSUL_HTTP_TOKEN_FILE: token })).toThrow(refused);
+    expect(() => callerHeaders({ "api-token-file": "ab".repeat(32) }, {})).toThrow(refused);
+  });
+
   test("a file is read as PowerShell writes it, and an empty one is refused", () => {
     writeFileSync("token", Buffer.from("\uFEFFhunter2\r\n", "utf16le"));
     expect(callerHeaders({ "api-token-file": "token" }, {})).toEqual({ authorization: "Bearer hunter2" });
@@ -206,6 +246,14 @@ describe("other texts", () => {
     [{ "measure-interval": "0m5s" }, { measureIntervalMs: 5_000 }],
     [{ "nomad-down-after": "0" }, { placement: { nomadDownAfterMs: 0 } }],
     [{ "log-level": "WARN" }, { logLevel: "warn" }],
+    [{ "log-level": "TRACE" }, { logLevel: "debug" }],
+    [{ "bandwidth-limit": "1G" }, { bandwidthLimitMbit: 1_000 }],
+    [{ "bandwidth-test-mb": "2 GB" }, { bandwidthTestMb: 2_000 }],
+    [{ "log-level": "err" }, { logLevel: "error" }],
+    [{ "enable-placement": "yes" }, { placement: { placer: true } }],
+    [{ "insecure-bind": "Off" }, { insecureBind: false }],
+    [{ "beacon-price": 0.0000005 }, { beaconPrice: "0.0000005" }],
+    [{ "beacon-reputation": "1.000" }, { beaconReputation: 1 }],
     [{ "probe-bind-addr": "Off" }, { probeBind: null }],
     [{ "insecure-bind": "1" }, { insecureBind: true }],
     [{ "probe-peers": " 4" }, { probePeers: 4 }],
@@ -218,8 +266,31 @@ describe("other texts", () => {
     ["http-bind-addr", "8001:8001", "is not HOST:PORT"],
     ["http-bind-addr", "127.0.0.1;8001", "is not HOST:PORT"],
     ["http-bind-addr", "\u200e127.0.0.1:8001", "is not HOST:PORT"],
+    ["http-bind-addr", ":8001", "Write 0.0.0.0:8001 for all IPv4 addresses"],
+    ["probe-bind-addr", "0.0.0.0", "Add a port, such as 0.0.0.0:8862."],
+    ["grpc-bind-addr", "::1", "Add a port, such as [::1]:8000."],
+    ["bandwidth-test-mb", "2.000", "Write 2000 or 2."],
+    ["bandwidth-limit", "100MB", "from 0 to 4000000 Mbit/s"],
+    ["bandwidth-limit", "1,500", "Write 1500 or 1.5."],
     ["measure-interval", "5 months", "is not a duration"],
   ])("--%s %s is refused", (name, text, why) => expect(() => resolve({ [name]: text })).toThrow(why));
+
+  test.each([
+    ["256MB", "MiB", 256],
+    ["1.5 GiB", "MiB", 1_536],
+    ["2GB", "MB", 2_000],
+    ["1G", "Mbit/s", 1_000],
+    ["100Mbit/s", "Mbit/s", 100],
+    ["100Mbps", "Mbit/s", 100],
+    ["100MB", "Mbit/s", NaN],
+    ["MB", "MiB", NaN],
+    ["", "MiB", NaN],
+  ] as const)("parseQuantity: %j in %s is %d", (text, unit, number) => expect(parseQuantity(text, unit)).toBe(number));
+
+  test("a client's address without a host is this host", () => {
+    for (const CONSUL_HTTP_ADDR of [":8501", "https://:8501"])
+      expect(consulSettingsFrom({ CONSUL_HTTP_ADDR }).address).toMatchObject({ host: "127.0.0.1", port: 8501 });
+  });
 
   test("a variable with a typing mistake is named, and those of the commands are not", () => {
     const commands = [

@@ -13,6 +13,7 @@ import {
   textIn,
   tlsIn,
   tokenIn,
+  tokenPathOf,
 } from "../settings.js";
 import { SettingsError } from "../typed-text.js";
 
@@ -41,11 +42,12 @@ export function consulSettingsFrom(env: Environment): ConsulSettings {
   const datacenter = textIn(env, "CONSUL_DATACENTER");
   if (datacenter !== null && !/^[\w-]+$/.test(datacenter))
     throw new SettingsError("CONSUL_DATACENTER", "not a datacenter name: letters, digits, - and _ only");
+  const tokenFile = pathIn(env, "CONSUL_HTTP_TOKEN_FILE");
   return {
     address: addressIn(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", booleanIn(env, "CONSUL_HTTP_SSL") ?? false),
     tls: tlsIn(env, "CONSUL", booleanIn(env, "CONSUL_HTTP_SSL_VERIFY") ?? true),
     token: tokenIn(env, "CONSUL_HTTP_TOKEN"),
-    tokenFile: pathIn(env, "CONSUL_HTTP_TOKEN_FILE"),
+    tokenFile: tokenFile && tokenPathOf("CONSUL_HTTP_TOKEN_FILE", tokenFile),
     basicAuth: basicAuthIn(env, "CONSUL_HTTP_AUTH"),
     datacenter,
   };
