@@ -16,7 +16,7 @@ const {
   statSync,
   writeFileSync,
 } = fs;
-const { devNull, homedir, userInfo } = require("node:os");
+const { devNull, userInfo } = require("node:os");
 const { dirname, isAbsolute, join } = require("node:path");
 const { Script } = require("node:vm");
 
@@ -28,29 +28,16 @@ const RENEW_MS = 3_600_000;
 /** Builds that are gone. */
 const FORGET_MS = 30 * 86_400_000;
 
-// Relative, these would be other folders wherever a command is run.
-for (const name of ["HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"]) {
-  if (!isAbsolute(process.env[name] ?? "/")) delete process.env[name];
-}
-// If they are not set, Node and oclif ask the system, and fail if it does not know the user, as in many containers.
-// Nothing can be kept in the home folder that such a user gets here.
-if (!process.env.HOME || !process.env.SHELL) {
-  try {
-    userInfo();
-  } catch {
-    process.env.HOME ??= devNull;
-    process.env.SHELL ||= "/bin/sh";
-  }
-}
+/** A relative path would be another folder wherever a command is run. */
+const absolute = (path) => (isAbsolute(path ?? "") ? path : undefined);
+const home = absolute(process.env.HOME) ?? systemHome();
 
-// Without UTF-8, a terminal shows several characters for each of these, and table columns with arrows look the same.
-const PLAIN = { "→": ">", "←": "<", "↑": "^", "↓": "v", "…": "~", "·": "-", µ: "u", "▏": "|" };
-const { LC_ALL, LC_CTYPE, LANG } = process.env;
-if (/^(C|POSIX)$/.test(LC_ALL || LC_CTYPE || LANG || "") && !process.argv.includes("--json")) {
-  for (const stream of [process.stdout, process.stderr]) {
-    const write = stream.write.bind(stream);
-    const plain = (text) => text.replace(/[→←↑↓…·µ▏]/g, (one) => PLAIN[one]);
-    stream.write = (chunk, ...more) => write(typeof chunk === "string" ? plain(chunk) : chunk, ...more);
+/** The system does not know the user in many containers. Nothing can be kept then. */
+function systemHome() {
+  try {
+    return userInfo().homedir;
+  } catch {
+    return devNull;
   }
 }
 
@@ -64,7 +51,7 @@ const commands = join(__dirname, "../dist/commands");
 const isCommand = (all) => all.every((word) => /^[a-z-]+$/.test(word)) && found(join(commands, `${all.join("/")}.js`));
 const command = [words, words.slice(0, 1)].find(isCommand);
 const cache = join(
-  process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"),
+  absolute(process.env.XDG_CACHE_HOME) ?? join(home, ".cache"),
   "hypercore",
   "compiled",
   [build, process.version, ...(command ?? [])].join("-"),
@@ -159,7 +146,7 @@ process.once("exit", (code) => {
 function madeFolder(folder) {
   const missing = [];
   for (let above = folder; !found(above); above = dirname(above)) missing.unshift(above);
-  if (missing.includes(homedir()) || found(dirname(missing[0] ?? folder))?.uid !== userId()) return false;
+  if (missing.includes(home) || found(dirname(missing[0] ?? folder))?.uid !== userId()) return false;
   for (const each of missing) mkdirSync(each, { mode: 0o700 });
   return isOwn(folder);
 }

@@ -30,7 +30,27 @@ function start() {
   process.stderr.on("error", (error) => {
     if (error.code !== "EPIPE") throw error;
   });
+  repairEnvironment(process.env);
   return require("./load.js").load("program.cjs/program.cjs").start(process.argv.slice(2));
+}
+
+/**
+ * It runs before oclif is loaded, and only here: another oclif CLI that has these commands keeps its environment.
+ * @param {NodeJS.ProcessEnv} env
+ */
+function repairEnvironment(env) {
+  // Relative, these would be other directories wherever a command is run.
+  for (const name of ["HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"]) {
+    if (!require("node:path").isAbsolute(env[name] || "")) delete env[name];
+  }
+  if (env.HOME && env.SHELL) return;
+  // Without these, Node and oclif ask the system, and fail if it does not know the user, as in many containers.
+  try {
+    require("node:os").userInfo();
+  } catch {
+    env.HOME = env.HOME || require("node:os").devNull;
+    env.SHELL = env.SHELL || "/bin/sh";
+  }
 }
 
 /**

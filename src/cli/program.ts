@@ -8,6 +8,8 @@ import { handle } from "@oclif/core/handle";
 import { flush } from "@oclif/core/flush";
 import { run } from "@oclif/core/run";
 import { settings } from "@oclif/core/settings";
+import { hasHelpFlag } from "./flags/go-style.js";
+import { inLocale } from "./terminal/ascii.js";
 
 type Manifest = Readonly<Record<string, Command.Cached>>;
 
@@ -29,17 +31,14 @@ export async function runProgram(argv: string[], program: Program): Promise<void
   const plugin = pluginOf(program);
   const options = { root: program.root, plugins: new Map([[plugin.name, plugin]]) };
   try {
-    await (asksForHelp(argv) ? (await import("./command/help.js")).showHelp(argv, options) : run(argv, options));
+    if (argv.length === 0 || argv[0] === "help" || hasHelpFlag(argv))
+      await inLocale(async () => (await import("./command/help.js")).showHelp(argv, options));
+    else await run(/^(-?version|-v)$/.test(argv[0] ?? "") ? ["--version"] : argv, options);
+    if (argv[0]?.startsWith("autocomplete")) await (await import("./command/completion.js")).extendCompletion(options);
     await flush();
   } catch (error) {
     await handle(Object.assign(error as Error, { showHelp: false })); // it would push the error off the screen
   }
-}
-
-/** `hypercore` alone, `hypercore help …` and `hypercore … --help`. */
-function asksForHelp(argv: readonly string[]): boolean {
-  const end = argv.indexOf("--");
-  return argv.length === 0 || argv[0] === "help" || argv.slice(0, end < 0 ? argv.length : end).includes("--help");
 }
 
 function pluginOf({ root, pjson, commands, details, load }: Program): Interfaces.Plugin {

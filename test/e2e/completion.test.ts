@@ -1,6 +1,6 @@
 /** Shell completion, by the autocomplete plug-in: what bash offers after its script was sourced. */
 import { execFile } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -22,7 +22,7 @@ async function offered(...words: string[]): Promise<string[]> {
   const script = join(home, "cache/hypercore/autocomplete/functions/bash/hypercore.bash");
   expect(existsSync(script)).toBe(true);
   const ask =
-    'source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _hypercore_autocomplete; printf "%s\\n" "${COMPREPLY[@]}"';
+    'source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); $(complete -p hypercore | grep -o "_hypercore[a-z_]*"); printf "%s\\n" "${COMPREPLY[@]}"';
   const { stdout } = await promisify(execFile)("bash", ["-c", ask, "bash", script, "hypercore", ...words]);
   return [...new Set(stdout.split("\n").filter((word) => word !== ""))].sort();
 }
@@ -57,4 +57,14 @@ test("topics, commands and flags are offered", async () => {
   ]);
   expect(await offered("cluster", "metrics", "--f")).toEqual(["--filter", "--format"]);
   expect(await offered("cluster", "links", "--form")).toEqual([]);
+});
+
+test("bash: values of flags and later flags are offered, and files for the rest", async () => {
+  expect(await offered("cluster", "metrics", "--format", "")).toEqual(["listing", "table", "wide"]);
+  expect(await offered("cluster", "metrics", "--consul", "--sort", "=", "l")).toEqual(["latency", "loss"]);
+  expect(await offered("sidecar", "--log-level", "=")).toEqual(["debug", "error", "info", "warn"]);
+  expect(await offered("cluster", "metrics", "--json", "--w")).toEqual(["--watch"]);
+  expect(await offered("policy", "check", "pol")).toEqual([]);
+  const script = readFileSync(join(home, "cache/hypercore/autocomplete/functions/bash/hypercore.bash"), "utf8");
+  expect(script).toMatch(/^complete -o default .* hypercore\n$/m);
 });

@@ -29,7 +29,7 @@ test("five commands come first, then the topics, and how to see everything", asy
   const first = ["sidecar", "cluster metrics", "cluster links", "cluster top", "dev"];
   expect(listed(help.stdout)).toEqual([...first, "cluster", "policy", "proof", "trust", "beacon"]);
   expect(oneLine(help.stdout)).toContain("To list all commands, run `hypercore help all`.");
-  for (const args of [[], ["help"]]) expect(await runCli(args)).toEqual(help);
+  for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);
 });
 
 test("the long help lists every command", async () => {
@@ -64,11 +64,27 @@ test.each([
   [["polcy"], "`hypercore polcy` is not a command. Did you mean `hypercore policy`?"],
   [["top"], "`hypercore top` is not a command. Did you mean `hypercore cluster top`?"],
   [["help", "trust", "shw"], "`hypercore trust shw` is not a command. Did you mean `hypercore trust show`?"],
+  [["cluster", "status"], "Did you mean `hypercore cluster metrics`?"],
+  [["cluster", "nothing"], "To list the commands, run `hypercore cluster --help`."],
+  [["cluster", "spawn", "web.nomad.hcl"], "`hypercore cluster spawn` takes no such argument."],
+  [["--token=hunter2", "cluster", "list"], "Write the command first, then flags such as --token."],
   [["entirely", "else"], "`hypercore entirely else` is not a command. To list the commands, run `hypercore --help`."],
 ])("%j is answered with what was probably meant", async (args, answer) => {
   const { code, stdout, stderr } = await runCli(args);
   expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
   expect(oneLine(stderr)).toContain(answer);
+});
+
+test("version: it is asked for as Consul's is", async () => {
+  const version = await runCli(["--version"]);
+  expect(version.stdout).toMatch(/^hypercore-ibrl\/\d/);
+  for (const word of ["version", "-version", "-v"]) expect(await runCli([word])).toEqual(version);
+});
+
+test("a missing flag is named without escape codes, also with colours", async () => {
+  const { code, stderr } = await runCli(["cluster", "spawn"], { FORCE_COLOR: "1" });
+  expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining("Missing required flag image-ref") });
+  expect(stderr).not.toContain("\\u001b");
 });
 
 test("an ID is an argument or a flag, but not two different ones", async () => {
@@ -107,8 +123,8 @@ test("in another CLI, errors and advice name that program, and separate as it do
   const folder = mkdtempSync(join(tmpdir(), "ibrl-host-"));
   const said = async (...args: string[]): Promise<string> => {
     const options = { cwd: folder, env: plainEnvironment({ XDG_CACHE_HOME: folder }) };
-    const { stderr } = await finished(spawn(process.execPath, [join(folder, "run.js"), ...args], options));
-    return oneLine(stderr);
+    const { stdout, stderr } = await finished(spawn(process.execPath, [join(folder, "run.js"), ...args], options));
+    return oneLine(stdout + stderr);
   };
   try {
     makeHost(folder, " ");
@@ -119,11 +135,25 @@ test("in another CLI, errors and advice name that program, and separate as it do
       "`host cluster:metric` is not a command. Did you mean `host cluster:metrics`?",
     );
     expect(await said("cluster", "metrics", NOWHERE)).toContain("Start one with `host sidecar`");
+    expect(await said("cluster", "metrics", "-token=hunter2")).toMatch(/Nonexistent flag: -token\. (?!.*hunter2)/);
+    expect(await said("cluster", "metrics", "-grpc-addr", ":1")).toContain("no sidecar answers at 127.0.0.1:1");
+    expect(await said("cluster", "metrics", "-h")).toContain("$ host cluster metrics");
     makeHost(folder, ":");
     expect(await said("cluster:metric")).toContain("Did you mean `host cluster:metrics`?");
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
+});
+
+test("plug-in: loading a command changes neither the environment nor the streams of the other CLI", async () => {
+  const script = `
+    const state = () => JSON.stringify([process.env, Object.hasOwn(process.stdout, "write")]);
+    const before = state();
+    await import(${JSON.stringify(join(projectRoot(), "dist/commands/cluster/metrics.js"))});
+    console.log(state() === before, "→");`;
+  const env = plainEnvironment({ LC_ALL: "C", XDG_DATA_HOME: "relative" });
+  const { stdout } = await finished(spawn(process.execPath, ["--input-type=module", "-e", script], { env }));
+  expect(stdout).toBe("true →\n");
 });
 
 test("only what is quoted as a command is renamed", () => {

@@ -5,6 +5,7 @@
 import type { Command, Interfaces } from "@oclif/core";
 import { Config } from "@oclif/core/config";
 import { Help, standardizeIDFromArgv } from "@oclif/core/help";
+import { isHelpFlag } from "../flags/go-style.js";
 
 const FIRST = ["sidecar", "cluster:metrics", "cluster:links", "cluster:top", "dev"];
 const MORE = ["cluster", "policy", "proof", "trust", "beacon"];
@@ -17,7 +18,7 @@ type Listed = Command.Loadable & { mainFlags?: readonly string[] };
 /** Rejects as oclif does if there is no such command. */
 export async function showHelp(argv: readonly string[], options: Interfaces.LoadOptions): Promise<void> {
   const config = await Config.load(options);
-  const words = (argv[0] === "help" ? argv.slice(1) : argv).filter((word) => word !== "--help");
+  const words = (argv[0] === "help" ? argv.slice(1) : argv).filter((word) => !isHelpFlag(word));
   const asked = words.filter((word) => !ALL.has(word));
   const [id] = standardizeIDFromArgv([...asked], config);
   const isUnknown =

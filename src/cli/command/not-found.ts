@@ -3,34 +3,69 @@
  * oclif.hooks): names the command that was probably meant, in the form in which it was typed.
  */
 import type { Hook } from "@oclif/core";
-import { nearest } from "../../policy/file/read-fields.js";
+import { didYouMean, similar } from "../flags/guess.js";
+import { printable } from "../terminal/printable.js";
+
+/** Words of Consul, Nomad and other tools, and the commands that do the same here. */
+const SYNONYMS: readonly [RegExp, ...string[]][] = [
+  [/^(status|members|nodes?|hosts|info|health)$/, "cluster:metrics"],
+  [/^(faults|history|monitor)$/, "cluster:top"],
+  [/^(ps|jobs?|allocs?|workloads)$/, "cluster:list"],
+  [/^(rtt|ping)$/, "probe", "cluster:links"],
+  [/^agent$/, "sidecar"],
+  [/^validate$/, "policy:check"],
+];
 
 const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
   // Another CLI can have an answer of its own. Two would print two.
   if (config.getPluginsList().flatMap(({ hooks }) => hooks["command_not_found"] ?? []).length > 1) return;
   const separator = id.includes(":") && process.argv.includes(id) ? ":" : config.topicSeparator;
-  const asTyped = (name: string): string => `\`${config.bin} ${name.replaceAll(":", separator)}\``;
-  const meant = suggestions(
-    id,
-    config.commandIDs,
-    config.topics.map(({ name }) => name),
-  );
-  const oneOf = new Intl.ListFormat("en", { type: "disjunction" }).format(meant.map(asTyped));
-  const advice = meant.length === 0 ? `To list the commands, run \`${config.bin} --help\`.` : `Did you mean ${oneOf}?`;
-  this.error(`${asTyped(id)} is not a command. ${advice}`, { exit: 2 });
+  const asTyped = (name: string, more = ""): string => `\`${config.bin} ${name.replaceAll(":", separator)}${more}\``;
+  const fail = (message: string): void => this.error(printable(message), { exit: 2 });
+  // The value of a flag or a variable is left out: it could be a secret.
+  if (id.startsWith("-")) return fail(`Write the command first, then flags such as ${/^[\w-]+/.exec(id)?.[0] ?? ""}.`);
+  const shown = id.replace(/=.*/s, "=");
+
+  const topics = config.topics.map(({ name }) => name).filter((name) => !config.commandIDs.includes(name));
+  const meant = suggestions(shown, config.commandIDs, topics);
+  const [first = ""] = meant;
+  if (config.commandIDs.includes(first) && id.startsWith(`${first}:`))
+    return fail(`${asTyped(first)} takes no such argument. To list its flags, run ${asTyped(first, " --help")}.`);
+  const topic = topics.find((name) => id.startsWith(`${name}:`));
+  const help = topic === undefined ? asTyped("--help") : asTyped(topic, " --help");
+  const advice = meant.length > 0 ? didYouMean(meant.map((one) => asTyped(one))) : `To list the commands, run ${help}.`;
+  fail(`${asTyped(shown)} is not a command. ${advice}`);
 };
 export default notFound;
 
-/** `id` is all words before the first flag, joined by colons: arguments can be among them. */
+/**
+ * `id` is all words before the first flag, joined by colons: arguments can be among them. Each word is compared alone,
+ * or a long topic would make any two of its commands look alike.
+ */
 export function suggestions(id: string, commands: readonly string[], topics: readonly string[]): string[] {
   const words = id.split(":");
-  const known = [...commands, ...topics];
-  for (let count = words.length; count > 0; count--) {
-    const start = words.slice(0, count).join(":");
-    const withoutTopic = commands.filter((command) => command.endsWith(`:${start}`));
-    if (withoutTopic.length > 0) return withoutTopic;
-    const near = nearest(start, known);
-    if (near !== undefined) return [near];
+  let prefix = "";
+  for (const [at, word] of words.entries()) {
+    const names = [...commands, ...topics].flatMap((name) =>
+      name.startsWith(prefix) && !name.includes(":", prefix.length) ? [name.slice(prefix.length)] : [],
+    );
+    // In `job stop` and `alloc logs`, the second word says more.
+    const others = (at === 0 ? [words[1] ?? "", word] : [word]).map((one) => elsewhere(one, commands));
+    const near = names.includes(word) ? [word] : similar(word, names);
+    const [only = ""] = near;
+    const exact = others.at(-1) ?? [];
+    const isExactFirst = !names.includes(word) && exact.length > 0 && (at === 0 || near.length === 0);
+    if (near.length === 0 || isExactFirst) return others.find(({ length }) => length > 0) ?? [];
+    if (near.length > 1 || commands.includes(prefix + only) || at === words.length - 1)
+      return near.map((name) => prefix + name);
+    prefix += `${only}:`;
   }
   return [];
+}
+
+/** The commands that have this name in any topic, else those that other tools call so. */
+function elsewhere(word: string, commands: readonly string[]): string[] {
+  const named = commands.filter((command) => `:${command}`.endsWith(`:${word}`));
+  const [, ...synonyms] = SYNONYMS.find(([words]) => words.test(word)) ?? [];
+  return named.length > 0 ? named : synonyms.filter((command) => commands.includes(command));
 }

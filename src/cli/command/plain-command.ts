@@ -4,15 +4,14 @@
  */
 import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
-import { Command, type Interfaces } from "@oclif/core";
+import type { Interfaces } from "@oclif/core";
 import { messageOf, pathOf, SettingsError } from "../../agents/typed-text.js";
 import { safeJson } from "../terminal/printable.js";
+import { BaseCommand, type FlagValues } from "./base-command.js";
 import { failureOf, UsageError } from "./failure.js";
 import { inProgram } from "./program-name.js";
 
-type Output = Interfaces.OutputFlags<Interfaces.FlagInput>;
-
-export abstract class PlainCommand extends Command {
+export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;
 
   /** Examples: the command with each of these arguments. */
@@ -63,14 +62,14 @@ export abstract class PlainCommand extends Command {
    * name, they are one value, and users can write either.
    */
   protected override async parse<
-    F extends Output,
-    B extends Output,
+    F extends FlagValues,
+    B extends FlagValues,
     A extends Interfaces.OutputArgs<Interfaces.ArgInput>,
   >(
     options: Interfaces.Input<F, B, A> = this.ctor as unknown as Interfaces.Input<F, B, A>,
     argv?: string[],
   ): Promise<Interfaces.ParserOutput<F, B, A>> {
-    const { args = {}, flags = {}, baseFlags, enableJsonFlag } = options as Interfaces.Input<Output, Output, A>;
+    const { args = {}, flags = {}, baseFlags, enableJsonFlag } = options as Interfaces.Input<FlagValues, FlagValues, A>;
     const given = Object.entries(args as Interfaces.ArgInput).filter(([name]) => name in flags);
     const optional = Object.fromEntries(given.map(([name, arg]) => [name, { ...arg, required: false }]));
     const input = { ...options, baseFlags, enableJsonFlag, args: { ...args, ...optional } };

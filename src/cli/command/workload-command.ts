@@ -1,19 +1,23 @@
 /** What the commands share that ask a sidecar about a workload: spawn, stop and logs. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../api/client/workload-client.js";
+import { parseDuration } from "../../runtime/setting-values.js";
 import { callerFlags, callerTokens, sidecarAt, sidecarFlags } from "../flags/sidecar-flags.js";
+import { UsageError } from "./failure.js";
 import { PlainCommand } from "./plain-command.js";
 
 const workloadFlags = {
   ...sidecarFlags,
   ...callerFlags,
-  timeout: Flags.integer({
-    summary: "Seconds to wait for the answer.",
-    default: 60,
-    min: 1,
-    max: 3_600,
+  timeout: Flags.custom<number>({
+    summary: "Time to wait for the answer, such as 90s or 5m. A number alone is seconds.",
     helpGroup: "SIDECAR",
-  }),
+    parse: async (text) => {
+      const seconds = Math.ceil(parseDuration(text, "s") / 1_000);
+      if (seconds >= 1 && seconds <= 3_600) return seconds;
+      throw new UsageError(`${JSON.stringify(text)} is not a duration from 1s to 1h.`);
+    },
+  })({ default: 60 }),
 };
 
 /** Of the commands that are about one workload. */

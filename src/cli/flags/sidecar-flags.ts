@@ -2,6 +2,7 @@
 import { Flags, type Interfaces } from "@oclif/core";
 import { pemAt } from "../../agents/pem.js";
 import { tokenAt } from "../../agents/read-file.js";
+import { tokenPathOf, withLocalHost } from "../../agents/settings.js";
 import { hostPortIn, tokenOf, typed } from "../../agents/typed-text.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
@@ -54,7 +55,7 @@ export interface SidecarAddress {
 
 /** Throws UsageError. */
 export function sidecarAt(flags: SidecarFlags): SidecarAddress {
-  const address = typed(flags["grpc-addr"]);
+  const address = withLocalHost(typed(flags["grpc-addr"]));
   if (!hostPortIn(address)?.port) {
     throw new UsageError(
       `--grpc-addr (IBRL_GRPC_ADDR): ${JSON.stringify(address)} is not HOST:PORT, such as 127.0.0.1:8000 or [::1]:8000`,
@@ -99,7 +100,9 @@ export function callerTokens(
   const path = flags["api-token-file"];
   const nomadToken = env["NOMAD_TOKEN"];
   return {
-    ...(path && { apiToken: tokenAt("--api-token-file", path) ?? tokenOf("--api-token-file", "") }),
+    ...(path && {
+      apiToken: tokenAt("--api-token-file", tokenPathOf("--api-token-file", path)) ?? tokenOf("--api-token-file", ""),
+    }),
     ...(nomadToken && { nomadToken: tokenOf("NOMAD_TOKEN", nomadToken) }),
   };
 }

@@ -4,6 +4,7 @@ import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../api/client/workload-client.js";
 import { typed } from "../../agents/typed-text.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
 import { PlacementError } from "../../sidecar/placement/placement-error.js";
 import { readReference } from "../../sidecar/placement/job/reference.js";
 import { MHZ_PER_CORE, readSpawn } from "../../sidecar/placement/spawn-order.js";
@@ -13,6 +14,16 @@ import { loadPolicy } from "../sources/policy-source.js";
 import { withSource } from "../sources/source.js";
 import { repeatable } from "./flags.js";
 import type { SidecarFlags } from "./sidecar-flags.js";
+
+/** A whole number, with or without a unit. Its range is checked by spawn-order.ts. */
+const quantity = (unit: QuantityUnit, examples: string) =>
+  Flags.custom<number>({
+    parse: async (text) => {
+      const number = /^-\d+$/.test(text) ? Number(text) : parseQuantity(typed(text), unit);
+      if (Number.isInteger(number)) return number;
+      throw new UsageError(`${JSON.stringify(text)} is not an amount such as ${examples}.`);
+    },
+  });
 
 export const workloadFlags = {
   "image-ref": Flags.string({
@@ -34,8 +45,11 @@ export const workloadFlags = {
     default: "1",
     helpValue: "N",
   }),
-  mem: Flags.integer({ summary: "Memory (MB).", default: 512 }),
-  bandwidth: Flags.integer({
+  mem: quantity("MiB", "256, 256MB or 2GB")({ summary: "Memory in MB, or with a unit, such as 2GB.", default: 512 }),
+  bandwidth: quantity(
+    "Mbit/s",
+    "100, 100Mbit or 1Gbit",
+  )({
     summary: "Outgoing bandwidth (Mbit/s) to keep for it on its node. It may send more: nothing is limited.",
     helpValue: "N",
   }),

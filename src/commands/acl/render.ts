@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { Command, Flags } from "@oclif/core";
+import { Flags } from "@oclif/core";
+import { BaseCommand } from "../../cli/command/base-command.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import { projectRoot } from "../../dev/project-root.js";
 
@@ -15,7 +16,7 @@ const TEMPLATES = {
 export type AclRole = keyof typeof TEMPLATES;
 export const ACL_ROLES = Object.keys(TEMPLATES) as AclRole[];
 
-export default class AclRender extends Command {
+export default class AclRender extends BaseCommand {
   static override summary = "Print a Consul ACL policy.";
   static override description =
     "Create one policy and one token for each node. A node's token can write only that node's data. SECURITY.md explains what a stolen token can do.\n\n" +

@@ -1,5 +1,6 @@
 import { join } from "node:path";
-import { Command, Flags } from "@oclif/core";
+import { Flags } from "@oclif/core";
+import { BaseCommand } from "../../cli/command/base-command.js";
 import { defaultStateDir, resolveSettings, SETTINGS } from "../../runtime/settings.js";
 import { runDaemon, settingFlags } from "../../cli/command/daemon.js";
 
@@ -14,7 +15,7 @@ const SHARED: ReadonlySet<string> = new Set([
   "log-format",
 ]);
 
-export default class BeaconServe extends Command {
+export default class BeaconServe extends BaseCommand {
   static override summary = "Run a server of a federation, where clusters see each other's nodes.";
   static override description =
     "Stores its data in the local Consul cluster. Its Consul token needs the policy of `<%= config.bin %> acl render --role network`. Stops on SIGTERM or Ctrl-C.\n\n" +

@@ -1,0 +1,52 @@
+/**
+ * The base of every command: it can be typed as `consul` and `nomad` are. This is a class and not a hook, so that it
+ * also works in another oclif CLI and leaves that program's own commands alone.
+ */
+import { stripVTControlCharacters } from "node:util";
+import { Command, type Interfaces, loadHelpClass } from "@oclif/core";
+import type { UsageError } from "./failure.js";
+import { type FlagShape, hasHelpFlag, standardArgv } from "../flags/go-style.js";
+import { inLocale } from "../terminal/ascii.js";
+import { printableLines } from "../terminal/printable.js";
+
+export type FlagValues = Interfaces.OutputFlags<Interfaces.FlagInput>;
+
+export abstract class BaseCommand extends Command {
+  #problem: UsageError | undefined;
+
+  protected override async _run<T>(): Promise<T> {
+    if (hasHelpFlag(this.argv)) return (await this.#showHelp()) as T;
+    const { baseFlags, flags, args, strict, enableJsonFlag } = this.ctor;
+    const all = { ...(enableJsonFlag && { json: { type: "boolean" } }), ...baseFlags, ...flags };
+    const { argv, problem } = standardArgv(this.argv, {
+      flags: new Map(Object.entries(all as Record<string, FlagShape>)),
+      hasArgs: !strict || Object.keys(args).length > 0,
+    });
+    this.argv = argv;
+    this.#problem = problem;
+    return this.jsonEnabled() ? super._run<T>() : inLocale(() => super._run<T>());
+  }
+
+  protected override async parse<
+    F extends FlagValues,
+    B extends FlagValues,
+    A extends Interfaces.OutputArgs<Interfaces.ArgInput>,
+  >(options?: Interfaces.Input<F, B, A>, argv?: string[]): Promise<Interfaces.ParserOutput<F, B, A>> {
+    this.parsed = true; // else oclif warns of a command that does not parse, also after an error
+    if (this.#problem !== undefined) throw this.#problem;
+    try {
+      return await super.parse(options, argv);
+    } catch (error) {
+      // On a terminal, oclif colours a part of the message. It also begins some lines with a tab.
+      if (error instanceof Error)
+        error.message = printableLines(stripVTControlCharacters(error.message).replaceAll("\n\t", "\n  "));
+      throw error;
+    }
+  }
+
+  /** Another oclif CLI answers only `--help` itself. */
+  async #showHelp(): Promise<void> {
+    const Help = await loadHelpClass(this.config);
+    await new Help(this.config, this.config.pjson.oclif.helpOptions).showHelp([this.id ?? ""]);
+  }
+}

@@ -1,0 +1,70 @@
+/** What a mistyped command or flag probably means. No text repeats a flag's value: it could be a secret. */
+import { nearest } from "../../policy/file/read-fields.js";
+
+type KnownFlags = ReadonlyMap<string, { hidden?: boolean | undefined }>;
+
+/** The names that differ from `word` by a typing mistake, else those that begin with it. */
+export function similar(word: string, known: readonly string[]): string[] {
+  const letters = (text: string): string => text.split("").sort().join("");
+  const near = known.find((name) => letters(name) === letters(word)) ?? nearest(word, known);
+  if (near !== undefined) return [near];
+  return word.length < 3 ? [] : known.filter((name) => name.startsWith(word));
+}
+
+export function didYouMean(names: readonly string[]): string {
+  return `Did you mean ${new Intl.ListFormat("en", { type: "disjunction" }).format(names)}?`;
+}
+
+/** Flags of Consul that are variables for the commands here. */
+const VARIABLES = new Map([
+  ["http-addr", "CONSUL_HTTP_ADDR"],
+  ["token-file", "CONSUL_HTTP_TOKEN_FILE"],
+  ["ca-file", "CONSUL_CACERT"],
+  ["ca-path", "CONSUL_CAPATH"],
+  ["client-cert", "CONSUL_CLIENT_CERT"],
+  ["client-key", "CONSUL_CLIENT_KEY"],
+]);
+
+/** Flags of Consul and Nomad, and those that come closest here. */
+const RELATED = new Map([
+  ["http-addr", ["grpc-addr", "consul-http-addr", "http-bind-addr"]],
+  ["address", ["grpc-addr", "nomad-addr"]],
+  ["bind", ["probe-bind-addr", "http-bind-addr", "grpc-bind-addr"]],
+  ["ca-file", ["tls-ca", "consul-ca-file", "nomad-ca-file"]],
+  ["client-cert", ["tls-cert", "consul-client-cert", "nomad-client-cert"]],
+  ["client-key", ["tls-key", "consul-client-key", "nomad-client-key"]],
+  ["config-dir", ["config"]],
+  ["dc", ["datacenter", "consul-datacenter"]],
+  ["format", ["json"]],
+  ["log-json", ["log-format"]],
+  ["stderr", ["stream"]],
+  ["stdout", ["stream"]],
+]);
+const MAX_GUESSES = 3;
+
+/** `word`: the flag as it was typed, with its value if it has one. */
+export function unknownFlagText(word: string, flags: KnownFlags): string {
+  const [shown = "", name = ""] = /^-*([\w-]*)/.exec(word) ?? [];
+  return `Nonexistent flag: ${shown}. ${secretAdvice(name, flags) ?? flagAdvice(name, flags)}`;
+}
+
+function secretAdvice(name: string, flags: KnownFlags): string | undefined {
+  const why = "Secrets have no flag, because every user of the host can see a command line.";
+  if (/(auth|password)$/i.test(name)) return `${why} Set CONSUL_HTTP_AUTH or NOMAD_HTTP_AUTH.`;
+  if (!/(token|secret)$/i.test(name)) return undefined;
+  const files = [...flags.keys()].filter((flag) => flag.endsWith("token-file")).map((flag) => `, or use --${flag}`);
+  return `${why} Set CONSUL_HTTP_TOKEN or NOMAD_TOKEN${files.join("")}.`;
+}
+
+function flagAdvice(name: string, flags: KnownFlags): string {
+  const known = [...flags].flatMap(([flag, { hidden }]) => (hidden === true ? [] : [flag]));
+  const meant = [
+    (RELATED.get(name) ?? []).filter((flag) => known.includes(flag)),
+    known.filter((flag) => `-${flag}-`.includes(`-${name}-`)),
+    similar(name, known),
+  ].find(({ length }) => length > 0 && length <= MAX_GUESSES);
+  // A command with --datacenter can talk to Consul itself.
+  const variable = flags.has("datacenter") ? VARIABLES.get(name) : undefined;
+  const advice = [meant && didYouMean(meant.map((flag) => `--${flag}`)), variable && `For Consul, set ${variable}.`];
+  return advice.filter(Boolean).join(" ") || "To list the flags, add --help.";
+}
