@@ -95,7 +95,7 @@ async function spawnServer(port: number): Promise<{ id: string; allocation: stri
     allocation_id: allocation,
     node: at,
   } = await (client as WorkloadClient).spawn(
-    { image_ref, cores: 1, memory: 64, policy, ports: { [port]: 80 } },
+    { image_ref, cores: 1, memory: 64, policy, ports: { [port]: 80 }, name: `server-${String(port)}` },
     60_000,
   );
   expect(at).toBe("node-1");
@@ -208,7 +208,7 @@ test(
       "--by",
       "node,workload",
       "--workload",
-      id,
+      "server-28080", // its name
     ]);
     const [headings = "", line = ""] = csv.stdout.split("\r\n");
     const cell = (name: string) => line.split(",")[headings.split(",").indexOf(name)];
@@ -286,6 +286,8 @@ test(
     const proved = await eventually(
       async () => {
         expect((await runCli(["proof", "export", allocation, "-o", proof], state)).code).toBe(0);
+        const named = await runCli(["proof", "export", "server-28080", "--grpc-addr", grpc], state);
+        expect(named).toMatchObject({ code: 0, stdout: expect.stringContaining('"chains"') as string });
         const verified = JSON.parse((await runCli(["proof", "verify", proof, "--trust", keys, "--json"])).stdout) as {
           verified: boolean;
           chains: {

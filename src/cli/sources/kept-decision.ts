@@ -22,6 +22,7 @@ import type { LiveOptions } from "./live-decision.js";
 import { whyChosen } from "../../policy/why.js";
 import { type FoundPolicy, loadPolicy } from "./policy-source.js";
 import { type Source, withSource } from "./source.js";
+import { jobIdOf } from "./workload-id.js";
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 
 export interface KeptDecision {
@@ -42,7 +43,7 @@ export async function recordDecision(
   const { askToDecide } = await import("../../api/client/policy-client.js");
   const call = { ...callerAt(options), quiet: true };
   const policy = await withSource(options, ({ stored }) => loadPolicy(what, stored));
-  const order = withoutUnknown({ policy: policy.bytes, name: policy.name, job: options.job });
+  const order = withoutUnknown({ policy: policy.bytes, name: policy.name, job: await jobIdOf(options) });
   const { name, value } = await askToDecide(order, call);
   const kept = verifiedDecision(name, value);
   const by = kept.signed.record.policies.find(({ role }) => role === "spawn");

@@ -12,6 +12,7 @@ import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicy, loadPolicy } from "./policy-source.js";
 import { readOnce, type Source, withSource } from "./source.js";
+import { jobIdOf } from "./workload-id.js";
 
 export const policyFlag = {
   summary: "Policy file, or the name or SHA-256 of a stored policy.",
@@ -25,7 +26,7 @@ export const liveFlags = {
   ...sourceFlags,
   "cluster-policy": clusterPolicyFlag,
   job: Flags.string({
-    summary: "Nomad job ID of the workload, for policies with anti_affinity or spread.",
+    summary: "Name or Nomad job ID of the workload, for policies with anti_affinity or spread.",
     helpValue: "ID",
   }),
 };
@@ -88,13 +89,13 @@ export async function withLiveDecision<T>(
   use: (decision: Decision) => Promise<T> | T,
 ): Promise<T> {
   return withLiveCluster(policy, options, async ({ policies, read, rooms }) => {
-    const [{ nodes, services }, known] = await Promise.all([read(), rooms()]);
+    const [{ nodes, services }, known, job] = await Promise.all([read(), rooms(), jobIdOf(options)]);
     const able = known.filter(({ problem }) => problem === undefined);
     const leftOut = known.flatMap(({ node, problem }) => (problem === undefined ? [] : [{ node, reason: problem }]));
-    const input = { nodes, policies, services, nowMs: Date.now(), request: { job: options.job } };
+    const input = { nodes, policies, services, nowMs: Date.now(), request: { job } };
     if (able.length === 0) return use(await decide(input));
     const loads = new Map(able.map(({ node, load }) => [node, load]));
-    return use(await decide({ ...input, request: { job: options.job, leftOut }, loads, among: new Set(loads.keys()) }));
+    return use(await decide({ ...input, request: { job, leftOut }, loads, among: new Set(loads.keys()) }));
   });
 }
 

@@ -9,7 +9,8 @@ import { textOptions } from "../../cli/terminal/columns.js";
 import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
 import { withSource } from "../../cli/sources/source.js";
 import { statementsInFile, statementsInFolder, statementsOf } from "../../cli/local/usage-statements.js";
-import { safeJson } from "../../cli/terminal/printable.js";
+import { UNKNOWN_NAME, workloadIdOf } from "../../cli/sources/workload-id.js";
+import { printable, safeJson } from "../../cli/terminal/printable.js";
 import {
   type Dimension,
   DIMENSIONS,
@@ -37,7 +38,7 @@ export default class ClusterUsage extends PlainCommand {
   );
   static override args = {
     workload: Args.string({
-      description: "Only these workloads: Nomad job ID, or at least 8 characters of an allocation ID.",
+      description: "Only these workloads: name, Nomad job ID, or at least 8 characters of an allocation ID.",
       multiple: true,
     }),
   };
@@ -56,7 +57,7 @@ export default class ClusterUsage extends PlainCommand {
     until: Flags.string({ summary: "Only periods that begin before this time.", helpValue: "TIME" }),
     node: Flags.string({ summary: "Only this Consul node.", helpValue: "NAME" }),
     workload: Flags.string({
-      summary: "Only this workload: Nomad job ID, or at least 8 characters of an allocation ID. Repeatable.",
+      summary: "Only this workload: name, Nomad job ID, or at least 8 characters of an allocation ID. Repeatable.",
       helpValue: "ID",
       ...repeatable,
     }),
@@ -96,7 +97,14 @@ export default class ClusterUsage extends PlainCommand {
         : flags.from !== undefined
           ? await statementsInFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), query)
           : await withSource(flags, (source) => statementsOf(source, query));
-    const document = usageDocument(read, by, flags.workload ?? []);
+    const hasTraffic = (workload: string): boolean => usageDocument(read, by, [workload]).rows.length > 0;
+    const workloads: string[] = [];
+    for (const given of flags.workload ?? []) {
+      const id = hasTraffic(given) ? given : await workloadIdOf(given, flags);
+      if (id === undefined) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME}`));
+      workloads.push(id ?? given);
+    }
+    const document = usageDocument(read, by, workloads);
     if (document.rejected.length > 0) process.exitCode = EXIT.verification;
     const text = this.jsonEnabled()
       ? `${safeJson(document, 2)}\n`

@@ -3,25 +3,35 @@ import { proofFileText } from "../../beacon/proofs/proof-file.js";
 import { exportProofs } from "../../cli/local/kept-proofs.js";
 import { StateCommand } from "../../cli/command/state-command.js";
 import { saveFlag } from "../../cli/flags/flags.js";
+import { CommandError } from "../../cli/command/command-error.js";
+import { sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { UNKNOWN_NAME, workloadIdOf } from "../../cli/sources/workload-id.js";
 import { counted } from "../../cli/terminal/wording.js";
 
 export default class ProofExport extends StateCommand {
   static override summary = "Save the run records of a workload that ran on this node.";
   static override description =
-    "`proof verify` checks the file on any machine. The file contains no secrets: of the Nomad job only a hash.";
+    "`proof verify` checks the file on any machine. The file contains no secrets: of the Nomad job only a hash. " +
+    "The sidecar is asked only for the ID of a name.";
   static override examples = this.usedWith("ibrl-0123456789abcdef0123 -o proof.json");
   static override enableJsonFlag = false; // what it writes is JSON
   static override args = {
     workload: Args.string({
-      description: "Nomad job ID, or at least 8 characters of an allocation ID.",
+      description: "Workload name, Nomad job ID, or at least 8 characters of an allocation ID.",
       required: true,
     }),
   };
-  static override flags = saveFlag;
+  static override flags = { ...saveFlag, ...sidecarFlags };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ProofExport);
-    const { file, found } = this.withFolder(flags, (stateDir) => exportProofs(stateDir, args.workload));
+    const exported = async (workload: string) => this.withFolder(flags, (stateDir) => exportProofs(stateDir, workload));
+    const { file, found } = await exported(args.workload).catch(async (error: unknown) => {
+      if (!(error instanceof CommandError) || error.code !== "no-proof") throw error;
+      const id = await workloadIdOf(args.workload, flags);
+      if (id === undefined) throw new CommandError(error.code, `${error.message} ${UNKNOWN_NAME}`);
+      return exported(id);
+    });
     this.save(proofFileText(file), flags.output, `the run records of ${counted(found.length, "allocation")}`);
   }
 }
