@@ -32,6 +32,9 @@ const EQUALS: ReadonlySet<string> = new Set(["free capacity", "workloads", "hash
 /** Enough to see why. `--verbose` has all. */
 const MAX_TERMS = 3;
 
+/** How whyChosen() begins if there was no choice. */
+export const ONLY_NODE = "the only node that can run it";
+
 /** One line: why `node` was chosen. `total`: of the nodes that could run it, if the decision has only some of them. */
 export function whyChosen(decision: Decision, node: string, total?: number): string {
   const able = decision.able().map((ranked) => ranked.node);
@@ -39,7 +42,7 @@ export function whyChosen(decision: Decision, node: string, total?: number): str
   const next = able[at + 1];
   const by = `by policy ${decision.policyNames.join(" and ")}`;
   const all = Math.max(able.length, total ?? 0);
-  if (all === 1) return `the only node that can run it ${by}`;
+  if (all === 1) return `${ONLY_NODE} ${by}`;
   const place = `${at === 0 ? "the best" : `number ${at + 1}`} of ${all} nodes ${by}`;
   return next === undefined ? place : `${place}; next is ${next}: ${whatLacks(decision, next, node).join("; ")}`;
 }

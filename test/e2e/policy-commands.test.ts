@@ -2,7 +2,8 @@
  * `policy check`, `policy rank` and `cluster why-not` as a user runs them, against a sidecar's gRPC with sealed
  * records.
  */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { spawn } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pino } from "pino";
@@ -11,7 +12,7 @@ import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
-import { runCli } from "../harness/built-cli.js";
+import { builtProject, finished, runCli } from "../harness/built-cli.js";
 import { bareView, fullView, unobserved } from "../harness/node-views.js";
 
 let api: GrpcApi;
@@ -131,4 +132,17 @@ test("cluster why-not: the broken rule, and the value at which the node would be
   // Within 0.02 the scores would be equal, and then node-1 is before node-2.
   expect(stdout).toContain("latency is 120 ms; at 93 ms or less it would be first.");
   expect((await run("cluster", "why-not", "node-9", "--policy", near())).code).toBe(2);
+});
+
+test("policy check: it reads standard input, and continues after a file that is too large", async () => {
+  const piped = spawn(process.execPath, [join(builtProject(), "bin/run.js"), "policy", "check", "-"]);
+  piped.stdin.end(readFileSync(near()));
+  expect(await finished(piped)).toMatchObject({ code: 0, stdout: expect.stringMatching(/^near: version 2/) as string });
+  const large = join(folder, "large.json");
+  writeFileSync(large, " ".repeat(5_000_000));
+  expect(await run("policy", "check", large, near())).toEqual({
+    code: 2,
+    stdout: expect.stringContaining("policy.json: near: version 2") as string,
+    stderr: expect.stringContaining("The limit is 64 KiB for JSON, and 4 MiB") as string,
+  });
 });

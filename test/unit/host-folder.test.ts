@@ -37,6 +37,15 @@ describe("the state directory of this host", () => {
     });
   });
 
+  test("is the one with the API token only if the usual places have none", () => {
+    const env = { ...NO_FILE, IBRL_API_TOKEN_FILE: join(dir, "api.token") };
+    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: own, isThere: false });
+    loadOrCreateIdentity(dir);
+    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: dir, isThere: true });
+    loadOrCreateIdentity(service);
+    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: service, isThere: true });
+  });
+
   test("is the one of the settings file before that, and a given one before all", () => {
     loadOrCreateIdentity(own);
     const file = join(dir, "settings.json");

@@ -111,11 +111,11 @@ test("a price and a reputation that nobody set: programs get them, people do not
   expect(set).toContain("  Price/GB:        $0.0100\n  Reputation:      unknown (declared 0.8)\n");
 });
 
-test("on a terminal a node has its name and version, and its own word is marked", () => {
+test("on a terminal a node has its name and version, and declared values are marked", () => {
   const [block] = listing([fullView()], { columns: 80 }).split("\n\n").slice(1);
   expect(block).toMatch(/^Node: node-1 \(5f3a2b1c-/);
   expect(block).toContain(
-    "  Latency:         12.35 ms (its own word)\n  Jitter:          1.00 ms (its own word)\n  Packet Loss:     0.00% (its own word)\n  Queue Depth:     3\n",
+    "  Latency:         12.35 ms (declared)\n  Jitter:          1.00 ms (declared)\n  Packet Loss:     0.00% (declared)\n  Queue Depth:     3\n",
   );
   expect(block).toMatch(/\n {2}Version: {9}earlier\n$/);
 });

@@ -99,16 +99,21 @@ test("on a terminal the name is first and the state second, and as much as fits 
       "node-1  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
       "node-2  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
       "node-3  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
-      "too narrow for: capabilities, bandwidth, trust, price",
+      "too narrow for: capabilities, bandwidth, trust, price (see --format wide)",
     ].join("\n"),
   );
 });
 
-test("until others have measured a node, its values are its own word, and marked on a terminal", () => {
+test("table: a trust that all nodes share gives way to other columns", () => {
+  const width = (table(measured, at(240), NOW_MS).split("\n")[1] ?? "").length;
+  expect(table(measured, at(width - 1), NOW_MS)).toMatch(/ CAPABILITIES .*\ntoo narrow for: trust \(/s);
+});
+
+test("until others have measured a node, its values are declared, and marked on a terminal", () => {
   const alone = [fullView()];
   const lines = table(alone, at(100)).split("\n");
   expect(lines[1]).toMatch(/^node-1 {2}not measured {2}12\.35 ms\* {2}1\.00 ms\* {2}0\.00%\* /);
-  expect(lines[2]).toBe("* its own word, not measured by others");
+  expect(lines[2]).toBe("* declared, not measured by others");
   expect(table(alone, pipe)).not.toContain("*");
   expect(table(measured, at(240), NOW_MS)).not.toContain("*");
 });
@@ -136,8 +141,7 @@ describe.each([60, 80, 100, 160, 240])("at %i columns", (columns) => {
     expect(rows.at(-1)).toContain("  sidecar down 12 min");
     expect(rows.at(-1)?.startsWith(`${name} `)).toBe(true);
 
-    const gone =
-      lines.at(-1)?.startsWith("too narrow for: ") === true ? (lines.at(-1) ?? "").slice(16).split(", ") : [];
+    const gone = /^too narrow for: (.*) \(see --format wide\)$/.exec(lines.at(-1) ?? "")?.[1]?.split(", ") ?? [];
     expect(gone).toEqual(DROP_ORDER.filter((column) => gone.includes(column)));
   });
 });

@@ -35,4 +35,5 @@ test("a difference that does not count is not shown, and what is free decides", 
     ["-", "node-5", "left out", "-"],
   ]);
   expect(text).toContain("free: 40% CPU, 90% memory; 3 workloads");
+  expect(text).toContain("4 eligible, 0 violating, 0 excluded, 1 left out\n");
 });

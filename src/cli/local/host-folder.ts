@@ -1,7 +1,7 @@
 /** Which state directory this host's sidecar has: every command that reads or changes it asks here. */
 import { accessSync, constants, statSync } from "node:fs";
 import { homedir } from "node:os";
-import { join, relative } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { lookUp, type RawSettings, settingsAt, type SettingSpec } from "../../runtime/setting-values.js";
 import { defaultStateDir, SETTINGS } from "../../runtime/settings.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
@@ -23,7 +23,8 @@ export interface HostFolder {
 
 /**
  * The one that is given; else that of the settings file, if there is one; else that of this user; else the service's;
- * else, under sudo, that of the user who called it. Throws SettingsError if the settings file is not valid.
+ * else, under sudo, that of the user who called it; else the one with the file of IBRL_API_TOKEN_FILE, as on a local
+ * cluster. Throws SettingsError if the settings file is not valid.
  */
 export function hostFolder(
   given: string | undefined,
@@ -33,7 +34,9 @@ export function hostFolder(
   const named = namedFolder(given, env);
   if (named !== undefined) return { path: named, isThere: hasState(named) };
   const all = new Set([...places, ...callerFolders(env)]);
-  const [path = places[0], ...others] = [...all].filter((folder) => hasState(folder));
+  const token = env["IBRL_API_TOKEN_FILE"];
+  const fallback = token && hasState(dirname(token), [IDENTITY_FILE]) ? dirname(token) : places[0];
+  const [path = fallback, ...others] = [...all].filter((folder) => hasState(folder));
   return {
     path,
     isThere: hasState(path),

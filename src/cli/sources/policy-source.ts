@@ -2,12 +2,13 @@
  * Policies for commands, from a file or stored in the cluster: read, verified, and rejected with everything that is
  * wrong with them.
  */
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { CandidateTable } from "../../policy/evaluate/candidate-table.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy, type OpenedPolicy } from "../../policy/open-policy.js";
+import { MAX_POLICY_BYTES } from "../../policy/file/policy-file.js";
 import type { Problem } from "../../policy/file/read-fields.js";
 import {
   verifyStoredPolicy,
@@ -76,8 +77,23 @@ async function bytesOf(what: string, hash: string, stored: StoredRecords): Promi
   return bytes;
 }
 
+const TOO_LARGE = `is too large. The limit is ${MAX_POLICY_BYTES / 1_024} KiB for JSON, and ${WASM_LIMITS.moduleBytes / 1_024 ** 2} MiB for a WebAssembly module`;
+
 function fileAt(path: string): FoundPolicy {
+  if (existsSync(path) && statSync(path).size > WASM_LIMITS.moduleBytes) throw refusal(path, TOO_LARGE);
   return { bytes: readUpTo(path, WASM_LIMITS.moduleBytes), name: basename(path, ".wasm") };
+}
+
+/** Rejects with UsageError if there is too much. */
+export async function policyInStdin(): Promise<FoundPolicy> {
+  const parts: Buffer[] = [];
+  let size = 0;
+  for await (const part of process.stdin as AsyncIterable<Buffer>) {
+    size += part.length;
+    if (size > WASM_LIMITS.moduleBytes) throw refusal("standard input", TOO_LARGE);
+    parts.push(part);
+  }
+  return { bytes: Buffer.concat(parts), name: "stdin" };
 }
 
 function refusal(what: string, message: string): UsageError {
@@ -88,8 +104,8 @@ function refusal(what: string, message: string): UsageError {
  * The policy in a file, with its warnings for the caller. A module must also start and answer an empty batch. Rejects as
  * loadPolicy.
  */
-export async function checkPolicy(path: string): Promise<LoadedPolicy> {
-  const loaded = loadedFrom(path, fileAt(path));
+export async function checkPolicy(path: string, found = fileAt(path)): Promise<LoadedPolicy> {
+  const loaded = loadedFrom(path, found);
   const evaluator: Evaluator = loaded.evaluator;
   try {
     await evaluator.evaluate({ table: new CandidateTable([]), job: undefined, prior: new Uint8Array() });

@@ -41,6 +41,8 @@ export interface Column<R> {
   shrink?: number;
   /** Left out if it says the same of all rows, unless every column is asked for. */
   isForDifferences?: true;
+  /** If every cell has this text, the column says little, and is the first to be left out. */
+  usual?: string;
   /** ANSI code of a cell. */
   color?: (cell: string, of: R) => number | undefined;
 }
@@ -72,7 +74,8 @@ export function layOut<R>(
       const cells = rows.map((row) => printable(cellOf(row) ?? "-"));
       // Not Math.max(...cells): the links of a few hundred nodes are too many arguments for a call.
       const width = cells.reduce((most, cell) => Math.max(most, displayWidth(cell)), displayWidth(heading));
-      return { ...column, name, heading, cells, width, isGone: false };
+      const isUsual = cells.length > 0 && cells.every((cell) => cell === column.usual);
+      return { ...column, isUsual, name, heading, cells, width, isGone: false };
     })
     .filter(
       ({ isForDifferences, cells }) =>
@@ -82,8 +85,9 @@ export function layOut<R>(
   const over = (): number => shown().reduce((sum, { width }) => sum + GAP.length + width, -GAP.length) - room;
 
   const inDropOrder = all.filter(({ drop }) => drop !== undefined).sort((a, b) => (a.drop ?? 0) - (b.drop ?? 0));
-  for (const column of inDropOrder) column.isGone = over() > 0;
-  for (const column of inDropOrder.filter(({ isGone }) => isGone).reverse()) {
+  const usualFirst = [...inDropOrder].sort((a, b) => Number(b.isUsual) - Number(a.isUsual));
+  for (const column of usualFirst) column.isGone = over() > 0;
+  for (const column of usualFirst.filter(({ isGone }) => isGone).reverse()) {
     column.isGone = false;
     column.isGone = over() > 0;
   }
@@ -116,7 +120,11 @@ export function layOut<R>(
 export const signColor = (cell: string): number | undefined => (cell.includes("!") ? 31 : undefined);
 
 /** The table as a text, with these notes below it, and which columns were left out. */
-export function withNotes({ lines, dropped }: LaidOut, ...notes: readonly (string | false)[]): string {
-  const gone = dropped.length > 0 && `too narrow for: ${dropped.join(", ")}`;
+export function withNotes(
+  { lines, dropped, hasWideFormat = false }: LaidOut & { hasWideFormat?: boolean },
+  ...notes: readonly (string | false)[]
+): string {
+  const gone =
+    dropped.length > 0 && `too narrow for: ${dropped.join(", ")}${hasWideFormat ? " (see --format wide)" : ""}`;
   return [...lines, ...notes, gone].filter((line) => line !== false).join("\n");
 }

@@ -1,6 +1,6 @@
 /**
  * `cluster metrics` in a terminal: a row for each node. If the terminal is too narrow, columns are left out and named
- * below the table. `-` is unknown, or a price that nobody set, `~` an estimate, `*` the node's own word, `!` bad. Values
+ * below the table. `-` is unknown, or a price that nobody set, `~` an estimate, `*` declared by the node, `!` bad. Values
  * in brackets are the last ones of a node that does not answer. In a pipe, `--format table` has the columns that
  * programs know from before.
  */
@@ -35,7 +35,7 @@ export const NODE_COLUMNS: Columns<Row> = {
   },
   queue: { cell: (row) => current(row, row.queueDepth, String), drop: 5 },
   bandwidth: { cell: bandwidthText, drop: 2 },
-  price: { heading: "PRICE/GB", cell: ({ setPricePerGb }) => shown(setPricePerGb, dollars), drop: 4 },
+  price: { heading: "PRICE/GB", cell: ({ setPricePerGb }) => shown(setPricePerGb, dollars), drop: 4, usual: "-" },
   reputation: { cell: ({ reputation }) => shown(reputation, score), drop: 7 },
   capabilities: {
     cell: ({ capabilities }) => capabilities?.join(" "),
@@ -47,6 +47,7 @@ export const NODE_COLUMNS: Columns<Row> = {
     cell: ({ view, state, nowMs }) => (state === undefined ? trustText(view, nowMs) : view.trust),
     isLeft: true,
     drop: 3,
+    usual: "pinned",
   },
   age: { cell: ({ ageMs }) => shown(ageMs, age), drop: 6 },
   version: { isLeft: true, drop: 8, isForDifferences: true },
@@ -63,11 +64,11 @@ export function table(nodes: readonly NodeView[], options: NodeTableOptions, now
       (column) => !laidOut.dropped.includes(column) && laidOut.cells[column]?.some((cell) => cell.includes(sign)),
     );
   return withNotes(
-    laidOut,
+    { ...laidOut, hasWideFormat: true },
     has("~", "latency") && "~ estimated from Consul's coordinates",
     has("!", "loss") && "! too much loss: `hypercore cluster top` shows which links",
     has("*", "latency", "jitter", "loss", "bandwidth") &&
-      (isForPeople ? "* its own word, not measured by others" : "* declared, not measured"),
+      (isForPeople ? "* declared, not measured by others" : "* declared, not measured"),
     nodes.some((view) => view.beacon !== undefined && !isCurrent(view)) && "( ) last value, not the present one",
   );
 }

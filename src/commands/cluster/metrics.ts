@@ -8,7 +8,7 @@ import { table } from "../../cli/terminal/table.js";
 export default class ClusterMetrics extends ReadingCommand {
   static override summary = "Show latency, jitter, packet loss and price of each node.";
   static override description =
-    "In the table, ~ is an estimate, * the node's own word, and - is unknown. " +
+    "In the table, ~ is an estimate, * is declared by the node, and - is unknown. " +
     "Columns that do not fit the terminal are left out: --format wide has them.\n\n" +
     `${FILTER_HELP} A node with an unknown value is shown only for FIELD=unknown.`;
   static override examples = this.usedWith(

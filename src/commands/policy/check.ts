@@ -1,7 +1,8 @@
 import { Args } from "@oclif/core";
 import { problemText } from "../../policy/wording.js";
+import { failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy } from "../../cli/sources/policy-source.js";
+import { checkPolicy, policyInStdin } from "../../cli/sources/policy-source.js";
 import { printable } from "../../cli/terminal/printable.js";
 
 export default class PolicyCheck extends PlainCommand {
@@ -9,21 +10,45 @@ export default class PolicyCheck extends PlainCommand {
   static override description =
     "Prints each wrong field and what is right. docs/reference/policy-fields.md lists the fields. A file without `version` has the format of Vistara Hypercore: its unknown fields are only warnings. " +
     "A WebAssembly module is also started once (docs/reference/wasm-policies.md).";
-  static override examples = this.usedWith("policy.json", "nomad/policies/low-latency.json --json");
+  static override examples = this.usedWith("policy.json", "policies/*.json", "nomad/policies/low-latency.json --json");
   static override args = {
-    file: Args.string({ description: "Policy file or WebAssembly module.", required: true }),
+    file: Args.string({
+      description: "Policy files or WebAssembly modules. - is standard input.",
+      required: true,
+      multiple: true,
+    }),
   };
 
   async run() {
     const { args } = await this.parse(PolicyCheck);
-    const { evaluator, warnings } = await checkPolicy(args.file);
+    const [first = "", ...others] = args.file;
+    if (others.length === 0) return { schemaVersion: 1, ...(await this.#check(first, "")) };
+    const files = [];
+    for (const file of args.file) {
+      try {
+        files.push({ file, ...(await this.#check(file, `${printable(file)}: `)) });
+      } catch (error) {
+        const failure = failureOf(error, this.ctor);
+        process.exitCode = failure.exitCode;
+        this.logToStderr(failure.message);
+        files.push({ file, error: failure });
+      }
+    }
+    return { schemaVersion: 1, files };
+  }
+
+  /** `prefix` begins each line that is printed. */
+  async #check(file: string, prefix: string) {
+    const { evaluator, warnings } = await (file === "-"
+      ? checkPolicy("standard input", await policyInStdin())
+      : checkPolicy(file));
     const { name, mode, hash } = evaluator.identity;
     const [kind, text] =
       "profile" in evaluator
         ? [{ version: null, profile: evaluator.profile }, `module, profile ${evaluator.profile}`]
         : [{ version: evaluator.policy.version, profile: null }, `version ${evaluator.policy.version}`];
-    this.log(`${printable(name)}: ${text}, ${mode}, sha256 ${hash}`);
-    for (const warning of warnings) this.logToStderr(`warning: ${printable(problemText(warning))}`);
-    return { schemaVersion: 1, name, ...kind, mode, sha256: hash, warnings };
+    this.log(`${prefix}${printable(name)}: ${text}, ${mode}, sha256 ${hash}`);
+    for (const warning of warnings) this.logToStderr(`warning: ${prefix}${printable(problemText(warning))}`);
+    return { name, ...kind, mode, sha256: hash, warnings };
   }
 }

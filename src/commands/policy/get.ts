@@ -6,6 +6,7 @@ import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { findStored } from "../../cli/sources/policy-source.js";
 import { withSource } from "../../cli/sources/source.js";
+import { LogText } from "../../cli/terminal/printable.js";
 import { storedPolicyDocument } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyGet extends PlainCommand {
@@ -25,7 +26,7 @@ export default class PolicyGet extends PlainCommand {
     if (flags.output !== undefined) writeNew(flags.output, bytes);
     else if (isModule && !this.jsonEnabled())
       throw new UsageError("this policy is a WebAssembly module. Save it to a file with --output.");
-    else if (!this.jsonEnabled()) process.stdout.write(bytes);
+    else if (!this.jsonEnabled()) new LogText(process.stdout).write(bytes);
     return {
       schemaVersion: 1,
       ...(signed === undefined ? { hash: policyHash(bytes), sizeBytes: bytes.length } : storedPolicyDocument(signed)),

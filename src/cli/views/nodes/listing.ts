@@ -1,7 +1,7 @@
 /**
  * `cluster metrics` in a pipe: the text of Vistara Hypercore, line for line, for programs that read it. A value that is
  * not fully measured differs in the value only. A node that is not trusted has no beacon here. The reason is on stderr
- * (silence.ts). A terminal also shows the node's name, its version, and which values are only its own word. There, a
+ * (silence.ts). A terminal also shows the node's name, its version, and which values are only declared. There, a
  * price and a reputation that nobody set are unknown.
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -35,7 +35,7 @@ function block(view: NodeView, isForPeople: boolean): string[] {
   const figures = figuresOf(view);
   const { beaconId, latencySource, declaredReputation: declared } = figures;
   const last = lastLabel(view);
-  const measured = last === "" && isForPeople && figures.measuredBy === "itself" ? " (its own word)" : last;
+  const measured = last === "" && isForPeople && figures.measuredBy === "itself" ? " (declared)" : last;
   const text = <T>(value: T | undefined, write: (value: T) => string, after = "", otherwise = "unmeasured"): string =>
     value === undefined ? otherwise : write(value) + after;
   // Each node declares 1.0 unless somebody sets another value: people learn nothing from it.

@@ -32,7 +32,7 @@ export function nodeList(
   const states = nodeStates(nodes, nowMs, options.verdict);
   const rows = nodes.map((view, i) => ({ view, state: states[i], ...figuresOf(view) }));
   const laidOut = layOut(COLUMNS, rows, options, rows.some(({ policy }) => policy) ? [] : ["policy"]);
-  return [withNotes(laidOut), ...workloadLines(nodes, options, nowMs, others)].join("\n");
+  return [withNotes({ ...laidOut, hasWideFormat: true }), ...workloadLines(nodes, options, nowMs, others)].join("\n");
 }
 
 function workloadLines(

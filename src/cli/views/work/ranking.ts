@@ -42,7 +42,11 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
         `${printable(identity.name)} (${role === "cluster" ? "cluster's, " : ""}${identity.mode})`,
     )
     .join(" and ");
-  const counts = STATUS_NAMES.map((status) => `${decision.count(status)} ${status}`).join(", ");
+  const leftOut = decision.request.leftOut?.length ?? 0;
+  const counts = [
+    ...STATUS_NAMES.map((status) => `${decision.count(status)} ${status}`),
+    ...(leftOut > 0 ? [`${leftOut} left out`] : []),
+  ].join(", ");
   return [`Policy ${policies}: ${counts}`, "", ...layOut(COLUMNS, rows, options).lines].join("\n");
 }
 

@@ -1,5 +1,6 @@
 /** Output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
 import type { SpawnAnswer } from "../../../api/client/workload-client.js";
+import { ONLY_NODE } from "../../../policy/why.js";
 import { facts, lines } from "../../terminal/printable.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
@@ -17,7 +18,7 @@ export function spawnDocument(answer: SpawnAnswer, why?: string) {
     passedOver: (answer.passed_over ?? []).map(({ node, reason }) => ({ node: node ?? "", reason: reason ?? "" })),
     decisionId: answer.decision_id ?? "",
     why: why ?? null,
-    /** If its host fails, it runs elsewhere after at most this time. Null as `why`. */
+    /** If its host fails, it runs elsewhere after about this time. Null as `why`. */
     failoverSeconds: answer.failover_s ?? null,
     decision: jsonIn(answer.decision),
     plan: jsonIn(answer.plan),
@@ -28,6 +29,9 @@ export function spawnDocument(answer: SpawnAnswer, why?: string) {
 export function spawnLines(document: SpawnDocument): string {
   const { status, node, failoverSeconds } = document;
   const isPlanned = status === "planned";
+  const failover = document.why?.startsWith(ONLY_NODE)
+    ? "it waits until another node can run it"
+    : `it runs on another node after about ${failoverSeconds} s`;
   return lines(
     facts(13, {
       "Workload:": document.id,
@@ -37,7 +41,7 @@ export function spawnLines(document: SpawnDocument): string {
       "Allocation:": document.allocationId,
       "URL:": document.url,
       "Rejected:": document.passedOver.map((each) => `${each.node}: ${each.reason}`),
-      "Failover:": failoverSeconds !== null && `if ${node} fails, it runs on another node within ${failoverSeconds} s`,
+      "Failover:": failoverSeconds !== null && `if ${node} fails, ${failover}`,
       "Decision:": document.decisionId,
     }),
     isPlanned && ["Order:", ...order(document.decision)],

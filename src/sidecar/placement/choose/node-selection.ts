@@ -219,6 +219,7 @@ function problemOf(
   eligible: ReadonlyMap<string, unknown>,
 ): string | undefined {
   const { trust, beacon, state } = view;
+  if (trust === "no-sidecar") return "has no sidecar";
   if (!isTrusted(trust)) return `not trusted (${trust})`;
   if (isInService(view) !== true) return "not healthy in Consul";
   if (beacon === undefined) return "has published no beacon";
