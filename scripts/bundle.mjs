@@ -228,6 +228,8 @@ async function commonJs(text, scripts) {
   const options = { format: "cjs", platform: "node", target: "node20.19", minifyWhitespace: true, minifySyntax: true };
   const { code } = await transform(text, options);
   const own = code
+    // bin/load.js reads ASCII only, and esbuild leaves other characters in regular expressions as they are.
+    .replace(/[\u0080-\uffff]/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`)
     .replace(EXPORTS, (_, names) => `module.exports={__esModule:!0,${names.replace(EXPORTED, "get $1(){return $2}")}};`)
     .replace(/\bimport\(("\.\/[\w-]+\.cjs")\)/g, "Promise.resolve().then(() => require($1))")
     .replace(/\bimport\((?!\))/g, "importModule(")

@@ -87,6 +87,12 @@ test("a missing flag is named without escape codes, also with colours", async ()
   expect(stderr).not.toContain("\\u001b");
 });
 
+test("help: in the C locale it has ASCII only", async () => {
+  const help = async (LC_ALL: string) => (await runCli(["cluster", "links", "-h"], { LC_ALL })).stdout;
+  expect(await help("C.UTF-8")).toContain("→");
+  expect(await help("C")).toMatch(/^[\n -~]+$/);
+});
+
 test("an ID is an argument or a flag, but not two different ones", async () => {
   for (const command of ["stop", "logs"]) {
     for (const id of [["job-1"], ["--id", "job-1"], ["job-1", "--id=job-1"]]) {
