@@ -2,11 +2,11 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join, relative } from "node:path";
-import { Command, Flags } from "@oclif/core";
+import { Args, Command, Flags } from "@oclif/core";
 import { ENDING_SIGNALS, untilEnded } from "../cli/command/daemon.js";
 import { DevError } from "../dev/dev-error.js";
 import { deathNotice, guide, nomadNotice, noNomadNotice, startedLine } from "../dev/guide.js";
-import { type DISTURBANCES, disturbNode, killNode } from "../dev/disturb-node.js";
+import { type Disturbance, disturbNode, killNode } from "../dev/disturb-node.js";
 import {
   DEV_FOLDER_PREFIX,
   type LocalCluster,
@@ -17,6 +17,7 @@ import {
 import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
 import { projectRoot } from "../dev/project-root.js";
+import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../runtime/settings.js";
 
@@ -25,18 +26,31 @@ const MEASURED_WITHIN_MS = 20_000;
 /** One Ctrl-C can arrive twice: from the terminal and from npm. */
 const SAME_CTRL_C_MS = 500;
 
+const FAULTS = ["large-packets", "some-paths", "host-stalled"] as const satisfies readonly Disturbance[];
+/** Each text follows the node's name. */
+const EFFECTS: Record<Disturbance, string> = {
+  slow: "is slow",
+  lossy: "is lossy",
+  "large-packets": "loses packets above 1,400 bytes",
+  "some-paths": "loses all packets on one of 8 paths",
+  "host-stalled": "stands still again and again",
+};
+
 export default class Dev extends Command {
   static override summary = "Start a local test cluster with Consul, Nomad and sidecars.";
   static override description =
     "Does not touch a Consul or Nomad that already runs on this machine. Ctrl-C stops the cluster and deletes all its data. " +
-    "To see what happens, disturb a node from another terminal: --kill, --slow or --lossy.";
+    "To see what happens, disturb a node from another terminal: --kill, --slow, --lossy or --fault.";
   static override examples = [
     "<%= config.bin %> dev",
     "<%= config.bin %> dev --nodes 5",
     "<%= config.bin %> dev --once",
     "<%= config.bin %> dev --kill node-2",
+    "<%= config.bin %> dev --start node-2",
     "<%= config.bin %> dev --slow node-3",
+    "<%= config.bin %> dev --fault large-packets node-3",
   ];
+  static override args = { node: Args.string({ description: "Node for --fault." }) };
   static override flags = {
     nodes: Flags.integer({ summary: "Number of nodes.", default: 3, min: 1, max: 50 }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
@@ -46,14 +60,27 @@ export default class Dev extends Command {
       helpValue: "NODE",
     }),
     slow: Flags.string({
-      summary: "Slow this node of the running cluster down until Ctrl-C: it answers others up to 0.1 s late.",
+      summary: "Slow this node of the running cluster down until Ctrl-C: its probes take 0.1 s longer.",
       helpValue: "NODE",
       exclusive: ["kill"],
     }),
     lossy: Flags.string({
-      summary: "Let this node of the running cluster lose packets until Ctrl-C: about one in ten.",
+      summary: "Let this node of the running cluster lose probe packets until Ctrl-C: one in ten in each direction.",
       helpValue: "NODE",
       exclusive: ["kill", "slow"],
+    }),
+    fault: Flags.option({
+      summary:
+        "Give NODE of the running cluster this fault until Ctrl-C. large-packets: probes above 1,400 bytes are lost. " +
+        "some-paths: one of 8 paths is dead. host-stalled: its sidecar is paused again and again.",
+      options: FAULTS,
+      helpValue: "KIND",
+      exclusive: ["kill", "slow", "lossy"],
+    })(),
+    start: Flags.string({
+      summary: "Start this killed node of the running cluster again.",
+      helpValue: "NODE",
+      exclusive: ["kill", "slow", "lossy", "fault"],
     }),
     addressing: Flags.option({
       summary: "Give each node its own loopback address (default on Linux), or its own ports.",
@@ -62,7 +89,14 @@ export default class Dev extends Command {
   };
 
   async run(): Promise<void> {
-    const { flags } = await this.parse(Dev);
+    const { args, flags } = await this.parse(Dev);
+    if (flags.fault !== undefined) {
+      if (args.node !== undefined) return this.#disturb(args.node, flags.fault);
+      throw new DevError("bad-option", `--fault needs a node, for example: --fault ${flags.fault} node-3`);
+    }
+    if (args.node !== undefined)
+      throw new DevError("bad-option", `Unexpected argument ${JSON.stringify(args.node)}. Only --fault takes one.`);
+    if (flags.start !== undefined) return this.#start(flags.start);
     if (flags.kill !== undefined)
       return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
     if (flags.slow !== undefined) return this.#disturb(flags.slow, "slow");
@@ -93,6 +127,7 @@ export default class Dev extends Command {
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
         sidecarEnv: () => ({ IBRL_USAGE_PERIOD: "1m", ...settings }), // so that traffic shows within a minute
+        packetFaults: true,
         env: process.env,
         progress,
         signal: ending.signal,
@@ -106,7 +141,7 @@ export default class Dev extends Command {
       await printListing(cluster, ending.signal);
       if (!flags.once) {
         this.log(guide(cluster, this.#program(), canRunWorkloads));
-        await untilAborted(ending.signal);
+        await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), ending.signal);
       }
     } catch (error) {
       // Ctrl-C is the normal end. With --once it is a failure, because the node list was not printed.
@@ -130,10 +165,15 @@ export default class Dev extends Command {
     }
   }
 
-  async #disturb(name: string, how: keyof typeof DISTURBANCES): Promise<void> {
+  async #start(name: string): Promise<void> {
+    const started = await requestStart(name, DEV_FOLDER_PREFIX);
+    this.log(started === 0 ? `${name} runs already` : `${name} runs again`);
+  }
+
+  async #disturb(name: string, how: Disturbance): Promise<void> {
     await untilEnded((signal) => {
       const disturbing = disturbNode(name, how, DEV_FOLDER_PREFIX, signal);
-      this.log(`${name} is ${how} until you press Ctrl-C`);
+      this.log(`${name} ${EFFECTS[how]} until you press Ctrl-C`);
       return disturbing;
     });
   }
@@ -215,13 +255,6 @@ async function printListing(cluster: LocalCluster, signal: AbortSignal): Promise
   });
   const [code] = (await once(child, "close", { signal })) as [number | null];
   if (code !== 0) throw new DevError("command-failed", `\`cluster metrics\` ended with code ${code}`);
-}
-
-/** The timer keeps the process alive. A signal listener alone does not. */
-async function untilAborted(signal: AbortSignal): Promise<void> {
-  const alive = setInterval(() => {}, 60_000);
-  if (!signal.aborted) await once(signal, "abort");
-  clearInterval(alive);
 }
 
 async function stopCluster(cluster: LocalCluster | undefined, progress: Progress): Promise<void> {

@@ -1,4 +1,5 @@
 /** Creates the programs of each node of a local cluster, without starting them. */
+import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { ConsulAgent } from "./agents/consul-agent.js";
 import type { ConsulRules, ConsulSecurity } from "./agents/consul-security.js";
@@ -9,6 +10,7 @@ import type { Program } from "./binaries/program.js";
 import type { NodeEndpoints } from "./ports.js";
 import type { RunFolder } from "./run-folder.js";
 import { nodeEnvironment } from "./disturb-node.js";
+import { FAULT_DIRECTORY_VARIABLE, faultDirectory } from "./packet-faults.js";
 import { SidecarProcess } from "./agents/sidecar-process.js";
 
 /** For nodes in a network namespace instead of on loopback. */
@@ -45,6 +47,8 @@ export interface NodeSettings {
   /** Further flags and variables of `hypercore sidecar`. */
   sidecarArgs?: (index: number) => readonly string[];
   sidecarEnv?: (index: number) => Readonly<Record<string, string>>;
+  /** Default false. The sidecars load packet-hook.ts, so that disturbNode() can delay and drop their packets. */
+  packetFaults?: boolean;
   placement?: (index: number) => Placement;
 }
 
@@ -135,6 +139,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
       access: settings.nomadAccess,
     });
   const sidecarEnv = security === undefined ? {} : { CONSUL_HTTP_ADDR: consul.httpUrl, ...security.sidecarEnv };
+  const hook = settings.packetFaults === true ? preparePacketHook(folder) : undefined;
   const sidecar = sidecars
     ? new SidecarProcess({
         ...agent,
@@ -146,8 +151,18 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
           ...(nomad === false ? [] : ["--enable-placement", ...DEV_DRIVERS]),
           ...(settings.sidecarArgs?.(index) ?? []),
         ],
-        env: { ...DEV_BANDWIDTH, ...sidecarEnv, ...settings.sidecarEnv?.(index) },
+        env: { ...DEV_BANDWIDTH, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index) },
+        execArgv: hook?.execArgv ?? [],
       })
     : null;
   return { index, name, address, ports, consul, nomad: null, createNomad, sidecar, sidecarEnv };
+}
+
+/** Creates the node's fault directory. Returns the flags and variables with which Node.js loads packet-hook.ts. */
+export function preparePacketHook(nodeFolder: string): { execArgv: string[]; env: Record<string, string> } {
+  const directory = faultDirectory(nodeFolder);
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  // scripts/bundle.mjs recognizes this expression, and puts the module into the package.
+  const hook = new URL("./packet-hook.js", import.meta.url);
+  return { execArgv: [`--import=${hook.href}`], env: { [FAULT_DIRECTORY_VARIABLE]: directory } };
 }

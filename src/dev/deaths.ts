@@ -21,7 +21,7 @@ export class DeathWatch {
 
   constructor(private readonly onDeath: (death: Death) => void) {}
 
-  /** The program must have been started, and cannot be restarted later. */
+  /** The program must have been started. After a restart, it has to be watched again. */
   watch(node: LocalNode, service: ManagedService): void {
     void service.exited.then(async (exit) => {
       const together = this.#ended.get(node) ?? [];

@@ -1,10 +1,12 @@
 /** What can be done to a node of a running local cluster, to see what happens. */
+import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { systemClock } from "../runtime/clock.js";
 import { every } from "../runtime/loops.js";
 import { DevError } from "./dev-error.js";
 import { taskPids } from "./agents/nomad-leftovers.js";
 import { pidsWithVariable, signalIfAlive } from "./agents/process-identity.js";
+import { beginFault, faultDirectory, type PacketFault } from "./packet-faults.js";
 import { RunFolder } from "./run-folder.js";
 
 const MARKER = "HYPERCORE_NODE_FOLDER";
@@ -25,23 +27,31 @@ export function killNode(node: string, prefix: string): number[] {
   return pids;
 }
 
-/** For how long the node stands still and runs in turns. A probe that has no answer after a second is lost. */
-export const DISTURBANCES = { slow: { stopMs: 100, runMs: 25 }, lossy: { stopMs: 2_500, runMs: 10_000 } } as const;
+export type Disturbance = PacketFault | "host-stalled";
+
+/** With `host-stalled`, the sidecar is paused and runs in turns, for these times. */
+export const STALL_CYCLE = { stopMs: 100, runMs: 25 } as const;
 
 /**
- * Lets the node's sidecar stand still again and again, until the signal aborts: the others wait for its answers, as on
- * an overloaded host, or lose them. Throws at once: as findNode, and if the sidecar does not run.
+ * Disturbs the node until the signal aborts. `host-stalled` pauses its sidecar again and again. The other kinds act on
+ * its probe packets within a second, and need a cluster with `packetFaults`. Throws at once: as findNode, and if the
+ * sidecar does not run.
  */
-export function disturbNode(
-  node: string,
-  how: keyof typeof DISTURBANCES,
-  prefix: string,
-  signal: AbortSignal,
-): Promise<void> {
+export function disturbNode(node: string, how: Disturbance, prefix: string, signal: AbortSignal): Promise<void> {
   const { run, folder } = findNode(node, prefix);
   const pids = run.recordedWithin(join(folder, "sidecar"));
   if (pids.length === 0) throw new DevError("bad-option", `The sidecar of ${basename(folder)} does not run`);
-  const { stopMs, runMs } = DISTURBANCES[how];
+  if (how === "host-stalled") return stall(pids, signal);
+  const directory = faultDirectory(folder);
+  if (!existsSync(directory))
+    throw new DevError("bad-option", `The cluster of ${basename(folder)} was started without packet faults`);
+  const endFault = beginFault(directory, how);
+  // The loop's timer keeps the process alive.
+  return every(systemClock, 60_000, () => {})(signal).finally(endFault);
+}
+
+function stall(pids: readonly number[], signal: AbortSignal): Promise<void> {
+  const { stopMs, runMs } = STALL_CYCLE;
   const send = (name: "SIGSTOP" | "SIGCONT"): void => pids.forEach((pid) => signalIfAlive(pid, name));
   return every(systemClock, runMs, async () => {
     send("SIGSTOP");
@@ -54,7 +64,7 @@ export function disturbNode(
  * `node` is a name, or the node's directory if several clusters have that name. Throws `bad-option` unless exactly one
  * running cluster has it.
  */
-function findNode(node: string, prefix: string): { run: RunFolder; folder: string } {
+export function findNode(node: string, prefix: string): { run: RunFolder; folder: string } {
   const found = RunFolder.running(prefix)
     .flatMap((run) => run.nodeFolders().map((folder) => ({ run, folder })))
     .filter(({ folder }) => folder === node || basename(folder) === node);

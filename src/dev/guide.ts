@@ -1,4 +1,5 @@
 /** What `hypercore dev` prints next to the node list. The commands in it can be pasted. */
+import { isAtLeast } from "./binaries/program.js";
 import { type Death, isDead, isWhole } from "./deaths.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
@@ -20,11 +21,14 @@ export function guide(cluster: LocalCluster, program: string, workloads: boolean
     "",
     `To see something happen on it, run one of these in another terminal:`,
     cluster.nodes.length > 1 && `  ${program} dev --slow ${last.name}     until Ctrl-C. Or --lossy`,
+    cluster.nodes.length > 1 &&
+      `  ${program} dev --fault large-packets ${last.name}     until Ctrl-C. Or some-paths, host-stalled`,
     `  ${program} dev --kill ${last.name}`,
     workloads &&
       "  Its workloads restart on another node. The answer to `spawn` says how soon: with --allow-overlap in about 8 s.",
     serversOf(cluster).length > 1 &&
       "  You can kill any one node, also the leader. This terminal then shows how to ask another node.",
+    `  ${program} dev --start ${last.name}     starts it again`,
     "",
     "Also in another terminal:",
     ...exportLines(cluster),
@@ -33,7 +37,7 @@ export function guide(cluster: LocalCluster, program: string, workloads: boolean
     cluster.consulBinary.source === "path" && "  consul catalog nodes -service=ibrl-beacon",
     `  curl '${first.consul.httpUrl}/v1/catalog/service/ibrl-beacon'`,
     `  dig @${first.address} -p ${first.consul.dnsPort} ibrl-beacon.service.consul`,
-    `Consul's web page:  ${first.consul.httpUrl}/ui/dc1/services/ibrl-beacon/instances`,
+    `Consul's web page:  ${consulPageUrl(cluster)}`,
     `Sidecar's metrics:  http://${page}/metrics`,
     `Logs and state:     ${cluster.folder}`,
     "",
@@ -41,6 +45,12 @@ export function guide(cluster: LocalCluster, program: string, workloads: boolean
     "Ctrl-C stops the cluster and deletes all its data.",
   ];
   return lines.filter((line) => line !== false).join("\n");
+}
+
+/** The sidecars' service in Consul's web page. Its tab `instances` has no address of its own in Consul 1.7. */
+export function consulPageUrl({ nodes, consulBinary }: LocalCluster): string {
+  const tab = isAtLeast(consulBinary.version, "1.8") ? "/instances" : "";
+  return `${(nodes[0] as LocalNode).consul.httpUrl}/ui/dc1/services/ibrl-beacon${tab}`;
 }
 
 export function startedLine(cluster: LocalCluster, elapsedMs: number): string {
@@ -73,7 +83,7 @@ export function deathNotice(cluster: LocalCluster, { node, ended }: Death): stri
   if (node.consul.isServer && left.length * 2 <= servers.length) {
     return [
       ...lines,
-      `Only ${left.length} of ${servers.length} servers are left. They cannot elect a leader. Press Ctrl-C and start the cluster again.`,
+      `Only ${left.length} of ${servers.length} servers are left. They cannot elect a leader. Start ${node.name} again with \`dev --start ${node.name}\`.`,
     ].join("\n");
   }
   const next = cluster.nodes.find(isWhole);

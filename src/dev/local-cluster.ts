@@ -80,6 +80,7 @@ export class LocalCluster {
   #stopping: Promise<void> | null = null;
   readonly #ending = new AbortController();
   #adding: Promise<Binary> | null = null;
+  #spawning: Promise<unknown> | null = null;
   #deaths: DeathWatch | null = null;
 
   constructor(
@@ -175,7 +176,25 @@ export class LocalCluster {
     return binary;
   }
 
-  /** Calls back when programs end unexpectedly, until stop(). Only if none is restarted. */
+  /**
+   * Starts those programs of the node that do not run, with the data that they had. Resolves with their number when they
+   * are ready. If it rejects, the started programs keep running.
+   */
+  async startNode(node: LocalNode): Promise<number> {
+    const { signal } = this.#ending;
+    const ended = programsOf(node).filter(({ running }) => !running);
+    for (const service of ended) {
+      signal.throwIfAborted();
+      const spawned = service.start();
+      this.#spawning = Promise.allSettled([this.#spawning, spawned]);
+      await spawned;
+      this.#deaths?.watch(node, service);
+    }
+    await Promise.all(ended.map((service) => service.waitReady({ signal })));
+    return ended.length;
+  }
+
+  /** Calls back when programs end unexpectedly, until stop(). Only startNode() may restart them. */
   onDeath(tell: (death: Death) => void): void {
     this.#deaths = new DeathWatch((death) => {
       if (this.#stopping === null) tell(death);
@@ -198,6 +217,7 @@ export class LocalCluster {
   /** Agents are killed, because leaving takes seconds and their data is deleted anyway. */
   async #stop(): Promise<void> {
     this.#ending.abort();
+    await this.#spawning;
     await this.#adding?.catch(() => {}); // from now on nothing is started
     await Promise.all(this.nodes.map(async ({ sidecar }) => sidecar?.stop(SIDECAR_GRACE_MS)));
     await this.run.remove();

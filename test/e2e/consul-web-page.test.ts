@@ -1,5 +1,6 @@
 /** The way from Consul's own web page to ours, in Debian's Chromium. Consul has such links since 1.9. */
 import { type Browser, chromium } from "playwright-core";
+import { consulPageUrl } from "../../src/dev/guide.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -23,7 +24,7 @@ test("Consul's web page leads to it", async () => {
   const [node] = cluster.nodes;
   const address = `http://${node?.sidecar?.httpAddr ?? ""}/`;
   const consul = await browser.newPage();
-  await consul.goto(`${node?.consul.httpUrl ?? ""}/ui/dc1/services/ibrl-beacon/instances`);
+  await consul.goto(consulPageUrl(cluster));
   const link = consul.getByRole("link", { name: /dashboard/i }).first();
   expect(await link.getAttribute("href")).toBe(address);
   const [opened] = await Promise.all([consul.waitForEvent("popup"), link.click()]);

@@ -44,7 +44,7 @@ async function ask<T>(address: string, path: string, body?: object): Promise<T> 
 }
 
 test(
-  "the node of both leaders is killed, then a sidecar alone: listing, failover and logs go on; nothing is left, and Node warned of nothing",
+  "the node of both leaders is killed, then a sidecar alone: listing, failover and logs go on; the node starts again; nothing is left, and Node warned of nothing",
   async () => {
     dev = startCli(["dev"], { IBRL_CAPABILITIES: "tried" });
     for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (said += data.toString()));
@@ -133,6 +133,15 @@ test(
       /\d\d:\d\d:\d\d/,
     );
 
+    const start = async () => (await runCli(["dev", "--start", join(folder, name)])).stdout;
+    expect(await start()).toContain(`${name} runs again`);
+    expect(await start()).toContain(`${name} runs already`);
+    await eventually(async () =>
+      expect(JSON.parse((await pasted(`${suggested("cluster list")} --json`)).stdout)).toMatchObject({
+        nodes: expect.arrayContaining([expect.objectContaining({ node: name, alive: true })]) as unknown,
+      }),
+    );
+
     const ended = once(dev, "close");
     dev.kill("SIGINT");
     expect(await ended).toEqual([0, null]);
@@ -142,8 +151,20 @@ test(
   TEST_MS,
 );
 
-test.each(["--kill", "--slow", "--lossy"])("%s of a node that no cluster has says only that", async (flag) => {
-  const { code, stdout, stderr } = await runCli(["dev", flag, "no-such-node"]);
-  expect([code, stdout]).toEqual([2, ""]);
-  expect(stderr).toContain("None of your running local clusters has a node");
+test.each([
+  ["--fault large-packets", "--fault needs a node"],
+  ["--fault cables node-1", "one of: large-packets, some-paths"],
+  ["node-1", 'Unexpected argument "node-1"'],
+])("dev %s is refused, and starts no cluster", async (words, message) => {
+  const { code, stdout, stderr } = await runCli(["dev", ...words.split(" ")]);
+  expect([code, stdout, stderr]).toEqual([2, "", expect.stringContaining(message)]);
 });
+
+test.each(["--kill", "--start", "--slow", "--lossy", "--fault=some-paths"])(
+  "%s of a node that no cluster has says only that",
+  async (flag) => {
+    const { code, stdout, stderr } = await runCli(["dev", flag, "no-such-node"]);
+    expect([code, stdout]).toEqual([2, ""]);
+    expect(stderr).toContain("None of your running local clusters has a node");
+  },
+);

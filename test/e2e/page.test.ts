@@ -21,7 +21,7 @@ const hosts = new Set<string>();
 const test = testUnless(missing(PROGRAM));
 
 beforeAll(async () => {
-  cluster = await startTestCluster({ nomad: true });
+  cluster = await startTestCluster({ nomad: true, packetFaults: true });
   browser = await chromium.launch({ executablePath: PROGRAM, args: ["--no-sandbox"] });
   page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
   page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));

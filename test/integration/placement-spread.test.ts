@@ -18,7 +18,7 @@ let client: WorkloadClient;
 const disturbance = new AbortController();
 
 beforeAll(async () => {
-  cluster = await startTestCluster({ nodes: 5, nomad: true });
+  cluster = await startTestCluster({ nodes: 5, nomad: true, packetFaults: true });
   client = new WorkloadClient(cluster.environment()["IBRL_GRPC_ADDR"] ?? "", {
     apiToken: readFileSync(cluster.nodes[0]?.sidecar?.apiTokenFile ?? "", "utf8").trim(),
   });

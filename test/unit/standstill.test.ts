@@ -1,5 +1,5 @@
 /** Whether a process stood still for more than a tenth of the last minute. */
-import { DISTURBANCES } from "../../src/dev/disturb-node.js";
+import { STALL_CYCLE } from "../../src/dev/disturb-node.js";
 import { Standstill } from "../../src/sidecar/probe/links/standstill.js";
 
 const SECOND = 1_000;
@@ -18,8 +18,8 @@ function lived({ runMs, stopMs }: { runMs: number; stopMs: number }): { standsti
 }
 
 test.each([
-  ["a slowed sidecar of `hypercore dev`", DISTURBANCES.slow, true],
-  ["a lossy one", DISTURBANCES.lossy, true],
+  ["`hypercore dev --fault host-stalled`", STALL_CYCLE, true],
+  ["stops of 2.5 s", { runMs: 10 * SECOND, stopMs: 2_500 }, true],
   ["stops of half a second", { runMs: 1_500, stopMs: 500 }, true],
   ["one long stop", { runMs: 110 * SECOND, stopMs: 8 * SECOND }, true],
   ["a busy machine", { runMs: 60, stopMs: 40 }, false],

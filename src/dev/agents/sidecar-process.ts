@@ -12,6 +12,8 @@ export interface SidecarSpec extends NodeSpec {
   /** Further flags, and variables, for `hypercore sidecar`. */
   args?: readonly string[];
   env?: Readonly<Record<string, string>>;
+  /** Flags for Node.js itself. */
+  execArgv?: readonly string[];
 }
 
 /** As in nomad/sidecar.nomad.hcl, the unit for systemd and the image. */
@@ -22,7 +24,7 @@ export class SidecarProcess extends ManagedService {
   readonly grpcAddr: string;
 
   constructor(spec: SidecarSpec) {
-    const { address, ports, args = [] } = spec;
+    const { address, ports, args = [], execArgv = [] } = spec;
     const [grpcAddr, httpAddr] = [`${address}:${ports.sidecarGrpc}`, `${address}:${ports.sidecarHttp}`];
     super({
       ...spec,
@@ -30,6 +32,7 @@ export class SidecarProcess extends ManagedService {
       env: { ...AS_INSTALLED, CONSUL_HTTP_ADDR: spec.consulAddr, NOMAD_ADDR: `http://${spec.nomadAddr}`, ...spec.env },
       command: () => [
         process.execPath,
+        ...execArgv,
         join(projectRoot(), "bin", "run.js"),
         "sidecar",
         `--state-dir=${this.dataFolder}`,

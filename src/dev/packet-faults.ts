@@ -1,0 +1,81 @@
+/**
+ * Network faults that act on the UDP packets of one sidecar of a local cluster, in both directions.
+ *
+ * A fault is on while the node's fault directory has an empty file `KIND.PID.ID` and that process runs. So several
+ * faults can be combined, and a fault also ends if the command that began it is killed with SIGKILL.
+ */
+import { createHash, randomUUID } from "node:crypto";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { isIPv6 } from "node:net";
+import { join } from "node:path";
+
+const PACKET_FAULTS = ["slow", "lossy", "large-packets", "some-paths"] as const;
+export type PacketFault = (typeof PACKET_FAULTS)[number];
+
+/** This environment variable tells packet-hook.ts where the fault directory is. */
+export const FAULT_DIRECTORY_VARIABLE = "HYPERCORE_FAULT_DIRECTORY";
+
+const ONE_WAY_DELAY_MS = 50;
+const ONE_WAY_LOSS_RATIO = 0.1;
+const MTU_BYTES = 1_400;
+const PATHS = 8;
+const UDP_HEADER_BYTES = 8;
+
+export interface Datagram {
+  payloadBytes: number;
+  localPort: number;
+  remotePort: number;
+  remoteAddress: string;
+}
+
+/** Returns the datagram's delay in milliseconds, or "lost". `random` returns a number in [0, 1). */
+export function fateOf(datagram: Datagram, faults: ReadonlySet<PacketFault>, random: () => number): number | "lost" {
+  if (faults.has("large-packets") && ipBytes(datagram) > MTU_BYTES) return "lost";
+  if (faults.has("some-paths") && pathOf(datagram) === 0) return "lost";
+  if (faults.has("lossy") && random() < ONE_WAY_LOSS_RATIO) return "lost";
+  return faults.has("slow") ? ONE_WAY_DELAY_MS : 0;
+}
+
+function ipBytes({ payloadBytes, remoteAddress }: Datagram): number {
+  return (isIPv6(remoteAddress) ? 40 : 20) + UDP_HEADER_BYTES + payloadBytes;
+}
+
+/** The hash is symmetric, so a reply takes the path of its probe. */
+function pathOf({ localPort, remotePort }: Datagram): number {
+  const flow = `${Math.min(localPort, remotePort)} ${Math.max(localPort, remotePort)}`;
+  return createHash("sha256").update(flow).digest().readUInt8(0) % PATHS;
+}
+
+export function faultDirectory(nodeFolder: string): string {
+  return join(nodeFolder, "packet-faults");
+}
+
+/** Returns the function that ends the fault. */
+export function beginFault(directory: string, fault: PacketFault): () => void {
+  const file = join(directory, `${fault}.${process.pid}.${randomUUID()}`);
+  writeFileSync(file, "");
+  return () => rmSync(file, { force: true });
+}
+
+export function activeFaults(directory: string): Set<PacketFault> {
+  const requests = entriesOf(directory).map((name) => name.split("."));
+  return new Set(
+    PACKET_FAULTS.filter((fault) => requests.some(([kind, pid]) => kind === fault && isRunning(Number(pid)))),
+  );
+}
+
+function entriesOf(directory: string): string[] {
+  try {
+    return readdirSync(directory);
+  } catch {
+    return []; // The cluster is being deleted.
+  }
+}
+
+function isRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * Applies packet-faults.ts to every UDP socket of a sidecar. The local cluster loads this module with Node's `--import`,
+ * which worker threads inherit. The sidecar's own code does not know it, and an installed sidecar never loads it.
+ *
+ * A packet is delayed after the sidecar has sent it, and before the sidecar receives it. The delay is therefore outside
+ * of all STAMP timestamps, like time on the wire.
+ */
+import { type RemoteInfo, Socket } from "node:dgram";
+import { activeFaults, FAULT_DIRECTORY_VARIABLE, fateOf, type PacketFault } from "./packet-faults.js";
+
+const POLL_MS = 250;
+
+type Method = (this: Socket, ...args: unknown[]) => unknown;
+type Remote = Pick<RemoteInfo, "address" | "port">;
+
+function install(directory: string): void {
+  const prototype = Socket.prototype as unknown as Record<"send" | "emit", Method>;
+  const { send, emit } = prototype;
+  let faults: ReadonlySet<PacketFault> = new Set();
+  let polling: NodeJS.Timeout | undefined;
+
+  /** Only a thread with a socket polls. A timer does it, so that no measured time includes the file system. */
+  function startPolling(): void {
+    if (polling !== undefined) return;
+    faults = activeFaults(directory);
+    polling = setInterval(() => (faults = activeFaults(directory)), POLL_MS).unref();
+  }
+
+  function transmit(socket: Socket, payloadBytes: number, remote: Remote, deliver: () => unknown): void {
+    const localPort = socket.address().port;
+    const datagram = { payloadBytes, localPort, remotePort: remote.port, remoteAddress: remote.address };
+    const fate = fateOf(datagram, faults, Math.random);
+    if (fate === 0) deliver();
+    else if (fate !== "lost") setTimeout(() => isOpen(socket) && deliver(), fate).unref();
+  }
+
+  prototype.send = function (...args) {
+    const [bytes, port, address] = args;
+    // UdpSocket calls send() in this form only.
+    if (faults.size === 0 || !(bytes instanceof Uint8Array) || typeof port !== "number" || typeof address !== "string")
+      return send.apply(this, args);
+    const copy = Buffer.from(bytes); // The caller can reuse its buffer.
+    return transmit(this, copy.length, { address, port }, () => {
+      try {
+        send.call(this, copy, port, address);
+      } catch {
+        // As in UdpSocket, a packet that the system refuses is lost. In a timer, the error would end the thread.
+      }
+    });
+  };
+
+  prototype.emit = function (...args) {
+    if (args[0] === "listening") startPolling();
+    if (faults.size === 0 || args[0] !== "message") return emit.apply(this, args);
+    const from = args[2] as RemoteInfo;
+    transmit(this, from.size, from, () => emit.apply(this, args));
+    return true;
+  };
+}
+
+function isOpen(socket: Socket): boolean {
+  try {
+    socket.address();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+const directory = process.env[FAULT_DIRECTORY_VARIABLE];
+if (directory !== undefined) install(directory);
