@@ -2,7 +2,8 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join, relative } from "node:path";
-import { Args, Command, Flags } from "@oclif/core";
+import { Args, Flags } from "@oclif/core";
+import { BaseCommand } from "../cli/command/base-command.js";
 import { ENDING_SIGNALS, untilEnded } from "../cli/command/daemon.js";
 import { DevError } from "../dev/dev-error.js";
 import { deathNotice, guide, nomadNotice, noNomadNotice, startedLine } from "../dev/guide.js";
@@ -36,7 +37,7 @@ const EFFECTS: Record<Disturbance, string> = {
   "host-stalled": "stands still again and again",
 };
 
-export default class Dev extends Command {
+export default class Dev extends BaseCommand {
   static override summary = "Start a local test cluster with Consul, Nomad and sidecars.";
   static override description =
     "Does not touch a Consul or Nomad that already runs on this machine. Ctrl-C stops the cluster and deletes all its data. " +

@@ -1,12 +1,13 @@
 import { hostname } from "node:os";
-import { Command, Flags, type Interfaces } from "@oclif/core";
+import { Flags, type Interfaces } from "@oclif/core";
+import { BaseCommand } from "../cli/command/base-command.js";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/former-key.js";
 import { awaitKey, withHandedOver } from "../cli/local/handed-over.js";
 import { type RawSettings, resolveSettings, type SettingName, SETTINGS } from "../runtime/settings.js";
 import { settingsAt } from "../runtime/setting-values.js";
 
-export default class Sidecar extends Command {
+export default class Sidecar extends BaseCommand {
   static override summary = "Run the sidecar next to this host's Consul agent.";
   static override description =
     "Measures this node's network, publishes the signed values through Consul and verifies those of other nodes. Serves gRPC, HTTP and Prometheus metrics. Stops on SIGTERM or Ctrl-C.\n\n" +

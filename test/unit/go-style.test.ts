@@ -1,6 +1,7 @@
 /** Flags and commands as users of `consul` and `nomad` type them. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { BaseCommand } from "../../src/cli/command/base-command.js";
 import { suggestions } from "../../src/cli/command/not-found.js";
 import { type FlagShape, standardArgv } from "../../src/cli/flags/go-style.js";
 import { projectRoot } from "../../src/dev/project-root.js";
@@ -14,6 +15,14 @@ function read(line: string) {
   const { flags = {}, args = {} } = commands[id] ?? {};
   return standardArgv(argv, { flags: new Map(Object.entries(flags)), hasArgs: Object.keys(args).length > 0 });
 }
+
+test("every command extends the base class that reads flags", async () => {
+  const own = Object.keys(commands).filter((id) => !/^(help|autocomplete)/.test(id));
+  for (const id of own) {
+    const loaded = (await import(`../../src/commands/${id.replace(":", "/")}.js`)) as { default: typeof BaseCommand };
+    expect([id, loaded.default.prototype instanceof BaseCommand]).toEqual([id, true]);
+  }
+}, 60_000);
 
 describe("standardArgv", () => {
   test.each([
