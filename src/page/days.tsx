@@ -4,8 +4,8 @@
  */
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { isLossy, isSlow } from "../beacon/quality/trouble.js";
-import { USUAL_LINKS, type Verdict } from "../beacon/quality/verdict.js";
+import { isLossy, isSlow } from "../beacon/diagnosis/trouble.js";
+import { USUAL_LINKS, type Verdict } from "../beacon/diagnosis/verdict.js";
 import type { LinkMoment } from "../sidecar/view/link-history.js";
 import {
   ask,

@@ -1,7 +1,7 @@
 /** What the page knows and shows: the cluster as the sidecar sends it, and what the user has chosen. */
 import { computed, signal } from "@preact/signals";
-import type { Trouble } from "../beacon/quality/trouble.js";
-import type { PastFault } from "../beacon/quality/verdict.js";
+import type { Trouble } from "../beacon/diagnosis/trouble.js";
+import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import { sharedBeginning } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.js";
 

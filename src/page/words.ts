@@ -2,7 +2,7 @@
 import { age, megabits, milliseconds, percent } from "../cli/terminal/wording.js";
 import { FAULTS } from "../cli/views/nodes/silence.js";
 import { type Sentence, sentenceOf, troubleText } from "../cli/views/nodes/verdict.js";
-import type { Verdict } from "../beacon/quality/verdict.js";
+import type { Verdict } from "../beacon/diagnosis/verdict.js";
 import { clockText, sinceText, TROUBLES } from "../policy/wording.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
 import type { Measure } from "./state.js";

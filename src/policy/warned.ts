@@ -2,8 +2,8 @@
  * The hosts that the first sentence of the page warns of, or did a moment ago: most losses come and go. Work goes there
  * only if no other host can run it (decide.ts).
  */
-import { PAUSE_MS } from "../beacon/quality/faults.js";
-import { verdictOf } from "../beacon/quality/verdict.js";
+import { PAUSE_MS } from "../beacon/diagnosis/fault-log.js";
+import { verdictOf } from "../beacon/diagnosis/verdict.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { sinceText, TROUBLES } from "./wording.js";
 

@@ -2,7 +2,7 @@
  * Values, rules, problems and faults as texts, in units that people know. Sidecar, command line and page use the same
  * ones.
  */
-import type { Trouble } from "../beacon/quality/trouble.js";
+import type { Trouble } from "../beacon/diagnosis/trouble.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, RuleStatement, TermStatement } from "./evaluate/evaluator.js";
 import type { Problem } from "./file/read-fields.js";

@@ -1,5 +1,5 @@
 /** When a link is bad by one end's probes, since when, and when it is good again. */
-import { type CountedProbe, FaultLog } from "../../src/beacon/quality/faults.js";
+import { type CountedProbe, FaultLog } from "../../src/beacon/diagnosis/fault-log.js";
 import { MAX_FAULTS } from "../../src/beacon/records/link-codec.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { seededRandom } from "../harness/seeded-random.js";

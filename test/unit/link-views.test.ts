@@ -5,7 +5,7 @@ import { Ajv2020 } from "ajv/dist/2020.js";
 import fc from "fast-check";
 import stringWidth from "string-width";
 import { countPairs, LINK_STATES, linksOf, linksOfNode, measuredLinks } from "../../src/beacon/quality/links.js";
-import { verdictOf } from "../../src/beacon/quality/verdict.js";
+import { verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { layOut } from "../../src/cli/terminal/columns.js";
 import { linksDocument } from "../../src/cli/views/nodes/link-document.js";

@@ -3,7 +3,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { VERDICTS } from "../../src/beacon/quality/verdict.js";
+import { VERDICTS } from "../../src/beacon/diagnosis/verdict.js";
 import { LINK_FAULTS } from "../../src/beacon/records/record.js";
 import { TRUST_STATES } from "../../src/beacon/trust/registry.js";
 import { projectRoot } from "../../src/dev/project-root.js";

@@ -1,6 +1,6 @@
 /** The word for a node in a column, which agrees with the verdict on the whole cluster. */
 import { withNetworks } from "../../src/beacon/quality/judged.js";
-import { verdictOf } from "../../src/beacon/quality/verdict.js";
+import { verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { nodeStates } from "../../src/cli/views/nodes/node-state.js";

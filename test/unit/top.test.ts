@@ -1,6 +1,6 @@
 /** `cluster top` without a terminal: keys in, lines out. test/e2e/top.test.ts runs it in tmux. */
 import stringWidth from "string-width";
-import { verdictOf } from "../../src/beacon/quality/verdict.js";
+import { verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { type Cluster, FIRST, press, type Top, topFrame } from "../../src/cli/views/nodes/top.js";
 import { halfAbout, linkedView } from "../harness/links.js";

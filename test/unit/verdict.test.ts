@@ -1,6 +1,6 @@
 /** The one verdict, and the sentence that says it. */
 import type { LinkView } from "../../src/beacon/quality/links.js";
-import { type VerdictInputs, verdictOf } from "../../src/beacon/quality/verdict.js";
+import { type VerdictInputs, verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import type { NodeView, SilentSource } from "../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../src/cli/views/nodes/faults.js";

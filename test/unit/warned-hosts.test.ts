@@ -1,6 +1,6 @@
 /** Work goes to hosts that the page calls good, and the reason why another one was left out has the page's words. */
 import { withNetworks } from "../../src/beacon/quality/judged.js";
-import { verdictOf } from "../../src/beacon/quality/verdict.js";
+import { verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { sentenceOf } from "../../src/cli/views/nodes/verdict.js";

@@ -4,7 +4,7 @@
  * it always was.
  */
 import { isCurrent, isRejected, isTrusted, type NodeView, type SilentSource } from "../../beacon/trust/node-view.js";
-import { type Verdict, verdictOf } from "../../beacon/quality/verdict.js";
+import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { type TableOptions, textOptions } from "../terminal/columns.js";
 import { printable, safeJson } from "../terminal/printable.js";
 import { progressLine } from "../terminal/progress.js";

@@ -1,6 +1,6 @@
 import { Flags } from "@oclif/core";
 import { emitKeypressEvents } from "node:readline";
-import { verdictOf } from "../../beacon/quality/verdict.js";
+import { verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { untilEnded, watch } from "../../cli/command/daemon.js";
 import { EXIT, failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";

@@ -1,6 +1,6 @@
 /** The cluster as this sidecar answers it, and what this node signs on request. */
 import { judged } from "../../beacon/quality/judged.js";
-import { verdictOf } from "../../beacon/quality/verdict.js";
+import { verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Troubles } from "../../runtime/metrics.js";
 import type { Loops } from "../../runtime/loops.js";

@@ -4,7 +4,7 @@
  */
 import { joinedLinks } from "../../beacon/quality/judged.js";
 import type { LinkView } from "../../beacon/quality/links.js";
-import { type Verdict, verdictOf } from "../../beacon/quality/verdict.js";
+import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import {
   bandwidthOf,
   isCurrent,

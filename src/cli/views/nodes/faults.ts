@@ -2,7 +2,7 @@
  * What is wrong and what was, in the last day: for `cluster top`, and as JSON in every document that lists nodes. Units
  * as in documents.ts.
  */
-import type { Verdict } from "../../../beacon/quality/verdict.js";
+import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { clockText } from "../../../policy/wording.js";
 import { printable } from "../../terminal/printable.js";
 import { lostText, pastText, sentenceOf, silentText, suspectText, troubledLinkText } from "./verdict.js";

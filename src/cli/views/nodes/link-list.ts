@@ -4,8 +4,8 @@
  */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import type { LinkState, LinkView } from "../../../beacon/quality/links.js";
-import { compareTrouble, type Trouble } from "../../../beacon/quality/trouble.js";
-import { badLinks, type Verdict } from "../../../beacon/quality/verdict.js";
+import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
+import { badLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, layOut, signColor, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";

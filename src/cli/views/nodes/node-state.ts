@@ -1,5 +1,5 @@
 /** A node's state for a column: what is wrong with it, or "good". It agrees with the verdict above the table. */
-import { type Verdict, verdictOf } from "../../../beacon/quality/verdict.js";
+import { type Verdict, verdictOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { TROUBLES } from "../../../policy/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";

@@ -8,7 +8,7 @@ import {
   type NodeView,
   type SilentSource,
 } from "../../../beacon/trust/node-view.js";
-import { hidesNodes } from "../../../beacon/quality/verdict.js";
+import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
 import { sinceText } from "../../../policy/wording.js";
 import { known, pick, printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";

@@ -5,7 +5,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { joinedLinks } from "../../../beacon/quality/judged.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
-import type { Verdict } from "../../../beacon/quality/verdict.js";
+import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, SilentSource } from "../../../beacon/trust/node-view.js";
 import { SORT_KEYS, type SortKey, sortNodes } from "../../flags/choose-nodes.js";
 import { UNLIMITED } from "../../terminal/columns.js";

@@ -1,9 +1,9 @@
 /**
  * The first sentence, the same in every output: who is the suspect, what proves it, and what to do.
- * beacon/quality/verdict.ts decides.
+ * beacon/diagnosis/verdict.ts decides.
  */
-import type { Trouble } from "../../../beacon/quality/trouble.js";
-import type { MissedHost, PastFault, Verdict } from "../../../beacon/quality/verdict.js";
+import type { Trouble } from "../../../beacon/diagnosis/trouble.js";
+import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, SilentSource } from "../../../beacon/trust/node-view.js";
 import { clockText, sinceText, TROUBLES } from "../../../policy/wording.js";
 import type { TableOptions } from "../../terminal/columns.js";

@@ -2,7 +2,7 @@
  * The newest probes to each peer, and which peers answer now. Kept from the samples, because a report's window looks
  * back for half a minute: a peer that died would still seem to answer.
  */
-import type { CountedProbe } from "../../../beacon/quality/faults.js";
+import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
 import { SILENT_PROBES } from "../../../beacon/quality/headline.js";
 import { withoutUnknown } from "../../../beacon/without-unknown.js";
 import type { TargetSample } from "../prober-messages.js";

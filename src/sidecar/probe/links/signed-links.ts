@@ -1,6 +1,6 @@
 /** What this node says of its own network and of its links, from what the prober measured: most of it is signed. */
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
-import { FaultLog } from "../../../beacon/quality/faults.js";
+import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { type Headline, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
 import { type LinkFault, MAX_LINKS, type Observation, type SignedLinkHalf } from "../../../beacon/records/record.js";

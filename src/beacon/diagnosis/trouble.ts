@@ -1,7 +1,7 @@
 /** Which links are bad, and how: the same for the page, the commands and the alerts. Pure. */
 import { LINK_FAULTS } from "../records/record.js";
-import { isAccusation } from "./join.js";
-import type { LinkNode, LinkView } from "./links.js";
+import { isAccusation } from "../quality/join.js";
+import type { LinkNode, LinkView } from "../quality/links.js";
 
 /** The worst first. */
 export const TROUBLES = [...LINK_FAULTS, "disputed"] as const;

@@ -7,7 +7,7 @@
  */
 import { MAX_FAULTS } from "../records/link-codec.js";
 import { isPast, type LinkFault } from "../records/record.js";
-import { type DiscardedProbe, type LostProbe, median, type ReceivedProbe } from "./statistics.js";
+import { type DiscardedProbe, type LostProbe, median, type ReceivedProbe } from "../quality/statistics.js";
 import { isSlow } from "./trouble.js";
 
 /** Each probe once. */

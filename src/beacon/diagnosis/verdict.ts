@@ -11,8 +11,8 @@ import type { LinkFault } from "../records/record.js";
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type SilentSource } from "../trust/node-view.js";
 import type { TrustState } from "../trust/registry.js";
-import { isSettled, joinedLinks, settlesInMs } from "./judged.js";
-import type { LinkNode, LinkView } from "./links.js";
+import { isSettled, joinedLinks, settlesInMs } from "../quality/judged.js";
+import type { LinkNode, LinkView } from "../quality/links.js";
 import { compareTrouble, type Trouble, troubleOf } from "./trouble.js";
 
 /** The first that applies leads; what follows it stands in the proof. */
