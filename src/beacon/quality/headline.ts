@@ -9,6 +9,7 @@
  * Latency and jitter are the median of the peers' values. Loss is what several peers agree on. If one path is bad, that
  * is the link's loss and neither node's. A probe that got lost towards one peer only says nothing about the node.
  */
+import { binomialTail } from "../diagnosis/binomial.js";
 import { withoutUnknown } from "../without-unknown.js";
 import { median, type LinkSummary } from "./statistics.js";
 
@@ -65,19 +66,10 @@ function agreedLoss(links: readonly Pick<LinkSummary, "sent" | "lost">[]): numbe
   const better = byLoss.slice(0, Math.ceil(links.length / 2));
   const sum = (key: "sent" | "lost"): number => better.reduce((total, link) => total + link[key], 0);
   const expected = (sum("lost") + 0.5) / (sum("sent") + 1);
-  const agreeing = byLoss.filter((link, at) => at < better.length || chanceOfLoss(link, expected) >= BY_CHANCE);
+  const agreeing = byLoss.filter(
+    (link, at) => at < better.length || binomialTail(link.lost, link.sent, expected) >= BY_CHANCE,
+  );
   return links.length > 1 && agreeing.filter(({ lost }) => lost > 0).length < 2 ? 0 : lossOf(agreeing);
-}
-
-/** That so many of the probes or more get lost, if each does with the same probability. */
-function chanceOfLoss({ sent, lost }: Pick<LinkSummary, "sent" | "lost">, probability: number): number {
-  let exactly = (1 - probability) ** sent;
-  let fewer = 0;
-  for (let count = 0; count < lost; count += 1) {
-    fewer += exactly;
-    exactly *= ((sent - count) / (count + 1)) * (probability / (1 - probability));
-  }
-  return 1 - fewer;
 }
 
 function lossOf(links: readonly Pick<LinkSummary, "sent" | "lost">[]): number {
