@@ -2,6 +2,8 @@
 import { signedDistanceUs } from "../beacon/quality/coordinate.js";
 import { SETTLED_PROBES } from "../beacon/quality/judged.js";
 import { isLossy } from "../beacon/diagnosis/trouble.js";
+import type { Level } from "../beacon/diagnosis/kinds.js";
+import type { Trouble } from "../beacon/diagnosis/trouble.js";
 import type { Band } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
 import { isOf, justOver, type Measure, missed, nameAt, nodeAt, troubleBetween } from "./state.js";
@@ -12,7 +14,7 @@ export interface Cell {
    * `wait`: too few probes; `tint` closes a gap in a cross, such as the way back of a lossy link; `was`: bad until a
    * moment ago.
    */
-  look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | "bad" | "tint" | "was";
+  look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | Level | "tint" | "was";
   /** Older than Consul's silence. */
   isOld: boolean;
   text: string;
@@ -32,7 +34,7 @@ interface Gathered {
   links: number;
   values: number[];
   /** Each with the value that makes it bad. */
-  bad: { text: string; said: string }[];
+  bad: { text: string; said: string; level: Level }[];
   was: number;
   isOld: boolean;
   isSettled: boolean;
@@ -58,14 +60,10 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
     const bad = troubleBetween(a, b);
     const lossRatio = valueOf(link, "loss", isBack) ?? 0;
     // Loss can be in one direction only.
-    if (bad !== undefined && (bad.what !== "loss" || bad.from.name === a || isLossy(lossRatio)))
+    if (bad !== undefined && (bad.kind !== "loss" || bad.level !== "bad" || bad.from.name === a || isLossy(lossRatio)))
       cell.bad.push({
-        text: {
-          "no-answer": "×",
-          loss: shortText(bad.from.name === a ? bad.lossRatio : lossRatio, "loss"),
-          slow: shortText((bad.rttUs ?? 0) / 1_000, "latency"),
-          disputed: "!",
-        }[bad.what],
+        level: bad.level,
+        text: cellText(bad, bad.from.name === a || bad.level !== "bad" ? bad.lossRatio : lossRatio),
         said: `${troubleText(bad)}${bad.sinceMs === undefined ? "" : ` ${sinceText(bad.sinceMs, atMs)}`}`,
       });
     else if (value !== undefined) cell.values.push(value);
@@ -80,6 +78,14 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
   );
 }
 
+/** The value that makes a link bad, or a sign for its kind. */
+function cellText({ kind, rttUs = 0, packetBytes }: Trouble, lossRatio: number): string {
+  if (kind === "loss") return shortText(lossRatio, "loss");
+  if (kind === "slow" || kind === "late-tail") return shortText(rttUs / 1_000, "latency");
+  if (kind === "large-packets") return `≤${packetBytes}`;
+  return kind === "tcp" ? "TCP" : kind === "no-answer" || kind === "probe-port" ? "×" : "!";
+}
+
 function cellOf(
   row: Band,
   column: Band,
@@ -90,10 +96,10 @@ function cellOf(
   const isSelf = !row.isGroup && !column.isGroup && row.members[0] === column.members[0];
   if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", said: "the host itself" };
   const lost = [row, column].find(({ members }) => members.every((place) => missed.value.has(nameAt(place))));
-  if (lost !== undefined) return { look: "bad", isOld: false, text: "×", said: `${lost.label} does not answer` };
+  if (lost !== undefined) return { look: "bad", isOld: false, text: "×", said: lostText(lost) };
   values.sort((a, b) => a - b);
   const median = values[Math.floor((values.length - 1) / 2)];
-  const [worst] = bad;
+  const worst = bad.find(({ level }) => level === "bad") ?? bad[0];
   const isOne = links === 1 && !row.isGroup && !column.isGroup;
   const said =
     links === 0
@@ -101,11 +107,11 @@ function cellOf(
       : isOne
         ? (worst?.said ?? valueText(median, measure))
         : [
-            bad.length === 0 ? `${links} links, all good` : `${bad.length} of ${links} links bad`,
+            bad.length === 0 ? `${links} links, all good` : `${bad.length} of ${links} links ${worst?.level}`,
             ...(worst === undefined ? [] : [worst.said]),
             ...(median === undefined ? [] : [`median ${valueText(median, measure)}`]),
           ].join(", ");
-  if (worst !== undefined) return { look: "bad", isOld, text: worst.text, said };
+  if (worst !== undefined) return { look: worst.level, isOld, text: worst.text, said };
   const text = median === undefined ? "" : shortText(median, measure);
   if (isCross) return { look: "tint", isOld: isOld && links > 0, text, said };
   if (was > 0) return { look: "was", isOld, text, said: `${said}, was bad a moment ago` };
@@ -113,6 +119,11 @@ function cellOf(
   if (!isSettled) return { look: "wait", isOld, text, said: `${said}, still measuring` };
   const [first, second] = SHADES[measure];
   return { look: median <= first ? "good-1" : median <= second ? "good-2" : "good-3", isOld, text, said };
+}
+
+function lostText({ label, members: [place = -1] }: Band): string {
+  const trouble = missed.value.get(nameAt(place));
+  return trouble === undefined || trouble.kind === "no-answer" ? `${label} does not answer` : troubleText(trouble);
 }
 
 /** Two hosts that do not probe each other have an estimate, if both signed coordinates. */

@@ -6,12 +6,13 @@ import { useEffect } from "preact/hooks";
 import { ageMs, cluster, isOld, nowMs, shortName } from "./state.js";
 import { age, clockText, type Sentence, sentenceOf } from "./words.js";
 
-type Mark = "good" | "wait" | "over" | "bad" | "lost";
+type Mark = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
 const SHAPES: Readonly<Record<Mark, string>> = {
   good: "M16 29 25 38 41 20",
   wait: "M28 18v10l7 5",
   over: "M16 29 25 38 41 20",
+  degraded: "M28 20v14M28 43v1",
   bad: "M28 13v15M28 42v1",
   lost: "M20 21a8 8 0 1 1 11 7q-3 2-3 5M28 42v1",
 };
@@ -21,20 +22,22 @@ function said(): Omit<Sentence, "look"> & { mark: Mark; isBand: boolean; title: 
   const isLost = isOld.value;
   if (state === undefined) {
     const suspect = isLost ? "This sidecar does not answer." : "Asking the sidecar …";
-    return { suspect, proof: "", advice: "", mark: isLost ? "lost" : "wait", isBand: false, title: suspect };
+    return { suspect, proof: "", advice: "", basis: "", mark: isLost ? "lost" : "wait", isBand: false, title: suspect };
   }
   if (isLost)
     return {
       suspect: `This page has had no news for ${age(ageMs.value)}.`,
       proof: `All below is as it was at ${clockText(state.atMs, state.atMs)} UTC.`,
       advice: `Is the sidecar on ${state.self} running?`,
+      basis: "",
       mark: "lost",
       isBand: false,
       title: "No news",
     };
   const sentence = sentenceOf(state.verdict, state.atMs);
   // One link is less than a host.
-  const isBand = sentence.look === "bad" && state.verdict.state !== "links-bad";
+  const { state: name, findings } = state.verdict;
+  const isBand = sentence.look === "bad" && (name !== "links-bad" || findings[0]?.scope !== "link");
   return { ...sentence, mark: sentence.look, isBand, title: sentence.suspect };
 }
 
@@ -51,7 +54,7 @@ function whole(text: string) {
 }
 
 export function Headline() {
-  const { suspect, proof, advice, mark, isBand, title } = said();
+  const { suspect, proof, advice, basis, mark, isBand, title } = said();
   const isLong = proof.length > (suspect.length > TWO_LINES ? SHORT_PROOF : LONG_PROOF);
   useEffect(() => {
     document.title = title;
@@ -64,7 +67,7 @@ export function Headline() {
           {mark === "good" || mark === "wait" ? (
             <circle cx="28" cy="28" r="26" />
           ) : (
-            <path class="box" d="M2 2h52v52H2z" />
+            <path class="box" d={mark === "degraded" ? "M28 1 56 54H0z" : "M2 2h52v52H2z"} />
           )}
           <path class="sign" d={SHAPES[mark]} />
         </svg>
@@ -74,6 +77,7 @@ export function Headline() {
             <span class={`proof${isLong ? " long" : ""}`}>{whole(proof)}</span>
           </h1>
           <p>{whole(advice)}</p>
+          {basis !== "" && <p class="basis">{whole(basis)}</p>}
         </div>
         {cluster.value !== undefined && (
           <div class="clock">

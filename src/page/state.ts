@@ -56,20 +56,26 @@ export function linkBetween(a: string, b: string): LiveLink | undefined {
   return links.value.get(pairKey(a, b));
 }
 
+const SILENCE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio: 1, signers: [] } as const;
+
 /** Hosts that do not answer. If only its Consul agent is down, the host still does. */
 export const missed = computed(() => {
   const { verdict, self = "" } = cluster.value ?? {};
   return new Map(
-    verdict?.missed.flatMap(({ node, what, sinceMs }): [string, Trouble][] => {
+    verdict?.missed.flatMap(({ node, what, sinceMs, cause }): [string, Trouble][] => {
+      if (cause?.worst !== undefined) return [[node, cause.worst]];
       const [from, to] = [self, node].map((name) => ({ name, publicKey: "" })) as [Trouble["from"], Trouble["to"]];
       const since = sinceMs === undefined ? {} : { sinceMs };
-      return what === "agent-down" ? [] : [[node, { what: "no-answer", from, to, lossRatio: 1, ...since }]];
+      return what === "agent-down" ? [] : [[node, { ...SILENCE, from, to, ...since }]];
     }),
   );
 });
 
 /** The worst first. Soon nobody probes a host that does not answer: it has one, from here. */
-export const badLinks = computed((): Trouble[] => [...missed.value.values(), ...(cluster.value?.verdict.bad ?? [])]);
+export const badLinks = computed((): Trouble[] => {
+  const { bad = [], degraded = [] } = cluster.value?.verdict ?? {};
+  return [...missed.value.values(), ...bad, ...degraded];
+});
 const troubles = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
 
 /** In any order. */
@@ -95,8 +101,10 @@ export function faultsOf(from: string, to: string): { sinceMs: number; untilMs: 
   ];
 }
 
-/** All of a host's links were bad, or the link alone. */
-export function isOf(past: Pick<PastFault, "node" | "from" | "to">, from: string, to: string): boolean {
+/** Whether the link was part of the fault's place. */
+export function isOf(past: PastFault, from: string, to: string): boolean {
+  if (past.sides !== undefined) return past.sides.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
+  if (past.scope === "cluster") return true;
   return past.node === undefined
     ? pairKey(past.from, past.to) === pairKey(from, to)
     : past.node === from || past.node === to;
@@ -112,11 +120,14 @@ export function nameAt(place: number): string {
 
 /** Changes only if the verdict does, not with each new value. Lists are sorted anew then. */
 export const verdictKey = computed(() => {
-  const { state, missed = [], suspects = [] } = cluster.value?.verdict ?? {};
+  const { state, level, missed = [], suspects = [] } = cluster.value?.verdict ?? {};
   const names = [...missed, ...suspects].map(({ node }) => node);
-  return [state, ...names.sort(), ...badLinks.value.map(({ from, to }) => pairKey(from.name, to.name)).sort()].join(
-    "\n",
-  );
+  return [
+    state,
+    level,
+    ...names.sort(),
+    ...badLinks.value.map(({ from, to }) => pairKey(from.name, to.name)).sort(),
+  ].join("\n");
 });
 
 /** The browser connects again by itself. */

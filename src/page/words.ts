@@ -1,9 +1,10 @@
 /** Sentences and values of the page. */
 import { age, megabits, milliseconds, percent } from "../cli/terminal/wording.js";
 import { FAULTS } from "../cli/views/nodes/silence.js";
-import { type Sentence, sentenceOf, troubleText } from "../cli/views/nodes/verdict.js";
+import { type Sentence, sentenceOf } from "../cli/views/nodes/verdict.js";
+import { KIND_WORDS, troubleText } from "../beacon/diagnosis/wording.js";
 import type { Verdict } from "../beacon/diagnosis/verdict.js";
-import { clockText, sinceText, TROUBLES } from "../policy/wording.js";
+import { clockText, sinceText } from "../policy/wording.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
 import type { Measure } from "./state.js";
 
@@ -42,11 +43,14 @@ export function shortMs(us: number): string {
 /** How the host's peers see it, by the verdict; a host without a sidecar by Consul. */
 export function stateOf({ name, alive, fault, latencyUs }: LiveNode, verdict: Verdict): [text: string, isBad: boolean] {
   const missed = verdict.missed.find(({ node }) => node === name);
+  if (missed?.cause !== undefined) return [KIND_WORDS[missed.cause.kind].short, true];
   if (missed !== undefined) return [missed.isDown ? "down" : "no answer", true];
   const suspect = verdict.suspects.find(({ node }) => node === name);
   // The averages of five minutes show it later.
-  if (suspect?.worst.what === "slow") return [`slow: ${troubleText(suspect.worst)}`, true];
-  if (suspect !== undefined) return [TROUBLES[suspect.worst.what].short, true];
+  if (suspect?.kind === "slow") return [`slow: ${troubleText(suspect.worst)}`, true];
+  if (suspect !== undefined) return [KIND_WORDS[suspect.kind].short, true];
+  const degraded = verdict.findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
+  if (degraded !== undefined) return [`degraded: ${KIND_WORDS[degraded.kind].short}`, false];
   const known = verdict.known.find(({ node }) => node === name);
   if (known !== undefined) return [`known until ${clockText(known.untilMs, known.untilMs)} UTC`, false];
   const refused = verdict.refused.find(({ node }) => node === name);

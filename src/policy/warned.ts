@@ -5,7 +5,8 @@
 import { PAUSE_MS } from "../beacon/diagnosis/fault-log.js";
 import { verdictOf } from "../beacon/diagnosis/verdict.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
-import { sinceText, TROUBLES } from "./wording.js";
+import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
+import { sinceText } from "./wording.js";
 
 /** By name: what is wrong with the host, in words. Without those that are down: no policy takes them. */
 export function warnedHosts(nodes: readonly NodeView[], nowMs: number): Map<string, string> {
@@ -15,10 +16,10 @@ export function warnedHosts(nodes: readonly NodeView[], nowMs: number): Map<stri
   return new Map([
     ...missed
       .filter(({ node }) => !down.has(node))
-      .map(({ node, sinceMs }): [string, string] => [node, `${TROUBLES["no-answer"].verbs[0]}${since(sinceMs)}`]),
-    ...suspects.map(({ node, worst, links, sinceMs }): [string, string] => [
+      .map(({ node, sinceMs }): [string, string] => [node, `${KIND_WORDS["no-answer"].verbs[0]}${since(sinceMs)}`]),
+    ...suspects.map(({ node, kind, links, sinceMs }): [string, string] => [
       node,
-      `${TROUBLES[worst.what].verbs[0]}${since(sinceMs)}: ${links} of its links are bad, or were within the last 2 minutes`,
+      `${KIND_WORDS[kind].verbs[0]}${since(sinceMs)}: ${links} of its links are bad, or were within the last 2 minutes`,
     ]),
   ]);
 }

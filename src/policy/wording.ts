@@ -2,7 +2,6 @@
  * Values, rules, problems and faults as texts, in units that people know. Sidecar, command line and page use the same
  * ones.
  */
-import type { Trouble } from "../beacon/diagnosis/trouble.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, RuleStatement, TermStatement } from "./evaluate/evaluator.js";
 import type { Problem } from "./file/read-fields.js";
@@ -60,20 +59,6 @@ export function limitText({ unit, sense, limit }: RuleStatement): string {
 export function problemText({ path, message }: Problem): string {
   return path === "" ? `the file ${message}` : `${path}: ${message}`;
 }
-
-/** What is wrong with a host or a link, or with several: in a sentence, when it is over, and in a column. */
-export const TROUBLES: Readonly<
-  Record<Trouble["what"], { readonly verbs: readonly [one: string, several: string]; past: string; short: string }>
-> = {
-  "no-answer": { verbs: ["does not answer", "do not answer"], past: "did not answer", short: "no answer" },
-  loss: { verbs: ["loses packets", "lose packets"], past: "lost packets", short: "loses packets" },
-  slow: { verbs: ["is slow", "are slow"], past: "was slow", short: "slow" },
-  disputed: {
-    verbs: ["measures what others contradict", "measure what others contradict"],
-    past: "was disputed",
-    short: "contradicted",
-  },
-};
 
 /** In UTC, as logs have it. */
 export function sinceText(atMs: number, nowMs: number): string {

@@ -2,6 +2,7 @@
  * All metrics of the sidecar. An unknown gauge has no sample, never 0. Counters start at 0 with every label value, so
  * that a rate exists from the first scrape. scripts/tables.mjs lists them in docs/reference/metrics.md.
  */
+import type { Finding } from "../beacon/diagnosis/findings.js";
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from "prom-client";
 import { ATTESTATION_TYPES, type AttestationType } from "../beacon/trust/attestation.js";
 import { CONTRADICTIONS } from "../beacon/trust/evidence.js";
@@ -71,6 +72,8 @@ export interface Troubles {
   links: () => { peer: string; found: readonly LinkFault["what"][] }[];
   /** By the verdict. Undefined while this sidecar does not read the whole cluster. */
   cluster: () => Promise<Record<"hosts-down" | "hosts-bad" | "links-bad", number> | undefined>;
+  /** The present findings that this sidecar knows. */
+  findings: () => Promise<readonly Pick<Finding, "kind" | "scope" | "level" | "nodes">[]>;
 }
 
 export interface MetricsOptions {
@@ -224,6 +227,17 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       const counts = await troubles?.cluster();
       this.reset();
       for (const [kind, count] of Object.entries(counts ?? {})) this.set({ kind }, count);
+    },
+  );
+  scraped(
+    "hypercore_ibrl_finding",
+    "1 for each present finding and each node that it names, by kind, scope and level. A finding of the whole cluster names no node.",
+    ["kind", "scope", "level", "node"],
+    async function () {
+      const findings = (await troubles?.findings()) ?? [];
+      this.reset();
+      for (const { kind, scope, level, nodes } of findings)
+        for (const node of nodes.length === 0 ? [""] : nodes) this.set({ kind, scope, level, node }, 1);
     },
   );
   interfaceBytes(
@@ -431,6 +445,10 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Difference between Consul's estimate and the measured round trip of a probed link.",
     ),
     probesSent: counter("hypercore_ibrl_probes_sent_total", "Probes that were answered in time or lost."),
+    scanBytes: counter(
+      "hypercore_ibrl_scan_sent_bytes_total",
+      "Bytes of the probes of scans and bursts, with IP headers.",
+    ),
     probesLost: counter("hypercore_ibrl_probes_lost_total", "Probes that were not answered in time."),
     probesDiscarded: counter(
       "hypercore_ibrl_probes_discarded_total",

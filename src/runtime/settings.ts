@@ -115,6 +115,17 @@ export const SETTINGS = [
     { default: "8", min: 1, max: 64 },
   ),
   measuring(
+    "probe-scans",
+    "choice",
+    "on: test each link every two minutes with large packets, other source ports and TCP, and confirm loss with bursts of probes. off: neither send nor invite such scans.",
+    { default: "on", choices: ["on", "off"] },
+  ),
+  measuring(
+    "probe-source-ports",
+    "text",
+    "Range of UDP ports to send probes from, such as 40000-40199, for stateless firewalls. It needs 40 ports or more. Default: the kernel chooses.",
+  ),
+  measuring(
     "probe-key-file",
     "path",
     "File with a secret that all nodes share, to authenticate probes: raw bytes, or hex: and hex digits. Default: each pair of nodes agrees on its own key.",
@@ -384,6 +395,9 @@ export function resolveSettings(sources: SettingSources) {
     usagePeriodMs: number("usage-period"),
     probeWindowMs: number("probe-window"),
     probePeers: Math.floor(number("probe-peers")),
+    probeScans: text("probe-scans") === "on",
+    /** Undefined: the kernel chooses. */
+    probeSourcePorts: sourcePortsOf(at("probe-source-ports")),
     probeKeyFile: text("probe-key-file"),
     probeOpenRate: Math.floor(number("probe-open-rate")),
     clusterPolicy: text("cluster-policy"),
@@ -442,6 +456,20 @@ function probeBindOf(found: Found): HostPort | null | undefined {
   throw new SettingsError(
     found.where,
     `${JSON.stringify(value)} has a name. Write an IP address of this host, or 0.0.0.0 for all.`,
+  );
+}
+
+/** A scan has 32 source ports. The steady probes and `hypercore probe` need some more. */
+const MIN_SOURCE_PORTS = 40;
+
+function sourcePortsOf(found: Found): { first: number; last: number } | undefined {
+  const value = textOf(found);
+  if (value === "") return undefined;
+  const [first = 0, last = 0] = /^(\d+) *[-:] *(\d+)$/.exec(value)?.slice(1).map(Number) ?? [];
+  if (first >= 1_024 && last <= 65_535 && last - first + 1 >= MIN_SOURCE_PORTS) return { first, last };
+  throw new SettingsError(
+    found.where,
+    `${JSON.stringify(value)} is not a range of ${MIN_SOURCE_PORTS} ports or more from 1024 to 65535. Write it as 40000-40199.`,
   );
 }
 

@@ -65,7 +65,7 @@ test("worst first: as in the verdict, then the slowest, then what nobody probes"
     "node-1 node-3",
     "node-2 node-3",
   ]);
-  expect(names(worstFirst(links, { bad: [] }))[0]).toBe("node-1 node-3");
+  expect(names(worstFirst(links, { bad: [], degraded: [] }))[0]).toBe("node-1 node-3");
 });
 
 test("pairs that are left out are counted", () => {

@@ -48,13 +48,16 @@ test.each<[string, LinkView, number | undefined, Partial<Trouble> | undefined]>(
   ["only their medians differ", link("n1", "n2", { state: "disputed", reason: "rtt-apart" }), undefined, undefined],
   ["estimated: nobody measures it", { a: end("n1"), b: end("n2"), state: "estimated" }, 400, undefined],
 ])("%s", (_name, given, usualUs, expected) => {
-  const found = troubleOf(given, usualUs);
+  const found = troubleOf(given, { usualUs });
   if (expected === undefined) expect(found).toBeUndefined();
   else expect(found).toMatchObject(expected);
 });
 
 const loss = (from: string, to: string, lossRatio = 0.12): Trouble => ({
+  kind: "loss",
+  level: "bad",
   what: "loss",
+  signers: [],
   from: end(from),
   to: end(to),
   lossRatio,
@@ -63,13 +66,13 @@ const loss = (from: string, to: string, lossRatio = 0.12): Trouble => ({
 
 test("no answer is worse than loss, and much loss worse than little", () => {
   const all: Trouble[] = [
-    { ...loss("a", "b"), what: "disputed" },
+    { ...loss("a", "b"), kind: "disputed" },
     loss("a", "b", 0.05),
     loss("a", "c", 0.5),
-    { ...loss("a", "b"), what: "slow" },
-    { ...loss("a", "d"), what: "no-answer" },
+    { ...loss("a", "b"), kind: "slow" },
+    { ...loss("a", "d"), kind: "no-answer" },
   ];
-  expect(all.sort(compareTrouble).map(({ what, lossRatio }) => `${what} ${String(lossRatio)}`)).toEqual([
+  expect(all.sort(compareTrouble).map(({ kind, lossRatio }) => `${kind} ${String(lossRatio)}`)).toEqual([
     "no-answer 0.12",
     "loss 0.5",
     "loss 0.05",
@@ -82,8 +85,8 @@ test("what its ends sign of the last half minute counts, not their five minutes"
   const ended = { half: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
   const now = { half: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
   const lossy = { lossRatio: 0.12, aToBLossRatio: 0.12 };
-  expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended } as never), 400)).toBeUndefined();
-  expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), 400)).toMatchObject({
+  expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended } as never), { usualUs: 400 })).toBeUndefined();
+  expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), { usualUs: 400 })).toMatchObject({
     what: "slow",
     sinceMs: 5_000,
     rttUs: 41_000,

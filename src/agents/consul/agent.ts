@@ -191,6 +191,7 @@ function agentSelf(raw: unknown): AgentSelf {
   const debug = part(self, "DebugConfig");
   const { DNSDomain, ACLsEnabled } = debug;
   const zone = part(debug, "Locality")["Zone"] || part(self, "Meta")["zone"];
+  const { rack } = part(self, "Meta");
   const config = object(self["Config"], "Config");
   const { Server } = config;
   const lan = object(object(self["Stats"], "Stats")["serf_lan"], "serf_lan");
@@ -210,6 +211,7 @@ function agentSelf(raw: unknown): AgentSelf {
     isServer: Server,
     ...(ACLsEnabled === true && { hasAcls: true }),
     ...(typeof zone === "string" && zone !== "" && { zone }),
+    ...(typeof rack === "string" && rack !== "" && { rack }),
     ...(typeof DNSDomain === "string" && { dnsDomain: DNSDomain.replace(/\.$/, "") }),
     serfQueues: { intent: count("intent_queue"), event: count("event_queue"), query: count("query_queue") },
     // Serf remembers members that left for a day; those that failed it still tries to reach.
@@ -228,6 +230,7 @@ function member(raw: unknown): Member {
   return {
     name: text(entry, "Name"),
     address: text(entry, "Addr"),
+    port: finite(entry, "Port"),
     status,
     ...(role === "consul" && typeof id === "string" ? { serverId: id } : {}),
   };

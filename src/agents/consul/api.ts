@@ -49,6 +49,8 @@ export interface AgentSelf {
   dnsDomain?: string;
   /** Of its locality, otherwise of its node metadata; undefined if neither names one. */
   zone?: string;
+  /** The value of `rack` in the node's metadata. */
+  rack?: string;
   /** Messages waiting in this agent's three Serf LAN broadcast queues. */
   serfQueues: { intent: number; event: number; query: number };
   /** Members of the LAN gossip pool as this agent counts them (its own Stats, no list is read). */
@@ -59,6 +61,8 @@ export type MemberStatus = "none" | "alive" | "leaving" | "left" | "failed";
 export interface Member {
   name: string;
   address: string;
+  /** The agent's gossip port, for UDP and TCP. */
+  port?: number;
   status: MemberStatus;
   /** The node ID, if it is a Consul server. */
   serverId?: string;

@@ -39,7 +39,7 @@ const SECURITY = {
 const FOLDER = join(import.meta.dirname, "../../page");
 
 /** The icon shows the verdict: `?look=bad`. */
-const LOOKS = ["good", "wait", "over", "bad", "lost"];
+const LOOKS = ["good", "wait", "over", "degraded", "bad", "lost"];
 
 export function pageFile(name: string, contentType: string): Reading {
   return async ({ page }, { query }) => {

@@ -1,55 +1,82 @@
 /**
- * What one end of a link finds wrong with it, since when and until when, by its newest probes. Pure.
- * docs/explain/measurements.md has the smallest fault that is named, and how fast.
+ * The faults that one end signs of its links: what is wrong, since when and until when. It joins what the steady probes
+ * show (detectors.ts) with what scans found. No I/O and no clock.
  *
- * If most links of a node turn bad at once, the cause may be the node itself, or something that all have in common:
- * only after a minute is that a fault. If it is the node, the other ends do not wait.
+ * If most links of a node turn bad at once, the cause may be the node itself, or something that all have in common. Such
+ * faults are held back for a minute, unless a scan confirms them, and their links are undecided meanwhile. If the cause
+ * is the node, the other ends do not wait.
  */
 import { MAX_FAULTS } from "../records/link-codec.js";
-import { isPast, type LinkFault } from "../records/record.js";
-import { type DiscardedProbe, type LostProbe, median, type ReceivedProbe } from "../quality/statistics.js";
-import { isSlow } from "./trouble.js";
+import { type FaultCode, isPast, type LinkFault, type ScanCoverage } from "../records/record.js";
+import {
+  type CountedProbe,
+  type Interruption,
+  interruptionsIn,
+  isLost,
+  lastBadMs,
+  lateTailIn,
+  lossEnd,
+  lossIn,
+  MIN_PROBES,
+  recentMedianUs,
+  silenceEnd,
+  silenceIn,
+  slightDelayIn,
+  slownessEnd,
+  slownessIn,
+} from "./detectors.js";
+import { MEANINGS } from "./kinds.js";
 
-/** Each probe once. */
-export type CountedProbe = ReceivedProbe | DiscardedProbe | LostProbe;
+export type { CountedProbe };
+
+/** What the scans of a link say now. */
+export interface ScanResult {
+  faults: readonly LinkFault[];
+  /** Absent until a scan has got through. */
+  coverage?: ScanCoverage;
+  /** A TCP handshake succeeded while no probe got a reply. */
+  tcpPasses: boolean;
+  /** Another link of this host has a fault, and this one is being scanned for it. */
+  isUndecided?: true;
+}
 
 export interface ProbedLink {
   /** The other node's name. */
   peer: string;
-  /** The newest ones, in their order. */
+  /** The newest steady probes, in their order. */
   probes: readonly CountedProbe[];
   /** Its usual round trip, if that is known. */
   usualUs: number | undefined;
+  /** Absent if the link is not scanned. */
+  scan?: ScanResult | undefined;
 }
 
-/** Fewer say nothing. */
-const LEAST_PROBES = 20;
-/** A slow link is then named within half a minute, with all that it takes to publish and read it. */
-const RECENT_MS = 24_000;
-/** No answer for so long, to so many probes at least. A restart takes less. */
-const SILENT_MS = 12_000;
-const SILENT_PROBES = 5;
-/** Each lost probe counts as 1, and is forgotten over 100 answers. So three of 30 are loss, or six of 300. */
-const FORGOTTEN = 0.01;
-const LOSS = 2.7;
-/** All answers since are less likely than that if as much gets lost as before. */
-const STILL_LOSSY = 0.05;
-/** Of a slow link, half of the recent answers are late. Of one that is good again, at most so many. */
-const STILL_LATE = 1 / 4;
-const COMMON_MS = 60_000;
+interface LinkMemory {
+  watchedSinceMs: number;
+  judgedMs: number;
+  /** Its best median, which stands in for the usual round trip while that is not known. */
+  minUs: number;
+  /** The interruptions of its present series, or the last one. */
+  interruptions: Interruption[];
+  isUndecided: boolean;
+}
+
+const HOLD_MS = 60_000;
 /** A fault that comes back so soon is the same. */
 export const PAUSE_MS = 120_000;
 const DAY_MS = 86_400_000;
+/** A link flaps if an interruption follows the one before it within this time. A longer one is an outage. */
+const MAX_FLAP_PERIOD_MS = 1_800_000;
+const MAX_INTERRUPTION_MS = 60_000;
+/** Flapping is over if the link has been steady for so many of its longest periods. */
+const FLAP_PERIODS = 2.5;
+const DELAYS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-tail"]);
 
 /** The last day's faults of one node's links. */
 export class FaultLog {
   /** By peer. First what lasts, then what ended last. */
   readonly #faults: Map<string, readonly LinkFault[]>;
-  /**
-   * By peer: when it was judged last, and its best median, which stands in for the usual round trip while that is not
-   * known.
-   */
-  readonly #links = new Map<string, { judgedMs: number; leastUs: number }>();
+  readonly #links = new Map<string, LinkMemory>();
 
   constructor(before: Iterable<readonly [peer: string, faults: readonly LinkFault[]]> = []) {
     this.#faults = new Map(before);
@@ -59,49 +86,151 @@ export class FaultLog {
     return this.#faults.get(peer) ?? [];
   }
 
-  /** `canJudge`: otherwise no fault begins. */
-  judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
-    const judged = links.map((link) => {
-      const known = this.#known(link.peer, nowMs);
-      const usualUs = this.#usualUs(link, known, nowMs);
-      const found = faultsIn(link.probes, usualUs);
-      const followed = known.map((fault) => follow(fault, link.probes, found));
-      const isOpen = ({ what }: LinkFault): boolean =>
-        followed.some((fault) => isLasting(fault) && fault.what === what);
-      const newest = link.probes.findLast((probe) => isLost(probe) || (isTimed(probe) && isSlow(probe.rttUs, usualUs)));
-      return {
-        peer: link.peer,
-        followed,
-        begun: found.filter((fault) => !isOpen(fault)),
-        badAtMs: newest?.sentAtMs ?? 0,
-      };
-    });
-    const bad = judged.filter(({ followed, begun }) => begun.length > 0 || followed.some(isLasting)).length;
-    const isCommon = bad > 1 && bad * 2 > links.length;
-    for (const { peer, followed, begun, badAtMs } of judged) {
-      const named = begun.filter(({ sinceMs }) => canJudge && (!isCommon || badAtMs - sinceMs >= COMMON_MS));
-      const all = named.reduce(withFault, followed).sort((a, b) => endOf(b) - endOf(a));
-      this.#faults.set(peer, all.slice(0, MAX_FAULTS));
-    }
+  isUndecided(peer: string): boolean {
+    return this.#links.get(peer)?.isUndecided === true;
   }
 
-  /** Of the last day. What lasted when a link was judged last, a while ago, ended then, as far as this node knows. */
+  watchedSinceMs(peer: string): number | undefined {
+    return this.#links.get(peer)?.watchedSinceMs;
+  }
+
+  /** Whether the link is slower than usual now. A new link to that peer would take the delay as usual. */
+  isDelayed(peer: string): boolean {
+    return this.of(peer).some((fault) => isLasting(fault) && MEANINGS[fault.what].kind === "slow");
+  }
+
+  /** `canJudge`: otherwise no fault begins. */
+  judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
+    const judged = links.map((link) => this.#judgeOne(link, nowMs));
+    const isAlarm = ({ what, untilMs }: LinkFault): boolean => untilMs === undefined && MEANINGS[what].level === "bad";
+    const bad = judged.filter(({ followed, begun }) => [...followed, ...begun].some(isAlarm)).length;
+    const isCommon = bad > 1 && bad * 2 > links.length;
+    for (const { link, memory, followed, begun, badAtMs } of judged) {
+      const isHeld = (fault: LinkFault): boolean =>
+        isCommon && !isConfirmed(fault, link.scan) && badAtMs - fault.sinceMs < HOLD_MS;
+      const named = begun.filter((fault) => canJudge && !isHeld(fault));
+      const all = named.reduce(withFault, followed).sort((a, b) => endOf(b) - endOf(a));
+      this.#faults.set(link.peer, all.slice(0, MAX_FAULTS));
+      memory.isUndecided = !all.some(isLasting) && (begun.some(isAlarm) || link.scan?.isUndecided === true);
+    }
+    this.#forget(nowMs);
+  }
+
+  #judgeOne(link: ProbedLink, nowMs: number) {
+    const known = this.#known(link.peer, nowMs);
+    const memory = this.#remember(link, nowMs);
+    if (known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs))
+      memory.minUs = recentMedianUs(link.probes) ?? Infinity;
+    // While a link is delayed, its usual round trip is the one from before.
+    const delay = known.find((fault) => DELAYS.has(fault.what) && isLasting(fault));
+    const usualUs = delay?.usualUs ?? link.usualUs ?? memory.minUs;
+    const isOpen = (faults: readonly LinkFault[], what: FaultCode): boolean =>
+      faults.some((fault) => isLasting(fault) && fault.what === what);
+    const found = faultsIn(link, usualUs, memory.interruptions, nowMs, (what) => isOpen(known, what));
+    const followed = known.map((fault) => follow(fault, link, found, nowMs));
+    const begun = found.filter(({ what }) => !isOpen(followed, what));
+    return { link, memory, followed, begun, badAtMs: lastBadMs(link.probes, usualUs) };
+  }
+
+  /**
+   * The faults of the last day. What lasted when a link was judged last, a while ago, ended then, as far as this node
+   * knows. A delay that has lasted for a day ends, because it is the usual round trip now.
+   */
   #known(peer: string, nowMs: number): LinkFault[] {
     const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
     const ended = nowMs - judgedMs < PAUSE_MS ? {} : { untilMs: judgedMs };
+    const isUsual = (fault: LinkFault): boolean =>
+      isLasting(fault) && MEANINGS[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
     return this.of(peer)
       .map((fault) => ({ ...ended, ...fault }))
+      .map((fault): LinkFault => (isUsual(fault) ? { ...fault, untilMs: nowMs, becameUsual: true } : fault))
       .filter(({ sinceMs, untilMs = sinceMs }) => isPast(untilMs, nowMs))
       .filter(({ untilMs = nowMs }) => nowMs - untilMs < DAY_MS);
   }
 
-  /** While a link is slow, for up to a day, its usual round trip is the one from before. */
-  #usualUs({ peer, probes, usualUs }: ProbedLink, known: readonly LinkFault[], nowMs: number): number {
-    const leastUs = Math.min(this.#links.get(peer)?.leastUs ?? Infinity, medianUs(newestAnswers(probes)) ?? Infinity);
-    this.#links.set(peer, { judgedMs: nowMs, leastUs });
-    const slow = known.find((fault) => fault.what === "slow" && isLasting(fault) && nowMs - fault.sinceMs < DAY_MS);
-    return slow?.usualUs ?? usualUs ?? leastUs;
+  #remember({ peer, probes }: ProbedLink, nowMs: number): LinkMemory {
+    const memory = this.#links.get(peer) ?? {
+      watchedSinceMs: probes[0]?.sentAtMs ?? nowMs,
+      judgedMs: nowMs,
+      minUs: Infinity,
+      interruptions: [],
+      isUndecided: false,
+    };
+    this.#links.set(peer, memory);
+    memory.judgedMs = nowMs;
+    memory.minUs = Math.min(memory.minUs, recentMedianUs(probes) ?? Infinity);
+    for (const next of interruptionsIn(probes)) {
+      const last = memory.interruptions.at(-1);
+      if (next.sinceMs <= (last?.sinceMs ?? 0)) continue;
+      if (last === undefined || !isSameSeries(last, next)) memory.interruptions = [];
+      memory.interruptions.push(next);
+    }
+    return memory;
   }
+
+  /** Peers come and go with autoscaling. */
+  #forget(nowMs: number): void {
+    for (const [peer, { judgedMs }] of this.#links) {
+      if (nowMs - judgedMs < DAY_MS) continue;
+      this.#links.delete(peer);
+      this.#faults.delete(peer);
+    }
+  }
+}
+
+function faultsIn(
+  { probes, scan }: ProbedLink,
+  usualUs: number,
+  interruptions: readonly Interruption[],
+  nowMs: number,
+  isOpen: (what: FaultCode) => boolean,
+): LinkFault[] {
+  const scanned = scan?.faults ?? [];
+  const silence = silenceIn(probes);
+  // The handshake shows that the peer is there, so a silence needs no more probes than its own.
+  const blocked = silence && scan?.tcpPasses === true ? [{ ...silence, tcpPasses: true as const }] : [];
+  if (probes.length < MIN_PROBES) return [...scanned, ...blocked];
+  const slow = slownessIn(probes, usualUs);
+  const isSlow = slow !== undefined || isOpen("slow");
+  const steady = [
+    blocked[0] ?? silence,
+    scanned.some(({ what }) => what === "loss") ? undefined : lossIn(probes, scan !== undefined),
+    slow,
+    isSlow ? undefined : slightDelayIn(probes, usualUs, isOpen("slight-delay")),
+    isSlow ? undefined : lateTailIn(probes, usualUs, isOpen("late-tail")),
+    isOpen("loss") && !isOpen("flapping") ? undefined : flappingIn(interruptions, nowMs),
+    stallIn(interruptions, nowMs),
+  ];
+  return [...scanned, ...steady.filter((fault) => fault !== undefined)];
+}
+
+function isSameSeries(last: Interruption, next: Interruption): boolean {
+  const isFlap = ({ sinceMs, untilMs, isStall }: Interruption): boolean =>
+    !isStall && untilMs - sinceMs <= MAX_INTERRUPTION_MS;
+  return isFlap(last) && isFlap(next) && next.sinceMs - last.sinceMs <= MAX_FLAP_PERIOD_MS;
+}
+
+function flappingIn(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
+  const [first, last] = [series[0], series.at(-1)];
+  if (first === undefined || last === undefined || first === last) return undefined;
+  const periodMs = series.reduce((max, { sinceMs }, i) => Math.max(max, sinceMs - (series[i - 1] ?? first).sinceMs), 0);
+  if (nowMs - last.untilMs > Math.max(PAUSE_MS, FLAP_PERIODS * periodMs)) return undefined;
+  const deadMs = series.reduce((sum, { sinceMs, untilMs }) => sum + untilMs - sinceMs, 0);
+  const lossRatio = deadMs / (last.untilMs - first.sinceMs);
+  return { what: "flapping", sinceMs: first.sinceMs, interruptions: series.length, lossRatio };
+}
+
+/** A stall is named for a while after it, because only its end shows what it was. */
+function stallIn(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
+  const last = series.at(-1);
+  if (last?.isStall !== true || nowMs - last.untilMs > PAUSE_MS) return undefined;
+  return { what: "host-stalled", sinceMs: last.sinceMs, rttUs: (last.untilMs - last.sinceMs) * 1_000 };
+}
+
+/** Whether more than one look at the steady probes is behind the fault. */
+function isConfirmed(fault: LinkFault, scan: ScanResult | undefined): boolean {
+  const isSimple = fault.what === "no-answer" || fault.what === "loss" || fault.what === "slow";
+  return !isSimple || fault.tcpPasses === true || scan?.faults.includes(fault) === true;
 }
 
 function isLasting({ untilMs }: LinkFault): boolean {
@@ -113,101 +242,40 @@ function endOf({ untilMs }: LinkFault): number {
 }
 
 function withFault(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
-  const same = known.find(({ what, untilMs = 0 }) => what === begun.what && begun.sinceMs - untilMs < PAUSE_MS);
+  const same = known.find(
+    ({ what, untilMs = 0, becameUsual }) => what === begun.what && !becameUsual && begun.sinceMs - untilMs < PAUSE_MS,
+  );
   return [...known.filter((fault) => fault !== same), { ...begun, sinceMs: same?.sinceMs ?? begun.sinceMs }];
 }
 
-/** With its end, or at its worst. `found`: what is wrong now. */
-function follow(fault: LinkFault, probes: readonly CountedProbe[], found: readonly LinkFault[]): LinkFault {
+/** The fault with its end, or with its new figures. `found`: what is wrong now. */
+function follow(fault: LinkFault, link: ProbedLink, found: readonly LinkFault[], nowMs: number): LinkFault {
   if (!isLasting(fault)) return fault;
-  const since = probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
-  const end = { "no-answer": answered, loss: lossOver, slow: slownessOver }[fault.what](since, fault.usualUs);
-  if (end !== undefined) return { ...fault, untilMs: end.sentAtMs };
   const now = found.find(({ what }) => what === fault.what);
-  return now !== undefined && badness(now) > badness(fault) ? { ...now, sinceMs: fault.sinceMs } : fault;
+  const untilMs = endMsOf(fault, link, now !== undefined, nowMs);
+  if (untilMs !== undefined) return { ...fault, untilMs };
+  // Loss and slowness keep their worst value.
+  const isBetter = (fault.what === "loss" || fault.what === "slow") && badness(now ?? fault) <= badness(fault);
+  return now === undefined || isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
+}
+
+/** Undefined while the fault lasts. */
+function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: number): number | undefined {
+  const since = link.probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
+  switch (fault.what) {
+    case "no-answer":
+      return silenceEnd(since)?.sentAtMs;
+    case "slow":
+      return slownessEnd(since, fault.usualUs)?.sentAtMs;
+    case "loss":
+      if (link.scan === undefined) return lossEnd(since)?.sentAtMs;
+      return isFound ? undefined : (since[1 + since.findLastIndex(isLost)]?.sentAtMs ?? nowMs);
+    default:
+      return isFound ? undefined : nowMs;
+  }
 }
 
 /** Comparable between faults of one kind. */
 function badness({ lossRatio = 0, rttUs = 0 }: LinkFault): number {
   return lossRatio + rttUs;
-}
-
-function faultsIn(probes: readonly CountedProbe[], usualUs: number): LinkFault[] {
-  if (probes.length < LEAST_PROBES) return [];
-  return [silenceIn(probes), lossIn(probes), slownessIn(probes, usualUs)].filter((fault) => fault !== undefined);
-}
-
-function silenceIn(probes: readonly CountedProbe[]): LinkFault | undefined {
-  const run = probes.slice(1 + probes.findLastIndex((probe) => !isLost(probe)));
-  const [first, last] = [run[0], run.at(-1)];
-  if (first === undefined || last === undefined || run.length < SILENT_PROBES) return undefined;
-  const { sentAtMs: sinceMs } = first;
-  return last.sentAtMs - sinceMs < SILENT_MS ? undefined : { what: "no-answer", sinceMs, lossRatio: 1 };
-}
-
-/** The first answer after the silence. */
-function answered(probes: readonly CountedProbe[]): CountedProbe | undefined {
-  return turn(probes, (probe) => (isLost(probe) ? -1 : 1)).from[0];
-}
-
-/** Of an interruption two probes count: by itself it is no loss, however long it is. */
-function lossIn(probes: readonly CountedProbe[]): LinkFault | undefined {
-  const isThird = (i: number): boolean => i >= 2 && probes.slice(i - 2, i).every(isLost);
-  const { from, sum } = turn(probes, (probe, i) => (!isLost(probe) ? -FORGOTTEN : isThird(i) ? 0 : 1));
-  const [first] = from;
-  if (first === undefined || sum < LOSS || lossOver(from) !== undefined) return undefined;
-  const lossRatio = from.filter(isLost).length / Math.max(from.length, recentCount(probes));
-  return { what: "loss", sinceMs: first.sentAtMs, lossRatio };
-}
-
-function lossOver(probes: readonly CountedProbe[]): CountedProbe | undefined {
-  const good = probes.slice(1 + probes.findLastIndex(isLost));
-  const lossRatio = (probes.filter(isLost).length + 1) / (probes.length - good.length + 1);
-  return good.length >= recentCount(probes) && (1 - lossRatio) ** good.length < STILL_LOSSY ? good[0] : undefined;
-}
-
-function slownessIn(probes: readonly CountedProbe[], usualUs: number): LinkFault | undefined {
-  const rttUs = medianUs(newestAnswers(probes));
-  if (rttUs === undefined || !isSlow(rttUs, usualUs)) return undefined;
-  const [first] = turn(probes.filter(isTimed), (answer) => (isSlow(answer.rttUs, usualUs) ? 1 : -1)).from;
-  return first && { what: "slow", sinceMs: first.sentAtMs, rttUs, usualUs };
-}
-
-function slownessOver(probes: readonly CountedProbe[], usualUs = 0): CountedProbe | undefined {
-  const answers = newestAnswers(probes);
-  const late = answers.filter(({ rttUs }) => isSlow(rttUs, usualUs));
-  if (answers.length < LEAST_PROBES || late.length > answers.length * STILL_LATE) return undefined;
-  return turn(answers, ({ rttUs }) => (isSlow(rttUs, usualUs) ? -1 : 1)).from[0];
-}
-
-function isLost({ outcome }: CountedProbe): boolean {
-  return outcome === "lost";
-}
-
-function isTimed(probe: CountedProbe): probe is ReceivedProbe {
-  return probe.outcome === "received";
-}
-
-/** How many were sent in the last `RECENT_MS`. */
-function recentCount(probes: readonly CountedProbe[]): number {
-  const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_MS;
-  return Math.max(LEAST_PROBES, probes.filter(({ sentAtMs }) => sentAtMs > fromMs).length);
-}
-
-function newestAnswers(probes: readonly CountedProbe[]): ReceivedProbe[] {
-  return probes.filter(isTimed).slice(-recentCount(probes));
-}
-
-function medianUs(answers: readonly ReceivedProbe[]): number | undefined {
-  return answers.length < LEAST_PROBES ? undefined : median(answers.map(({ rttUs }) => rttUs));
-}
-
-/** The newest stretch that speaks most for a change, and how much. */
-function turn<P>(probes: readonly P[], weightOf: (probe: P, i: number) => number): { from: readonly P[]; sum: number } {
-  let [sum, most, start] = [0, 0, probes.length];
-  for (let i = probes.length - 1; i >= 0; i -= 1) {
-    sum += weightOf(probes[i] as P, i);
-    if (sum > most) [most, start] = [sum, i];
-  }
-  return { from: probes.slice(start), sum: most };
 }

@@ -1,23 +1,34 @@
-/** Which links are bad, and how: the same for the page, the commands and the alerts. Pure. */
-import { LINK_FAULTS } from "../records/record.js";
+/** What is wrong with one link, by what its two ends signed. The same for the page, the commands and the alerts. Pure. */
 import { isAccusation } from "../quality/join.js";
-import type { LinkNode, LinkView } from "../quality/links.js";
+import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
+import type { LinkFault } from "../records/record.js";
+import { type CoarseKind, coarseKindOf, compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
 
-/** The worst first. */
-export const TROUBLES = [...LINK_FAULTS, "disputed"] as const;
-
-export interface Trouble {
-  what: (typeof TROUBLES)[number];
+export interface Trouble extends Omit<LinkFault, "what" | "sinceMs"> {
+  kind: FindingKind;
+  level: Level;
+  what: CoarseKind;
   /** The direction that is worse. If it is not known: the end that probes first. */
   from: LinkNode;
   to: LinkNode;
   /** 0..1. */
   lossRatio: number;
-  rttUs?: number;
-  /** Of a slow link. */
-  usualUs?: number;
   /** Unix milliseconds. Absent if neither end signs it. */
   sinceMs?: number;
+  /** The ends that sign a fault of the link, by name, each with the level of its worst one. */
+  signers: readonly { node: string; level: Level }[];
+}
+
+/** A fault as one end signs it. */
+type Claim = Partial<Omit<LinkFault, "what">> & Pick<Trouble, "kind" | "level">;
+
+export interface TroubleOptions {
+  /** The link's usual round trip, for ends of the first release, which do not judge. */
+  usualUs?: number | undefined;
+  /** A fault that ended later counts as if it lasted, since it comes and goes. Silence is over with the first reply. */
+  badAfterMs?: number | undefined;
+  /** Whether the node's sidecar has run since that time. If it has, and TCP passes, something blocks its probes. */
+  hasRunSince?: (node: string, sinceMs: number) => boolean;
 }
 
 /** TCP needs about twice as long for a transfer with this loss. */
@@ -34,38 +45,93 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
   return rttUs >= SLOW_FACTOR * usualUs && rttUs - usualUs >= SLOW_US;
 }
 
-/**
- * By what its ends sign of their last half minute; if both are of an earlier release, by the values of five minutes.
- * `usualUs`: the link's usual round trip. Undefined: unknown. `badAfterMs`: loss and slowness that ended later count as if
- * they lasted, since they come and go. Silence is over with the first answer, such as after a restart.
- */
-export function troubleOf(link: LinkView, usualUs?: number, badAfterMs = Infinity): Trouble | undefined {
-  const { a, b, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
+/** By the faults that its ends sign. If both are of the first release, by the values of five minutes. */
+export function troubleOf(link: LinkView, options: TroubleOptions = {}): Trouble | undefined {
+  const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return undefined;
-  const isBack = aToBLossRatio === bToALossRatio ? probedBy === "b" : bToALossRatio > aToBLossRatio;
-  const ends = isBack ? { from: b, to: a } : { from: a, to: b };
-  const found = { ...ends, lossRatio, ...(rtt === undefined ? {} : { rttUs: rtt.p50Us }) };
-  const signed = [link.fromA, link.fromB].flatMap((end) => (end?.half.faults === undefined ? [] : [end.half.faults]));
-  const [worst] = signed
-    .flat()
-    .filter(({ what, untilMs }) => untilMs === undefined || (what !== "no-answer" && untilMs > badAfterMs))
-    .sort((x, y) => LINK_FAULTS.indexOf(x.what) - LINK_FAULTS.indexOf(y.what) || x.sinceMs - y.sinceMs);
-  if (worst !== undefined) return { ...found, ...worst };
-  if (signed.length === 0) {
-    if (rtt === undefined && lossRatio === 1) return { ...found, what: "no-answer" };
-    if (isLossy(lossRatio)) return { ...found, what: "loss" };
-    if (rtt !== undefined && usualUs !== undefined && isSlow(rtt.p50Us, usualUs))
-      return { ...found, what: "slow", usualUs };
-  }
-  return isAccusation(link.reason) ? { ...found, what: "disputed" } : undefined;
+  const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;
+  const claims = [
+    ...[worstClaim(fromA, b, options), worstClaim(fromB, a, options)].flatMap((claim, i) =>
+      claim === undefined ? [] : [{ node: (i === 0 ? a : b).name, claim }],
+    ),
+    // What is computed from both halves has the signatures of both.
+    ...[isJudged ? undefined : claimByValues(link, options.usualUs), disputeOf(link)].flatMap((claim) =>
+      claim === undefined ? [] : [a, b].map(({ name }) => ({ node: name, claim })),
+    ),
+  ].sort((x, y) => compareKinds(x.claim, y.claim) || (x.claim.sinceMs ?? 0) - (y.claim.sinceMs ?? 0));
+  const [worst] = claims;
+  if (worst === undefined) return undefined;
+  const isBack =
+    worst.claim.kind === "host-stalled"
+      ? worst.node === b.name
+      : aToBLossRatio === bToALossRatio
+        ? probedBy === "b"
+        : bToALossRatio > aToBLossRatio;
+  return {
+    what: coarseKindOf(worst.claim.kind),
+    ...(isBack ? { from: b, to: a } : { from: a, to: b }),
+    lossRatio,
+    ...(rtt && { rttUs: rtt.p50Us }),
+    ...worst.claim,
+    signers: claims.map(({ node, claim }) => ({ node, level: claim.level })),
+  };
 }
 
-/** The worst first. */
+/** A fault that `from` signed of its link with `to`. */
+export function troubleSigned({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): Trouble {
+  const { kind, level } = MEANINGS[what];
+  const signers = [{ node: from.name, level }];
+  return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
+}
+
+/** Bad paths explain why the one flow of the steady probes is silent or lossy. */
+export function withoutExplained(faults: readonly LinkFault[]): LinkFault[] {
+  const paths = faults.filter(({ what }) => MEANINGS[what].kind === "some-paths");
+  const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
+    (what === "no-answer" || what === "loss") &&
+    paths.some(({ untilMs: endMs = Infinity, ...path }) => endMs > sinceMs && path.sinceMs < untilMs);
+  return faults.filter((fault) => !isExplained(fault));
+}
+
+function worstClaim(
+  end: LinkEnd | undefined,
+  peer: LinkNode,
+  { badAfterMs = Infinity, hasRunSince }: TroubleOptions,
+): Claim | undefined {
+  const lasting = (end?.half.faults ?? []).filter(
+    ({ what, untilMs, becameUsual }) =>
+      untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
+  );
+  if (lasting.length === 0) return undefined;
+  const claims = withoutExplained(lasting).map(({ what, ...fault }): Claim => {
+    const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
+    return { ...fault, ...MEANINGS[what], ...(isBlocked && { kind: "probe-port" }) };
+  });
+  return claims.sort(compareKinds)[0];
+}
+
+function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undefined): Claim | undefined {
+  if (rtt === undefined && lossRatio === 1) return MEANINGS["no-answer"];
+  if (isLossy(lossRatio)) return MEANINGS.loss;
+  return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs) ? { ...MEANINGS.slow, usualUs } : undefined;
+}
+
+function disputeOf({ reason }: LinkView): Claim | undefined {
+  return isAccusation(reason) ? { kind: "disputed", level: "bad" } : undefined;
+}
+
+/** Sorts the worst first. */
 export function compareTrouble(a: Trouble, b: Trouble): number {
   return (
-    TROUBLES.indexOf(a.what) - TROUBLES.indexOf(b.what) ||
+    compareKinds(a, b) ||
+    (a.packetBytes ?? 0) - (b.packetBytes ?? 0) ||
     b.lossRatio - a.lossRatio ||
     (b.rttUs ?? 0) - (a.rttUs ?? 0) ||
     (a.from.name + a.to.name < b.from.name + b.to.name ? -1 : 1)
   );
+}
+
+/** The same for both directions of a link. */
+export function pairOf({ from, to }: Pick<Trouble, "from" | "to">): string {
+  return from.name < to.name ? `${from.name} ${to.name}` : `${to.name} ${from.name}`;
 }

@@ -1,19 +1,21 @@
 /**
  * Whether it is the network: which hosts and links are bad, how, and since when. The page, its title, `top`, the first
  * line of the listings and the alerts all say what stands here. Pure.
- *
- * A host is the suspect of bad links that have it at one end, if that explains most of what is bad. Hosts are taken one
- * by one, the one with the most first. If the links between all others are as bad, it is no host but the network
- * between them. What was bad earlier is grouped by the same rule: faults that overlap, or follow each other closely,
- * are one.
+ * findings.ts makes the diagnosis, and this adds what Consul and the operator know of the hosts.
  */
-import type { LinkFault } from "../records/record.js";
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type SilentSource } from "../trust/node-view.js";
 import type { TrustState } from "../trust/registry.js";
 import { isSettled, joinedLinks, settlesInMs } from "../quality/judged.js";
-import type { LinkNode, LinkView } from "../quality/links.js";
-import { compareTrouble, type Trouble, troubleOf } from "./trouble.js";
+import type { LinkView } from "../quality/links.js";
+import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
+import type { FindingKind, Level } from "./kinds.js";
+import { type PastFault, pastFaults } from "./past.js";
+import { type Ends, endsOf } from "./places.js";
+import { type Tested, testedOf } from "./tested.js";
+import { compareTrouble, pairOf, type Trouble, troubleOf } from "./trouble.js";
+
+export type { PastFault };
 
 /** The first that applies leads; what follows it stands in the proof. */
 export const VERDICTS = [
@@ -35,6 +37,10 @@ export interface Verdict {
   state: (typeof VERDICTS)[number];
   /** Somebody should look. */
   isBad: boolean;
+  /** `degraded` is not bad, and not good either. `unknown`: too little is measured. */
+  level: Level | "good" | "unknown";
+  /** What is wrong with the network, the worst first. */
+  findings: readonly Finding[];
   /** Trusted hosts with a sidecar, also those that do not answer. */
   hosts: number;
   /** Of them, those that Consul or the reader's own probes know to be up. */
@@ -42,13 +48,17 @@ export interface Verdict {
   silent: readonly SilentSource[];
   /** Hosts that had a sidecar and do not answer. */
   missed: readonly MissedHost[];
-  /** The worst first. */
+  /** The hosts that a bad finding names, and that are not missed. The worst first. */
   suspects: readonly SuspectHost[];
   /** All bad links, the worst first. Those of missed hosts are not among them. */
   bad: readonly Trouble[];
+  /** The same for the degraded links. */
+  degraded: readonly Trouble[];
+  /** What the measured links were tested for. Absent if there is none. */
+  tested?: Tested;
   /** Hosts whose key or record contradicts what is known of them. */
   refused: readonly { node: string; trust: TrustState }[];
-  /** Links with enough probes, and those that still need some or are still to come. */
+  /** Links that are judged, and those that need more probes, are undecided, or are still to come. */
   measured: number;
   waiting: number;
   /** How long the waiting links still need, if all of them are probed already. */
@@ -78,32 +88,19 @@ export interface MissedHost extends HostRecord {
   /** How many of the hosts that probe it get no answer. */
   witnesses: number;
   observers: number;
+  /** The fault of its network for which Consul calls it failed, while the host runs. */
+  cause?: Finding;
 }
 
-export interface SuspectHost extends HostRecord {
+export interface SuspectHost extends HostRecord, Omit<Finding, "scope" | "level" | "nodes"> {
   node: string;
-  /** The worst of its bad links. */
   worst: Trouble;
-  /** How many of its links are bad. */
-  links: number;
-  sinceMs?: number;
-}
-
-export interface PastFault extends Pick<Trouble, "what" | "lossRatio" | "rttUs" | "usualUs"> {
-  /** The host that explains all of it. Otherwise it was the link. */
-  node?: string;
-  /** The worst link. */
-  from: string;
-  to: string;
-  links: number;
-  sinceMs: number;
-  untilMs: number;
 }
 
 export interface KnownTrouble {
   node: string;
   untilMs: number;
-  what: Trouble["what"] | "down";
+  what: FindingKind | "down";
 }
 
 export interface VerdictInputs {
@@ -120,10 +117,8 @@ export interface VerdictInputs {
 const CONTRADICTED: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
 /** So long a host is named that is good again. */
 const OVER_MS = 300_000;
-const DAY_MS = 86_400_000;
-/** Faults that follow each other within this time are one. */
-const SAME_FAULT_MS = 60_000;
-const MOST_PAST = 100;
+/** Consul's check of a sidecar that stopped is critical within this time. If it still passes, the sidecar runs. */
+const HAS_RUN_MS = 20_000;
 /** Each host has a link with so many others, or with all if there are fewer. */
 export const USUAL_LINKS = 8;
 
@@ -153,23 +148,39 @@ export function verdictOf({
     } else if (untilMs === undefined) missed.push(missedHost(view, nodes));
     else known.set(name, { node: name, untilMs, what: "down" });
   }
-  const own = links.filter(({ a, b }) => present.has(a.name) && present.has(b.name));
-  const settled = own.filter(isSettled);
-  const troubles = settled.flatMap((link) => troubleOf(link, link.estimateUs, badAfterMs) ?? []).sort(compareTrouble);
-  const bad = troubles.filter(({ what, from, to }) => {
-    const ends = [from, to].flatMap(({ name }) => {
-      const untilMs = knownUntilMs(byName.get(name), nowMs);
-      return untilMs === undefined ? [] : [{ node: name, untilMs, what }];
+  // Consul can call a host failed because of its network, so the links of such a host are diagnosed too.
+  const failed = new Set(missed.filter(({ node }) => isFailedInConsul(byName.get(node))).map(({ node }) => node));
+  const isCounted = (name: string): boolean => present.has(name) || failed.has(name);
+  const isOwn = ([a, b]: Ends): boolean => present.has(a) && present.has(b);
+  const counted = links.filter(({ a, b }) => isCounted(a.name) && isCounted(b.name));
+  const hasRunSince = (node: string, sinceMs: number): boolean => hasRun(present.get(node), sinceMs, nowMs);
+  const signed = counted
+    .filter(isSettled)
+    .flatMap((link) => troubleOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }) ?? [])
+    .sort(compareTrouble);
+  const troubles = signed.filter((trouble) => {
+    const ends = endsOf(trouble).flatMap((node) => {
+      const untilMs = knownUntilMs(byName.get(node), nowMs);
+      return untilMs === undefined ? [] : [{ node, untilMs, what: trouble.kind }];
     });
     for (const end of ends) if (!known.has(end.node)) known.set(end.node, end);
     return ends.length === 0;
   });
-  const suspects = suspectsOf(bad, settled).map((suspect) => ({
-    ...suspect,
-    ...recordOf(byName.get(suspect.node)),
-  }));
-  const waiting = waitingLinks([...present.keys()], own, new Set(settled));
-  const past = pastFaults(links, nowMs);
+  const own = counted.filter(({ a, b }) => isOwn([a.name, b.name]));
+  const ownTroubles = troubles.filter((trouble) => isOwn(endsOf(trouble)));
+  const troubled = new Set(signed.map(pairOf));
+  const judged = own.filter((link) => isDecided(link) || troubled.has(pairOf({ from: link.a, to: link.b })));
+  const ofPresent = findingsOf({ links: own, troubles: ownTroubles, nodes: byName });
+  const withFailed = failed.size === 0 ? [] : findingsOf({ links: counted, troubles, nodes: byName });
+  for (const host of missed) explain(host, withFailed, troubles);
+  const findings = [...missed.flatMap(findingOfMissed), ...ofPresent].sort(compareFindings);
+  const bad = ownTroubles.filter(({ level }) => level === "bad");
+  const suspects = ofPresent.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
+    scope === "host" && level === "bad" && worst ? [{ node, worst, ...finding, ...recordOf(byName.get(node)) }] : [],
+  );
+  const waiting = waitingLinks([...present.keys()], own, new Set(judged));
+  const past = pastFaults(links, (node) => byName.get(node)?.state?.record ?? {}, nowMs);
+  const tested = testedOf(judged.filter(({ a, b }) => !known.has(a.name) && !known.has(b.name)));
   const state = stateOf({
     "consul-silent": outages.length > 0,
     "hosts-down": missed.length > 0,
@@ -180,17 +191,23 @@ export function verdictOf({
     measuring: waiting.waiting > 0,
     over: (past[0]?.untilMs ?? Number.NEGATIVE_INFINITY) > nowMs - OVER_MS,
   });
+  const isBad = VERDICTS.indexOf(state) < VERDICTS.indexOf("measuring");
+  const isKnown = state === "good" || state === "over";
   return {
     state,
-    isBad: VERDICTS.indexOf(state) < VERDICTS.indexOf("measuring"),
+    isBad,
+    level: isBad ? "bad" : findings.length > 0 ? "degraded" : isKnown ? "good" : "unknown",
+    findings,
     hosts: present.size + missed.length + nodes.filter(({ name }) => known.get(name)?.what === "down").length,
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
     missed,
     suspects,
     bad,
+    degraded: ownTroubles.filter(({ level }) => level === "degraded"),
+    ...(tested && { tested }),
     refused,
-    measured: settled.length,
+    measured: judged.length,
     ...waiting,
     past,
     known: [...known.values()],
@@ -198,9 +215,12 @@ export function verdictOf({
   };
 }
 
-/** What is wrong with a link by the verdict. */
-export function badLinks({ bad }: Pick<Verdict, "bad">): (link: Pick<LinkView, "a" | "b">) => Trouble | undefined {
-  const troubles = new Map(bad.map((trouble) => [pairOf(trouble), trouble]));
+/** What is wrong with a link by the verdict, of either level. */
+export function troubledLinks({
+  bad,
+  degraded,
+}: Pick<Verdict, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => Trouble | undefined {
+  const troubles = new Map([...bad, ...degraded].map((trouble) => [pairOf(trouble), trouble]));
   return ({ a, b }) => troubles.get(pairOf({ from: a, to: b }));
 }
 
@@ -257,6 +277,35 @@ function missedHost(view: NodeView, nodes: readonly NodeView[]): MissedHost {
   };
 }
 
+/**
+ * Whether the sidecar has run for a while since that time, so that it would have answered probes. After a start or a
+ * stall, its peers' records still tell of the silence for some seconds.
+ */
+function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
+  if (view?.state === undefined) return false;
+  const { issuedAtMs, stalledAtMs = 0, links = [] } = view.state.record;
+  const startedMs = Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
+  const hasSignedSince = issuedAtMs - sinceMs > HAS_RUN_MS / 2;
+  return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > HAS_RUN_MS;
+}
+
+/** Consul's gossip fails at a host whose network is bad or whose gossip port is blocked, although its agent runs. */
+function explain(host: MissedHost, findings: readonly Finding[], troubles: readonly Trouble[]): void {
+  const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
+  if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
+  // The peers' records may be from before the host died.
+  const isSilent = troubles.some((trouble) => trouble.kind === "no-answer" && endsOf(trouble).includes(host.node));
+  if (host.what === "agent-down" || (cause.kind === "consul-port" && !isSilent)) host.cause = cause;
+}
+
+/** An agent that is really down is no fault of the network. */
+function findingOfMissed({ node, what, sinceMs, witnesses, cause }: MissedHost): Finding[] {
+  if (cause !== undefined) return [cause];
+  if (what === "agent-down") return [];
+  const since = sinceMs === undefined ? {} : { sinceMs };
+  return [{ kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since }];
+}
+
 function knownUntilMs(view: NodeView | undefined, nowMs: number): number | undefined {
   return (view?.knownUntilMs ?? 0) > nowMs ? view?.knownUntilMs : undefined;
 }
@@ -290,7 +339,7 @@ function waitingLinks(
     const count = counts.get(name) ?? { settled: 0, new: 0 };
     return isSmall || count.settled <= count.new;
   };
-  const unsettled = links.filter((link) => !settled.has(link) && (isNew(link.a) || isNew(link.b)));
+  const unsettled = links.filter((link) => !settled.has(link) && (isSettled(link) || isNew(link.a) || isNew(link.b)));
   const unlinked = hosts.filter((name) => counts.get(name)?.settled === 0 && counts.get(name)?.new === 0);
   const bare = unlinked.length;
   // Each of them with all others, each pair once.
@@ -299,126 +348,4 @@ function waitingLinks(
   // One or two probes do not show their pace.
   const isKnown = toCome === 0 && readyInMs > 0 && readyInMs < 60_000;
   return { waiting: unsettled.length + toCome, unlinked, ...(isKnown ? { readyInMs } : {}) };
-}
-
-type Pair = Pick<Trouble, "from" | "to">;
-/** By host: the others that it has a link with. */
-type Neighbours = ReadonlyMap<string, ReadonlySet<string>>;
-
-function suspectsOf(bad: readonly Trouble[], links: readonly LinkView[]): Omit<SuspectHost, keyof HostRecord>[] {
-  if (bad.length === 0) return [];
-  return suspectNames(bad, neighbours(links.map(({ a, b }) => [a, b]))).flatMap((node) => {
-    const own = bad.filter(touches(node));
-    const [worst] = own;
-    // A link that is bad in another way can be so because of its other end, and for longer.
-    const times = own.flatMap(({ what, sinceMs }) => (what === worst?.what ? (sinceMs ?? []) : []));
-    return worst === undefined
-      ? []
-      : [{ node, worst, links: own.length, ...(times.length === 0 ? {} : { sinceMs: Math.min(...times) }) }];
-  });
-}
-
-function touches(node: string): (pair: Pair) => boolean {
-  return ({ from, to }) => from.name === node || to.name === node;
-}
-
-/** `all`: of every link that is known. */
-function suspectNames(bad: readonly Pair[], all: Neighbours): string[] {
-  const ill = neighbours(bad.map(({ from, to }) => [from, to]));
-  const suspects: string[] = [];
-  // Links with a suspect say nothing of their other ends.
-  const linksOf = (name: string): number =>
-    (all.get(name)?.size ?? 0) - suspects.filter((suspect) => all.get(name)?.has(suspect)).length;
-  let others = sizeOf(all);
-  for (;;) {
-    const [next] = [...ill]
-      .filter(([name, { size }]) => size >= 2 && size * 2 > linksOf(name))
-      .sort(([a, x], [b, y]) => y.size - x.size || (a < b ? -1 : 1));
-    if (next === undefined) break;
-    const [name, peers] = next;
-    others -= linksOf(name);
-    suspects.push(name);
-    ill.delete(name);
-    for (const peer of peers) ill.get(peer)?.delete(name);
-  }
-  return suspects.length * 2 > all.size || sizeOf(ill) * 2 > others ? [] : suspects;
-}
-
-function sizeOf(links: Neighbours): number {
-  return [...links.values()].reduce((sum, { size }) => sum + size, 0) / 2;
-}
-
-function neighbours(pairs: readonly (readonly [LinkNode, LinkNode])[]): Map<string, Set<string>> {
-  const found = new Map<string, Set<string>>();
-  for (const [a, b] of [...pairs, ...pairs.map(([a, b]) => [b, a] as const)])
-    found.set(a.name, (found.get(a.name) ?? new Set()).add(b.name));
-  return found;
-}
-
-type Ended = Trouble & Required<Pick<LinkFault, "sinceMs" | "untilMs">>;
-
-/** Also of links with hosts that are down now. */
-function pastFaults(links: readonly LinkView[], nowMs: number): PastFault[] {
-  const ended = links.flatMap(({ a, b, fromA, fromB }) =>
-    [fromA, fromB].flatMap((end, i) =>
-      (end?.half.faults ?? []).flatMap((fault): Ended[] =>
-        fault.untilMs === undefined || fault.untilMs < nowMs - DAY_MS
-          ? []
-          : [
-              {
-                lossRatio: 0,
-                ...fault,
-                untilMs: fault.untilMs,
-                ...(i === 0 ? { from: a, to: b } : { from: b, to: a }),
-              },
-            ],
-      ),
-    ),
-  );
-  if (ended.length === 0) return [];
-  const all = neighbours(links.map(({ a, b }) => [a, b]));
-  const found = inOneGo(ended).flatMap((faults) => {
-    let left = faults;
-    const ofHosts = suspectNames(faults, all).flatMap((node) => {
-      const own = left.filter(touches(node));
-      left = left.filter((fault) => !own.includes(fault));
-      return inOneGo(own).map((each) => ({ node, ...worstOf(each) }));
-    });
-    return [...ofHosts, ...[...groupBy(left, pairOf).values()].flatMap(inOneGo).map(worstOf)];
-  });
-  return found.sort((x, y) => y.untilMs - x.untilMs).slice(0, MOST_PAST);
-}
-
-/** Those that overlap or follow each other closely, together. */
-function inOneGo(faults: readonly Ended[]): Ended[][] {
-  const found: Ended[][] = [];
-  let endMs = Number.NEGATIVE_INFINITY;
-  for (const fault of [...faults].sort((x, y) => x.sinceMs - y.sinceMs)) {
-    if (fault.sinceMs > endMs + SAME_FAULT_MS) found.push([]);
-    found.at(-1)?.push(fault);
-    endMs = Math.max(endMs, fault.untilMs);
-  }
-  return found;
-}
-
-function worstOf(faults: readonly Ended[]): PastFault {
-  const [{ from, to, ...worst }] = [...faults].sort(compareTrouble) as [Ended];
-  return {
-    ...worst,
-    from: from.name,
-    to: to.name,
-    links: new Set(faults.map(pairOf)).size,
-    sinceMs: Math.min(...faults.map(({ sinceMs }) => sinceMs)),
-    untilMs: Math.max(...faults.map(({ untilMs }) => untilMs)),
-  };
-}
-
-function pairOf({ from, to }: Pair): string {
-  return [from.name, to.name].sort().join(" ");
-}
-
-function groupBy<T>(all: readonly T[], keyOf: (one: T) => string): Map<string, T[]> {
-  const groups = new Map<string, T[]>();
-  for (const one of all) groups.set(keyOf(one), [...(groups.get(keyOf(one)) ?? []), one]);
-  return groups;
 }

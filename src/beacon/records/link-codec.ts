@@ -20,7 +20,7 @@ import {
   together,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
-import { LINK_FAULTS } from "./record.js";
+import { FAULT_CODES, type FaultCode } from "./record.js";
 
 /** Serf works in 8 dimensions. */
 const MAX_DIMENSIONS = 16;
@@ -29,6 +29,8 @@ const MAX_NS = 1e13;
 export const MAX_FAULTS = 8;
 const count = int(MAX_U32);
 const us = rounded(MAX_US);
+/** The size of an IP packet. */
+export const packetBytes = int(65_535);
 
 const contact = {
   address: text,
@@ -56,8 +58,8 @@ const fault = {
   /** A kind that a later release adds is unknown here. */
   what: as(
     count,
-    (number) => LINK_FAULTS[number - 1],
-    (what) => LINK_FAULTS.indexOf(what) + 1,
+    (number) => FAULT_CODES[number - 1],
+    (what) => FAULT_CODES.indexOf(what) + 1,
   ),
   sinceMs: time,
   /** Absent while it lasts. */
@@ -67,10 +69,20 @@ const fault = {
   rttUs: optional(us),
   /** Of a slow link. */
   usualUs: optional(us),
+  /** The largest IP packet that passes, if large ones do not. */
+  packetBytes: optional(packetBytes),
+  /** The share of the flows that is affected, or of the replies that are late. */
+  shareRatio: optional(ratio("share_ppm")),
+  /** How often a flapping link was interrupted. */
+  interruptions: optional(count),
+  /** A TCP handshake succeeds while no probe gets a reply. */
+  tcpPasses: mark,
+  /** A delay lasted for a day, and ended by becoming the usual round trip. */
+  becameUsual: mark,
 };
 /** What was wrong with a link, as one of its ends saw it. Unix milliseconds by that end's clock. */
 export interface LinkFault extends Of<typeof fault> {
-  what: (typeof LINK_FAULTS)[number];
+  what: FaultCode;
 }
 const judgement = as(
   message({ isJudged: { ...mark, wire: "judged" }, faults: list(message(fault), MAX_FAULTS) }),
@@ -78,6 +90,17 @@ const judgement = as(
     isJudged ? faults.filter((each): each is LinkFault => each.what !== undefined) : undefined,
   (faults) => ({ isJudged: true as const, faults }),
 );
+
+const coverage = {
+  /** How many source ports were tried. */
+  paths: count,
+  /** The largest IP packet that was tried and passed. */
+  packetBytes: optional(packetBytes),
+  /** A TCP handshake with the peer's gossip port succeeded. */
+  tcp: mark,
+};
+/** What the last scan of a link found in order. */
+export interface ScanCoverage extends Of<typeof coverage> {}
 
 const half = {
   /** Lower-case hex of the peer's whole key, and its node name for people. */
@@ -105,6 +128,13 @@ const half = {
   incoming: optional(exchanges),
   /** What was wrong in the last day, the newest first. Absent: this end does not judge, as in earlier releases. */
   faults: { ...judgement, wire: "" },
+  /** This end suspects a fault and has not confirmed it yet, so the link is neither good nor bad. */
+  isUndecided: { ...mark, wire: "undecided" },
+  /** Since when this end knows the round trip. A link that is younger than a delay takes that delay as usual. */
+  watchedSinceMs: optional(time),
+  /** The peer's probes arrive at this end. */
+  isReceiving: { ...mark, wire: "receiving" },
+  scanned: optional(message(coverage)),
 };
 /** One host's measurements of a link, over a time window. statistics.ts explains each value. */
 export interface SignedLinkHalf extends Of<typeof half> {}

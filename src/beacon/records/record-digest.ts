@@ -13,7 +13,7 @@ import type { NodeState } from "./record.js";
 export interface RecordDigest {
   /** The node's key ID: the first 8 bytes of its public key. */
   keyId: string;
-  /** Another one if the node answers probes elsewhere, or with another key. */
+  /** Another one if the node answers probes elsewhere or with another key, or takes other scans. */
   contact: string;
   /** Another one if other host ports are used by its workloads. */
   ports: string;
@@ -30,14 +30,12 @@ export function digestPrefix(node: string): string {
 }
 
 export function digestKey({ record, beaconId }: Verified<NodeState>): string {
-  const { node, address, probe, workloads = [], draws = [] } = record;
+  const { node, address, probe, scanMtu, workloads = [], draws = [] } = record;
   const short = (value: unknown, length: number): string =>
     createHash("sha256").update(JSON.stringify(value)).digest("hex").slice(0, length);
   const ports = workloads.flatMap(({ id, endpoints = [] }) => (endpoints.length === 0 ? [] : [[id, endpoints]]));
-  return (
-    digestPrefix(node) +
-    [beaconId, short([address, probe?.address, probe?.port, probe?.publicKey], 16), short(ports, 8), ...draws].join(".")
-  );
+  const contact = [address, probe?.address, probe?.port, probe?.publicKey, ...(scanMtu === undefined ? [] : [scanMtu])];
+  return digestPrefix(node) + [beaconId, short(contact, 16), short(ports, 8), ...draws].join(".");
 }
 
 /**

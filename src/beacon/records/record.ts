@@ -5,7 +5,7 @@
 import type { Beacon, RecordHeader } from "./beacon-codec.js";
 
 export type { Beacon, RecordHeader };
-export type { Coordinate, LinkFault, ProbeContact, SignedLinkHalf } from "./link-codec.js";
+export type { Coordinate, LinkFault, ProbeContact, ScanCoverage, SignedLinkHalf } from "./link-codec.js";
 export type {
   BandwidthTest,
   NodeState,
@@ -49,8 +49,23 @@ export function freeBandwidthKbit(record: Partial<Beacon>): number | undefined {
   return kbit === undefined || used === undefined ? undefined : Math.max(0, kbit - used - promised);
 }
 
-/** The worst first. */
+/** The faults that release 0.2 knows, the worst first. It calls a link with one of them bad. */
 export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
+/** All faults that an end can sign, in the order of their numbers on the wire. diagnosis/kinds.ts says what they mean. */
+export const FAULT_CODES = [
+  ...LINK_FAULTS,
+  "flapping",
+  "late-tail",
+  "large-packets",
+  "dead-paths",
+  "lossy-paths",
+  "new-flows",
+  "tcp",
+  "host-stalled",
+  "slight-loss",
+  "slight-delay",
+] as const;
+export type FaultCode = (typeof FAULT_CODES)[number];
 
 /** In one state. */
 export const MAX_WORK_OUTCOMES = 512;

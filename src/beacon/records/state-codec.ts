@@ -24,7 +24,7 @@ import {
   word,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
-import { coordinate, linkHalf, probe } from "./link-codec.js";
+import { coordinate, linkHalf, packetBytes, probe } from "./link-codec.js";
 import { HASH_BYTES } from "../merkle.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./record.js";
@@ -155,6 +155,14 @@ const fields = {
   prices: optional(prices),
   /** Of the sidecar that signs, such as 0.2.0. Absent: an earlier release. */
   version: optional(matching(/^[\w.+-]{1,64}$/)),
+  /** The node replies to scans, with IP packets of up to so many bytes. If this is absent, it must not be scanned. */
+  scanMtu: optional(packetBytes),
+  /** From the node's metadata in Consul. */
+  rack: filled(text),
+  /** When the sidecar last found that it had stood still or got too little processor time. */
+  stalledAtMs: optional(time),
+  /** Probes arrive from this address, which no node of the cluster has. */
+  unknownSender: filled(text),
 };
 export interface NodeState extends Of<typeof fields> {}
 

@@ -44,7 +44,7 @@ export async function readingOf<T>(call: Promise<T>): Promise<Reading<T>> {
 export interface Readings
   extends
     Omit<Beacon, keyof RecordHeader | "declaredReputation">,
-    Pick<NodeState, "nomadNodeId" | "workloads" | "zone" | "coordinate"> {
+    Pick<NodeState, "nomadNodeId" | "workloads" | "zone" | "rack" | "coordinate"> {
   /** The Serf part of the queue depth. Only for its metric, not signed. */
   serfQueueDepth?: number;
 }

@@ -107,6 +107,7 @@ export class ThisNode implements NodeReader {
       serfQueueDepth: queue.value?.serf,
       nomadNodeId: local.node.value?.id,
       zone: zone && recordable(zone),
+      rack: self?.rack && recordable(self.rack),
       workloads: workloads.value,
       priceMicroUsdPerGb: microUsd.value,
       isDefaultPrice: (microUsd.value !== undefined && price.isDefault) || undefined,

@@ -68,6 +68,8 @@ const GREETING_MS = 15_000;
 const RECORD_MS = 5_000;
 /** Strangers' addresses are looked up this often at most. */
 const CALLERS_MS = 10_000;
+/** A stranger is forgotten after this time without a probe. */
+const STRANGER_MS = 60_000;
 
 export interface AskedProbesDeps {
   consul: Pick<ConsulApi, "members">;
@@ -81,6 +83,8 @@ export interface AskedProbesDeps {
 
 export class AskedProbes {
   #isBusy = false;
+  /** An address that no node has, from which probes came at two looks in a row, and when they came last. */
+  #stranger: { address: string; atMs: number; isSteady: boolean } | undefined;
   #lookedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: AskedProbesDeps) {}
@@ -135,6 +139,21 @@ export class AskedProbes {
     const members = await this.#members().catch(() => undefined);
     for (const { name, address } of members ?? [])
       if (addresses.includes(canonicalAddress(address) ?? "")) peers.invite(name);
+    const isMember = (caller: string): boolean =>
+      members?.some(({ address }) => canonicalAddress(address) === caller) ?? true;
+    const strangers = addresses.filter((caller) => !isMember(caller));
+    const before = this.#stranger;
+    const isSteady =
+      before !== undefined && strangers.includes(before.address) && clock.monoMs() - before.atMs < STRANGER_MS;
+    const address = isSteady ? before.address : strangers[0];
+    if (address !== undefined && (isSteady || this.unknownSender === undefined))
+      this.#stranger = { address, atMs: clock.monoMs(), isSteady };
+  }
+
+  /** For the signed state: probes keep coming from this address, which no node has. A gateway may rewrite them. */
+  get unknownSender(): string | undefined {
+    const { address, atMs = -Infinity, isSteady = false } = this.#stranger ?? {};
+    return isSteady && this.deps.clock.monoMs() - atMs < STRANGER_MS ? address : undefined;
   }
 
   async #find(

@@ -2,6 +2,7 @@
 import { ownDraws } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import type { Shared } from "../inputs.js";
@@ -17,6 +18,7 @@ import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
 import { DEFAULT_PROBE_SETTINGS } from "./probe-settings.js";
 import { Prober } from "./prober.js";
 import { Probing } from "./probing.js";
+import { hostMtu } from "./scan/host-mtu.js";
 
 export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"> {
   /** For `hypercore probe`. */
@@ -24,7 +26,9 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
   /** For tests of bandwidth, which are between the same nodes, at the same addresses and with the same keys. */
   pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause"> };
   /** For the signed state. The first call starts the reflector, so that the first state names it. */
-  ownLinks: () => Promise<Pick<OwnLinks, "probe" | "links" | "observations" | "draws">>;
+  ownLinks: () => Promise<
+    Pick<OwnLinks, "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender">
+  >;
   /** A day of links: what is usual. */
   history: LinkHistory;
   /** Records of the trusted nodes that this one has to do with. */
@@ -35,6 +39,9 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
 }
 
 const GREETING_PROBES = 20;
+/** With a long interval, the windows grow, so that they hold enough probes for a value and for a verdict. */
+const MIN_WINDOW_PROBES = 4;
+const MIN_LINK_WINDOW_PROBES = 30;
 
 /** Throws StateError. */
 export function createProbe({
@@ -49,7 +56,7 @@ export function createProbe({
 }): Probe {
   const { logger, clock } = base;
   const { health } = agents.sources;
-  const { stateDir, probeIntervalMs: intervalMs, probeWindowMs: windowMs } = settings;
+  const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
   const telemetry = new ProbeTelemetry({ ...base, sharesKey: inputs.probeKey !== undefined });
   const keys = loadOrCreateProbeKeys(stateDir);
@@ -58,15 +65,18 @@ export function createProbe({
     {
       ...DEFAULT_PROBE_SETTINGS,
       intervalMs,
-      windowMs,
+      windowMs: Math.max(settings.probeWindowMs, MIN_WINDOW_PROBES * intervalMs),
+      linkWindowMs: Math.max(DEFAULT_PROBE_SETTINGS.linkWindowMs, MIN_LINK_WINDOW_PROBES * intervalMs),
+      ...(sourcePorts && { sourcePorts }),
       greetingProbes: GREETING_PROBES,
       reflector: reflectorSettings(settings),
     },
     {
       onSamples: (samples) => telemetry.sampled(samples),
-      onReport: ({ reflector, callers }) => {
+      onReport: ({ reflector, callers, scans }) => {
         if (port.isPublished) links.judge(); // the report's samples, before the next state is signed
         telemetry.reported(links.headline(), links.linked(), reflector);
+        telemetry.scanned(scans);
         void asked.called(callers);
       },
       onCrash: (error, respawnMs) => telemetry.crashed(error, respawnMs),
@@ -88,6 +98,7 @@ export function createProbe({
     peerRecords,
     bind: settings.probeBind ?? undefined,
     advertiseAddr: settings.advertiseAddr,
+    readMtu: settings.probeScans ? hostMtu : undefined,
     peers: settings.probePeers,
     usualUs: (peer) => history.usualUs(self.place?.node ?? "", peer),
     kept: { observations: readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
@@ -110,6 +121,11 @@ export function createProbe({
       const [halves, observations] = [links.halves(), links.observations()];
       return {
         ...(port.contact && { probe: port.contact, draws: ownDraws(secret, clock.nowMs()) }),
+        ...withoutUnknown({
+          scanMtu: port.contact && port.scanMtu,
+          stalledAtMs: links.stalledAtMs(),
+          unknownSender: asked.unknownSender,
+        }),
         ...(halves.length > 0 && { links: halves }),
         ...(observations.length > 0 && { observations }),
       };

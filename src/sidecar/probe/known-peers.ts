@@ -31,11 +31,13 @@ export interface ProbePeer {
   draws?: readonly string[];
   /** Of its sidecar. The first release signs none. */
   version?: string;
+  /** Its MTU. Absent if it takes no scans. */
+  scanMtu?: number;
 }
 
 export interface KnownPeersDeps {
   prober: Pick<Prober, "report" | "reach">;
-  peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "list" | "read" | "retry" | "records">;
+  peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "list" | "read" | "retry" | "records" | "servers">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: Pick<Self, "place" | "newest" | "published">;
   /** The keys of this node and of the named one, which has this probing key. */
@@ -114,6 +116,12 @@ export class KnownPeers {
   ): boolean {
     const size = this.deps.peerRecords.nodes?.size ?? 0;
     return [undefined, ...draws].some((draw) => isDrawn(observer, name, draw, size));
+  }
+
+  /** Consul's servers always probe each other, because a fault between them takes the whole cluster down. */
+  isFellowServer(node: string): boolean {
+    const servers = this.deps.peerRecords.servers.map(({ name }) => name);
+    return servers.includes(node) && servers.includes(this.deps.self.place?.node ?? "");
   }
 
   /** Reads the node's record too, for ten minutes. */
@@ -204,7 +212,7 @@ export class KnownPeers {
 
   #peerOf(
     key: string,
-    { node, probe, coordinate, draws, version }: NodeState,
+    { node, probe, coordinate, draws, version, scanMtu }: NodeState,
     before?: ProbePeer,
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
@@ -217,6 +225,7 @@ export class KnownPeers {
       estimateUs: own && coordinate && signedDistanceUs(own, coordinate),
       draws,
       version,
+      scanMtu,
     });
   }
 
@@ -227,10 +236,19 @@ export class KnownPeers {
     const others = [...(peerRecords.nodes ?? [])].filter(([name]) => name !== own);
     const drawn = others.length <= OBSERVERS ? undefined : relatives(this.draw);
     const me = { name: own, draws: self.published?.draws };
+    const servers = peerRecords.servers.map(({ name }) => name);
+    const receiving = this.deps.prober.report?.receiving ?? [];
+    // A link can outlast its draw, at either end.
+    const linked = [...this.linked, ...receiving].flatMap((key) => this.get(key)?.name ?? []);
+    const kept = new Set([...(servers.includes(own) ? servers : []), ...linked.filter((name) => !this.isGuest(name))]);
     return others
       .filter(
         ([name, { draws }]) =>
-          drawn === undefined || drawn.has(name) || this.observes({ name, draws }) || this.observes(me, name),
+          drawn === undefined ||
+          drawn.has(name) ||
+          kept.has(name) ||
+          this.observes({ name, draws }) ||
+          this.observes(me, name),
       )
       .map(([name]) => name);
   }

@@ -9,7 +9,13 @@ import {
   type WindowBounds,
 } from "../../beacon/quality/statistics.js";
 import { ProbeEngine } from "./probe-engine.js";
-import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint, type ProbeSettings, type ProbeTarget } from "./probe-settings.js";
+import {
+  DEFAULT_PROBE_SETTINGS,
+  type PortRange,
+  type ProbeEndpoint,
+  type ProbeSettings,
+  type ProbeTarget,
+} from "./probe-settings.js";
 import type { SenderCounters } from "./stamp/session-sender.js";
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
@@ -30,6 +36,7 @@ export interface PingOptions extends ProbeEndpoint {
   packetBytes: number;
   /** What to send from, if the reflector knows this host by its address. */
   source?: ProbeSettings["source"];
+  sourcePorts?: PortRange;
   /** As in ProbeSettings, for a reflector that may have to find out first who probes it. */
   greetingProbes?: number;
 }
@@ -85,6 +92,7 @@ export async function ping(
   try {
     const target = { id: "", address, port, reflector: "detect" as const, ...(key && { key }) };
     await engine.start({ targets: [target], senders: [] });
+    if (engine.openError !== undefined) throw engine.openError;
     onStart(engine);
     if (!signal.aborted) await finished;
   } finally {

@@ -1,13 +1,18 @@
 /**
- * Sender, reflector, their sockets and the windows, put together for one thread. The worker runs it
+ * Sender, reflector, scanner, their sockets and the windows, put together for one thread. The worker runs it
  * off the main thread; `hypercore probe` and tests may run it where they are. Samples are handed on
  * as they come, reports every `reportMs` and on demand.
  */
 import { isSilent } from "../../beacon/quality/headline.js";
 import type { LinkSummary } from "../../beacon/quality/statistics.js";
 import { ProbeWindow } from "../../beacon/quality/window.js";
-import { untilBeat } from "../../runtime/clock.js";
-import { type AddressFamily, ANY_ADDRESS, familyOf, UdpSocket } from "./stamp/udp-socket.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { childOf } from "../../runtime/child-signal.js";
+import { systemClock, untilBeat } from "../../runtime/clock.js";
+import { Scanner } from "./scan/scanner.js";
+import { StampNetwork } from "./scan/stamp-network.js";
+import { openSourceSocket } from "./stamp/source-socket.js";
+import { type AddressFamily, familyOf, UdpSocket } from "./stamp/udp-socket.js";
 import { systemTimers, SystemProbeClock } from "./stamp/probe-clock.js";
 import type { ProbeEndpoint, ProbeSettings, ProbeTarget } from "./probe-settings.js";
 import type { ProbePeers, ProbeReport, TargetSample } from "./prober-messages.js";
@@ -26,9 +31,17 @@ export interface ProbeEngineEvents {
 }
 
 export class ProbeEngine {
+  /** Why the socket of an address family could not be opened, when the targets were set last. */
+  openError: Error | undefined;
   private readonly clock = new SystemProbeClock();
   private readonly sender: SessionSender;
   private readonly reflector: Reflector;
+  private readonly scanNetwork: StampNetwork;
+  private readonly scanner: Scanner;
+  private readonly stopping = childOf(undefined);
+  private scanError: string | undefined;
+  /** The IDs of the targets whose address family has no socket. */
+  private skipped: string[] = [];
   private readonly windows = new Map<
     string,
     { target: ProbeTarget; window: ProbeWindow; link: ProbeWindow; ofLink?: LinkSummary }
@@ -44,7 +57,22 @@ export class ProbeEngine {
     private readonly settings: ProbeSettings,
     private readonly events: ProbeEngineEvents,
   ) {
-    this.reflector = new Reflector(settings.reflector, this.clock);
+    const { signal } = this.stopping;
+    const clock = systemClock;
+    const steadySocket = (family: AddressFamily) => this.sources.get(family);
+    this.scanNetwork = new StampNetwork({ settings, clock, steadySocket, signal });
+    this.scanner = new Scanner({
+      network: this.scanNetwork,
+      clock,
+      signal,
+      random: Math.random,
+      intervalMs: settings.intervalMs,
+      onResult: (error) => (this.scanError = error?.message),
+    });
+    // The reply leaves first, and then the scan back begins.
+    this.reflector = new Reflector(settings.reflector, this.clock, (id, rounds) =>
+      queueMicrotask(() => this.scanner.asked(id, rounds)),
+    );
     this.sender = new SessionSender(settings, {
       clock: this.clock,
       timers: systemTimers,
@@ -54,6 +82,7 @@ export class ProbeEngine {
         const windows = this.windows.get(target.id);
         windows?.window.add(sample);
         windows?.link.add(sample);
+        this.scanner.sampled(target.id, sample);
         this.events.onSample({ id: target.id, sample });
       },
     });
@@ -73,25 +102,37 @@ export class ProbeEngine {
     this.running = false;
     this.cancelReport?.();
     this.sender.stop();
+    this.scanner.setTargets([]);
+    this.stopping.abort();
     const sockets = [...this.listeners.splice(0), ...this.sources.values()];
     this.sources.clear();
     await Promise.all(sockets.map((socket) => socket.close()));
   }
 
-  async setPeers({ targets, senders }: ProbePeers): Promise<void> {
+  /** A target whose address family this host does not have is left out, and named in the reports. */
+  async setPeers({ targets, senders, scans = [] }: ProbePeers): Promise<void> {
     this.reflector.setSenders(senders);
     await this.openSources(targets);
-    this.keepWindows(targets);
-    this.sender.setTargets(targets);
+    const isSkipped = ({ address }: ProbeEndpoint): boolean => {
+      const family = familyOf(address);
+      return family !== undefined && !this.sources.has(family);
+    };
+    const usable = targets.filter((target) => !isSkipped(target));
+    this.skipped = targets.filter(isSkipped).map(({ id }) => id);
+    this.keepWindows(usable);
+    this.sender.setTargets(usable);
+    this.scanner.setTargets(scans.filter((target) => !isSkipped(target)));
   }
 
   pause(forMs: number): void {
     this.sender.pause(forMs);
+    this.scanNetwork.pause(forMs);
   }
 
   report(): ProbeReport {
     const atMs = Date.now();
     const sessions = new Map(this.sender.sessions().map((session) => [session.target.id, session]));
+    const scans = this.scanner.results();
     const outgoing = [...this.windows].map(([id, windows]) => {
       const exchanges = sessions.get(id)?.exchanges.record();
       if (
@@ -103,7 +144,7 @@ export class ProbeEngine {
         id,
         summary: windows.window.summary(atMs),
         link: windows.ofLink,
-        ...(exchanges && { exchanges }),
+        ...withoutUnknown({ exchanges, scan: scans.get(id) }),
       };
     });
     const { sender, reflector } = this;
@@ -116,6 +157,9 @@ export class ProbeEngine {
       sender: sender.counters,
       reflector: reflector.counters,
       callers,
+      receiving: reflector.receiving(),
+      scans: withoutUnknown({ error: this.scanError, ...this.scanNetwork.sent }),
+      ...(this.openError && { skipped: { ids: this.skipped, error: this.openError.message } }),
     };
   }
 
@@ -136,14 +180,17 @@ export class ProbeEngine {
 
   /** One sending socket for each family that has a target. */
   private async openSources(targets: readonly ProbeTarget[]): Promise<void> {
+    this.openError = undefined;
     for (const family of new Set(targets.map((target) => familyOf(target.address)))) {
       if (family === undefined || this.sources.has(family)) continue;
-      const socket = await UdpSocket.open({
-        address: this.settings.source[family] ?? ANY_ADDRESS[family],
-        port: 0,
-        onMessage: (bytes, from, receivedNs) => this.sender.receive(bytes, from, receivedNs),
-      });
-      this.sources.set(family, socket);
+      try {
+        const socket = await openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
+          if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
+        });
+        this.sources.set(family, socket);
+      } catch (error) {
+        this.openError = error as Error;
+      }
     }
   }
 
@@ -185,6 +232,7 @@ export class ProbeEngine {
       const report = this.report();
       this.events.onReport(report);
       this.noticeOutage(report);
+      this.scanner.tick();
       if (this.running) this.scheduleReport(startedMs);
     });
   }

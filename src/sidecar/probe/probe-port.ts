@@ -17,6 +17,8 @@ export interface ProbePortDeps {
   /** Where to bind the reflector. Default: the address that the Consul agent has in its cluster. */
   bind: HostPort | undefined;
   advertiseAddr: string | undefined;
+  /** Reads the MTU at the first of these addresses that the host has. Absent if scans are off. */
+  readMtu?: ((addresses: readonly string[]) => number) | undefined;
   portHealth: Pick<HealthLog, "ended">;
 }
 
@@ -28,6 +30,8 @@ const SET_ADDRESS = "Set --advertise-addr to its address on the network.";
 export class ProbePort {
   /** Where the reflector listens; undefined while it does not. */
   listening: HostPort | undefined;
+  /** The MTU there, which the node signs to say that it takes scans. Undefined if it takes none. */
+  scanMtu: number | undefined;
   /** Where others reach the reflector. */
   #address: string | undefined;
   /** The agent's address when it was bound. */
@@ -70,6 +74,7 @@ export class ProbePort {
     const isSame = !this.#isClockSet() && this.#boundTo === member;
     if (member === undefined || (isSame && clock.monoMs() < this.#lookAgainMs)) return;
     this.#lookAgainMs = clock.monoMs() + COMPARE_MS;
+    this.scanMtu = this.deps.readMtu?.([...(bind ? [bind.host] : []), member]);
     const bound = this.listening?.host;
     if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound))) return;
     const isAgain = this.#boundTo !== undefined;

@@ -38,11 +38,19 @@ export interface ReflectorSettings {
   openAnswersPerSecond: number;
 }
 
+/** Both ends are included. */
+export interface PortRange {
+  first: number;
+  last: number;
+}
+
 export interface ProbeSettings {
   /** Where the reflector listens; empty: no reflector. */
   listen: ProbeEndpoint[];
   /** What the sender binds to, by family; the kernel chooses where absent. */
   source: { ipv4?: string; ipv6?: string };
+  /** The ports that probes are sent from. If this is absent, the kernel chooses. */
+  sourcePorts?: PortRange;
   /** Between two probes to one peer. */
   intervalMs: number;
   /** After it a probe is lost. A peer gets its next probe when the last one is answered or lost. */

@@ -1,6 +1,8 @@
 /** What passes between the prober's handle and its worker. Everything can be structured-cloned. */
 import type { LinkSummary, ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ExchangeRecord } from "../../beacon/quality/exchange.js";
+import type { ScanResult } from "../../beacon/diagnosis/fault-log.js";
+import type { ScanTarget } from "./scan/scan-network.js";
 import type { KnownSender, ProbeEndpoint, ProbeSettings, ProbeTarget } from "./probe-settings.js";
 import type { PingOptions, PingResult } from "./ping.js";
 import type { IncomingSession, ReflectorCounters } from "./stamp/reflector.js";
@@ -9,6 +11,8 @@ import type { SenderCounters } from "./stamp/session-sender.js";
 export interface ProbePeers {
   targets: ProbeTarget[];
   senders: KnownSender[];
+  /** Those of the targets whose links are scanned. */
+  scans?: ScanTarget[];
 }
 
 /** Starts a worker; the first thing it is given. */
@@ -32,6 +36,8 @@ export interface OutgoingLink {
   summary: LinkSummary;
   link: LinkSummary;
   exchanges?: ExchangeRecord;
+  /** Absent if the link is not scanned. */
+  scan?: ScanResult;
 }
 
 export interface ProbeReport {
@@ -43,6 +49,12 @@ export interface ProbeReport {
   reflector: ReflectorCounters;
   /** A few addresses from which unknown senders probed since the report before. */
   callers: string[];
+  /** The IDs of the peers whose probes arrive. */
+  receiving?: string[];
+  /** The IDs of the targets that cannot be probed, because no socket of their address family can be opened, and why. */
+  skipped?: { ids: string[]; error: string };
+  /** What scans have sent since the start, and why the last one could not run. */
+  scans?: { probes: number; bytes: number; error?: string };
 }
 
 export interface TargetSample {

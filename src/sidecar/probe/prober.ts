@@ -9,6 +9,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
 import { Backoff } from "../../runtime/backoff.js";
 import { ReachHistory } from "./links/reach-history.js";
 import type { PingOptions, PingResult } from "./ping.js";
@@ -110,10 +111,11 @@ export class Prober {
     if (isAway || this.#pinging !== undefined)
       throw new ProberError("BUSY", "the prober cannot probe another host now");
     const end = (): void => this.#post({ type: "end-ping" });
+    const { source, sourcePorts } = this.settings;
     try {
       return await new Promise<PingResult>((done, failed) => {
         this.#pinging = { onSample, done, failed };
-        this.#post({ type: "ping", options: { source: this.settings.source, ...options } });
+        this.#post({ type: "ping", options: withoutUnknown({ source, sourcePorts, ...options }) });
         signal.addEventListener("abort", end, { once: true });
         if (signal.aborted) end();
       });

@@ -9,6 +9,7 @@
  *      └───────────── address changed, or clock was set ─────────────────┘   └──────────── about 1 s ───────────┘
  */
 import type { Logger } from "pino";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { every } from "../../runtime/loops.js";
@@ -20,6 +21,7 @@ import { SignedLinks, type SignedLinksDeps } from "./links/signed-links.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import { ProbePort, type ProbePortDeps } from "./probe-port.js";
 import type { Prober } from "./prober.js";
+import type { ScanTarget } from "./scan/scan-network.js";
 
 export type ProbingDeps = ProbePortDeps &
   KnownPeersDeps &
@@ -27,7 +29,7 @@ export type ProbingDeps = ProbePortDeps &
     prober: Pick<Prober, "setPeers">;
     clock: Clock;
     self: Parameters<typeof hasCopy>[0];
-    peerRecords: Pick<PeerRecords, "addressOf">;
+    peerRecords: Pick<PeerRecords, "addressOf" | "gossipEndpointOf">;
     /** Of the peers' records. */
     recordsHealth: Pick<HealthLog, "ended">;
     logger: Pick<Logger, "debug">;
@@ -97,7 +99,13 @@ export class Probing {
       known.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
     );
     const chosen = choosePeers(peers.draw, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
-    const linked = members.filter(({ name }) => chosen.includes(name));
+    // A new link with a slow host would take its delay as usual, so the link that knows better stays.
+    const delayed = members
+      .filter(({ key, name }) => before.has(key) && links.isDelayed(name))
+      .slice(0, this.deps.peers);
+    const linked = members.filter(
+      (peer) => chosen.includes(peer.name) || delayed.includes(peer) || peers.isFellowServer(peer.name),
+    );
     peers.linked = keysOf(linked);
     const free = members.filter((peer) => !linked.includes(peer) && peers.observes(peer)).map(({ name }) => name);
     const inTurn = links.observed.choose(self.place?.node ?? "", turn, free);
@@ -108,8 +116,25 @@ export class Probing {
           : [],
       ),
       senders: known.map(({ key: id, contact: { address }, keys }) => ({ id, address, key: keys.incoming })),
+      scans: linked.flatMap((peer) => this.#scanTargetOf(peer) ?? []),
     });
     if ([...before].sort().join() !== [...peers.linked].sort().join())
       logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");
+  }
+
+  /** Both ends must take scans. A reflector of an earlier release would drop most of their probes. */
+  #scanTargetOf({ key: id, name, contact, keys, scanMtu }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
+    const { peerRecords } = this.deps;
+    const { scanMtu: ownMtu } = this.port;
+    if (scanMtu === undefined || ownMtu === undefined) return undefined;
+    return withoutUnknown({
+      id,
+      address: contact.address,
+      port: contact.port,
+      key: keys.outgoing,
+      mtu: Math.min(scanMtu, ownMtu),
+      gossip: peerRecords.gossipEndpointOf(name),
+      isFailed: !peerRecords.isAlive(name),
+    });
   }
 }

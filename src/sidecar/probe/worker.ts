@@ -23,7 +23,7 @@ const flush = (): void => {
 // A probe that waits for the processor looks like a slow network.
 raiseThreadPriority();
 
-const { settings, targets, senders } = workerData as WorkerStart;
+const { settings, ...peers } = workerData as WorkerStart;
 const engine = new ProbeEngine(settings, {
   onSample: (of) => {
     batch.push(of);
@@ -80,7 +80,7 @@ async function fail(error: unknown): Promise<void> {
 
 // One message after the other, the first after the start: each may open or close sockets.
 let turn = engine
-  .start({ targets, senders })
+  .start(peers)
   .then((listening) => post({ type: "ready", listening }))
   .catch(fail);
 port.on("message", (message: ToWorker) => {

@@ -18,7 +18,18 @@ import type { Self, SignedRecords } from "../self.js";
  */
 export type OwnLinks = Pick<
   NodeState,
-  "probe" | "links" | "observations" | "draws" | "policy" | "workOutcomes" | "bandwidthTests" | "prices" | "version"
+  | "probe"
+  | "links"
+  | "observations"
+  | "draws"
+  | "policy"
+  | "workOutcomes"
+  | "bandwidthTests"
+  | "prices"
+  | "version"
+  | "scanMtu"
+  | "stalledAtMs"
+  | "unknownSender"
 >;
 
 export class RecordSigner {
@@ -32,7 +43,7 @@ export class RecordSigner {
 
   /** Throws RecordSizeError or RecordError: a record of ours that does not fit, named. */
   sign(who: CatalogNode, readings: Readings, validityMs: number, links: OwnLinks = {}): SignedRecords {
-    const { workloads, coordinate, nomadNodeId, zone, serfQueueDepth: _, ...headline } = readings;
+    const { workloads, coordinate, nomadNodeId, zone, rack, serfQueueDepth: _, ...headline } = readings;
     const header: RecordHeader = {
       node: who.node,
       datacenter: who.datacenter,
@@ -41,7 +52,16 @@ export class RecordSigner {
       validityMs,
     };
     const { nodeId, address } = who;
-    const state: NodeState = withoutUnknown({ nodeId, address, coordinate, zone, nomadNodeId, ...header, ...links });
+    const state: NodeState = withoutUnknown({
+      nodeId,
+      address,
+      coordinate,
+      zone,
+      rack,
+      nomadNodeId,
+      ...header,
+      ...links,
+    });
     const proved = workloads?.map((workload) => {
       const proof = this.proofOf(workload.id);
       return proof === undefined ? workload : { ...workload, proof };

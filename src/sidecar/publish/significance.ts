@@ -85,8 +85,12 @@ const STATE_FACTS: readonly (keyof NodeState)[] = [
   "nomadNodeId",
   "validityMs",
   "zone",
+  "rack",
   "prices",
   "probe",
+  "scanMtu",
+  "stalledAtMs",
+  "unknownSender",
 ];
 
 function differ<R>(before: R, now: R, facts: readonly (keyof R)[]): boolean {
@@ -121,8 +125,12 @@ function workloadsIn({ workloads }: NodeState): string {
 
 /** A link that is gone has not turned: its other end died, or others were drawn. */
 function hasTurnedLink({ links = [] }: NodeState, now: NodeState): boolean {
-  const troublesOf = ({ faults = [] }: SignedLinkHalf): string =>
-    faults.flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : [])).join();
+  const troublesOf = ({ faults = [], isUndecided }: SignedLinkHalf): string =>
+    faults
+      .filter(({ untilMs }) => untilMs === undefined)
+      .map(({ what, tcpPasses, packetBytes }) => [what, tcpPasses, packetBytes].join())
+      .concat(isUndecided ? ["undecided"] : [])
+      .join();
   const before = new Map(links.map((half) => [half.peerKey, troublesOf(half)]));
   return (now.links ?? []).some((half) => troublesOf(half) !== (before.get(half.peerKey) ?? ""));
 }
@@ -138,8 +146,14 @@ function hasNewLink(before: NodeState, now: NodeState): boolean {
 
 /** Each link, and what is measured of it. It begins anew if one end has another address, or was restarted. */
 function linksBegun({ links = [] }: NodeState): string[] {
-  return links.flatMap(({ peerKey, rtt, outgoing, incoming }) =>
-    ["", rtt && "rtt", outgoing && `to ${outgoing.session}`, incoming && `from ${incoming.session}`]
+  return links.flatMap(({ peerKey, rtt, scanned, outgoing, incoming }) =>
+    [
+      "",
+      rtt && "rtt",
+      scanned && "scanned",
+      outgoing && `to ${outgoing.session}`,
+      incoming && `from ${incoming.session}`,
+    ]
       .filter((what) => what !== undefined)
       .map((what) => `${peerKey} ${what}`),
   );

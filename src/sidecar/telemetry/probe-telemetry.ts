@@ -3,7 +3,7 @@ import type { Logger } from "pino";
 import type { Headline } from "../../beacon/quality/headline.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { SignedLinks } from "../probe/links/signed-links.js";
-import type { TargetSample } from "../probe/prober-messages.js";
+import type { ProbeReport, TargetSample } from "../probe/prober-messages.js";
 
 /** What the reflector counted since it started; probe/stamp/reflector.ts. */
 interface ReflectorTotals {
@@ -16,6 +16,8 @@ const STEADY_REPORTS = 12;
 
 export class ProbeTelemetry {
   #totals: ReflectorTotals = { answered: 0, dropped: {} };
+  #scanBytes = 0;
+  #scanError: string | undefined;
   #found = "";
   #logged = "";
   #sameReports = 0;
@@ -73,6 +75,15 @@ export class ProbeTelemetry {
     }
   }
 
+  scanned({ bytes = 0, error }: Partial<ProbeReport["scans"]> = {}): void {
+    const { metrics, logger } = this.deps;
+    metrics.scanBytes.inc(Math.max(0, bytes - this.#scanBytes));
+    this.#scanBytes = bytes;
+    if (error !== undefined && this.#scanError === undefined)
+      logger.warn({ error }, "links are not scanned: no source ports could be opened. See --probe-source-ports");
+    this.#scanError = error;
+  }
+
   /** Logs how many peers are measured, once for each change that lasts. */
   #note(peers: number, answering: number): void {
     const { logger } = this.deps;
@@ -94,6 +105,7 @@ export class ProbeTelemetry {
   crashed(error: Error, respawnMs: number): void {
     this.deps.metrics.proberRestarts.inc();
     this.#totals = { answered: 0, dropped: {} };
+    this.#scanBytes = 0;
     this.deps.logger.error({ err: error, respawnMs }, "the prober stopped unexpectedly: starting it again");
   }
 

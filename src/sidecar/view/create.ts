@@ -1,8 +1,7 @@
 /** The cluster as this sidecar answers it, and what this node signs on request. */
 import { judged } from "../../beacon/quality/judged.js";
-import { verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import type { Troubles } from "../../runtime/metrics.js";
 import type { Loops } from "../../runtime/loops.js";
 import { writeHistory } from "../disk/history-file.js";
 import type { Shared } from "../inputs.js";
@@ -81,9 +80,15 @@ export function createView({ settings, base, agents, self, watch, probe, network
     keep: (all) => writeHistory(stateDir, all),
     onKept: sources.health("link history on disk").ended,
   };
-  let counted: { untilMs: number; counts: Awaited<ReturnType<Troubles["cluster"]>> } = {
-    untilMs: Number.NEGATIVE_INFINITY,
-    counts: undefined,
+  let scraped: { untilMs: number; verdict: Verdict } | undefined;
+  /** Undefined while this sidecar does not read the whole cluster. */
+  const verdictForMetrics = async (): Promise<Verdict | undefined> => {
+    if (scraped !== undefined && clock.monoMs() < scraped.untilMs) return scraped.verdict;
+    const nodes = await view.peek();
+    if (nodes === undefined) return undefined;
+    const verdict = verdictOf({ nodes, silent: view.silent(), nowMs: clock.nowMs() });
+    scraped = { untilMs: clock.monoMs() + nodes.length * COUNTED_PER_NODE_MS, verdict };
+    return verdict;
   };
   metrics.showTroubles({
     links: () =>
@@ -95,14 +100,15 @@ export function createView({ settings, base, agents, self, watch, probe, network
             : [{ peer, found: faults.filter(({ untilMs }) => untilMs === undefined).map(({ what }) => what) }],
         ),
     cluster: async () => {
-      if (clock.monoMs() < counted.untilMs) return counted.counts;
-      const nodes = await view.peek();
-      if (nodes === undefined) return undefined;
-      const { missed, suspects, bad } = verdictOf({ nodes, silent: view.silent(), nowMs: clock.nowMs() });
-      const counts = { "hosts-down": missed.length, "hosts-bad": suspects.length, "links-bad": bad.length };
-      counted = { untilMs: clock.monoMs() + nodes.length * COUNTED_PER_NODE_MS, counts };
-      return counts;
+      const verdict = await verdictForMetrics();
+      if (verdict === undefined) return undefined;
+      return {
+        "hosts-down": verdict.missed.length,
+        "hosts-bad": verdict.suspects.length,
+        "links-bad": verdict.bad.length,
+      };
     },
+    findings: async () => (await verdictForMetrics())?.findings ?? [],
   });
   return {
     view,

@@ -82,6 +82,12 @@ export class PeerRecords {
     return this.#members?.get(node)?.address;
   }
 
+  /** Where the node's agent gossips. Undefined if it is not known. */
+  gossipEndpointOf(node: string): { address: string; port: number } | undefined {
+    const { address, port } = this.#members?.get(node) ?? {};
+    return address === undefined || port === undefined ? undefined : { address, port };
+  }
+
   /** Rejects with ConsulError. */
   async list(signal: AbortSignal): Promise<void> {
     await this.#readMembers(signal);

@@ -2,36 +2,96 @@
  * What is wrong and what was, in the last day: for `cluster top`, and as JSON in every document that lists nodes. Units
  * as in documents.ts.
  */
+import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import { coarseKindOf } from "../../../beacon/diagnosis/kinds.js";
+import type { Tested } from "../../../beacon/diagnosis/tested.js";
 import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
+import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../policy/wording.js";
 import { printable } from "../../terminal/printable.js";
-import { lostText, pastText, sentenceOf, silentText, suspectText, troubledLinkText } from "./verdict.js";
+import { lostText, pastText, sentenceOf, silentText } from "./verdict.js";
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 
 export function verdictJson(verdict: Verdict, nowMs: number) {
-  const { state, isBad, measured, bad, waiting } = verdict;
-  const { suspect, proof, advice } = sentenceOf(verdict, nowMs);
+  const { state, isBad, level, findings, tested, measured, bad, degraded, waiting } = verdict;
+  const { suspect, proof, advice, basis } = sentenceOf(verdict, nowMs);
   return {
     state,
     /** Somebody should look. */
     bad: isBad,
+    level,
     /** The first sentence, what proves it, and what to do. */
     suspect,
     proof,
     advice,
-    links: { measured, bad: bad.length, waiting },
-    faults: faultsOf(verdict),
+    /** What was tested, in words, if all is good. */
+    basis,
+    links: { measured, bad: bad.length, degraded: degraded.length, waiting },
+    findings: findings.map(findingJson),
+    tested: tested === undefined ? null : testedJson(tested),
+    faults: faultsOf(verdict, "bad"),
   };
 }
 
-/** Of the last day: what lasts, then what is over, the newest first. */
-function faultsOf({ silent, missed, suspects, bad, past }: Verdict) {
-  const names = new Set(suspects.map(({ node }) => node));
-  /** `hosts`: the one that explains it, or the two ends of a link. Empty: Consul. `untilMs` null: it lasts. */
+function findingJson(finding: Finding) {
+  const { kind, scope, level, nodes, sides, sinceMs, links, worst, shareRatio } = finding;
+  return {
+    kind,
+    scope,
+    level,
+    nodes,
+    sides:
+      sides?.map(({ label, nodes: hosts }) => ({
+        zone: null,
+        rack: null,
+        ...(label && { [label.type]: label.name }),
+        nodes: hosts,
+      })) ?? null,
+    sinceMs: sinceMs ?? null,
+    links,
+    /** Of its worst link. */
+    figures: {
+      lossPercent: percent(worst?.lossRatio),
+      latencyMs: milliseconds(worst?.rttUs),
+      usualLatencyMs: milliseconds(worst?.usualUs),
+      largestPacketBytes: worst?.packetBytes ?? null,
+      sharePercent: percent(shareRatio),
+      interruptions: worst?.interruptions ?? null,
+    },
+    text: printable(findingText(finding)),
+    advice: printable(adviceText(finding)),
+  };
+}
+
+function testedJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: Tested) {
+  return {
+    maxLossPercent: percent(maxLossRatio),
+    packetBytes: packetBytes ?? null,
+    paths: paths ?? null,
+    tcp,
+    unscannedLinks: unscanned,
+    slowest:
+      slowest === undefined ? null : { nodes: [slowest.from, slowest.to], latencyMs: milliseconds(slowest.rttUs) },
+  };
+}
+
+function percent(ratio: number | undefined): number | null {
+  return ratio === undefined ? null : Math.round(ratio * 1e6) / 1e4;
+}
+
+function milliseconds(us: number | undefined): number | null {
+  return us === undefined ? null : Math.round(us) / 1_000;
+}
+
+/** The faults of the last day: what lasts, then what is over, the newest first. With `level`, only those of that level. */
+export function faultsOf({ silent, missed, findings, past }: Verdict, level?: "bad") {
+  const isMissed = ({ scope, nodes }: Finding): boolean =>
+    scope === "host" && missed.some(({ node }) => node === nodes[0]);
+  /** `hosts`: as the nodes of a finding. Empty: Consul, or the whole network. `untilMs` null: it lasts. */
   const fault = (
     what: string,
-    hosts: string[],
+    hosts: readonly string[],
     sinceMs: number | undefined,
     text: string,
     untilMs: number | null = null,
@@ -40,15 +100,11 @@ function faultsOf({ silent, missed, suspects, bad, past }: Verdict) {
     ...silent.map((one) =>
       fault(one.source === "this-host" ? one.source : `consul-${one.reason}`, [], one.sinceMs, silentText(one)),
     ),
-    ...missed.map((host) => fault(host.what, [host.node], host.sinceMs, lostText([host]))),
-    ...suspects.map((host) => fault(host.worst.what, [host.node], host.sinceMs, suspectText([host]))),
-    ...bad
-      .filter(({ from, to }) => !names.has(from.name) && !names.has(to.name))
-      .map((link) => fault(link.what, [link.from.name, link.to.name], link.sinceMs, troubledLinkText(link))),
-    ...past.map((one) => {
-      const hosts = one.node === undefined ? [one.from, one.to] : [one.node];
-      return fault(one.what, hosts, one.sinceMs, `${pastText(one)}.`, one.untilMs);
-    }),
+    ...missed.map((host) => fault(host.what, [host.node], host.sinceMs, lostText(host))),
+    ...findings
+      .filter((one) => !isMissed(one) && one.level === (level ?? one.level))
+      .map((one) => fault(coarseKindOf(one.kind), one.nodes, one.sinceMs, findingText(one))),
+    ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${pastText(one)}.`, one.untilMs)),
   ];
 }
 

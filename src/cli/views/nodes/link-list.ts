@@ -5,7 +5,8 @@
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import type { LinkState, LinkView } from "../../../beacon/quality/links.js";
 import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
-import { badLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
+import { troubledLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
+import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, layOut, signColor, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -13,10 +14,11 @@ import { age, counted, megabits, milliseconds, percent, shown } from "../../term
 
 /** Green: both hosts measured the same. Red: they contradict each other. Yellow: only one host's measurements. */
 const STATE_COLORS: Partial<Record<LinkState, number>> = { agreed: 32, disputed: 31, unconfirmed: 33 };
+const MARKED_KINDS: ReadonlySet<string | undefined> = new Set([undefined, "no-answer", "loss", "slow", "disputed"]);
 const time = (us: number | undefined): string => shown(us, (known) => milliseconds(known / 1_000));
 
 /** Of a link, and what is wrong with it. */
-export const LINK_COLUMNS: Columns<LinkView & { trouble: Trouble["what"] | undefined }> = {
+export const LINK_COLUMNS: Columns<LinkView & { trouble: Trouble["kind"] | undefined }> = {
   node: { cell: ({ a }) => a.name, isLeft: true, shrink: 1 },
   peer: { cell: ({ b }) => b.name, isLeft: true, shrink: 2 },
   p50: {
@@ -31,7 +33,11 @@ export const LINK_COLUMNS: Columns<LinkView & { trouble: Trouble["what"] | undef
   jitter: { cell: ({ jitterUs }) => time(jitterUs), drop: 3 },
   loss: {
     cell: ({ trouble, lossRatio }) =>
-      shown(lossRatio, (ratio) => `${trouble === "loss" || trouble === "no-answer" ? "!" : ""}${percent(ratio)}`),
+      shown(
+        lossRatio,
+        (ratio) =>
+          `${trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${percent(ratio)}`,
+      ),
     drop: 8,
     color: signColor,
   },
@@ -58,6 +64,11 @@ export const LINK_COLUMNS: Columns<LinkView & { trouble: Trouble["what"] | undef
     shrink: 3,
     color: (_, { state }) => STATE_COLORS[state],
   },
+  fault: {
+    cell: ({ trouble }) => trouble && KIND_WORDS[trouble].short,
+    isLeft: true,
+    color: () => 31,
+  },
   age: { cell: ({ ageMs }) => shown(ageMs, age), drop: 1 },
 };
 
@@ -74,20 +85,23 @@ function way(arrow: string, test: TestedLink | undefined): string[] {
  */
 export function linkList(
   links: readonly LinkView[],
-  options: TableOptions & { verdict: Pick<Verdict, "bad">; unprobed?: number },
+  options: TableOptions & { verdict: Pick<Verdict, "bad" | "degraded">; unprobed?: number },
   of?: NodeView,
 ): string {
   const { unprobed = 0 } = options;
   const unprobedNote = `${counted(unprobed, "other pair")} not probed: --all shows all`;
   if (links.length === 0) return unprobed === 0 ? noLinks(of) : `No link is measured yet.\n${unprobedNote}`;
-  const troubleOf = badLinks(options.verdict);
+  const troubleOf = troubledLinks(options.verdict);
   // A local cluster has no tests of bandwidth.
   const isTested = links.some(({ aToBTest, bToATest }) => aToBTest !== undefined || bToATest !== undefined);
+  // The other columns mark loss and latency. In a pipe, programs read them by their position.
+  const isUnmarked = (link: LinkView): boolean => !MARKED_KINDS.has(troubleOf(link)?.kind);
+  const needsFaultColumn = options.columns !== Infinity && links.some(isUnmarked);
   const laidOut = layOut(
     LINK_COLUMNS,
-    links.map((link) => ({ trouble: troubleOf(link)?.what, ...link })),
+    links.map((link) => ({ trouble: troubleOf(link)?.kind, ...link })),
     options,
-    isTested ? [] : ["bandwidth"],
+    [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],
   );
   const { p50 = [], loss = [], ...others } = laidOut.cells;
   return withNotes(
@@ -100,8 +114,8 @@ export function linkList(
 }
 
 /** The bad links as the verdict has them, then the slowest. */
-export function worstFirst(links: readonly LinkView[], verdict: Pick<Verdict, "bad">): LinkView[] {
-  const troubleOf = badLinks(verdict);
+export function worstFirst(links: readonly LinkView[], verdict: Pick<Verdict, "bad" | "degraded">): LinkView[] {
+  const troubleOf = troubledLinks(verdict);
   const found = links.map((link) => ({ link, trouble: troubleOf(link) }));
   const worse = (x: Trouble | undefined, y: Trouble | undefined): number =>
     x === undefined || y === undefined ? Number(x === undefined) - Number(y === undefined) : compareTrouble(x, y);

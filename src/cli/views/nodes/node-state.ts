@@ -1,7 +1,8 @@
 /** A node's state for a column: what is wrong with it, or "good". It agrees with the verdict above the table. */
+import { endsOf } from "../../../beacon/diagnosis/places.js";
 import { type Verdict, verdictOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { TROUBLES } from "../../../policy/wording.js";
+import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { age, counted } from "../../terminal/wording.js";
@@ -14,10 +15,10 @@ export interface NodeTableOptions extends TableOptions {
 
 export interface StateText {
   text: string;
-  look: "good" | "wait" | "bad";
+  look: "good" | "wait" | "degraded" | "bad";
 }
 
-const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, bad: 31 };
+const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31 };
 
 /** The second column of tables of nodes. */
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
@@ -31,25 +32,27 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,
-  { suspects, bad, known, waiting }: Verdict = verdictOf({ nodes, silent: [], nowMs }),
+  { findings, bad, degraded, known, waiting }: Verdict = verdictOf({ nodes, silent: [], nowMs }),
 ): StateText[] {
-  const byNode = new Map(suspects.map((suspect) => [suspect.node, suspect]));
-  const others = bad.map(({ from, to }) => [from.name, to.name]).filter((ends) => !ends.some((end) => byNode.has(end)));
+  const byNode = new Map(findings.flatMap((one) => (one.scope === "host" && one.worst ? [[one.nodes[0], one]] : [])));
+  const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => byNode.has(end)));
   return nodes.map((view) => {
     const fault = shortFault(view, nowMs);
     if (!isTrusted(view.trust)) return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
     if (view.fault?.isMaintenance === true) return { text: "maintenance", look: "wait" };
     const expected = known.find(({ node }) => node === view.name)?.what;
     if (expected !== undefined)
-      return { text: `${fault ?? (expected === "down" ? expected : TROUBLES[expected].short)}, known`, look: "wait" };
-    if (fault !== undefined) return { text: fault, look: isCurrent(view) ? "wait" : "bad" };
-    const suspect = byNode.get(view.name);
-    if (suspect !== undefined) {
-      const since = suspect.sinceMs === undefined ? "" : ` ${age(nowMs - suspect.sinceMs)}`;
-      return { text: `${TROUBLES[suspect.worst.what].short}${since}`, look: "bad" };
+      return { text: `${fault ?? (expected === "down" ? expected : KIND_WORDS[expected].short)}, known`, look: "wait" };
+    const finding = byNode.get(view.name);
+    if (fault !== undefined && (finding === undefined || finding.kind === "no-answer"))
+      return { text: fault, look: isCurrent(view) ? "wait" : "bad" };
+    if (finding !== undefined) {
+      const since = finding.sinceMs === undefined ? "" : ` ${age(nowMs - finding.sinceMs)}`;
+      return { text: `${KIND_WORDS[finding.kind].short}${since}`, look: finding.level };
     }
-    const links = others.filter((ends) => ends.includes(view.name)).length;
-    if (links > 0) return { text: counted(links, "bad link"), look: "wait" };
+    const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
+    const worst = links.filter(({ level }) => level === links[0]?.level);
+    if (worst[0] !== undefined) return { text: counted(worst.length, `${worst[0].level} link`), look: "wait" };
     if (figuresOf(view).measuredBy === "others") return { text: "good", look: "good" };
     return { text: waiting > 0 ? "measuring" : "not measured", look: "wait" };
   });

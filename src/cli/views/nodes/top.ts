@@ -12,7 +12,7 @@ import { UNLIMITED } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { table } from "../../terminal/table.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
-import { faultLines, FAULTS_HEADING, verdictJson } from "./faults.js";
+import { faultLines, faultsOf, FAULTS_HEADING, verdictJson } from "./faults.js";
 import { linkList, worstFirst } from "./link-list.js";
 import { listing } from "./listing.js";
 import type { NodeTableOptions } from "./node-state.js";
@@ -60,7 +60,7 @@ const TABS = {
   faults: {
     text: ({ verdict, nowMs }, { columns }) =>
       [FAULTS_HEADING, ...faultLines(verdict, nowMs).map((line) => truncate(line, columns))].join("\n"),
-    ids: ({ verdict, nowMs }) => verdictJson(verdict, nowMs).faults.map(({ hosts: [host = ""] }) => host),
+    ids: ({ verdict }) => faultsOf(verdict).map(({ hosts: [host = ""] }) => host),
   },
 } satisfies Record<string, Tab>;
 const TAB_NAMES = Object.keys(TABS) as Top["tab"][];

@@ -2,34 +2,52 @@
  * The first sentence, the same in every output: who is the suspect, what proves it, and what to do.
  * beacon/diagnosis/verdict.ts decides.
  */
-import type { Trouble } from "../../../beacon/diagnosis/trouble.js";
+import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import type { Level } from "../../../beacon/diagnosis/kinds.js";
+import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
+import {
+  adviceText,
+  findingText,
+  KIND_WORDS,
+  placeText,
+  timeText,
+  troubleText,
+} from "../../../beacon/diagnosis/wording.js";
 import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, SilentSource } from "../../../beacon/trust/node-view.js";
-import { clockText, sinceText, TROUBLES } from "../../../policy/wording.js";
+import { clockText, sinceText } from "../../../policy/wording.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
 import { age, counted, iso } from "../../terminal/wording.js";
 import { awayLines, consulAdvice, silenceLines } from "./silence.js";
+import { basisText, goodAdvice } from "./basis.js";
 
 export interface Sentence {
   suspect: string;
   proof: string;
   advice: string;
+  /** What was tested, if all is good. Otherwise it is empty. */
+  basis: string;
   /** `over`: it is good again. */
-  look: "good" | "wait" | "over" | "bad";
+  look: "good" | "wait" | "over" | Level;
 }
 
 export function sentenceOf(verdict: Verdict, nowMs: number): Sentence {
-  const { state, isBad } = verdict;
-  const [suspect, proof, ...advice] = SENTENCES[state](verdict, nowMs);
+  const { state, level, tested } = verdict;
+  const [suspect, proof, ...advice] =
+    level === "degraded" ? findingSentence(verdict, level, nowMs) : SENTENCES[state](verdict, nowMs);
+  const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(suspect),
     proof: joined([...proof, knownText(verdict), asideText(verdict)]),
     advice: joined(advice),
-    look: isBad ? "bad" : state === "good" || state === "over" ? state : "wait",
+    basis: look === "good" && tested !== undefined ? printable(basisText(tested)) : "",
+    look,
   };
 }
+
+const COLORS: Partial<Record<Sentence["look"], number>> = { bad: 31, degraded: 33, good: 32 };
 
 /** For one line: suspect and proof. */
 export function verdictText(verdict: Verdict, nowMs: number): string {
@@ -47,11 +65,12 @@ export function headLines(
   }: { nodes: readonly NodeView[]; silent: readonly SilentSource[]; verdict: Verdict; nowMs: number },
   { columns, color }: TableOptions,
 ): string[] {
-  const { look, advice } = sentenceOf(verdict, nowMs);
-  const code = look === "bad" ? 31 : look === "good" ? 32 : undefined;
+  const { look, advice, basis } = sentenceOf(verdict, nowMs);
+  const code = COLORS[look];
   const named = new Set(verdict.missed.length > 2 ? [] : verdict.missed.map(({ node }) => node));
   const more = [
     advice,
+    basis,
     ...silenceLines(
       silent.filter((one) => !verdict.silent.includes(one)),
       nowMs,
@@ -80,10 +99,8 @@ function wrapped(text: string, columns: number): string[] {
 }
 
 type Text = string | undefined;
-const SENTENCES: Record<
-  Verdict["state"],
-  (verdict: Verdict, nowMs: number) => readonly [suspect: string, proof: readonly Text[], ...advice: Text[]]
-> = {
+type Parts = readonly [suspect: string, proof: readonly Text[], ...advice: Text[]];
+const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => Parts> = {
   "consul-silent": (verdict, nowMs) => {
     const { missed, reached, hosts } = verdict;
     const [cause] = verdict.silent;
@@ -124,6 +141,17 @@ const SENTENCES: Record<
     ];
   },
   "hosts-down": (verdict, nowMs) => {
+    const { cause } = verdict.missed[0] ?? {};
+    if (cause !== undefined && verdict.missed.every((host) => host.cause?.kind === cause.kind))
+      return [
+        `${namesOf(verdict.missed)} ${KIND_WORDS[cause.kind].verbs[verdict.missed.length === 1 ? 0 : 1]}.`,
+        [
+          `That is why Consul calls ${verdict.missed.length === 1 ? "it" : "them"} failed.`,
+          worstText(cause.worst && [cause.worst], nowMs),
+          othersText(verdict),
+        ],
+        adviceText(cause),
+      ];
     const [suspect, advice] = missedTexts(verdict.missed);
     return [
       suspect,
@@ -132,7 +160,11 @@ const SENTENCES: Record<
       workText(verdict.missed, "ran"),
     ];
   },
-  "hosts-bad": ({ suspects, bad, measured }, nowMs) => {
+  "hosts-bad": ({ suspects, findings, bad, measured }, nowMs) => {
+    const [first] = findings;
+    const isAlike = suspects.every(({ kind }) => kind === first?.kind);
+    const isPlain = first?.hint === undefined && PLAIN_KINDS.has(first?.kind);
+    const wider = findings.find(({ scope, level }) => level === "bad" && (scope === "boundary" || scope === "cluster"));
     const names = suspects.map(({ node }) => node);
     const own = bad.filter(({ from, to }) => names.includes(from.name) || names.includes(to.name));
     const isMany = suspects.length > 2;
@@ -142,33 +174,16 @@ const SENTENCES: Record<
       [
         `${bad.length} of ${counted(measured, "link")} are bad, ` +
           `${share} with ${isMany ? "one of these hosts" : names.join(" or ")} at one end.`,
-        worstText(own, nowMs),
+        worstText(suspects.map(({ worst }) => worst).sort(compareTrouble), nowMs),
+        wider && findingText(wider),
       ],
-      `Look at ${isMany ? "these hosts" : namesOf(suspects)} first.`,
+      first !== undefined && isAlike && !isPlain
+        ? adviceText(first)
+        : `Look at ${isMany ? "these hosts" : namesOf(suspects)} first.`,
       workText(suspects, "run"),
     ];
   },
-  "links-bad": ({ bad, measured }, nowMs) => {
-    const [worst] = bad;
-    if (bad.length !== 1 || worst === undefined)
-      return [
-        `${bad.length} of ${counted(measured, "link")} are bad.`,
-        [commonText(bad), worstText(bad, nowMs)],
-        "Look at what these links have in common: switches, routes, uplinks.",
-      ];
-    return [
-      troubledLinkText(worst),
-      [
-        `${capital(troubleText(worst))}${sinceOf(worst, nowMs)}.`,
-        measured > 2
-          ? `The other ${measured - 1} links are good, also those of these two hosts.`
-          : measured === 2
-            ? "The other link is good."
-            : undefined,
-      ],
-      "Look at the path between them: cables, switches, routes.",
-    ];
-  },
+  "links-bad": (verdict, nowMs) => findingSentence(verdict, "bad", nowMs),
   "hosts-refused": (verdict) => {
     const { refused } = verdict;
     const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
@@ -192,21 +207,27 @@ const SENTENCES: Record<
   ],
   over: ({ past: [last] }, nowMs) => {
     if (last === undefined) return ["All is good again.", []];
-    const { what, sinceMs, untilMs } = last;
+    const { kind, sinceMs, untilMs, becameUsual, rttUs = 0 } = last;
+    if (becameUsual === true)
+      return [
+        `${placeText(last)} has been slow for a day.`,
+        [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
+        "Nothing to do if that change was meant.",
+      ];
     const [since, until, forgotten] = [sinceMs, untilMs, untilMs + 300_000].map((ms) => clockText(ms, nowMs));
     return [
-      `${pastName(last)} is good again.`,
+      `${placeText(last)} is good again.`,
       [
-        `It ${TROUBLES[what].past} for ${age(untilMs - sinceMs)}, ${since} to ${until} UTC.`,
+        `It ${KIND_WORDS[kind].past} for ${age(untilMs - sinceMs)}, ${since} to ${until} UTC.`,
         `The averages over 5 minutes still show it until ${forgotten} UTC.`,
       ],
       "Nothing to do now.",
     ];
   },
-  good: ({ measured, hosts, past }, nowMs) => [
+  good: ({ measured, hosts, past, tested }, nowMs) => [
     measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
     [`${hosts} hosts reach each other as usual.`, lastText(past, nowMs)],
-    "Something is slow? It is not the network between these hosts.",
+    tested && goodAdvice(tested),
   ],
   "nothing-measured": ({ hosts, aside }) => {
     const isOpen = hosts === 0 && aside["not-trusted"] > 0;
@@ -217,6 +238,47 @@ const SENTENCES: Record<
     ];
   },
 };
+/** These have no advice of their own beyond their place. */
+const PLAIN_KINDS: ReadonlySet<Finding["kind"] | undefined> = new Set([
+  "no-answer",
+  "loss",
+  "slow",
+  "flapping",
+  "disputed",
+]);
+
+/** The worst finding of this level leads. Several single links are counted. */
+function findingSentence({ findings, bad, degraded, measured }: Verdict, level: Level, nowMs: number): Parts {
+  const [first, ...others] = findings.filter((finding) => finding.level === level);
+  const faulty = level === "bad" ? bad : degraded;
+  const share = (links: number): string =>
+    `${links} of ${counted(measured, "link")} ${links === 1 ? "is" : "are"} ${level}.`;
+  if (first?.worst === undefined) return [share(faulty.length), []];
+  const { scope, worst, kind } = first;
+  if (scope !== "link")
+    return [
+      findingText(first),
+      [share(first.links), worstText([worst], nowMs), others[0] && `Also: ${findingText(others[0])}`],
+      adviceText(first),
+    ];
+  if (others.length > 0) {
+    const isAlike = others.every((other) => other.kind === kind) && !PLAIN_KINDS.has(kind);
+    return [
+      share(faulty.length),
+      [commonText(faulty), worstText(faulty, nowMs)],
+      isAlike ? adviceText(first) : "Look at what these links have in common: switches, routes, uplinks.",
+    ];
+  }
+  const good = measured - bad.length - degraded.length;
+  const rest =
+    good === 1 ? "The other link is good." : `The other ${good} links are good, also those of these two hosts.`;
+  return [
+    findingText(first),
+    [`${capital(troubleText(worst))}${sinceOf(worst, nowMs)}.`, good > 0 && good === measured - 1 ? rest : undefined],
+    adviceText(first),
+  ];
+}
+
 const SAYS_WHY = "`hypercore trust list` says why.";
 const NUMBERS = ["no", "one", "two", "three", "four", "five", "six"];
 
@@ -244,15 +306,18 @@ function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: s
         `Start ${them}: without a sidecar nobody knows the network there.`,
       ];
     case "down":
-      return [`${names} ${is} down.`, `Start ${them}.`];
+      return [
+        `${names} ${is} down.`,
+        `Start ${them}. If ${them === "it" ? "it runs" : "they run"}, look at the network there.`,
+      ];
     default:
       return [`${names} ${does} not answer.`, `Look at ${them}, and at the way there.`];
   }
 }
 
-/** `node-2 and node-3 are down.` */
-export function lostText(missed: readonly MissedHost[]): string {
-  return missedTexts(missed)[0];
+/** `node-2 is down.` */
+export function lostText(host: MissedHost): string {
+  return host.cause === undefined ? missedTexts([host])[0] : findingText(host.cause);
 }
 
 /** `Consul has no leader.` */
@@ -261,41 +326,12 @@ export function silentText({ source, reason, detail }: SilentSource): string {
 }
 
 /** `node-3 is slow.` */
-export function suspectText(suspects: Verdict["suspects"]): string {
+function suspectText(suspects: Verdict["suspects"]): string {
   const isOne = suspects.length === 1;
-  const [what, ...others] = new Set(suspects.map(({ worst }) => worst.what));
+  const [kind, ...others] = new Set(suspects.map((suspect) => suspect.kind));
   const verbs =
-    what === undefined || others.length > 0 ? (["has bad links", "have bad links"] as const) : TROUBLES[what].verbs;
+    kind === undefined || others.length > 0 ? (["has bad links", "have bad links"] as const) : KIND_WORDS[kind].verbs;
   return `${namesOf(suspects)} ${verbs[isOne ? 0 : 1]}.`;
-}
-
-/** `node-1 → node-4 loses packets.` */
-export function troubledLinkText(link: Trouble): string {
-  return `${wayText(link)} ${TROUBLES[link.what].verbs[0]}.`;
-}
-
-/** `12 % loss`, `41 ms (usually 0.5 ms)`. */
-export function troubleText({
-  what,
-  lossRatio,
-  rttUs = 0,
-  usualUs = 0,
-}: Pick<Trouble, "what" | "lossRatio" | "rttUs" | "usualUs">): string {
-  switch (what) {
-    case "no-answer":
-      return "no answer";
-    case "loss":
-      return `${short(lossRatio * 100)} % loss`;
-    case "slow":
-      return `${short(rttUs / 1_000)} ms (usually ${short(usualUs / 1_000)} ms)`;
-    case "disputed":
-      return "its two hosts sign different things of the same packets";
-  }
-}
-
-/** Two digits are enough to see what is wrong. */
-function short(value: number): number {
-  return value >= 10 ? Math.round(value) : Number(value.toPrecision(value < 1 ? 1 : 2));
 }
 
 function wayText({ from, to }: Pick<Trouble, "from" | "to">): string {
@@ -308,18 +344,13 @@ function commonText(bad: readonly Trouble[]): Text {
   return common && `${bad.length === 2 ? "Both" : "All"} have ${common} at one end.`;
 }
 
-function worstText([worst]: readonly Trouble[], nowMs: number): Text {
+function worstText([worst]: readonly Trouble[] = [], nowMs: number): Text {
   return worst && `Worst: ${wayText(worst)}, ${troubleText(worst)}${sinceOf(worst, nowMs)}.`;
-}
-
-/** The host, or else the link. */
-function pastName({ node, from, to }: PastFault): string {
-  return node ?? `${from} → ${to}`;
 }
 
 /** `node-3 was slow for 14 min`. */
 export function pastText(past: PastFault): string {
-  return `${pastName(past)} ${TROUBLES[past.what].past} for ${age(past.untilMs - past.sinceMs)}`;
+  return `${placeText(past)} ${KIND_WORDS[past.kind].past} for ${age(past.untilMs - past.sinceMs)}${past.becameUsual ? ", which is usual now" : ""}`;
 }
 
 function lastText([last]: readonly PastFault[], nowMs: number): Text {
@@ -361,11 +392,13 @@ function reachedText({ reached, hosts, missed }: Verdict): Text {
 }
 
 /** What else is wrong, or that nothing else is. */
-function othersText({ measured, suspects, bad, missed, refused }: Verdict): Text {
-  const [worst] = bad;
+function othersText({ measured, suspects, findings, bad, missed, refused }: Verdict): Text {
+  const [worst, ...more] = findings.filter(
+    ({ nodes, scope }) => scope !== "host" || !missed.some(({ node }) => node === nodes[0]),
+  );
   const share = `${bad.length} of the other ${counted(measured, "link")} are bad.`;
   if (suspects.length > 0) return `${suspectText(suspects)} ${share}`;
-  if (worst !== undefined) return bad.length === 1 ? troubledLinkText(worst) : share;
+  if (worst !== undefined) return bad.length > 1 && more.length > 0 ? share : findingText(worst);
   if (measured === 0) return undefined;
   const isAll = missed.length + refused.length === 0;
   return measured === 1
@@ -379,7 +412,7 @@ function knownText({ known }: Verdict): Text {
     known.map(({ node, untilMs, what }) => {
       const [day = "", time = ""] = iso(untilMs).split("T");
       const until = time === "00:00:00.000Z" ? day : `${day} ${time.slice(0, 5)} UTC`;
-      const verb = what === "down" ? "is down" : TROUBLES[what].verbs[0];
+      const verb = what === "down" ? "is down" : KIND_WORDS[what].verbs[0];
       return `${node} ${verb}, as is known until ${until}.`;
     }),
   );

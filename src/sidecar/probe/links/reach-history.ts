@@ -44,6 +44,7 @@ export class ReachHistory {
       if (heard.unanswered === 0) heard.unansweredSinceMs = sample.sentAtMs;
       heard.unanswered = sample.outcome === "lost" ? heard.unanswered + 1 : 0;
       if (sample.outcome !== "lost") heard.answeredAtMs = sample.sentAtMs;
+      if (sample.outcome === "late") markLate(heard.probes, sample.sentAtMs);
       if (sample.outcome === "received" || sample.outcome === "discarded" || sample.outcome === "lost") {
         forgetRestart(heard.probes, sample);
         if (heard.probes.push(sample) > KEPT_PROBES) heard.probes.shift();
@@ -71,6 +72,13 @@ export class ReachHistory {
   list(): Map<string, PeerReach> {
     return new Map([...this.#heard.keys()].map((id) => [id, this.of(id)]));
   }
+}
+
+/** The probe stays lost. That it arrived tells a peer that stood still from a link that was dead. */
+function markLate(probes: CountedProbe[], sentAtMs: number): void {
+  const at = probes.findLastIndex((probe) => probe.sentAtMs === sentAtMs);
+  const probe = probes[at];
+  if (probe?.outcome === "lost") probes[at] = { ...probe, isLate: true };
 }
 
 /**

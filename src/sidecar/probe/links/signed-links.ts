@@ -40,6 +40,7 @@ export interface SignedLinksDeps {
 const TURN_PROBES = 60;
 /** Consul reports a dead node after about 7 s, and later if several die at once. */
 const HELD_MS = 30_000;
+const STALL_STEP_MS = 100_000;
 
 export class SignedLinks {
   /** Whether this process has stood still: then it has no values of its own. */
@@ -47,8 +48,9 @@ export class SignedLinks {
   /** Of peers that are probed in turn, or that it has no old link with. */
   readonly observed: Observations;
   readonly #faults: FaultLog;
-  /** Up to the probe that left then. */
-  #judgedMs = 0;
+  /** Up to the probe that left then, and the report that was made then. */
+  #judged = "";
+  #stalledAtMs: number | undefined;
   #turn = 0;
   /** The last headline that has values. */
   #measured: { headline: Headline; monoMs: number } | undefined;
@@ -109,6 +111,18 @@ export class SignedLinks {
     return { ...this.#measured.headline, peersProbed, peersAnswering };
   }
 
+  /** Whether the link with this peer is slower than usual now. */
+  isDelayed(peer: string): boolean {
+    return this.#faults.isDelayed(peer);
+  }
+
+  /** For the signed state. While the process goes on stalling, it moves on in steps, because each one is a write. */
+  stalledAtMs(): number | undefined {
+    const nowMs = this.deps.clock.nowMs();
+    if (this.standstill.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_STEP_MS) this.#stalledAtMs = nowMs;
+    return this.#stalledAtMs;
+  }
+
   /** For the signed state: of peers that it does not probe for its links, or not for long enough. */
   observations(): Observation[] {
     const settled = this.linked().filter(({ measured }) => !this.#isNew(measured));
@@ -131,6 +145,10 @@ export class SignedLinks {
         outgoing: newestChunks(measured.exchanges, chunks),
         incoming: incoming.get(key),
         faults: this.#faults.of(name),
+        isUndecided: this.#faults.isUndecided(name) || undefined,
+        watchedSinceMs: this.#faults.watchedSinceMs(name),
+        isReceiving: report.receiving?.includes(key) || undefined,
+        scanned: measured.scan?.coverage,
       }),
     );
     // Only answered, not probed: what it saw of the peer's probes is all it has to say, and what confirms them.
@@ -145,19 +163,22 @@ export class SignedLinks {
   }
 
   /**
-   * What is wrong with its links, and with those to dead peers, for when they are back. Only if there are new probes.
+   * What is wrong with its links, and with those to dead peers, for when they are back. Only if there is news.
    */
   judge(): void {
     const { clock, prober, usualUs } = this.deps;
     const { linked, dead } = this.known;
     const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
-    if (newestMs === this.#judgedMs) return;
-    this.#judgedMs = newestMs;
+    const judged = `${newestMs} ${prober.report?.atMs}`;
+    if (judged === this.#judged) return;
+    this.#judged = judged;
+    const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
     const canJudge = !this.standstill.isLong(clock.monoMs()) && !this.known.hasNewSilence;
     for (const keys of [linked, dead]) {
       const links = [...keys].flatMap((key) => {
         const peer = this.known.get(key)?.name;
-        return peer === undefined ? [] : [{ peer, probes: prober.reach.probes(key), usualUs: usualUs(peer) }];
+        if (peer === undefined) return [];
+        return [{ peer, probes: prober.reach.probes(key), usualUs: usualUs(peer), scan: scans.get(key) }];
       });
       this.#faults.judge(links, clock.nowMs(), canJudge);
     }

@@ -10,6 +10,10 @@ const WINDOW_MS = 60_000;
 const MOST = 0.1;
 /** Timers of a busy machine are up to 10 ms late. */
 const LATE_MS = 50;
+/** A process is short of processor time if a fifth of its last minute's sleeps ended this late, or one very late. */
+const STARVED_LATE_MS = 15;
+const STARVED_SLEEPS = 10;
+const FROZEN_MS = 2_000;
 const GOLDEN_RATIO = 0.618;
 
 interface Stop {
@@ -22,6 +26,8 @@ export class Standstill {
   #stops: readonly Stop[] = [];
   #slept: { dueMs: number; ms: number } | undefined;
   #turn = 0;
+  /** When the sleeps of the last minute ended that were late, and by how much. */
+  #late: readonly Stop[] = [];
 
   /** How long to sleep now: 0.5 to 1.5 s. Equal lengths would be in step with a process that stops regularly. */
   sleeps(nowMs: number): number {
@@ -32,8 +38,16 @@ export class Standstill {
   }
 
   woke(nowMs: number): void {
+    const ms = nowMs - (this.#slept?.dueMs ?? nowMs);
+    const late = ms < STARVED_LATE_MS ? [] : [{ untilMs: nowMs, ms }];
+    this.#late = [...this.#late.filter(({ untilMs }) => nowMs - untilMs < WINDOW_MS), ...late];
     this.#stops = this.#until(nowMs);
     this.#slept = undefined;
+  }
+
+  /** Whether the process was frozen or short of processor time in the last minute. It takes less than `isLong`. */
+  get hasStalled(): boolean {
+    return this.#late.length >= STARVED_SLEEPS || this.#late.some(({ ms }) => ms >= FROZEN_MS);
   }
 
   /** Also if the loop has not woken yet. */

@@ -7,6 +7,8 @@ import { isDeepStrictEqual } from "node:util";
 import { canonicalAddress } from "./udp-socket.js";
 import type { KnownSender, ReflectorSettings } from "../probe-settings.js";
 import { ReflectorSession } from "./reflector-session.js";
+import { scanNumberOf } from "./scan-packet.js";
+import type { SenderPacket } from "./stamp-packet.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 
 /** Packets under a keyed peer's address, relative to its answers: bounds the HMACs computed. */
@@ -15,8 +17,18 @@ const CHECKS_PER_ANSWER = 20;
 /** A session that was not used for so long is over: its sender started anew. */
 const IN_USE_NS = 10_000_000_000n;
 
+/** A peer sends at most 200 probes of rounds in a second, and a few large ones. */
+const SCAN_REPLIES_PER_S = 250;
+/** The probes of a scan can overtake each other by so many. */
+const SCAN_REPLAY_SLOTS = 256;
+
 export class SenderEntry {
   readonly answers: TokenBucket;
+  readonly scanReplies = new TokenBucket(SCAN_REPLIES_PER_S, SCAN_REPLIES_PER_S);
+  /** How many of its packets were dropped for their rate. Scans tell the peer, so that it does not count them as loss. */
+  rateDrops = 0;
+  /** By a scan probe's number modulo the length: the timestamp of the newest one that got a reply. */
+  readonly #scanTimestamps = new BigUint64Array(SCAN_REPLAY_SLOTS);
   /** Of all source ports from which nothing verified yet: anybody can send under the peer's address. */
   readonly #unproved: TokenBucket;
   /** By source port from which a packet verified, the least recently used first: strangers would have to guess it. */
@@ -55,7 +67,19 @@ export class SenderEntry {
   }
 
   session(sourcePort: number, ssid: number): ReflectorSession {
-    return this.#use(this.sessions, sourcePort * 2 ** 16 + ssid, () => new ReflectorSession(ssid));
+    return this.#use(this.sessions, sourcePort * 2 ** 16 + ssid, () => {
+      // A peer whose clock was set back begins a new session.
+      this.#scanTimestamps.fill(0n);
+      return new ReflectorSession(ssid);
+    });
+  }
+
+  /** Whether a probe of a scan is new, and no replay. It is remembered. */
+  acceptScan({ sequence, timestamp }: SenderPacket): boolean {
+    const slot = scanNumberOf(sequence) % SCAN_REPLAY_SLOTS;
+    if (timestamp <= (this.#scanTimestamps[slot] ?? 0n)) return false;
+    this.#scanTimestamps[slot] = timestamp;
+    return true;
   }
 
   /** Makes the entry the most recently used one, and forgets the least recently used one if there are too many. */

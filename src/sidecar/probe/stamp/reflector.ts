@@ -6,15 +6,16 @@
  *   known? ─▶ length ─▶ (keyed: work budget ─▶ HMAC) ─▶ fields ─▶ replay? ─▶ rate ─▶ answer
  *
  * The rate comes after the HMAC and the replay check, so that forged and replayed packets do not
- * spend the real peer's budget. The work budget of a port from which a packet verified is its own. The TTL
+ * spend the real peer's budget. The probes of scans have no session, and a rate of their own (scan-packet.ts). The work budget of a port from which a packet verified is its own. The TTL
  * of a received packet cannot be read in Node, so Session-Sender TTL is 0 (RFC 8762 wants a copy).
  */
 import type { ExchangeRecord } from "../../../beacon/quality/exchange.js";
-import { KnownSenders } from "./known-senders.js";
+import { KnownSenders, type SenderEntry } from "./known-senders.js";
 import { ntpFromUnixNs } from "./ntp-time.js";
 import type { ProbeClock } from "./probe-clock.js";
 import type { KnownSender, ProbeEndpoint, ReflectorSettings } from "../probe-settings.js";
 import type { ReflectorSessionCounters } from "./reflector-session.js";
+import { askedRoundsOf, replySequence } from "./scan-packet.js";
 import {
   CLOCK_ERROR,
   decodeSenderPacket,
@@ -43,6 +44,9 @@ export interface IncomingSession extends ReflectorSessionCounters {
 /** As long as a link is measured: a peer that stopped probing has no link with this node any more. */
 const FORGET_AFTER_NS = 300_000_000_000n;
 
+/** A peer's probes count as arriving for so long after the last one. */
+const RECEIVING_NS = 10_000_000_000n;
+
 const MOST_CALLERS = 4;
 
 export class Reflector {
@@ -58,6 +62,8 @@ export class Reflector {
   constructor(
     settings: ReflectorSettings,
     private readonly clock: ProbeClock,
+    /** The peer with this ID asks to be scanned with so many rounds. */
+    private readonly onAsked: (id: string, rounds: number) => void = () => {},
   ) {
     this.known = new KnownSenders(settings);
     const rate = settings.openAnswersPerSecond;
@@ -77,6 +83,14 @@ export class Reflector {
       const exchanges = session.exchanges.record();
       return [{ id: entry.sender.id, ...session.counters, ...(exchanges && { exchanges }) }];
     });
+  }
+
+  /** The IDs of the peers whose steady probes arrive now. */
+  receiving(): string[] {
+    const sinceNs = this.clock.monotonicNs() - RECEIVING_NS;
+    return this.known
+      .entries()
+      .flatMap(({ sender, answeredNs }) => (answeredNs > 0n && answeredNs > sinceNs ? [sender.id] : []));
   }
 
   /** Sessions held in memory now. */
@@ -104,6 +118,7 @@ export class Reflector {
       const { key } = entry.sender;
       if (key !== undefined && !entry.mayCheck(from.port, receivedMs)) {
         reason = "rate";
+        entry.rateDrops += 1;
         continue;
       }
       const decoded = decodeSenderPacket(bytes, key);
@@ -112,6 +127,7 @@ export class Reflector {
         continue;
       }
       const { packet } = decoded;
+      if (key !== undefined && packet.ssid === 0) return this.answerScan(entry, packet, bytes, receivedNs);
       const session = entry.session(from.port, packet.ssid);
       if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
       if (key !== undefined) entry.prove(from.port);
@@ -122,6 +138,18 @@ export class Reflector {
       return { ok: true, reply };
     }
     return { ok: false, reason };
+  }
+
+  private answerScan(entry: SenderEntry, packet: SenderPacket, bytes: Uint8Array, receivedNs: bigint): Reflection {
+    if (!entry.acceptScan(packet)) return { ok: false, reason: "replay" };
+    if (!entry.scanReplies.tryTake(Number(receivedNs) / 1e6)) {
+      entry.rateDrops += 1;
+      return { ok: false, reason: "rate" };
+    }
+    const rounds = askedRoundsOf(packet.sequence);
+    if (rounds > 0) this.onAsked(entry.sender.id, rounds);
+    const { reply } = this.encode(packet, replySequence(entry.rateDrops), bytes, receivedNs, entry.sender.key);
+    return { ok: true, reply };
   }
 
   private answerUnknown(bytes: Uint8Array, receivedNs: bigint): Reflection {

@@ -7,6 +7,7 @@
  * clock follows UTC), Z (timestamps are PTP's, RFC 8186), Scale and Multiplier. The error in seconds is
  * Multiplier × 2^(Scale − 32).
  */
+import { isScanPacket, MAX_SCAN_MTU } from "./scan-packet.js";
 import { isSealed, seal } from "./stamp-hmac.js";
 import {
   AUTHENTICATED,
@@ -46,7 +47,8 @@ export type HmacKey = Uint8Array;
 /** A sender packet of `lengthBytes` (at least the base length), padded with zeros. */
 export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBytes = 0): Buffer {
   const layout = layoutOf(key);
-  const bytes = zeros(Math.min(MAX_PACKET_BYTES, Math.max(layout.baseBytes, lengthBytes)));
+  const maxBytes = key !== undefined && packet.ssid === 0 ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
+  const bytes = zeros(Math.min(maxBytes, Math.max(layout.baseBytes, lengthBytes)));
   writeHead(viewOf(bytes), layout.sender, packet);
   return seal(bytes, key);
 }
@@ -109,7 +111,8 @@ function decode<T extends SenderPacket>(
 ): Decoded<T> {
   const layout = layoutOf(key);
   if (bytes.length < layout.baseBytes) return { ok: false, reason: "short" };
-  if (bytes.length > MAX_PACKET_BYTES) return { ok: false, reason: "long" };
+  const maxBytes = key !== undefined && isScanPacket(bytes) ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
+  if (bytes.length > maxBytes) return { ok: false, reason: "long" };
   if (key !== undefined && !isSealed(bytes, key)) return { ok: false, reason: "bad-hmac" };
   const packet = read(viewOf(bytes), layout);
   // RFC 4656 (4.1.2) calls a packet with a Multiplier of 0 corrupt.

@@ -1,0 +1,202 @@
+/**
+ * Finds the place of a fault: the fewest parts of the network that explain a set of faulty links. Pure. It tries, in this
+ * order, each on the links that are still unexplained:
+ *
+ *   boundary   most links between two groups of hosts are faulty, and those within each group are good
+ *   host       most of its links are faulty, and two other hosts sign that, whose own other links are mostly good
+ *   cluster    more than two thirds of all links are faulty
+ *   link       whatever is left
+ *
+ * A link that is undecided is no evidence: it neither accuses its ends nor clears anything.
+ */
+import type { Level } from "./kinds.js";
+import type { Trouble } from "./trouble.js";
+
+export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
+export type Scope = (typeof SCOPES)[number];
+
+/** The names of a link's two ends. */
+export type Ends = readonly [string, string];
+
+export interface HostLabels {
+  zone?: string | undefined;
+  rack?: string | undefined;
+}
+
+export interface Side {
+  /** The zone or rack that all of its hosts are in, and none of the other side's. */
+  label?: { type: keyof HostLabels; name: string };
+  nodes: readonly string[];
+}
+
+export interface Place {
+  scope: Scope;
+  /** The host, the link's two ends, or all hosts at the faulty links of a boundary. Empty for the cluster. */
+  nodes: readonly string[];
+  /** The smaller side of a boundary comes first. */
+  sides?: readonly [Side, Side];
+  /** The faulty links that it explains. */
+  troubles: readonly Trouble[];
+}
+
+export interface LinkEvidence {
+  faulty: readonly Trouble[];
+  good: readonly Ends[];
+  undecided: readonly Ends[];
+  labelsOf(node: string): HostLabels;
+}
+
+/** A single host can lie, and a single faulty link can be the fault of either end. */
+const MIN_WITNESSES = 2;
+const MIN_SIDE_HOSTS = 2;
+const MIN_CLUSTER_LINKS = 3;
+
+export function placesOf(evidence: LinkEvidence): Place[] {
+  const places: Place[] = [];
+  let left = evidence;
+  for (let boundary = boundaryIn(left); boundary !== undefined; boundary = boundaryIn(left)) {
+    places.push(boundary);
+    left = without(left, boundary);
+  }
+  for (const host of hostsIn(left)) {
+    places.push(host);
+    left = without(left, host);
+  }
+  const { faulty, good, undecided } = left;
+  if (faulty.length >= MIN_CLUSTER_LINKS && faulty.length > 2 * (good.length + undecided.length))
+    return [...places, { scope: "cluster", nodes: [], troubles: faulty }];
+  return [...places, ...faulty.map((link): Place => ({ scope: "link", nodes: endsOf(link), troubles: [link] }))];
+}
+
+/** The names of the other hosts that sign a fault of their link with `node`: with this level, or with any. */
+export function witnessesOf(node: string, troubles: readonly Trouble[], level?: Level): string[] {
+  const signers = troubles.flatMap((trouble) => (endsOf(trouble).includes(node) ? trouble.signers : []));
+  const others = signers.filter((signer) => signer.node !== node && signer.level === (level ?? signer.level));
+  return [...new Set(others.map((signer) => signer.node))];
+}
+
+export function isWitnessed(node: string, troubles: readonly Trouble[], level: Level): boolean {
+  return witnessesOf(node, troubles, level).length >= MIN_WITNESSES;
+}
+
+export function endsOf({ from, to }: Pick<Trouble, "from" | "to">): Ends {
+  return [from.name, to.name];
+}
+
+function without(evidence: LinkEvidence, { troubles }: Place): LinkEvidence {
+  const explained = new Set(troubles);
+  return { ...evidence, faulty: evidence.faulty.filter((trouble) => !explained.has(trouble)) };
+}
+
+/** Hosts are taken one by one, the one with the most faulty links first. */
+function hostsIn({ faulty, good, undecided }: LinkEvidence): Place[] {
+  const peers = { faulty: peersIn(faulty.map(endsOf)), good: peersIn(good), undecided: peersIn(undecided) };
+  const suspects = new Set<string>();
+  // A link with a suspect says nothing of its other end.
+  const count = (kind: keyof typeof peers, node: string): number =>
+    peers[kind].get(node)?.filter((peer) => !suspects.has(peer)).length ?? 0;
+  const isSuspect = (node: string): boolean =>
+    count("faulty", node) >= MIN_WITNESSES && count("faulty", node) > count("good", node) + count("undecided", node);
+  for (;;) {
+    const [next] = [...peers.faulty.keys()]
+      .filter((node) => !suspects.has(node) && isSuspect(node))
+      .sort((a, b) => count("faulty", b) - count("faulty", a) || (a < b ? -1 : 1));
+    if (next === undefined) break;
+    suspects.add(next);
+  }
+  const isSound = (node: string): boolean =>
+    !suspects.has(node) && count("good", node) > count("faulty", node) + count("undecided", node);
+  const hosts = new Set([...peers.faulty.keys(), ...peers.good.keys(), ...peers.undecided.keys()]);
+  if (suspects.size * 2 > hosts.size) return [];
+  return [...suspects].flatMap((node): Place[] => {
+    const troubles = faulty.filter((trouble) => endsOf(trouble).includes(node));
+    const isProven = witnessesOf(node, troubles).filter(isSound).length >= MIN_WITNESSES;
+    // The links between two faulty hosts are faulty too. If they are not, the hosts are one side of a boundary.
+    const withSuspects = (kind: keyof typeof peers): number => (peers[kind].get(node)?.length ?? 0) - count(kind, node);
+    const isApart = withSuspects("faulty") >= withSuspects("good") + withSuspects("undecided");
+    return isProven && isApart ? [{ scope: "host", nodes: [node], troubles }] : [];
+  });
+}
+
+/** Of the candidates that fit, the one that explains most. Zones and racks come before groups without a name. */
+function boundaryIn(evidence: LinkEvidence): Place | undefined {
+  if (evidence.faulty.length < 2 * MIN_SIDE_HOSTS - 1) return undefined;
+  const hosts = [...peersIn([...evidence.faulty.map(endsOf), ...evidence.good]).keys()];
+  const found = [...labelledCuts(hosts, evidence), cutByLinks(evidence)].flatMap((cut) => fit(cut, evidence) ?? []);
+  return found.sort((a, b) => b.score - a.score)[0]?.place;
+}
+
+type Cut = readonly [ReadonlySet<string>, ReadonlySet<string>];
+
+/** Each zone or rack against all other hosts, and against each other one that it has a faulty link with. */
+function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEvidence): Cut[] {
+  return (["zone", "rack"] as const).flatMap((type) => {
+    const hostsWhere = (test: (label: string | undefined) => boolean): Set<string> =>
+      new Set(hosts.filter((host) => test(labelsOf(host)[type])));
+    const pairs = new Map<string, [string, string | undefined]>();
+    for (const trouble of faulty) {
+      const [one, other] = endsOf(trouble).map((node) => labelsOf(node)[type]);
+      for (const pair of [[one], [other], [one, other]] as [string | undefined, string?][])
+        if (pair[0] !== undefined && one !== other) pairs.set(JSON.stringify(pair), [pair[0], pair[1]]);
+    }
+    return [...pairs.values()].map(([one, other]): Cut => {
+      const isOther = (label: string | undefined): boolean => (other === undefined ? label !== one : label === other);
+      return [hostsWhere((label) => label === one), hostsWhere(isOther)];
+    });
+  });
+}
+
+/** Colours the hosts in two colours, so that faulty links join different ones. The host with the most begins. */
+function cutByLinks({ faulty }: LinkEvidence): Cut {
+  const peers = peersIn(faulty.map(endsOf));
+  const [[first] = [""]] = [...peers].sort(([, a], [, b]) => b.length - a.length);
+  const colours = new Map([[first, 0]]);
+  for (const [node, colour] of colours)
+    for (const peer of peers.get(node) ?? []) if (!colours.has(peer)) colours.set(peer, 1 - colour);
+  const side = (wanted: number) => new Set([...colours].flatMap(([node, colour]) => (colour === wanted ? [node] : [])));
+  return [side(0), side(1)];
+}
+
+function fit(
+  cut: Cut,
+  { faulty, good, undecided, labelsOf }: LinkEvidence,
+): { place: Place; score: number } | undefined {
+  const [one, other] = cut;
+  const crosses = ([a, b]: Ends): boolean => (one.has(a) && other.has(b)) || (one.has(b) && other.has(a));
+  const troubles = faulty.filter((trouble) => crosses(endsOf(trouble)));
+  const score = troubles.length - good.filter(crosses).length;
+  const peers = peersIn(troubles.map(endsOf));
+  const sides = cut.map((hosts, i) => sideOf(hosts, cut[1 - i] as Set<string>, labelsOf)) as [Side, Side];
+  const isSound = (hosts: ReadonlySet<string>, i: number): boolean => {
+    const within = (links: readonly Ends[]): number => links.filter(([a, b]) => hosts.has(a) && hosts.has(b)).length;
+    const [goodLinks, otherLinks] = [within(good), within(faulty.map(endsOf)) + within(undecided)];
+    // In a large cluster, the few hosts of a rack may have no link with each other.
+    const isWhole = goodLinks > otherLinks || (goodLinks + otherLinks === 0 && sides[i]?.label !== undefined);
+    // One bad host, or one liar, has all of the faulty links itself.
+    const hit = [...hosts].map((host) => peers.get(host)?.length ?? 0).filter((links) => links > 0);
+    return isWhole && hit.length >= MIN_SIDE_HOSTS && Math.max(...hit) * 4 <= troubles.length * 3;
+  };
+  if (score <= 0 || !cut.every(isSound)) return undefined;
+  sides.sort((a, b) => a.nodes.length - b.nodes.length || ((a.nodes[0] ?? "") < (b.nodes[0] ?? "") ? -1 : 1));
+  return { place: { scope: "boundary", nodes: [...peers.keys()].sort(), sides, troubles }, score };
+}
+
+function sideOf(hosts: ReadonlySet<string>, others: ReadonlySet<string>, labelsOf: LinkEvidence["labelsOf"]): Side {
+  const nodes = [...hosts].sort();
+  for (const type of ["zone", "rack"] as const) {
+    const name = labelsOf(nodes[0] ?? "")[type];
+    const isIn = (node: string): boolean => labelsOf(node)[type] === name;
+    if (name !== undefined && nodes.every(isIn) && ![...others].some(isIn)) return { label: { type, name }, nodes };
+  }
+  return { nodes };
+}
+
+function peersIn(links: readonly Ends[]): Map<string, string[]> {
+  const peers = new Map<string, string[]>();
+  const add = (node: string, peer: string): void => void (peers.get(node)?.push(peer) ?? peers.set(node, [peer]));
+  for (const [a, b] of links) {
+    add(a, b);
+    add(b, a);
+  }
+  return peers;
+}

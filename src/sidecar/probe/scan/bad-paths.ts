@@ -1,0 +1,36 @@
+/**
+ * Tells loss on some of several equal paths (ECMP, a bond) from loss on all of them. Pure.
+ *
+ * A switch chooses the path by the ports, so a bad path loses the probes of the same flows again and again. The even
+ * rounds name the suspect flows, and the odd rounds test them. If all flows lose alike, the odd rounds' losses hit the
+ * suspects only by chance.
+ */
+import { binomialTail } from "../../../beacon/diagnosis/binomial.js";
+
+export interface BadPaths {
+  /** The share of the flows that is affected. */
+  shareRatio: number;
+  /** The loss on those flows. */
+  lossRatio: number;
+}
+
+const SIGNIFICANCE = 1e-4;
+
+/** `rounds`: for each round and flow, whether the probe got a reply. */
+export function badPathsIn(rounds: readonly (readonly boolean[])[]): BadPaths | undefined {
+  const flows = rounds[0]?.length ?? 0;
+  const lossesIn = (parity: number): number[] =>
+    Array.from({ length: flows }, (_, flow) => rounds.filter((round, i) => i % 2 === parity && !round[flow]).length);
+  const [naming, testing] = [lossesIn(0), lossesIn(1)];
+  const mean = sum(naming) / flows;
+  const onSuspects = testing.filter((_, flow) => (naming[flow] ?? 0) > mean);
+  if (binomialTail(sum(onSuspects), sum(testing), onSuspects.length / flows) > SIGNIFICANCE) return undefined;
+  const lossRatio = sum(onSuspects) / (onSuspects.length * Math.floor(rounds.length / 2));
+  // The suspects are a sample of the bad flows. All losses together say how many there are.
+  const shareRatio = (sum(naming) + sum(testing)) / (rounds.length * flows * lossRatio);
+  return { shareRatio: Math.min(1, shareRatio), lossRatio };
+}
+
+function sum(counts: readonly number[]): number {
+  return counts.reduce((total, count) => total + count, 0);
+}

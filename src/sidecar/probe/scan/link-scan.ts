@@ -1,0 +1,200 @@
+/**
+ * The scans of one link. Two activities run side by side, so that neither waits for the other:
+ *
+ *   check   one round, one packet of the full size, one TCP handshake. It is routine, and follows each lost probe
+ *   burst   as many rounds as it takes to tell loss from chance, and from the loss of some paths (link-loss.ts)
+ *
+ * scanner.ts decides when a link is checked.
+ */
+import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
+import type { FaultCode, LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
+import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { type BadPaths, badPathsIn } from "./bad-paths.js";
+import { LinkLoss } from "./link-loss.js";
+import { largestPacket, testTcp } from "./path-tests.js";
+import { ROUND_PROBES, type Rounds } from "./rounds.js";
+import { NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+
+export interface LinkScanDeps {
+  network: ScanNetwork;
+  rounds: Rounds;
+  clock: Clock;
+  /** The link has a new fault, or seems to. `lossRatio`: its loss, if it is one of loss. */
+  onSuspicion(lossRatio?: number): void;
+  signal: AbortSignal;
+}
+
+/** `silent`: no probe got a reply. `unfinished`: the check has to be repeated soon. */
+export type CheckOutcome = "done" | "silent" | "unfinished";
+
+/** Each check tests packets up to this size. */
+const STANDARD_MTU = 1_500;
+/** A jumbo frame has as many bytes as two rounds, so it is in each fifth check only. */
+const CHECKS_PER_JUMBO = 5;
+/** New flows must fail in so many rounds, while the steady flow passes. */
+const NEW_FLOW_ROUNDS = 3;
+/** A burst is long after so many rounds. */
+const SHORT_BURST_ROUNDS = 64;
+/** Paths with this loss count as dead. */
+const DEAD_PATH_LOSS = 0.5;
+/**
+ * Bad paths are repaired if rounds lose nothing that would have lost so many probes. That must hold in several checks,
+ * because the ports of one can all miss a bad path.
+ */
+const REPAIRED_PATH_LOSSES = 6;
+const REPAIRED_PATH_CHECKS = 3;
+
+export class LinkScan {
+  readonly loss = new LinkLoss();
+  readonly #faults = new Map<FaultCode, LinkFault>();
+  #paths: (BadPaths & { sinceMs: number; cleanChecks: number }) | undefined;
+  #coverage: ScanCoverage | undefined;
+  #tcpPasses = false;
+  #checks = 0;
+  /** The largest packet of the last check that tried the whole MTU. */
+  #jumboBytes = 0;
+
+  constructor(
+    public target: ScanTarget,
+    private readonly deps: LinkScanDeps,
+  ) {}
+
+  result(): ScanResult {
+    const faults = [...this.#faults.values(), this.loss.fault, this.#pathFault()];
+    return withoutUnknown({
+      faults: faults.filter((fault) => fault !== undefined),
+      coverage: this.#coverage,
+      tcpPasses: this.#tcpPasses,
+    });
+  }
+
+  /** Whether the link's loss is known to be that of some paths, so that it needs no trial. */
+  get hasBadPaths(): boolean {
+    return this.#paths !== undefined;
+  }
+
+  /** `askRounds`: the peer is asked to scan back with so many rounds. `isThorough`: a jumbo frame is tried in any case. */
+  async check(askRounds: number, isThorough: boolean): Promise<CheckOutcome> {
+    const { network, clock } = this.deps;
+    const sinceMs = clock.nowMs();
+    const replies = await this.#round(askRounds);
+    if (replies === undefined) return "unfinished";
+    if (!replies.includes(true)) return this.#checkSilence();
+    this.#tcpPasses = false;
+    const flow = replies.lastIndexOf(true);
+    if (flow === STEADY_FLOW) return this.#checkNewFlows(sinceMs);
+    this.#faults.delete("new-flows");
+    const arePathsDecided = await this.#checkPaths(replies, sinceMs);
+    const [packetBytes, tcp] = await Promise.all([
+      this.#checkSize(flow, isThorough, sinceMs),
+      testTcp(network, this.target),
+    ]);
+    if (tcp === "blocked") this.#found({ what: "tcp", sinceMs });
+    else if (tcp !== "unknown") this.#faults.delete("tcp");
+    this.#coverage = withoutUnknown({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
+    return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
+  }
+
+  /** Resolves when the link needs no more rounds, the peer is silent, or the budget is spent. */
+  async burst(): Promise<void> {
+    const { rounds, clock, signal } = this.deps;
+    const sinceMs = clock.nowMs();
+    const results: boolean[][] = [];
+    const underWay: Promise<void>[] = [];
+    let isBroken = false;
+    let hasWarned = false;
+    const count = (replies: boolean[] | undefined): void => {
+      // If no new flow passes, the link has another fault than loss.
+      isBroken ||= replies === undefined || replies.lastIndexOf(true) <= STEADY_FLOW;
+      if (isBroken || replies === undefined) return;
+      results.push(replies);
+      this.loss.add(ROUND_PROBES, lostIn(replies), clock.nowMs());
+      const { suspectedRatio } = this.loss;
+      if (suspectedRatio === undefined || hasWarned) return;
+      hasWarned = true;
+      this.deps.onSuspicion(suspectedRatio);
+    };
+    const isNeeded = (): boolean => (this.loss.needsProbes || this.loss.mayBeOver) && !isBroken && !signal.aborted;
+    while (isNeeded() && rounds.tryBurst(underWay.length > SHORT_BURST_ROUNDS)) {
+      const { started, replies } = await rounds.send(this.target);
+      const counted = replies.then(count);
+      underWay.push(counted);
+      // A trial does not wait for the timeouts of lost probes. One lost probe already ends the check of a repair.
+      await (this.loss.needsProbes ? started : counted);
+    }
+    await Promise.all(underWay);
+    const paths = badPathsIn(results);
+    if (paths === undefined) return this.loss.concludeIfBad();
+    this.#paths = { sinceMs, cleanChecks: 0, ...paths };
+    this.loss.reset();
+  }
+
+  async #round(askRounds = 0): Promise<boolean[] | undefined> {
+    return (await this.deps.rounds.send(this.target, askRounds)).replies;
+  }
+
+  /** If TCP passes while no probe does, the host is there and something blocks the probes. */
+  async #checkSilence(): Promise<CheckOutcome> {
+    const { gossip } = this.target;
+    this.#paths = undefined;
+    this.#tcpPasses = gossip !== undefined && (await this.deps.network.handshake(gossip)) === "connected";
+    return "silent";
+  }
+
+  async #checkNewFlows(sinceMs: number): Promise<CheckOutcome> {
+    for (let round = 1; round < NEW_FLOW_ROUNDS && !this.#faults.has("new-flows"); round += 1)
+      if ((await this.#round())?.lastIndexOf(true) !== STEADY_FLOW) return "unfinished";
+    this.#found({ what: "new-flows", sinceMs });
+    return "done";
+  }
+
+  /** Returns false while bad paths seem to be repaired, and another check has to confirm that. */
+  async #checkPaths(replies: readonly boolean[], atMs: number): Promise<boolean> {
+    const paths = this.#paths;
+    if (paths === undefined) {
+      this.loss.add(ROUND_PROBES, lostIn(replies), atMs);
+      return true;
+    }
+    const expectedPerRound = ROUND_PROBES * paths.shareRatio * paths.lossRatio;
+    let isClean = lostIn(replies) === 0;
+    for (let rounds = 1; isClean && rounds * expectedPerRound < REPAIRED_PATH_LOSSES; rounds += 1)
+      isClean = this.deps.rounds.tryBurst(false) && (await this.#round())?.includes(false) === false;
+    paths.cleanChecks = isClean ? paths.cleanChecks + 1 : 0;
+    if (paths.cleanChecks >= REPAIRED_PATH_CHECKS) this.#paths = undefined;
+    return !isClean || this.#paths === undefined;
+  }
+
+  /** Returns the size of the largest packet that is known to pass. */
+  async #checkSize(flow: number, isThorough: boolean, sinceMs: number): Promise<number | undefined> {
+    const { mtu } = this.target;
+    const known = this.#faults.get("large-packets")?.packetBytes;
+    const isWhole = this.#checks++ % CHECKS_PER_JUMBO === 0 || isThorough || known !== undefined;
+    const bytes = isWhole ? mtu : Math.min(mtu, STANDARD_MTU);
+    const packetBytes = await largestPacket(this.deps.network, this.target, { flow, bytes, known });
+    if (packetBytes === undefined) return undefined;
+    if (isWhole) this.#jumboBytes = packetBytes;
+    if (packetBytes < bytes) {
+      this.#found({ what: "large-packets", sinceMs, packetBytes });
+      return packetBytes;
+    }
+    this.#faults.delete("large-packets");
+    return Math.min(mtu, Math.max(packetBytes, this.#jumboBytes));
+  }
+
+  #found(fault: LinkFault): void {
+    const known = this.#faults.get(fault.what);
+    this.#faults.set(fault.what, { ...fault, sinceMs: known?.sinceMs ?? fault.sinceMs });
+    if (known === undefined) this.deps.onSuspicion();
+  }
+
+  #pathFault(): LinkFault | undefined {
+    if (this.#paths === undefined) return undefined;
+    const { sinceMs, shareRatio, lossRatio } = this.#paths;
+    return { what: lossRatio >= DEAD_PATH_LOSS ? "dead-paths" : "lossy-paths", sinceMs, shareRatio, lossRatio };
+  }
+}
+
+function lostIn(replies: readonly boolean[]): number {
+  return replies.filter((hasReply) => !hasReply).length;
+}
