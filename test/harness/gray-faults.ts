@@ -1,0 +1,243 @@
+/** The faults that must be named: how each is made in the simulation, its finding, and the seconds that it may take. */
+import type { Finding } from "../../src/beacon/diagnosis/findings.js";
+import { findingText } from "../../src/beacon/diagnosis/wording.js";
+import { hostName, type Impairment, type Packet, SimulatedNetwork } from "./simulated-network.js";
+
+export interface Expected extends Pick<Finding, "kind" | "scope"> {
+  /** The least level that counts. */
+  level: Finding["level"];
+  /** With 8 hosts. Other clusters may take twice as long. */
+  withinS: number;
+}
+
+export interface GrayFault extends Expected {
+  name: string;
+  /** It is there before the sidecars start. */
+  isFromStart?: true;
+  /** Makes the fault. Its seconds count from when this resolves. */
+  make(network: SimulatedNetwork, at: Site): void | Promise<void>;
+}
+
+/** Where a fault of each scope is made. */
+interface Site {
+  /** Whether the packet crosses the place of the fault. */
+  crosses(packet: Packet): boolean;
+  host: number;
+}
+
+/** The host at fault. A faulty link is one of its own. */
+const HOST = 3;
+const WARM_UP_S = 180;
+
+/** The packets that cross the site get what `fate` says. */
+const impaired =
+  (fate: (packet: Packet, network: SimulatedNetwork) => number | undefined): GrayFault["make"] =>
+  (network, { crosses }) => {
+    const before = network.impairment;
+    network.impairment = (packet) => (crosses(packet) ? fate(packet, network) : before(packet));
+  };
+const dropped = (test: (packet: Packet, network: SimulatedNetwork) => boolean) =>
+  impaired((packet, network) => (test(packet, network) ? undefined : 0));
+export const lossy = (percent: number) => dropped((_, { random }) => random() * 100 < percent);
+const delayed = (ms: number) => impaired(() => ms);
+/** One of so many paths, chosen by a hash of the flow, has this loss. */
+const onePath = (paths: number, percent: number) =>
+  dropped(({ from, to, sourcePort }, { random }) => {
+    const hash = Math.imul(sourcePort + 65_536 * (from * 131 + to), 0x9e3779b1) >>> 16;
+    return hash % paths === 0 && random() * 100 < percent;
+  });
+/** Resolves when the second interruption is over. */
+const flapping =
+  (deadS: number, everyS: number): GrayFault["make"] =>
+  async (network, site) => {
+    const fromMs = network.time.monoMs();
+    void dropped(() => (network.time.monoMs() - fromMs) % (everyS * 1_000) < deadS * 1_000)(network, site);
+    await network.time.pass((everyS + deadS) * 1_000);
+  };
+const frozen =
+  (seconds: number): GrayFault["make"] =>
+  async (network, { host }) => {
+    network.host(host).sidecar = "frozen";
+    await network.time.pass(seconds * 1_000);
+    network.host(host).sidecar = "running";
+    network.host(host).says.stalledAtMs = network.time.nowMs();
+  };
+/** The sidecar runs for this share of each 100 ms, and signs that it stalls. */
+const starved =
+  (share: number): GrayFault["make"] =>
+  (network, { host }) => {
+    network.impairment = ({ to }) => {
+      if (to !== host) return 0;
+      network.host(host).says.stalledAtMs ??= network.time.nowMs();
+      return Math.max(0, 100 * (network.random() - share));
+    };
+  };
+
+const row = (
+  name: string,
+  [kind, scope, level, withinS]: [Expected["kind"], Expected["scope"], Expected["level"], number],
+  make: GrayFault["make"],
+): GrayFault => ({ name, kind, scope, level, withinS, make });
+
+export const GRAY_FAULTS: readonly GrayFault[] = [
+  row("a host is silent", ["no-answer", "host", "bad", 30], lossy(100)),
+  row("a link is silent", ["no-answer", "link", "bad", 30], lossy(100)),
+  row("a host loses 10 %", ["loss", "host", "bad", 30], lossy(10)),
+  row("a link loses 10 %", ["loss", "link", "bad", 30], lossy(10)),
+  row("a host takes 30 ms more", ["slow", "host", "bad", 30], delayed(30)),
+  row("a link takes 30 ms more", ["slow", "link", "bad", 30], delayed(30)),
+  row("a host loses 1 %", ["loss", "host", "bad", 90], lossy(1)),
+  row("a host loses 0.5 %", ["loss", "host", "degraded", 180], lossy(0.5)),
+  row("a host loses 0.1 %", ["loss", "host", "degraded", 900], lossy(0.1)),
+  row("a link is dead for 8 s every 150 s", ["flapping", "link", "bad", 30], flapping(8, 150)),
+  row("a link is dead for 8 s every 10 min", ["flapping", "link", "bad", 30], flapping(8, 600)),
+  row("a host's 0.3 ms become 4 ms", ["slow", "host", "degraded", 90], delayed(3.7)),
+  row(
+    "one reply in five of a host is 100 ms late",
+    ["late-tail", "host", "degraded", 120],
+    impaired((_, { random }) => (random() < 0.2 ? 100 : 0)),
+  ),
+  row(
+    "a host drops packets above 1,400 bytes",
+    ["large-packets", "host", "bad", 180],
+    dropped(({ bytes }) => bytes > 1_400),
+  ),
+  row("one of a host's 8 paths is dead", ["some-paths", "host", "bad", 180], onePath(8, 100)),
+  row("one of a host's 8 paths loses 20 %", ["some-paths", "host", "degraded", 600], onePath(8, 20)),
+  row(
+    "a host takes no new flows",
+    ["new-flows", "host", "bad", 180],
+    dropped(({ isNewFlow, to }) => isNewFlow && to === HOST),
+  ),
+  row(
+    "a link drops TCP",
+    ["tcp", "link", "bad", 180],
+    dropped(({ protocol }) => protocol === "tcp"),
+  ),
+  row(
+    "a host's gossip port is blocked",
+    ["consul-port", "host", "bad", 60],
+    dropped(({ protocol }) => protocol !== "probe"),
+  ),
+  row("the line between two halves loses 15 %", ["loss", "boundary", "bad", 60], lossy(15)),
+  row("the whole switch loses 15 %", ["loss", "cluster", "bad", 75], lossy(15)),
+  {
+    ...row(
+      "the probe port is closed everywhere",
+      ["probe-port", "cluster", "bad", 60],
+      dropped(({ protocol }) => protocol === "probe"),
+    ),
+    isFromStart: true,
+  },
+  row("a host freezes for 20 s", ["host-stalled", "host", "degraded", 60], frozen(20)),
+  row("a sidecar gets 40 % of each 100 ms", ["host-stalled", "host", "degraded", 60], starved(0.4)),
+];
+
+/** The same kinds with other values and places. */
+export const OTHER_FAULTS: readonly GrayFault[] = [
+  row("a link loses 2 %", ["loss", "link", "bad", 120], lossy(2)),
+  row("a host loses 40 %", ["loss", "host", "bad", 30], lossy(40)),
+  row("a host is dead for 5 s every minute", ["flapping", "host", "bad", 30], flapping(5, 60)),
+  row("a link's 0.3 ms become 6 ms", ["slow", "link", "degraded", 90], delayed(5.7)),
+  row("the line between two halves takes 20 ms more", ["slow", "boundary", "bad", 90], delayed(20)),
+  row(
+    "the line between two halves drops packets above 1,280 bytes",
+    ["large-packets", "boundary", "bad", 180],
+    dropped(({ bytes }) => bytes > 1_280),
+  ),
+  row("one of a link's 4 paths is dead", ["some-paths", "link", "bad", 180], onePath(4, 100)),
+  row("one of the whole switch's 2 paths is dead", ["some-paths", "cluster", "bad", 180], onePath(2, 100)),
+  row(
+    "a host's probe port is closed",
+    ["probe-port", "host", "bad", 60],
+    dropped(({ protocol, to }) => protocol === "probe" && to === HOST),
+  ),
+  row("a sidecar gets 25 % of each 100 ms", ["host-stalled", "host", "degraded", 90], starved(0.25)),
+];
+
+export interface Outcome {
+  /** When the expected finding became the only one. Absent if it did not in time. */
+  seconds?: number;
+  /** Whether it was still the only one, with the same beginning, at each look of the following minute. */
+  isSteady: boolean;
+  /** Other findings on the way. A link that is part of the fault's place and has its kind is not wrong. */
+  wrong: string[];
+  /** Hosts that a finding blamed although they were not at fault. */
+  blamed: string[];
+  network: SimulatedNetwork;
+}
+
+const LOOK_S = 2;
+const STEADY_S = 60;
+
+/** `prepare`: called before the sidecars start. */
+export async function runGrayFault(
+  fault: GrayFault,
+  size: number,
+  seed: number,
+  prepare: (network: SimulatedNetwork) => void = () => {},
+): Promise<Outcome> {
+  const network = new SimulatedNetwork(size, seed);
+  const { site, nodes } = siteOf(fault.scope, network);
+  prepare(network);
+  if (!fault.isFromStart) await network.time.pass((WARM_UP_S + 120 * network.random()) * 1_000);
+  await fault.make(network, site);
+  const [wrong, blamed] = [new Set<string>(), new Set<string>()];
+  const look = async (): Promise<Finding | undefined> => {
+    await network.time.pass(LOOK_S * 1_000);
+    const { findings } = network.verdict();
+    for (const finding of findings) {
+      if (finding.kind !== fault.kind || (finding.scope !== fault.scope && finding.scope !== "link"))
+        wrong.add(`${finding.kind}, ${finding.scope}`);
+      if (finding.scope === "host" && (fault.scope !== "host" || finding.nodes[0] !== nodes?.[0]))
+        blamed.add(findingText(finding));
+    }
+    return findings.length === 1 && isExpected(findings[0] as Finding, fault, nodes) ? findings[0] : undefined;
+  };
+  const outcome = (more: Partial<Outcome>): Outcome => ({
+    isSteady: false,
+    wrong: [...wrong],
+    blamed: [...blamed],
+    network,
+    ...more,
+  });
+  for (let seconds = LOOK_S; seconds <= fault.withinS * (size === 8 ? 1 : 2); seconds += LOOK_S) {
+    const found = await look();
+    if (found === undefined) continue;
+    let isSteady = true;
+    for (let more = 0; more < STEADY_S; more += LOOK_S)
+      if (((await look())?.sinceMs ?? Infinity) > (found.sinceMs ?? Infinity)) isSteady = false;
+    return outcome({ seconds, isSteady });
+  }
+  return outcome({});
+}
+
+export function isExpected(
+  { kind, scope, level, nodes }: Pick<Finding, "kind" | "scope" | "level" | "nodes">,
+  expected: Expected,
+  names?: readonly string[],
+): boolean {
+  const isNamed = names === undefined || nodes.toSorted().join() === names.toSorted().join();
+  return kind === expected.kind && scope === expected.scope && (level === "bad" || level === expected.level) && isNamed;
+}
+
+function siteOf(scope: Finding["scope"], network: SimulatedNetwork): { site: Site; nodes?: string[] } {
+  const [peer = 1] = network.host(HOST).peers;
+  const half = network.hosts.length / 2;
+  const at = (crosses: Site["crosses"], ...hosts: number[]) => ({
+    site: { crosses, host: HOST },
+    ...(hosts.length > 0 && { nodes: hosts.map(hostName) }),
+  });
+  const touches = (host: number, { from, to }: Packet): boolean => from === host || to === host;
+  return {
+    host: at((packet) => touches(HOST, packet), HOST),
+    link: at((packet) => touches(HOST, packet) && touches(peer, packet), HOST, peer),
+    boundary: at(({ from, to }) => from <= half !== to <= half),
+    cluster: at(() => true),
+  }[scope];
+}
+
+/** All links have always had this loss and this jitter. */
+export function usuallyRough(network: SimulatedNetwork, percent = 0.3, jitterMs = 5): Impairment {
+  return () => (network.random() * 100 < percent ? undefined : 2 * jitterMs * network.random());
+}

@@ -1,0 +1,280 @@
+/**
+ * Hosts on a modelled network, in virtual time. The scanner, the detectors, the fault log, the rule for writes and the
+ * diagnosis are the product's own. Packets, Consul's gossip and the way of a record to its reader are a model.
+ */
+import { FaultLog } from "../../src/beacon/diagnosis/fault-log.js";
+import { type Verdict, verdictOf } from "../../src/beacon/diagnosis/verdict.js";
+import { median } from "../../src/beacon/quality/statistics.js";
+import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
+import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
+import type { NodeView } from "../../src/beacon/trust/node-view.js";
+import { withoutUnknown } from "../../src/beacon/without-unknown.js";
+import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
+import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
+import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";
+import { Scanner } from "../../src/sidecar/probe/scan/scanner.js";
+import { stateMoved } from "../../src/sidecar/publish/significance.js";
+import { type Random, seededRandom } from "./seeded-random.js";
+import { VirtualTime } from "./virtual-time.js";
+
+/** One round trip, from the host that begins it. Hosts are numbered from 1. */
+export interface Packet {
+  from: number;
+  to: number;
+  protocol: "probe" | "tcp" | "gossip";
+  sourcePort: number;
+  isNewFlow: boolean;
+  bytes: number;
+}
+
+/** By how many milliseconds a round trip is longer. Undefined: it is lost. */
+export type Impairment = (packet: Packet) => number | undefined;
+
+export const PROBE_BYTES = 140;
+const STARTED_MS = 1_795_464_000_000;
+const TIMEOUT_MS = 1_000;
+const REPORT_S = 5;
+const PUBLISH_MS = 100_000;
+const GREETING_PROBES = 30;
+/** Consul calls a host failed after so many seconds without gossip. */
+const FAILED_S = 10;
+
+export const hostName = (number: number): string => `host-${number}`;
+
+export class SimulatedNetwork {
+  readonly time = new VirtualTime(STARTED_MS);
+  readonly random: Random;
+  readonly hosts: readonly SimulatedHost[];
+  impairment: Impairment = () => 0;
+
+  constructor(size: number, seed: number) {
+    this.random = seededRandom(seed);
+    const members = Array.from({ length: size }, (_, i) => hostName(i + 1));
+    this.hosts = members.map((self, i) => {
+      const usable = new Map(members.map((name) => [name, undefined]));
+      const peers = choosePeers({ self, members, seed: String(seed), epoch: 0 }, usable);
+      return new SimulatedHost(
+        this,
+        i + 1,
+        peers.map((name) => members.indexOf(name) + 1),
+      );
+    });
+  }
+
+  host(number: number): SimulatedHost {
+    return this.hosts[number - 1] as SimulatedHost;
+  }
+
+  /** The round trip in milliseconds. Undefined: lost. */
+  roundTrip(packet: Packet): number | undefined {
+    const delayMs = this.impairment(packet);
+    return delayMs === undefined ? undefined : 0.25 + 0.1 * this.random() + delayMs;
+  }
+
+  /** What a reader of the published records says. */
+  verdict(): Verdict {
+    return verdictOf({ nodes: this.hosts.map((host) => host.view()), silent: [], nowMs: this.time.nowMs() });
+  }
+}
+
+interface Link {
+  peer: number;
+  sequence: number;
+  /** How many probes the peer's reflector has answered. */
+  replies: number;
+  greetings: number;
+  /** The probe that is lost at the next second. */
+  lost?: ProbeSample;
+  /** Probes that wait for a frozen peer. */
+  waiting: ProbeSample[];
+  /** The peer's `starts` at the last reply. */
+  peerStarts: number;
+}
+
+export class SimulatedHost implements ScanNetwork {
+  readonly name: string;
+  /** What the host signs beside its links. */
+  readonly says: Partial<NodeState> = { scanMtu: 1_500 };
+  readonly sent = { steadyBytes: 0, scanBytes: 0, maxProbesPerS: 0 };
+  /** `frozen`: its processes stand still, and its kernel runs. `stopped`: its sidecar has ended. */
+  sidecar: "running" | "frozen" | "stopped" = "running";
+  /** Changes what the host signs of its links. */
+  forge: (half: SignedLinkHalf) => SignedLinkHalf = (half) => half;
+  writes = 0;
+  starts = 0;
+  #scanner!: Scanner;
+  #reach!: ReachHistory;
+  #faults!: FaultLog;
+  #links!: Link[];
+  #published: NodeState | undefined;
+  #steadyPort = 0;
+  #flows = { users: 0, ports: [] as number[] };
+  #secondsWithoutGossip = 0;
+  #probesThisSecond = 0;
+
+  constructor(
+    private readonly network: SimulatedNetwork,
+    readonly number: number,
+    readonly peers: readonly number[],
+  ) {
+    this.name = hostName(number);
+    this.restart();
+    const firstS = Math.floor(network.random() * REPORT_S);
+    network.time.after(100 * Math.floor(network.random() * 10), () => this.#second(firstS));
+  }
+
+  restart(): void {
+    const { time: clock, random } = this.network;
+    this.#scanner?.setTargets([]);
+    this.#scanner = new Scanner({ network: this, clock, random, intervalMs: 1_000, onResult: rethrow });
+    [this.#reach, this.#faults] = [new ReachHistory(), new FaultLog()];
+    const link = { sequence: 0, replies: 0, greetings: GREETING_PROBES, peerStarts: 0 };
+    this.#links = this.peers.map((peer) => ({ peer, waiting: [], ...link }));
+    this.#steadyPort = this.#port();
+    this.starts += 1;
+    this.sidecar = "running";
+  }
+
+  get isFailed(): boolean {
+    return this.#secondsWithoutGossip >= FAILED_S;
+  }
+
+  view(): NodeView {
+    const signed = { key: { hex: this.name }, record: this.#published };
+    const view = { name: this.name, trust: "pinned", alive: true, beacon: signed, state: signed.record && signed };
+    const fault = this.isFailed ? { alive: false, fault: { what: "node-down" } } : {};
+    return { ...view, ...fault } as unknown as NodeView;
+  }
+
+  async withFlows<T>(_: ScanTarget, scan: () => Promise<T>): Promise<T> {
+    if (this.#flows.users++ === 0) this.#flows.ports = Array.from({ length: NEW_FLOWS }, () => this.#port());
+    return scan().finally(() => (this.#flows.users -= 1));
+  }
+
+  exchange(...[target, probes, askRounds = 0]: Parameters<ScanNetwork["exchange"]>) {
+    const { network } = this;
+    const peer = network.host(target.port);
+    const times = probes.map(({ flow, bytes = PROBE_BYTES }) => {
+      this.sent.scanBytes += bytes;
+      this.#probesThisSecond += 1;
+      const sourcePort = this.#flows.ports[flow - 1] ?? this.#steadyPort;
+      const packet = { from: this.number, to: peer.number, sourcePort, isNewFlow: flow > 0, bytes };
+      return peer.sidecar === "running" ? network.roundTrip({ protocol: "probe", ...packet }) : undefined;
+    });
+    const waits = times.map((ms) => ms ?? TIMEOUT_MS);
+    const started = network.time.sleep(Math.min(...waits));
+    if (askRounds > 0 && times.some((ms) => ms !== undefined))
+      void started.then(() => peer.#scanner.asked(this.name, askRounds));
+    return { started, replies: network.time.sleep(Math.max(...waits)).then(() => times.map((ms) => ms !== undefined)) };
+  }
+
+  async handshake({ port: to }: { port: number }) {
+    const packet = { from: this.number, to, sourcePort: this.#port(), isNewFlow: true, bytes: 60 };
+    this.sent.scanBytes += 4 * packet.bytes;
+    // The kernel sends the SYN twice within the timeout.
+    const [ms] = [0, 1_000].flatMap((afterMs) => {
+      const rttMs = this.network.roundTrip({ protocol: "tcp", ...packet });
+      return rttMs === undefined ? [] : [afterMs + rttMs];
+    });
+    await this.network.time.sleep(ms ?? 1_500);
+    return ms === undefined ? ("blocked" as const) : ("connected" as const);
+  }
+
+  #port(): number {
+    return 32_768 + Math.floor(this.network.random() * 28_000);
+  }
+
+  #second(second: number): void {
+    const { network } = this;
+    network.time.after(1_000, () => this.#second(second + 1));
+    this.sent.maxProbesPerS = Math.max(this.sent.maxProbesPerS, this.#probesThisSecond);
+    this.#probesThisSecond = 0;
+    const gossip = { protocol: "gossip", from: this.number, sourcePort: 8_301, isNewFlow: false, bytes: 100 } as const;
+    const isHeard =
+      this.sidecar !== "frozen" && this.peers.some((to) => network.roundTrip({ to, ...gossip }) !== undefined);
+    this.#secondsWithoutGossip = isHeard ? 0 : this.#secondsWithoutGossip + 1;
+    if (this.sidecar !== "running") return;
+    for (const link of this.#links) this.#probe(link);
+    if (second % REPORT_S === 0) this.#report();
+  }
+
+  #probe(link: Link): void {
+    const peer = this.network.host(link.peer);
+    const count = (sample: ProbeSample): void => {
+      this.#reach.add([{ id: peer.name, sample }]);
+      this.#scanner.sampled(peer.name, sample);
+    };
+    if (link.lost !== undefined) count(link.lost);
+    delete link.lost;
+    const packet = { from: this.number, to: link.peer, sourcePort: this.#steadyPort, isNewFlow: false };
+    const rttMs = this.network.roundTrip({ protocol: "probe", bytes: PROBE_BYTES, ...packet });
+    this.sent.steadyBytes += PROBE_BYTES;
+    const head = { sequence: link.sequence, sentAtMs: this.network.time.nowMs() };
+    if (rttMs === undefined || peer.sidecar !== "running") {
+      if (link.greetings-- > 0) return;
+      link.sequence += 1;
+      link.lost = { outcome: "lost", ...head };
+      if (peer.sidecar === "frozen")
+        link.waiting.push({ outcome: "late", reordered: false, reflectorSequence: 0, ...head });
+      return;
+    }
+    link.waiting.splice(0).forEach(count);
+    if (link.peerStarts !== peer.starts) link.replies = 0;
+    Object.assign(link, { greetings: 0, sequence: link.sequence + 1, peerStarts: peer.starts });
+    count({ outcome: "received", rttUs: rttMs * 1_000, reflectorSequence: link.replies++, reordered: false, ...head });
+  }
+
+  #report(): void {
+    const { network } = this;
+    const nowMs = network.time.nowMs();
+    const peers = this.peers.map((number) => network.host(number));
+    this.#scanner.setTargets(peers.flatMap((peer) => this.#targetOf(peer) ?? []));
+    const scans = this.#scanner.results();
+    const links = peers.map(({ name: peer }) => ({ peer, probes: this.#reach.probes(peer), scan: scans.get(peer) }));
+    this.#faults.judge(
+      links.map((link) => ({ usualUs: undefined, ...link })),
+      nowMs,
+      true,
+    );
+    this.#scanner.tick();
+    const halves = links.flatMap(({ peer, probes, scan }): SignedLinkHalf[] => {
+      const lost = probes.filter(({ outcome }) => outcome === "lost").length;
+      const us = median(probes.slice(-30).map((probe) => (probe.outcome === "received" ? probe.rttUs : undefined)));
+      const half = withoutUnknown({
+        peerKey: peer,
+        peer,
+        startMs: probes[0]?.sentAtMs ?? nowMs,
+        endMs: nowMs,
+        sent: probes.length,
+        received: probes.length - lost,
+        duplicates: 0,
+        reordered: 0,
+        longestBurst: 0,
+        rtt: us === undefined ? us : { minUs: us, p50Us: us, p95Us: us, p99Us: us },
+        faults: this.#faults.of(peer),
+        isUndecided: this.#faults.isUndecided(peer) || undefined,
+        watchedSinceMs: this.#faults.watchedSinceMs(peer),
+        scanned: scan?.coverage,
+      });
+      return probes.length === 0 ? [] : [this.forge(half)];
+    });
+    const state = { node: this.name, issuedAtMs: nowMs, validityMs: 300_000, links: halves, ...this.says } as NodeState;
+    const before = this.#published;
+    const isDue = before === undefined || nowMs - before.issuedAtMs >= PUBLISH_MS || stateMoved(before, state, 0);
+    if (!isDue || this.isFailed) return;
+    this.#published = state;
+    this.writes += 1;
+  }
+
+  /** The model has a host's number as its port. */
+  #targetOf({ name, number: port, says, isFailed }: SimulatedHost): ScanTarget | undefined {
+    if (says.scanMtu === undefined || this.says.scanMtu === undefined) return undefined;
+    const at = { address: name, port };
+    const mtu = Math.min(says.scanMtu, this.says.scanMtu);
+    return { id: name, key: new Uint8Array(), mtu, gossip: at, isFailed, ...at };
+  }
+}
+
+function rethrow(error?: Error): void {
+  if (error !== undefined) throw error;
+}
