@@ -1,6 +1,6 @@
 # The sidecar as an image, for nomad/sidecar-docker.nomad.hcl or any runtime with host networking:
 #
-#   docker build --file nomad/Dockerfile --tag hypercore-ibrl:0.2.0 .
+#   docker build --file nomad/Dockerfile --tag hypercore-ibrl:0.3.0 .
 #
 # Everything is built in the first stage, from a clone or `docker build URL`. State and token come by volumes, never in a layer.
 FROM node:22-bookworm-slim AS build

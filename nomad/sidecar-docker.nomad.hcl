@@ -4,7 +4,7 @@
 
 variable "image" {
   type    = string
-  default = "hypercore-ibrl:0.2.0"
+  default = "hypercore-ibrl:0.3.0"
 }
 
 variable "datacenters" {

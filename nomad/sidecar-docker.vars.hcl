@@ -4,7 +4,7 @@
 #   nomad job run -var-file=sidecar-docker.vars.hcl sidecar-docker.nomad.hcl
 
 # The image that nomad/Dockerfile makes. Change it after each update.
-image = "hypercore-ibrl:0.2.0"
+image = "hypercore-ibrl:0.3.0"
 
 # Nomad datacenters to run in.
 datacenters = ["*"]

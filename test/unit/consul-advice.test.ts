@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { ConsulError } from "../../src/agents/consul/api.js";
 import { connectConsul } from "../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../src/agents/consul/settings.js";
-import { verdictOf } from "../../src/beacon/quality/verdict.js";
+import { verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import { failureOf } from "../../src/cli/command/failure.js";
 import { silenceLines } from "../../src/cli/views/nodes/silence.js";
 import { sentenceOf } from "../../src/cli/views/nodes/verdict.js";
