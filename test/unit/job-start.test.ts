@@ -3,6 +3,8 @@
  * takes them.
  */
 import type { JobAllocation, NomadJobs } from "../../src/agents/nomad/api.js";
+import { NomadError } from "../../src/agents/nomad/api.js";
+import { systemClock } from "../../src/runtime/clock.js";
 import { followLogs, merged } from "../../src/sidecar/placement/log-reading.js";
 import { startOf, waitForStart } from "../../src/sidecar/placement/job/job-start.js";
 
@@ -153,4 +155,57 @@ test("a log is followed until its workload ends, and Nomad answers sooner than a
     parts.push(Buffer.from(bytes).toString());
   expect(parts).toEqual(["line"]);
   expect(waits).toEqual([30_000, 30_000]);
+});
+
+describe("followLogs", () => {
+  const refusal = (code: "no-leader" | "permission") => new NomadError(code, "job allocations", code);
+  const never = (signal: AbortSignal) => systemClock.sleep(60_000, signal);
+
+  /** `polls`: what each poll finds, after which Nomad stays quiet. `log`: each read of the log. */
+  async function followed(
+    polls: (string | Error)[],
+    log: (request: { follow: boolean }, signal: AbortSignal) => AsyncGenerator<string>,
+  ): Promise<string[]> {
+    const nomad = {
+      jobAllocations: async (_: string, { signal }: { signal: AbortSignal }) => {
+        const found = polls.shift() ?? (await never(signal)) ?? "running";
+        if (found instanceof Error) throw found;
+        return { value: [allocation(found, [])], index: "7" };
+      },
+      logs: async (request: { follow: boolean }, { signal }: { signal: AbortSignal }) => log(request, signal),
+    } as unknown as NomadJobs;
+    const parts: string[] = [];
+    const query = { id: "a", stream: "stdout" } as const;
+    for await (const { bytes } of followLogs(nomad, allocation("running", []), query, new AbortController()))
+      parts.push(String(bytes));
+    return parts;
+  }
+  async function* oneLine(_: unknown, signal: AbortSignal) {
+    yield "line";
+    await never(signal);
+  }
+
+  test("repeats a failed poll until the workload has ended", async () => {
+    const polls = ["running", refusal("no-leader"), new Error("lost"), "running", "complete"];
+    expect([await followed(polls, oneLine), polls]).toEqual([["line"], []]);
+  });
+
+  test("reports a poll that Nomad refuses", async () => {
+    await expect(followed(["running", refusal("permission")], oneLine)).rejects.toMatchObject({ code: "permission" });
+  });
+
+  test("reports a log that Nomad closes while the workload runs", async () => {
+    const closed = followed(["running"], async function* () {
+      yield "line";
+    });
+    await expect(closed).rejects.toMatchObject({ code: "unavailable", message: expect.stringContaining("still runs") });
+  });
+
+  test("reads the log of an ended workload if Nomad was slow to begin its stream", async () => {
+    const lines = await followed(["complete"], async function* ({ follow }, signal) {
+      if (follow) await never(signal);
+      else yield "late";
+    });
+    expect(lines).toEqual(["late"]);
+  });
 });

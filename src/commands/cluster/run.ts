@@ -39,8 +39,8 @@ export default class ClusterRun extends WorkloadCommand {
       const again = `send the same command with --request-id ${answer.request_id ?? ""}`;
       const continues = `${id} continues. To wait for it again, ${again}. To stop it, run \`hypercore cluster stop ${id}\`.`;
       const last = await untilEnded((signal) => this.#wait(client, id, timeoutMs, signal)).catch((error: unknown) => {
-        this.logToStderr(printable(continues));
-        throw error;
+        this.logToStderr(printable(error instanceof CutOutputError ? `${id} ${error.message}` : continues));
+        throw error instanceof CutOutputError ? error.cause : error;
       });
       if (last === undefined) {
         this.logToStderr(printable(continues));
@@ -69,18 +69,24 @@ export default class ClusterRun extends WorkloadCommand {
   ): Promise<WorkloadStatus | undefined> {
     /** By allocation: after a failure of its node there is a second copy, whose output is printed too. */
     const printed = new Map<string, LogOutput>();
-    let answeredMs = performance.now();
+    /** When the calls began to fail without a success in between. */
+    let erringMs: number | undefined;
     let failedMs = Infinity;
     while (!signal.aborted) {
+      /** The status, if the program is over. */
+      let over: WorkloadStatus | undefined;
       try {
         const now = await client.status(id, timeoutMs);
-        answeredMs = performance.now();
+        const answeredMs = performance.now();
         if (now === undefined) throw new GoneError(`Nomad does not have ${id} any more`);
         failedMs = now.status === "failed" ? Math.min(failedMs, answeredMs) : Infinity;
         // If it moved and could not start, another node is tried.
         const hasFailed =
           now.status === "failed" && (now.exitCode !== undefined || answeredMs - failedMs > PATIENCE_MS);
         const isOver = now.status === "ended" || now.status === "stopped" || hasFailed;
+        // While the program runs, its log is tried again without a limit.
+        if (isOver) over = now;
+        else erringMs = undefined;
         const allocation = now.allocationId ?? "";
         const output = printed.get(allocation) ?? new LogOutput();
         const hasMore = allocation !== "" && !output.isWhole && (isOver || now.status === "running");
@@ -91,7 +97,9 @@ export default class ClusterRun extends WorkloadCommand {
           continue;
         }
       } catch (error) {
-        if (error instanceof GoneError || performance.now() - answeredMs > PATIENCE_MS) throw error;
+        erringMs ??= performance.now();
+        if (error instanceof GoneError || performance.now() - erringMs > PATIENCE_MS)
+          throw over === undefined ? error : new CutOutputError(over, error);
       }
       await systemClock.sleep(POLL_MS, signal);
     }
@@ -100,3 +108,9 @@ export default class ClusterRun extends WorkloadCommand {
 }
 
 class GoneError extends Error {}
+
+class CutOutputError extends Error {
+  constructor({ exitCode }: WorkloadStatus, cause: unknown) {
+    super(`ended with exit code ${exitCode ?? "unknown"}, but its output could not be read to the end.`, { cause });
+  }
+}

@@ -3,10 +3,11 @@
  * down.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { Backoff, type BackoffLimits } from "../../runtime/backoff.js";
 import { childOf } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { follow, type Following } from "../../runtime/loops.js";
-import type { JobAllocation, NomadJobs } from "../../agents/nomad/api.js";
+import { type JobAllocation, NomadError, type NomadJobs } from "../../agents/nomad/api.js";
 import { PlacementError } from "./placement-error.js";
 import type { LogPart, LogQuery } from "./workloads.js";
 import type { Budget } from "./parts.js";
@@ -22,6 +23,9 @@ const DRAIN_MS = 1_000;
 const DRAIN_POLL_MS = 100;
 /** Many proxies end a connection that is quiet for 60 s, and the log would end with it. */
 const POLL_MS = 30_000;
+const RETRY: BackoffLimits = { initialMs: 250, maxMs: 5_000 };
+/** If Nomad closes a log because its task has ended, its servers report that end within this time. */
+const END_REPORTED_MS = 2_000;
 const ENDED: ReadonlySet<string> = new Set(["complete", "failed", "lost"]);
 
 export async function readLogs(
@@ -56,21 +60,31 @@ export async function* followLogs(
   const done = childOf(options.signal);
   const { signal } = done;
   const reader = { isBusy: false, lastMs: performance.now() };
+  const end = untilEnded(nomad, allocation, { ...options, signal });
   // Nomad's stream does not end with the task. It is ended when all of the log was read.
-  const ended = untilEnded(nomad, allocation, { ...options, signal })
-    .then(async () => {
-      while (!signal.aborted && (reader.isBusy || performance.now() - reader.lastMs < DRAIN_MS))
+  const drained = end
+    .then(async ({ error }) => {
+      while (error === undefined && !signal.aborted && (reader.isBusy || performance.now() - reader.lastMs < DRAIN_MS))
         await sleep(DRAIN_POLL_MS);
     })
     .finally(() => done.abort());
+  const lastBytes = query.whole === true ? undefined : FOLLOW_FROM_BYTES;
+  const logOf = (stream: LogPart["stream"]) => ({ allocationId: allocation.id, task, stream });
+  const unread = new Set(streamsOf(query));
   try {
     const sources = streamsOf(query).map(async function* (stream): AsyncGenerator<LogPart> {
-      const lastBytes = query.whole === true ? undefined : FOLLOW_FROM_BYTES;
-      const log = { allocationId: allocation.id, task, stream };
+      const log = logOf(stream);
       for await (const bytes of await nomad.logs({ ...log, follow: true, lastBytes }, { ...options, signal }))
         yield { ...log, bytes };
+      // Nomad also closes the stream after an error of its own, and a proxy can close it at any time.
+      if ((await Promise.race([end, systemClock.sleep(END_REPORTED_MS, signal)])) === undefined)
+        throw new PlacementError(
+          "unavailable",
+          `Nomad closed the log of allocation ${allocation.id}, which still runs`,
+        );
     });
     for await (const part of merged(sources)) {
+      unread.delete(part.stream);
       reader.isBusy = true;
       yield part;
       reader.isBusy = false;
@@ -80,24 +94,41 @@ export async function* followLogs(
     if (!signal.aborted || options.signal.aborted) throw error; // otherwise `done` has ended it
   } finally {
     done.abort();
-    await ended;
+    await drained;
   }
+  const { error, hasLog } = await end;
+  if (error !== undefined) throw error;
+  // A stream without a byte is empty, or Nomad was slow to begin it. A read that has an end tells which.
+  for (const log of hasLog === true ? [...unread].map(logOf) : [])
+    for await (const bytes of await nomad.logs({ ...log, follow: false, lastBytes }, options)) yield { ...log, bytes };
 }
 
-/** Never rejects: if Nomad does not answer, the log's stream fails too, and reports why. */
+/**
+ * Resolves when the allocation has ended, or the signal aborts. `hasLog`: its client still has its log. A failed poll is
+ * repeated. `error`: Nomad refused one, and would refuse it again. Never rejects.
+ */
 async function untilEnded(
   nomad: NomadJobs,
   { jobId, id }: JobAllocation,
   { signal, token }: Pick<Budget, "signal" | "token">,
-): Promise<void> {
-  const ended = childOf(signal);
-  const read = (at: Following) => nomad.jobAllocations(jobId, { ...at, waitMs: POLL_MS, token });
-  const look = ({ value }: { value: readonly JobAllocation[] }) => {
-    const now = value.find((allocation) => allocation.id === id);
-    if (now === undefined || ENDED.has(now.clientStatus)) ended.abort();
+): Promise<{ hasLog?: boolean; error?: NomadError }> {
+  const polling = childOf(signal);
+  let end: Awaited<ReturnType<typeof untilEnded>> = {};
+  const finish = (how: typeof end) => {
+    end = how;
+    polling.abort();
   };
-  await follow(systemClock, () => 0, read, look, {})(ended.signal).catch(() => {});
-  ended.abort();
+  const read = (at: Following) => nomad.jobAllocations(jobId, { ...at, waitMs: POLL_MS, token });
+  const take = ({ value }: { value: readonly JobAllocation[] }) => {
+    const status = value.find((allocation) => allocation.id === id)?.clientStatus ?? "lost";
+    if (ENDED.has(status)) finish({ hasLog: status !== "lost" });
+  };
+  const ended = (error: unknown) => {
+    if (error instanceof NomadError && !error.transient) finish({ error });
+  };
+  await follow(systemClock, () => 0, read, take, { ended, backoff: new Backoff(Math.random, RETRY) })(polling.signal);
+  polling.abort();
+  return end;
 }
 
 function streamsOf({ stream }: LogQuery): ("stdout" | "stderr")[] {
