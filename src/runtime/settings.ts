@@ -62,7 +62,7 @@ export const SETTINGS = [
   node(
     "capability",
     "list",
-    "Capability to publish in addition to the detected ones: letters, digits, dots, dashes and underscores.",
+    "Capability to publish in addition to the detected ones: lower-case letters, digits, dots, dashes and underscores.",
     { env: "IBRL_CAPABILITIES" },
   ),
   trust(
@@ -135,6 +135,12 @@ export const SETTINGS = [
     "number",
     "How many unauthenticated probes from unknown hosts to answer per second, in total. 0: none.",
     { default: "0", min: 0, max: 1000 },
+  ),
+  measuring(
+    "run-records",
+    "boolean",
+    "Keep a signed log of each Nomad allocation on this node, in the state directory.",
+    { default: "true" },
   ),
   measuring(
     "proof-interval",
@@ -386,6 +392,7 @@ export function resolveSettings(sources: SettingSources) {
     /** Null: off. Undefined: the member address and the default port. */
     probeBind: probeBindOf(at("probe-bind-addr")),
     probeIntervalMs: number("probe-interval"),
+    runRecords: isOn("run-records"),
     proofIntervalMs: number("proof-interval"),
     countTraffic: text("traffic-meter") === "nft",
     /** 0: unknown. */
@@ -394,12 +401,12 @@ export function resolveSettings(sources: SettingSources) {
     bandwidthTestMb: number("bandwidth-test-mb"),
     usagePeriodMs: number("usage-period"),
     probeWindowMs: number("probe-window"),
-    probePeers: Math.floor(number("probe-peers")),
+    probePeers: wholeNumberOf(at("probe-peers")),
     probeScans: text("probe-scans") === "on",
     /** Undefined: the kernel chooses. */
     probeSourcePorts: sourcePortsOf(at("probe-source-ports")),
     probeKeyFile: text("probe-key-file"),
-    probeOpenRate: Math.floor(number("probe-open-rate")),
+    probeOpenRate: wholeNumberOf(at("probe-open-rate")),
     clusterPolicy: text("cluster-policy"),
     beaconEndpoint: text("beacon-endpoint"),
     beaconNetworkKeys: list("beacon-network-key"),
@@ -445,6 +452,15 @@ export function resolveSettings(sources: SettingSources) {
   if (settings.trustMode === "allow-list" && settings.operatorKeys.length === 0)
     throw new SettingsError(at("trust-mode").where, "allow-list needs --operator-key, the key that signs the list");
   return settings;
+}
+
+function wholeNumberOf(found: Found): number {
+  const number = numberOf(found);
+  if (Number.isInteger(number)) return number;
+  throw new SettingsError(
+    found.where,
+    `${number} is not a whole number. Write ${Math.floor(number)} or ${Math.ceil(number)}.`,
+  );
 }
 
 function probeBindOf(found: Found): HostPort | null | undefined {

@@ -52,7 +52,8 @@ test("a driver whose name no beacon can carry is told apart, not carried", () =>
 
 test("an extra that is no name is refused with the rule", () => {
   expect(capabilityProblem("gpu")).toBeUndefined();
-  expect(capabilityProblem("GPU 1")).toContain("must match");
+  expect(capabilityProblem("GPU 1")).toContain("at most 32 lower-case letters");
+  expect(capabilityProblem("GPU")).toMatch(/Write it in lower case: gpu$/);
 });
 
 describe("the host", () => {

@@ -18,6 +18,16 @@ const resolve = (flags: RawSettings = {}, env: Record<string, string> = {}, cont
     ...(content === undefined ? {} : { file: { path: "s.json", content } }),
   });
 
+test("run records are on unless they are turned off", () => {
+  expect([resolve().runRecords, resolve({}, { IBRL_RUN_RECORDS: "false" }).runRecords]).toEqual([true, false]);
+});
+
+test("a count with a fraction is refused", () => {
+  expect(() => resolve({}, { IBRL_PROBE_PEERS: "2.5" })).toThrow(/IBRL_PROBE_PEERS.*whole number. Write 2 or 3/);
+  expect(() => resolve({ "probe-open-rate": "0.5" })).toThrow(/--probe-open-rate.*whole number/);
+  expect(resolve({ "probe-peers": "4.0" }).probePeers).toBe(4);
+});
+
 test("without any source the defaults hold", () => {
   expect(resolve()).toMatchObject({
     nodeName: "host-1",

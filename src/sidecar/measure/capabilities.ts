@@ -2,7 +2,7 @@
  * The capabilities of this node, all detected: from Nomad's client and from the host. Healthy Nomad drivers count with
  * their own names. Operators add what cannot be detected. Pure.
  */
-import { CAPABILITY_NAME_RULE, canonicalCapabilities, isCapabilityName } from "../../beacon/records/capabilities.js";
+import { canonicalCapabilities, isCapabilityName } from "../../beacon/records/capabilities.js";
 import type { NomadNode } from "../../agents/nomad/api.js";
 import type { HostFindings } from "./host.js";
 import type { Reading } from "./reading.js";
@@ -39,5 +39,8 @@ export function capabilitiesOf(
 /** Why a capability of the operator is not valid; undefined if it is. */
 export function capabilityProblem(name: string): string | undefined {
   if (isCapabilityName(name)) return undefined;
-  return `${JSON.stringify(name)} is not a valid capability name: it must match ${CAPABILITY_NAME_RULE}`;
+  const advice = isCapabilityName(name.toLowerCase())
+    ? `Write it in lower case: ${name.toLowerCase()}`
+    : "Use at most 32 lower-case letters, digits, dots, dashes and underscores, and begin with a letter or digit.";
+  return `${JSON.stringify(name)} is not a valid capability name. ${advice}`;
 }

@@ -27,13 +27,13 @@ export function createProofs(deps: Deps) {
   /** What each allocation sent and received since this process started. Empty if that is not counted. */
   const traffic = async (until: AbortSignal): Promise<ReadonlyMap<string, Traffic>> =>
     (await meter?.totals(until)) ?? new Map();
-  const recorder = new ProofRecorder(deps, traffic);
+  const recorder = deps.settings.runRecords ? new ProofRecorder(deps, traffic) : undefined;
   return {
     /** Newest run record of an allocation. */
-    proofOf: (allocation: string) => recorder.proofOf(allocation),
+    proofOf: (allocation: string) => recorder?.proofOf(allocation),
     traffic,
     loops: {
-      "run records": (until) => recorder.run(until),
+      "run records": (until) => recorder?.run(until),
       "traffic meter": (until) => meter?.run(until),
     } satisfies Loops,
   };
