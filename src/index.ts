@@ -102,7 +102,7 @@ export async function readCluster({ consulAddress, consulToken, datacenter, sign
     ...(consulToken !== undefined && { CONSUL_HTTP_TOKEN: consulToken, CONSUL_HTTP_TOKEN_FILE: undefined }),
     ...(datacenter !== undefined && { CONSUL_DATACENTER: datacenter }),
   });
-  const consul = connectConsul(settings);
+  const consul = connectConsul(settings, { retriesRateLimit: true });
   try {
     return (await readViews(consul, { datacenter: settings.datacenter ?? undefined, signal })).map(clusterNode);
   } finally {

@@ -9,7 +9,7 @@ export type AgentErrorCode =
   | "permission" // 403; `fields.permission` names the ACL rule that is missing, if it is known
   | "not-found"
   | "no-leader" // the agent answers, but its servers have no leader
-  | "rate-limited" // 429
+  | "rate-limited" // 429, or the 503 of a Consul leader's rate limit
   | "server" // other 5xx
   | "too-large" // the answer is larger than the caller accepts
   | "conflict" // the job is not at the expected index

@@ -235,8 +235,9 @@ const REASONS: readonly [RegExp, AgentErrorCode][] = [
   [/Permission denied|ACL not found|ACL token expired/, "permission"],
   [/unknown (service|check)|does not have associated TTL/i, "not-found"],
   [/no cluster leader|no known (consul )?servers|no servers|no path to region/i, "no-leader"],
+  [/rate limit exceeded/i, "rate-limited"],
   [/enforcing job modify index/i, "conflict"],
-  [/exceeds (configured )?limit of \d+ bytes|validation failed/i, "rejected"],
+  [/exceeds (configured )?limit of \d+ bytes|validation failed|not allowed in namespace/i, "rejected"],
 ];
 
 function codeOf(status: number, text: string): AgentErrorCode {

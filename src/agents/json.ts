@@ -46,6 +46,47 @@ export function objects(value: unknown, path: string): Json[] {
   return array(value, path).map((item) => object(item, `an entry of ${path}`));
 }
 
+/** An entry of a list that could not be read. */
+export interface Skipped {
+  /** Its ID or name, as far as it has one. */
+  item: string;
+  reason: string;
+}
+
+/** Called for each entry that is left out of the response to `operation`. */
+export type OnSkipped = (operation: string, skipped: Skipped) => void;
+
+/**
+ * Decodes each entry of a list. An entry with the wrong shape is left out and reported, so that it does not hide the
+ * others. If all have the wrong shape, this is not the list that was asked for, and it throws.
+ */
+export function entries<T>(
+  value: unknown,
+  path: string,
+  decode: (entry: unknown) => T,
+  skip: (skipped: Skipped) => void,
+): T[] {
+  let problem: ShapeError | undefined;
+  const decoded = array(value, path).flatMap((entry) => {
+    try {
+      return [decode(entry)];
+    } catch (error) {
+      if (!(error instanceof ShapeError)) throw error;
+      problem = error;
+      skip({ item: nameOf(entry), reason: error.message });
+      return [];
+    }
+  });
+  if (problem !== undefined && decoded.length === 0) throw problem;
+  return decoded;
+}
+
+function nameOf(entry: unknown): string {
+  const { Node, Key, ID, Name } = (entry ?? {}) as Json;
+  const names = [Node, (Node as Json | null | undefined)?.["Node"], Key, ID, Name];
+  return excerpt(names.find((name): name is string => typeof name === "string" && name !== "") ?? "an unnamed entry");
+}
+
 /** The objects of a list, which can be absent or null. */
 export function list(from: Json, name: string): Json[] {
   return objects(from[name] ?? [], name);

@@ -18,6 +18,10 @@ import { ConsulError, type ConsulErrorCode } from "../agents/consul/api.js";
 export const WRITE_TARGETS = ["check", "service", "kv", "pin", "event"] as const;
 export type WriteTarget = (typeof WRITE_TARGETS)[number];
 
+/** What an item can be left out of: a response of Consul or Nomad, or the work of a loop. */
+const LEFT_OUT_PARTS = ["consul", "nomad", "run-records", "traffic-reports", "placement"] as const;
+export type LeftOutPart = (typeof LEFT_OUT_PARTS)[number];
+
 // Objects, so that the compiler reports a missing value of the union.
 const CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
 const LATENCY_SOURCES = keysOf<LatencySource>({ measured: 0, estimated: 0 });
@@ -586,6 +590,12 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       if (counts !== undefined) for (const state of STUCK_STATES) stuck.set({ state }, counts[state]);
     },
 
+    leftOut: countBy(
+      "hypercore_ibrl_left_out_total",
+      "Entries, jobs and allocations that the sidecar skipped because of an error, by part. /readyz names them.",
+      "part",
+      LEFT_OUT_PARTS,
+    ),
     apiRequest: (api: "http" | "grpc", call: string, code: number) =>
       apiRequests.inc({ api, call, code: String(code) }),
   };

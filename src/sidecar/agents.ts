@@ -6,6 +6,7 @@ import { nomadSettingsFrom } from "../agents/nomad/settings.js";
 import type { Base } from "../runtime/base.js";
 import type { SidecarSettings } from "../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
+import { LeftOut } from "./telemetry/left-out.js";
 import { Sources } from "./watch/sources.js";
 
 export interface Agents {
@@ -13,16 +14,19 @@ export interface Agents {
   nomad: NomadConnection;
   sources: Sources;
   problems: OwnProblems;
+  leftOut: LeftOut;
 }
 
 /** Throws SettingsError. Opens no connection yet. */
 export function connectAgents(settings: SidecarSettings, { clock, logger, metrics }: Base): Agents {
+  const leftOut = new LeftOut(logger, clock, metrics.leftOut);
   // A sidecar is in the datacenter of its agent. The variable is for commands that read another one.
   const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
-    onSkipped: (operation, count) =>
-      logger.warn({ operation, count }, "entries of a Consul answer were not understood"),
+    onSkipped: (operation, { item, reason }) => leftOut.add("consul", `${operation}: ${item}`, reason),
   });
-  const nomad = connectNomad(nomadSettingsFrom(settings.nomadEnv));
+  const nomad = connectNomad(nomadSettingsFrom(settings.nomadEnv), {
+    onSkipped: (operation, { item, reason }) => leftOut.add("nomad", `${operation}: ${item}`, reason),
+  });
   const problems = new OwnProblems(logger, clock);
   const sources = new Sources({
     problems,
@@ -36,5 +40,5 @@ export function connectAgents(settings: SidecarSettings, { clock, logger, metric
     },
     onError: metrics.consulError,
   });
-  return { consul, nomad, sources, problems };
+  return { consul, nomad, sources, problems, leftOut };
 }

@@ -256,10 +256,19 @@ test(
     // Who may store a policy: by the caller's token, whatever the sidecar's own may do.
     const { signal } = new AbortController();
     const reader = await tokenFor("full", FULL);
-    expect([await apps?.maySubmit(env.NOMAD_TOKEN, signal), await apps?.maySubmit(reader, signal)]).toEqual([
-      true,
-      false,
-    ]);
+    const maySubmit = (drivers: string[]) =>
+      Promise.all([env.NOMAD_TOKEN, reader].map(async (token) => apps?.maySubmit(token, drivers, signal)));
+    expect(await maySubmit([])).toEqual([true, false]);
+    // Nomad checks the drivers that a namespace forbids before it checks the right.
+    const forbid = async (drivers: string[]) => {
+      const file = join(run.path, "apps.hcl");
+      await writeFile(file, `name = "apps"\ncapabilities {\n  disabled_task_drivers = ${JSON.stringify(drivers)}\n}\n`);
+      await nomad(management, "namespace", "apply", file);
+    };
+    await forbid(["raw_exec", "docker"]);
+    expect(await maySubmit(["docker", "exec"])).toEqual([true, false]);
+    await expect(maySubmit(["docker"])).rejects.toThrow("--job-drivers");
+    await forbid([]);
 
     expect((await apps?.plan(job))?.problems).toEqual([]);
     const index = await apps?.register(job, 0);

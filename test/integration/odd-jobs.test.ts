@@ -13,7 +13,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nodes: 1,
     nomad: true,
-    sidecarArgs: () => ["--measure-interval=500ms", "--publish-interval-min=2s"],
+    sidecarArgs: () => ["--measure-interval=500ms", "--publish-interval-min=2s", "--proof-interval=1s"],
   });
   [node] = cluster.nodes as [LocalNode];
 }, 600_000);
@@ -38,7 +38,7 @@ function lists(command: "list" | "metrics", expected: object): Promise<void> {
   }, WITHIN);
 }
 
-test("names that would rewrite a terminal, or are too long, are listed without what does not fit", async () => {
+test("names that would rewrite a terminal, or are too long, are listed and recorded without what does not fit", async () => {
   await run("a\u202eb", { Name: "two\nlines" });
   await run("long", { Name: "g".repeat(2_000) });
   await lists("list", {
@@ -47,6 +47,10 @@ test("names that would rewrite a terminal, or are too long, are listed without w
       expect.objectContaining({ job: "long", taskGroup: "g".repeat(1_024) }),
     ]),
   });
+  await eventually(async () => {
+    const { stdout } = await runCli(["proof", "list", "--json", "--state-dir", node.sidecar!.stateFolder]);
+    for (const job of ["a\ufffdb", "long"]) expect(stdout).toContain(`"job": "${job}"`);
+  }, WITHIN);
 });
 
 test("more promised bandwidth than a record can count leaves none free", async () => {

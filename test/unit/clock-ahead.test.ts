@@ -161,6 +161,9 @@ test("traffic is reported in its own hour after one reading with a clock that wa
       price: () => 10_000,
       periodMs: HOUR_MS,
       last,
+      onLeftOut: (_, error) => {
+        throw error;
+      },
       partsOf: (periodStartMs) =>
         [...written.values()].filter(({ record }) => record.periodStartMs === periodStartMs).length,
       write: (one) => written.set(`${String(one.record.periodStartMs)}-${String(one.record.part)}`, one),

@@ -5,6 +5,7 @@ import type { ConsulSessions } from "../../src/agents/consul/api.js";
 import type { ConsulConnection } from "../../src/agents/consul/connect.js";
 import { type Behaviour, MisbehavingServer, answerJson, answerText } from "./misbehaving-server.js";
 
+const LEADER_LIMIT = "rate limit exceeded for operation that can only be performed by the leader, try again later";
 const PAGE = "<!DOCTYPE html><html><body>Sign in</body></html>";
 const SERVICE = {
   id: "s",
@@ -41,13 +42,13 @@ const CALLS: [keyof ConsulApi | keyof ConsulSessions, (api: ConsulApi & ConsulSe
 describe("a Consul that misbehaves", () => {
   let server: MisbehavingServer;
   let api: ConsulConnection;
-  let skipped: [string, number][];
+  let skipped: [string, string][];
 
   beforeEach(async () => {
     server = new MisbehavingServer();
     await server.start();
     skipped = [];
-    api = server.connect({}, { onSkipped: (...args) => skipped.push(args) });
+    api = server.connect({}, { onSkipped: (operation, { item }) => skipped.push([operation, item]) });
   });
   afterEach(() => server.stop());
 
@@ -69,7 +70,9 @@ describe("a Consul that misbehaves", () => {
     [500, "rpc error making call: EOF", "server", true],
     [500, "No cluster leader", "no-leader", true],
     [500, "rpc error getting client: failed to get conn: No known Consul servers", "no-leader", true],
-    [503, "rate limit exceeded, try again later or against a different server", "server", true],
+    [503, "rate limit exceeded, try again later or against a different server", "rate-limited", true],
+    [503, LEADER_LIMIT, "rate-limited", true],
+    [503, "", "server", true],
     [502, PAGE, "server", true],
     [403, "Permission denied: token with AccessorID 'a1' lacks permission 'agent:read' on \"n1\"", "permission", false],
     [403, "Access is restricted", "permission", false],
@@ -84,6 +87,26 @@ describe("a Consul that misbehaves", () => {
     const error = await failure(answerText(status, text));
     expect(error).toMatchObject({ code, transient, operation: "agent.self", fields: { status } });
     expect(server.requests).toHaveLength(1);
+  });
+
+  it("repeats a command's call after a rate limit, and after no other error", async () => {
+    const answers = [
+      answerText(429, "slow down"),
+      answerText(503, LEADER_LIMIT),
+      answerJson("[]"),
+      answerText(500, ""),
+    ];
+    server.behave = (...args) => answers.shift()?.(...args);
+    const patient = server.connect({}, { retriesRateLimit: true });
+    expect((await patient.nodes()).value).toEqual([]);
+    await expect(patient.nodes()).rejects.toMatchObject({ code: "server" });
+    expect(server.requests).toHaveLength(4);
+  });
+
+  it("asks for the members of all network segments", async () => {
+    server.behave = answerJson("[]");
+    await api.members();
+    expect(server.requests.map(({ url }) => url)).toEqual(["/v1/agent/members?segment=_all"]);
   });
 
   it.each(CALLS)("maps statuses for %s", async (_name, call) => {
@@ -124,11 +147,14 @@ describe("a Consul that misbehaves", () => {
     }
   });
 
-  it("skips and counts a malformed entry, and keeps the others", async () => {
+  it("skips and names a malformed entry, and keeps the others", async () => {
     const node = (name: unknown) => ({ ID: "", Node: name, Address: "10.0.0.1", Datacenter: "dc1" });
-    server.behave = answerJson(JSON.stringify([node("a"), node(7), null, node("b")]));
+    server.behave = answerJson(JSON.stringify([node("a"), { ...node("c"), Address: 7 }, null, node("b")]));
     expect((await api.nodes()).value.map((entry) => entry.node)).toEqual(["a", "b"]);
-    expect(skipped).toEqual([["catalog.nodes", 2]]);
+    expect(skipped).toEqual([
+      ["catalog.nodes", "c"],
+      ["catalog.nodes", "an unnamed entry"],
+    ]);
   });
 
   it("leaves out an instance one of whose checks is not understood", async () => {
@@ -161,7 +187,7 @@ describe("a Consul that misbehaves", () => {
       adjustment: -0.0001,
       height: 0.00001,
     });
-    expect(skipped).toEqual([["coordinate.node", 1]]);
+    expect(skipped).toEqual([["coordinate.node", "a"]]);
   });
 
   it("keeps indexes above 2^53 digit for digit", async () => {

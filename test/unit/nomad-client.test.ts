@@ -3,12 +3,15 @@ import { getEventListeners } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type RequestListener } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Server, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connectNomad, type NomadConnection, type NomadLimits } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import type { AgentErrorCode } from "../../src/agents/agent-error.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
+
+type Options = Parameters<typeof connectNomad>[1];
 
 const TOKEN = "5ec2e7-token";
 const LIMITS: NomadLimits = { timeoutMs: 10_000, maxBytes: 4_096 };
@@ -55,11 +58,11 @@ async function listen(server: Server, path?: string): Promise<string> {
   return path === undefined ? `http://127.0.0.1:${String((server.address() as AddressInfo).port)}` : `unix://${path}`;
 }
 
-function client(address: string, env: Record<string, string> = {}, limits: Partial<NomadLimits> = {}): NomadConnection {
+function client(address: string, env: Record<string, string> = {}, limits: Options = {}): NomadConnection {
   return connectNomad(nomadSettingsFrom({ NOMAD_ADDR: address, NOMAD_TOKEN: TOKEN, ...env }), { ...LIMITS, ...limits });
 }
 
-async function answering(listener: RequestListener, limits: Partial<NomadLimits> = {}): Promise<NomadConnection> {
+async function answering(listener: RequestListener, limits: Options = {}): Promise<NomadConnection> {
   return client(await listen(createServer(listener)), {}, limits);
 }
 
@@ -210,10 +213,63 @@ test("a token may submit jobs if Nomad refuses one for its index, and not if it 
     return response.writeHead(500).end("Enforcing job modify index 9007199254740991: job does not exist");
   });
   const { signal } = new AbortController();
-  expect(await Promise.all(["planner", "submitter"].map((token) => nomad.maySubmit(token, signal)))).toEqual([
+  expect(await Promise.all(["planner", "submitter"].map((token) => nomad.maySubmit(token, [], signal)))).toEqual([
     false,
     true,
   ]);
+});
+
+test("maySubmit tries the next driver if the namespace forbids one, and says so if it forbids all", async () => {
+  const nomad = await answering(
+    (request, response) =>
+      void text(request).then((body) => {
+        const [, driver] = /"Driver":"(\w+)"/.exec(body) ?? [];
+        if (driver !== "java")
+          return response.writeHead(500).end(`used task driver "${driver}" is not allowed in namespace "apps"`);
+        if (request.headers["x-nomad-token"] === "reader") return response.writeHead(403).end("Permission denied");
+        return response.writeHead(500).end("Enforcing job modify index 9007199254740991: job does not exist");
+      }),
+  );
+  const { signal } = new AbortController();
+  expect(await nomad.maySubmit("submitter", ["docker", "java"], signal)).toBe(true);
+  expect(await nomad.maySubmit("reader", ["docker", "java"], signal)).toBe(false);
+  const { transient, message } = await failure(nomad.maySubmit("submitter", ["docker"], signal));
+  expect([transient, message]).toEqual([false, expect.stringMatching(/drivers docker, raw_exec.*--job-drivers/)]);
+});
+
+test("an allocation of the wrong shape is left out of a list of many jobs, and is an error in its job's own", async () => {
+  const skipped: unknown[] = [];
+  const good = { ...ALLOCATION, JobVersion: 3 };
+  const body = JSON.stringify([{ ...good, ID: "a0", CreateTime: -1 }, good]);
+  const nomad = await answering((_, response) => response.setHeader("x-nomad-index", "7").end(body), {
+    onSkipped: (_, entry) => skipped.push(entry),
+  });
+  expect(await nomad.allocations("n1")).toMatchObject({ value: [{ id: "a1" }], skipped: 1 });
+  expect((await nomad.allocationsOf("w")).value).toMatchObject([{ id: "a1" }]);
+  expect(skipped).toEqual([0, 1].map(() => ({ item: "a0", reason: "CreateTime is not a time" })));
+  expect((await failure(nomad.jobAllocations("web"))).code).toBe("protocol");
+});
+
+test("if one job makes the list of a node's allocations too large, only its allocations are left out", async () => {
+  const large = { ...ALLOCATION, ID: "a0", Job: { ...ALLOCATION.Job, Meta: { filler: "x".repeat(5_000) } } };
+  const answers: Record<string, unknown> = {
+    "/v1/node/n1/allocations": [large, ALLOCATION],
+    "/v1/allocations": [large, ALLOCATION].map((one) => ({ ...one, Job: undefined, JobVersion: 3 })),
+    "/v1/allocation/a0": large,
+    "/v1/allocation/a1": ALLOCATION,
+  };
+  const skipped: unknown[] = [];
+  const nomad = await answering(
+    ({ url = "" }, response) =>
+      response.setHeader("x-nomad-index", "7").end(JSON.stringify(answers[url.replace(/\?.*/, "")])),
+    { onSkipped: (_, entry) => skipped.push(entry) },
+  );
+  expect(await nomad.allocations("n1")).toMatchObject({
+    value: [{ id: "a1", drivers: ["docker", "exec"] }],
+    index: "7",
+    skipped: 1,
+  });
+  expect(skipped).toEqual([{ item: "a0", reason: "allocation: the answer has more than 2048 bytes" }]);
 });
 
 test("an error that echoes the request is shortened to a line without the token", async () => {

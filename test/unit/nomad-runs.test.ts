@@ -43,7 +43,7 @@ const allocation = {
   Job: job,
   TaskStates: { a: state },
 };
-const decodeRuns = (value: unknown) => decodeNodeAllocations(value).flatMap((one) => runOf(one) ?? []);
+const decodeRuns = (value: unknown) => decodeNodeAllocations(value, () => {}).flatMap((one) => runOf(one) ?? []);
 
 test("a run: its tasks' times, events and exit codes", () => {
   expect(decodeRuns([allocation])).toMatchObject([

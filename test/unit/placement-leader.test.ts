@@ -291,6 +291,7 @@ function begin(more: Some<LeaderDeps> = {}): void {
     health: new HealthLog({ dependency: "placement", logger, clock }),
     metrics: createMetrics({ defaults: false }),
     outcomes: { ran: () => {} },
+    leftOut: { add: () => {} },
     settings: { nomadDownAfterMs: 20_000 },
     ...more,
   } satisfies Some<LeaderDeps> as LeaderDeps);

@@ -17,8 +17,8 @@ const entry = (node: string, value: string) => ({
 });
 
 test("one read for all who ask, and one at a time for what differs; nothing is decoded that was not asked for", async () => {
-  const skipped: number[] = [];
-  const stored = storedIn(server.connect({}, { onSkipped: (_, count) => skipped.push(count) }));
+  const skipped: string[] = [];
+  const stored = storedIn(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));
   let open = 0;
   let most = 0;
   server.behave = (request, response, socket) => {

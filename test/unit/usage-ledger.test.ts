@@ -24,6 +24,9 @@ function ledger(last: Signed<UsageStatement> | null = null): UsageLedger {
     last,
     signing: () => ({ node: "node-1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
     price: (peer = "") => peerPrices.get(peer) ?? price,
+    onLeftOut: (_, error) => {
+      throw error;
+    },
     write: (statement) => {
       if (disk === "full") throw new Error("no space left");
       written.push(statement);

@@ -1,6 +1,12 @@
 /** What became of a workload, read from Nomad's job and allocations. */
 import { metaOf } from "../../src/agents/nomad/job-meta.js";
-import type { JobAllocation, NomadJob, NomadJobs, TaskEvent } from "../../src/agents/nomad/api.js";
+import {
+  type JobAllocation,
+  NomadError,
+  type NomadJob,
+  type NomadJobs,
+  type TaskEvent,
+} from "../../src/agents/nomad/api.js";
 import { notRunning, statusOf } from "../../src/sidecar/placement/workload-status.js";
 
 const DECISION = "3f".repeat(16);
@@ -117,8 +123,14 @@ test("without an allocation it waits; stopped, it is stopped; a job of others ha
   expect(statusOf(job({ meta: new Map() }), [])).toBeUndefined();
 });
 
-test("only jobs that should run and do not are read, and listed", async () => {
-  const states = { "ibrl-run": "running", "ibrl-failed": "failed", "ibrl-new": "pending", "ibrl-done": "complete" };
+test("only jobs that should run and do not are read and listed, also if one cannot be read", async () => {
+  const states = {
+    "ibrl-run": "running",
+    "ibrl-large": "pending",
+    "ibrl-failed": "failed",
+    "ibrl-new": "pending",
+    "ibrl-done": "complete",
+  };
   const read: string[] = [];
   const allocationsOf = Object.entries(states).map(([jobId, status]) =>
     allocation(status, [ended(1)].slice(0, status === "failed" ? 1 : 0), { jobId }),
@@ -133,11 +145,21 @@ test("only jobs that should run and do not are read, and listed", async () => {
       index: "1",
     }),
     allocationsOf: async () => ({ value: allocationsOf, index: "1" }),
-    job: async (id: string) => (read.push(id), job({ id })),
+    job: async (id: string) => {
+      if (id === "ibrl-large") throw new NomadError("too-large", "job", "too large");
+      read.push(id);
+      return job({ id });
+    },
     jobAllocations: async (id: string) => ({ index: "1", value: allocationsOf.filter(({ jobId }) => jobId === id) }),
   } as unknown as NomadJobs;
+  const named: string[] = [];
+  const leftOut = { add: (_: string, item: string) => void named.push(item) };
   expect(
-    (await notRunning(nomad, { signal: new AbortController().signal })).map(({ id, status }) => [id, status]),
+    (await notRunning({ nomad, leftOut }, { signal: new AbortController().signal })).map(({ id, status }) => [
+      id,
+      status,
+    ]),
   ).toEqual([["ibrl-failed", "failed"]]);
   expect(read).toEqual(["ibrl-failed", "ibrl-new", "ibrl-done"]);
+  expect(named).toEqual(["job ibrl-large"]);
 });

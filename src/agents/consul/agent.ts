@@ -2,6 +2,7 @@
  * What the local agent does: who it is, its members, its own service, its ring of user events, and sessions of its
  * node.
  */
+import { recordable } from "../../beacon/records/fields.js";
 import { unless } from "../agent-error.js";
 import { array, base64, finite, object, part, ShapeError, stringMap, text } from "../json.js";
 import {
@@ -43,6 +44,8 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "agent.members",
           needs: "node:read",
           request: requests.agent.members(),
+          // An Enterprise client in a named network segment refuses the request without it.
+          query: { segment: "_all" },
           maxBytes: LIST_ANSWER_BYTES,
           decode: (answer) => answer.list(member),
         },
@@ -210,8 +213,8 @@ function agentSelf(raw: unknown): AgentSelf {
     version: text(config, "Version"),
     isServer: Server,
     ...(ACLsEnabled === true && { hasAcls: true }),
-    ...(typeof zone === "string" && zone !== "" && { zone }),
-    ...(typeof rack === "string" && rack !== "" && { rack }),
+    ...(typeof zone === "string" && zone !== "" && { zone: recordable(zone) }),
+    ...(typeof rack === "string" && rack !== "" && { rack: recordable(rack) }),
     ...(typeof DNSDomain === "string" && { dnsDomain: DNSDomain.replace(/\.$/, "") }),
     serfQueues: { intent: count("intent_queue"), event: count("event_queue"), query: count("query_queue") },
     // Serf remembers members that left for a day; those that failed it still tries to reach.

@@ -4,12 +4,9 @@ import type { ConsulApi, ConsulSessions } from "./api.js";
 import { catalogCalls } from "./catalog.js";
 import { kvCalls } from "./kv.js";
 import type { ConsulSettings } from "./settings.js";
-import { Transport } from "./transport.js";
+import { type ConnectOptions, Transport } from "./transport.js";
 
-export interface ConnectOptions {
-  /** Called with the number of entries of an answer that were not understood and left out. */
-  onSkipped?: (operation: string, count: number) => void;
-}
+export type { ConnectOptions };
 
 export interface ConsulConnection extends ConsulApi, ConsulSessions {
   /** Without secrets, for logs. */
@@ -18,11 +15,8 @@ export interface ConsulConnection extends ConsulApi, ConsulSessions {
 }
 
 /** Reads the certificate files; throws SettingsError if one cannot be used. */
-export function connectConsul(
-  settings: ConsulSettings,
-  { onSkipped = () => {} }: ConnectOptions = {},
-): ConsulConnection {
-  const transport = new Transport(settings, onSkipped);
+export function connectConsul(settings: ConsulSettings, options: ConnectOptions = {}): ConsulConnection {
+  const transport = new Transport(settings, options);
   return {
     address: transport.address,
     close: () => transport.close(),

@@ -3,9 +3,10 @@
  * sends it, because the package reads answers of any size, and its methods use them before we can check them. The token
  * is read again if Consul refuses it.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
 import { AgentHttp, type HttpAnswer } from "../http.js";
-import { array, parse, ShapeError } from "../json.js";
+import { entries, type OnSkipped, parse, ShapeError, type Skipped } from "../json.js";
 import { type BlockingOptions, ConsulError, type Read } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
@@ -18,6 +19,10 @@ const DEFAULT_WAIT_MS = 60_000;
 const SMALL_ANSWER_BYTES = 2 * 1024 * 1024;
 /** A list over the whole cluster: thousands of nodes. */
 export const LIST_ANSWER_BYTES = 32 * 1024 * 1024;
+
+/** The longest pause before the first retry after a rate limit. It doubles with each retry. */
+const RETRY_MS = 500;
+const RETRIES = 3;
 
 /** These are answered by the local agent, and no server. All others are of a datacenter, which by default is the agent's. */
 const OF_THE_AGENT = /^\/v1\/(agent\/|event\/list)/;
@@ -53,6 +58,12 @@ export interface CallSpec<T> {
   decode: (answer: ConsulAnswer) => T;
 }
 
+export interface ConnectOptions {
+  onSkipped?: OnSkipped;
+  /** Repeats a call that Consul's rate limit refused. For commands: the sidecar's loops have their own backoff. */
+  retriesRateLimit?: boolean;
+}
+
 export class Transport {
   readonly requests = new Requests();
   readonly #http: AgentHttp;
@@ -61,7 +72,7 @@ export class Transport {
   /** Reads the certificate files, so it can throw SettingsError. */
   constructor(
     private readonly settings: ConsulSettings,
-    private readonly onSkipped: (operation: string, count: number) => void,
+    private readonly options: ConnectOptions,
   ) {
     const { address, tls, token, tokenFile, basicAuth } = settings;
     this.#http = new AgentHttp({ agent: "Consul", ErrorType: ConsulError, address, tls, basicAuth });
@@ -77,9 +88,23 @@ export class Transport {
   }
 
   /** Rejects with ConsulError. */
-  async call<T>(
+  async call<T>(spec: CallSpec<T>, options: BlockingOptions = {}): Promise<T> {
+    for (let retry = 0; ; retry += 1) {
+      try {
+        return await this.#callOnce(spec, options);
+      } catch (error) {
+        // Consul refuses such a call before it acts, so a write can be repeated too.
+        const isLimited = error instanceof ConsulError && error.code === "rate-limited";
+        if (!isLimited || this.options.retriesRateLimit !== true || retry === RETRIES) throw error;
+      }
+      // After an abort, the next call rejects at once.
+      await sleep(RETRY_MS * 2 ** retry * (1 - Math.random() / 2), null, { signal: options.signal }).catch(() => {});
+    }
+  }
+
+  async #callOnce<T>(
     { operation, request, query, maxBytes = SMALL_ANSWER_BYTES, decode, ...spec }: CallSpec<T>,
-    options: BlockingOptions = {},
+    options: BlockingOptions,
   ): Promise<T> {
     const { signal, timeoutMs = DEFAULT_TIMEOUT_MS, datacenter = this.settings.datacenter } = options;
     const startedMs = performance.now();
@@ -98,7 +123,7 @@ export class Transport {
           signal,
           timeoutMs: Math.max(1, timeoutMs + heldMs - spentMs),
         },
-        (answer) => decode(new ConsulAnswer(answer, (count) => this.onSkipped(operation, count))),
+        (answer) => decode(new ConsulAnswer(answer, (skipped) => this.options.onSkipped?.(operation, skipped))),
       );
     const token = await this.#token(operation);
     try {
@@ -169,7 +194,7 @@ export class ConsulAnswer {
 
   constructor(
     private readonly answer: HttpAnswer,
-    private readonly onSkipped: (count: number) => void,
+    private readonly onSkipped: (skipped: Skipped) => void,
   ) {
     this.status = answer.status;
     this.text = answer.text;
@@ -180,25 +205,9 @@ export class ConsulAnswer {
     return parse({ headers: this.answer.headers, text });
   }
 
-  /**
-   * An entry that is not understood is left out and counted, so that one bad neighbour does not hide the others. If
-   * none is understood, it is not the list that was asked for.
-   */
+  /** Leaves out and reports an entry that has the wrong shape. Throws ShapeError if all have. */
   list<T>(decode: (entry: unknown) => T, raw = this.json()): T[] {
-    let problem: ShapeError | undefined;
-    const entries = array(raw, "the answer");
-    const values = entries.flatMap((entry) => {
-      try {
-        return [decode(entry)];
-      } catch (error) {
-        if (!(error instanceof ShapeError)) throw error;
-        problem = error;
-        return [];
-      }
-    });
-    if (problem !== undefined && values.length === 0) throw problem;
-    if (problem !== undefined) this.onSkipped(entries.length - values.length);
-    return values;
+    return entries(raw, "the answer", decode, this.onSkipped);
   }
 
   /**

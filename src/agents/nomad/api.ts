@@ -51,6 +51,11 @@ export interface Indexed<T> {
 /** A job as in Nomad's JSON API. Only placement/job/job.ts looks into it. */
 export type JobDocument = Readonly<Record<string, unknown>> & { readonly ID: string };
 
+/** Whether the read of one job or allocation failed because of that item, so that the others can still be read. */
+export function isFaultOfItem(error: unknown): error is NomadError {
+  return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
+}
+
 export class NomadError extends AgentError {
   override readonly name = "NomadError";
 

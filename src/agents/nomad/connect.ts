@@ -4,16 +4,20 @@
  */
 import { unless } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
-import { object, parse } from "../json.js";
+import { forEachOf } from "../for-each-of.js";
+import { object, type OnSkipped, parse } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
+  isFaultOfItem,
   type JobDocument,
+  type NodeAllocation,
   type NodeMeta,
   type NomadCallOptions,
   NomadError,
 } from "./api.js";
 import {
+  decodeAllocations,
   decodeCapacities,
   decodeDocument,
   decodeIndexed,
@@ -21,6 +25,7 @@ import {
   decodeJobAllocations,
   decodeJobs,
   decodeNode,
+  decodeNodeAllocation,
   decodeNodeAllocations,
   decodePlan,
   decodePorts,
@@ -33,6 +38,7 @@ import {
   decodeToken,
   decodeUsage,
   decodeWaitingEvaluations,
+  type Skip,
 } from "./decode.js";
 import { BANDWIDTH_META } from "./job-meta.js";
 import type { NomadSettings } from "./settings.js";
@@ -48,19 +54,24 @@ const WAIT_SPREAD = 17 / 16;
 /** The longest that a timer of Node can run: 24 days. */
 const NEVER_MS = 0x7fff_ffff;
 /** Never registered. */
-const PROBE_JOB = {
+const probeJob = (Driver: string) => ({
   ID: "ibrl-may-submit",
   Name: "ibrl-may-submit",
   Type: "batch",
   Datacenters: ["*"],
-  TaskGroups: [{ Name: "none", Count: 1, Tasks: [{ Name: "none", Driver: "raw_exec", Config: { command: "true" } }] }],
-};
+  TaskGroups: [{ Name: "none", Count: 1, Tasks: [{ Name: "none", Driver, Config: { command: "true" } }] }],
+});
 
 export interface NomadLimits {
   timeoutMs: number;
   /** An agent or a node has some 10 kB, and so has an allocation, which contains its job. */
   maxBytes: number;
 }
+
+const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 1024 };
+/** If a node's allocations are read one by one, each has an equal share of `maxBytes`, but at least this part of it. */
+const MIN_SHARE = 1 / 128;
+const READS_AT_ONCE = 4;
 
 export interface LogRequest {
   allocationId: string;
@@ -80,6 +91,7 @@ interface NomadCall {
   body?: unknown;
   /** Any server can answer: no load on the leader, and it works without one. For readings, not for decisions. */
   stale?: boolean;
+  maxBytes?: number;
 }
 
 /** Reads the value of an answer. `next`: its X-Nomad-Index. */
@@ -96,8 +108,9 @@ function indexed<T>(of: (value: unknown) => T): Decode<Indexed<T>> {
  */
 export function connectNomad(
   settings: NomadSettings,
-  limits: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 1024 },
+  { onSkipped = () => {}, ...given }: Partial<NomadLimits> & { onSkipped?: OnSkipped } = {},
 ) {
+  const limits = { ...DEFAULT_LIMITS, ...given };
   const http = new AgentHttp({ agent: "Nomad", ErrorType: NomadError, ...settings });
   const httpCall = ({ body, query, stale, ...call }: NomadCall, { token, signal, timeoutMs }: NomadCallOptions) => ({
     ...call,
@@ -110,7 +123,7 @@ export function connectNomad(
     },
     token: token ?? settings.token,
     timeoutMs: timeoutMs ?? limits.timeoutMs,
-    maxBytes: limits.maxBytes,
+    maxBytes: call.maxBytes ?? limits.maxBytes,
     ...(body !== undefined && { body: JSON.stringify(body) }),
   });
   const get = <T>(call: NomadCall, read: Decode<T>, options: BlockingCallOptions = {}): Promise<T> => {
@@ -150,6 +163,35 @@ export function connectNomad(
     (id: string, options?: BlockingCallOptions) =>
       get(call(id), read, options);
 
+  /** Reports the entries that `read` leaves out of a list. */
+  const listOf =
+    <T>(operation: string, read: (value: unknown, skip: Skip) => T) =>
+    (value: unknown) =>
+      read(value, (skipped) => onSkipped(operation, skipped));
+  const allocationCall = (id: string) => ({
+    operation: "allocation",
+    needs: READ,
+    path: `/v1/allocation/${encodeURIComponent(id)}`,
+  });
+  /** Each allocation contains its whole job. If the list is too large, only those of the large jobs are left out. */
+  const oneByOne = async (nodeId: string, skip: Skip, options: NomadCallOptions) => {
+    const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
+    const read = indexed((value) => decodeAllocations(value, skip));
+    const { value: listed, index } = await get({ ...allocationList(query), stale: true }, read, options);
+    const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SHARE, 1 / listed.length));
+    const decode = (value: unknown) => decodeNodeAllocation(object(value, "allocation"));
+    const found = new Map<string, NodeAllocation>();
+    await forEachOf(listed, READS_AT_ONCE, async ({ id }) => {
+      try {
+        found.set(id, await get({ ...allocationCall(id), stale: true, maxBytes }, decode, options));
+      } catch (error) {
+        if (!isFaultOfItem(error)) throw error;
+        skip({ item: id, reason: error.message });
+      }
+    });
+    return { value: listed.flatMap(({ id }) => found.get(id) ?? []), index };
+  };
+
   const readDocument = about((id) => ({ operation: "job", needs: READ, path: jobPath(id) }), decodeDocument);
   /** The whole job with its version, to be registered again with a change. Null if Nomad does not know it. */
   const document = async (jobId: string, options?: NomadCallOptions) =>
@@ -174,17 +216,24 @@ export function connectNomad(
       ),
     /**
      * All that Nomad still keeps of this node, the ended ones too. Nomad leaves out namespaces for which the token lacks
-     * `read-job`, and does not say so.
+     * `read-job`, and does not say so. `skipped`: how many were left out here, if any.
      */
-    allocations: about(
-      (nodeId) => ({
-        operation: "allocations",
-        needs: `node:read, ${READ}`,
-        path: `${nodePath(nodeId)}/allocations`,
-        stale: true,
-      }),
-      indexed(decodeNodeAllocations),
-    ),
+    allocations: async (
+      nodeId: string,
+      options: BlockingCallOptions = {},
+    ): Promise<Indexed<NodeAllocation[]> & { skipped?: number }> => {
+      let skipped = 0;
+      const skip: Skip = (entry) => {
+        skipped += 1;
+        onSkipped("allocations", entry);
+      };
+      const path = `${nodePath(nodeId)}/allocations`;
+      const call = { operation: "allocations", needs: `node:read, ${READ}`, path, stale: true };
+      const decode = indexed((value) => decodeNodeAllocations(value, skip));
+      const { index: _, waitMs: __, ...plain } = options;
+      const read = (await unless("too-large", get(call, decode, options))) ?? (await oneByOne(nodeId, skip, plain));
+      return skipped === 0 ? read : { skipped, ...read };
+    },
     /** Of an allocation. */
     usage: about(
       (id) => ({ operation: "usage", needs: READ, path: `/v1/client/allocation/${encodeURIComponent(id)}/stats` }),
@@ -200,14 +249,22 @@ export function connectNomad(
     /** The nodes that are ready, eligible, and not draining. */
     capacities: all(
       { operation: "nodes", needs: "node:read", path: "/v1/nodes", query: { resources: "true" } },
-      decodeCapacities,
+      listOf("nodes", decodeCapacities),
     ),
     /** The allocations that run or are to run, with what each has reserved. */
     reservedWork: async (options?: NomadCallOptions) => {
       const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
       const [promises, work] = await Promise.all([
-        get(jobList({ meta: "true", namespace: "*", filter: `"${BANDWIDTH_META}" in Meta` }), decodePromises, options),
-        get(allocationList({ resources: "true", namespace: "*", filter }), decodeReservedWork, options),
+        get(
+          jobList({ meta: "true", namespace: "*", filter: `"${BANDWIDTH_META}" in Meta` }),
+          listOf("jobs", decodePromises),
+          options,
+        ),
+        get(
+          allocationList({ resources: "true", namespace: "*", filter }),
+          listOf("allocations", decodeReservedWork),
+          options,
+        ),
       ]);
       return work.map((one) => ({
         ...one,
@@ -244,7 +301,7 @@ export function connectNomad(
       decodeIsQueued,
     ),
     /** Those whose ID begins so. */
-    jobs: about((prefix) => jobList({ prefix }), indexed(decodeJobs)),
+    jobs: about((prefix) => jobList({ prefix }), indexed(listOf("jobs", decodeJobs))),
     /** Changes nothing. Rejects with `rejected` if Nomad does not accept the job. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
@@ -267,15 +324,12 @@ export function connectNomad(
     /** Of all jobs whose ID begins so, newest first, without their tasks. */
     allocationsOf: about(
       (prefix) => allocationList({ filter: `JobID matches ${JSON.stringify(`^${prefix}`)}` }),
-      indexed(decodeJobAllocations),
+      indexed(listOf("allocations", decodeAllocations)),
     ),
     /** By the first eight characters of their ID. */
     allocationsByPrefix: about((prefix) => allocationList({ prefix }), decodeJobAllocations),
     /** Of an allocation. */
-    ports: about(
-      (id) => ({ operation: "allocation", needs: READ, path: `/v1/allocation/${encodeURIComponent(id)}` }),
-      decodePorts,
-    ),
+    ports: about(allocationCall, decodePorts),
     /** Ends at the end of the log. With `follow` it ends only if the signal aborts or the caller leaves the loop. */
     logs: (
       { allocationId, task, stream, follow, lastBytes }: LogRequest,
@@ -330,15 +384,28 @@ export function connectNomad(
      * Whether this token may submit jobs in the sidecar's namespace. Nomad does not say what a token may do, and since
      * 1.11.2 it plans jobs for tokens that may not submit them. So the job is submitted, as the next version of one that
      * is not there: Nomad checks the right first, and then refuses.
+     *
+     * Before the right, Nomad checks that the namespace allows the job's driver. So each of `drivers` is tried, and
+     * then raw_exec. Rejects with `rejected` if the namespace allows none.
      */
-    maySubmit: async (token: string, signal: AbortSignal): Promise<boolean> => {
-      try {
-        await register(PROBE_JOB, Number.MAX_SAFE_INTEGER, { token, signal });
-      } catch (error) {
-        if (error instanceof NomadError && error.code === "permission") return false;
-        if (!(error instanceof NomadError) || error.code !== "conflict") throw error;
+    maySubmit: async (token: string, drivers: readonly string[], signal: AbortSignal): Promise<boolean> => {
+      const tried = [...new Set([...drivers, "raw_exec"])];
+      for (const driver of tried) {
+        try {
+          await register(probeJob(driver), Number.MAX_SAFE_INTEGER, { token, signal });
+          return true;
+        } catch (error) {
+          if (!(error instanceof NomadError)) throw error;
+          if (error.code === "permission" || error.code === "conflict") return error.code === "conflict";
+          if (!/driver.* not allowed in namespace/.test(error.message)) throw error;
+        }
       }
-      return true;
+      throw new NomadError(
+        "rejected",
+        "register",
+        `cannot check the token, because the namespace allows none of the drivers ${tried.join(", ")}. ` +
+          "Add one that it allows to the sidecar's --job-drivers.",
+      );
     },
   };
 }

@@ -1,10 +1,37 @@
 /**
  * What we read of Nomad's JSON: each function says what its value has, and api.ts has the names of these types. Throws
  * ShapeError. Times are milliseconds.
+ *
+ * Nomad accepts names and numbers that no signed record can contain. What goes into a record is bounded here, and
+ * nowhere else: decodeNodeAllocation(), decodeUsage() and a node's zone.
  */
+import { MAX_U32, recordable } from "../../beacon/records/fields.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
-import { array, count, finite, type Json, list, object, objects, part, ShapeError, text } from "../json.js";
+import {
+  array,
+  count,
+  entries,
+  finite,
+  type Json,
+  list,
+  object,
+  objects,
+  part,
+  ShapeError,
+  type Skipped,
+  string,
+  text,
+} from "../json.js";
 import { promisedKbit } from "./job-meta.js";
+
+/** Receives each entry that is left out of a list. */
+export type Skip = (skipped: Skipped) => void;
+
+/** Decodes a list of objects, without those that have the wrong shape. */
+function each<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: Skip): T[] {
+  return entries(value, path, (entry) => decode(object(entry, `an entry of ${path}`)), skip);
+}
+
 /**
  * `GET /v1/agent/self`: the agent that answered. Its statistics are strings, and it has those of `client` only if it is
  * one. A server that is not a client runs nothing and has no node.
@@ -34,9 +61,14 @@ export function decodeToken(value: unknown) {
   return { accessor: typeof AccessorID === "string" ? AccessorID : undefined, secret: SecretID, expiresAtMs };
 }
 
+/** Nomad reads them from the clouds' metadata services. */
+const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
+
 /** `GET /v1/node/ID`. */
 export function decodeNode(value: unknown, index: string | undefined) {
   const node = object(value, "node");
+  const [attributes, meta] = [decodeMeta(node["Attributes"]), decodeMeta(node["Meta"])];
+  const zone = meta.get("zone") ?? ZONE_ATTRIBUTES.map((name) => attributes.get(name)).find(Boolean);
   return {
     id: text(node, "ID"),
     name: text(node, "Name"),
@@ -49,9 +81,10 @@ export function decodeNode(value: unknown, index: string | undefined) {
       }),
     ),
     /** As fingerprinted: `unique.consul.name`, `unique.hostname`, … */
-    attributes: decodeMeta(node["Attributes"]),
+    attributes,
     /** As its operator wrote it. */
-    meta: decodeMeta(node["Meta"]),
+    meta,
+    ...(zone !== undefined && { zone: recordable(zone) }),
     eligible: isSchedulable(node),
     /** When its status last changed, by the servers' clock, to the second. */
     statusChangedAtMs: count(node, "StatusUpdatedAt") * 1_000,
@@ -87,31 +120,29 @@ function decodeMeta(value: unknown): ReadonlyMap<string, string> {
 }
 
 /** `GET /v1/nodes?resources=true`, by ID: what all allocations of a node together may reserve. */
-export function decodeCapacities(value: unknown) {
-  const nodes = objects(value, "nodes").filter(isSchedulable);
-  return new Map(
-    nodes.map((node) => {
-      const [all, reserved] = [
-        resourcesOf(node["NodeResources"], "NodeResources"),
-        resourcesOf(node["ReservedResources"] ?? {}, "ReservedResources"),
-      ];
-      return [text(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }];
-    }),
-  );
+export function decodeCapacities(value: unknown, skip: Skip) {
+  const decode = (node: Json): [string, Resources][] => {
+    if (!isSchedulable(node)) return [];
+    const all = resourcesOf(node["NodeResources"], "NodeResources");
+    const reserved = resourcesOf(node["ReservedResources"] ?? {}, "ReservedResources");
+    return [[text(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }]];
+  };
+  return new Map(each(value, "nodes", decode, skip).flat());
 }
 
 /** `GET /v1/jobs?meta=true`: what each job is promised, in kbit/s. */
-export function decodePromises(value: unknown) {
-  return objects(value, "jobs").map((job) => ({
+export function decodePromises(value: unknown, skip: Skip) {
+  const decode = (job: Json) => ({
     namespace: text(job, "Namespace"),
     jobId: text(job, "ID"),
     kbit: promisedKbit(decodeMeta(job["Meta"])),
-  }));
+  });
+  return each(value, "jobs", decode, skip);
 }
 
 /** `GET /v1/allocations?resources=true`. */
-export function decodeReservedWork(value: unknown) {
-  return objects(value, "allocations").map((entry) => {
+export function decodeReservedWork(value: unknown, skip: Skip) {
+  const decode = (entry: Json) => {
     const resources = object(entry["AllocatedResources"], "AllocatedResources");
     const ports = list(part(resources, "Shared"), "Ports");
     const tasks = Object.values(part(resources, "Tasks")).map((task) => resourcesOf(task, "Tasks entry"));
@@ -127,7 +158,8 @@ export function decodeReservedWork(value: unknown) {
         typeof port["HostIP"] === "string" && port["HostIP"].startsWith("127.") ? [count(port, "Value")] : [],
       ),
     };
-  });
+  };
+  return each(value, "allocations", decode, skip);
 }
 
 export interface Resources {
@@ -181,7 +213,7 @@ export function decodeJob(value: unknown) {
     ...decodeListedJob(job),
     meta: decodeMeta(job["Meta"]),
     /** Names, in the job's order. */
-    tasks: list(job, "TaskGroups").flatMap((group) => list(group, "Tasks").map((task) => text(task, "Name"))),
+    tasks: list(job, "TaskGroups").flatMap((group) => list(group, "Tasks").map((task) => string(task, "Name"))),
   };
 }
 
@@ -196,14 +228,14 @@ export function decodeDocument(value: unknown) {
 }
 
 /** `GET /v1/jobs`. */
-export function decodeJobs(value: unknown) {
-  return objects(value, "jobs").map(decodeListedJob);
+export function decodeJobs(value: unknown, skip: Skip) {
+  return each(value, "jobs", decodeListedJob, skip);
 }
 
 export function decodeListedJob(job: Json) {
   return {
     id: text(job, "ID"),
-    name: text(job, "Name"),
+    name: string(job, "Name"),
     /** It was stopped. False if it ended by itself. */
     stopped: job["Stop"] === true,
     /** For `register`. */
@@ -235,11 +267,21 @@ export function decodeRegistered(value: unknown): number {
   return count(object(value, "registration"), "JobModifyIndex");
 }
 
-/** `GET /v1/job/ID/allocations` and `GET /v1/allocations`. Newest first. */
+/**
+ * `GET /v1/job/ID/allocations`. Newest first. The list is complete or an error: without one of its allocations, the job
+ * could be started a second time.
+ */
 export function decodeJobAllocations(value: unknown) {
-  return objects(value, "allocations")
-    .map(decodeJobAllocation)
-    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  return objects(value, "allocations").map(decodeJobAllocation).sort(newestFirst);
+}
+
+/** `GET /v1/allocations`, which has those of many jobs. Newest first. */
+export function decodeAllocations(value: unknown, skip: Skip) {
+  return each(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
+}
+
+function newestFirst(a: { createdAtMs: number }, b: { createdAtMs: number }): number {
+  return b.createdAtMs - a.createdAtMs;
 }
 
 export function decodeJobAllocation(entry: Json) {
@@ -248,7 +290,7 @@ export function decodeJobAllocation(entry: Json) {
     jobId: text(entry, "JobID"),
     namespace: text(entry, "Namespace"),
     nodeId: text(entry, "NodeID"),
-    nodeName: text(entry, "NodeName"),
+    nodeName: string(entry, "NodeName"),
     taskGroup: text(entry, "TaskGroup"),
     /** The version of the job that it runs. */
     jobVersion: count(entry, "JobVersion"),
@@ -262,20 +304,32 @@ export function decodeJobAllocation(entry: Json) {
   };
 }
 
+/** A run record has the names of an allocation's drivers in one text. */
+const MAX_DRIVER = 63;
+const MAX_DRIVERS = 16;
+
 /** `GET /v1/node/ID/allocations`, which has whole jobs. */
-export function decodeNodeAllocations(value: unknown) {
-  return objects(value, "allocations").map(decodeNodeAllocation);
+export function decodeNodeAllocations(value: unknown, skip: Skip) {
+  return each(value, "allocations", decodeNodeAllocation, skip);
 }
 
+/** Its names are as a record can contain them. Only its ID can be used to ask Nomad for more. */
 export function decodeNodeAllocation(entry: Json) {
   const job = object(entry["Job"], "Job");
   const own = part(entry, "NetworkStatus")["Address"];
+  const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
+  if (recordable(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
+  const drivers = tasksOf(job, given.taskGroup).map((task) => recordable(string(task, "Driver"), MAX_DRIVER));
   return {
-    ...decodeJobAllocation({ ...entry, JobVersion: job["Version"] }),
+    ...given,
+    jobId: recordable(given.jobId),
+    namespace: recordable(given.namespace),
+    taskGroup: recordable(given.taskGroup),
+    tasks: withRecordableNames(given.tasks),
     /** Nomad's own document. */
     job,
     /** Of its tasks, sorted and unique. */
-    drivers: [...new Set(tasksOf(job, entry["TaskGroup"]).map((task) => text(task, "Driver")))].sort(),
+    drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
     /** Of the job. */
     meta: decodeMeta(job["Meta"]),
     /** Its host ports. */
@@ -285,9 +339,21 @@ export function decodeNodeAllocation(entry: Json) {
   };
 }
 
+/** If a changed name is that of another task too, it gets a number. */
+function withRecordableNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
+  const named = new Map<string, T>();
+  for (const [given, task] of tasks) {
+    let name = recordable(given);
+    for (let number = 2; name !== given && (named.has(name) || tasks.has(name)); number += 1)
+      name = recordable(`${number}:${given}`);
+    named.set(name, task);
+  }
+  return named;
+}
+
 function tasksOf(job: Json, taskGroup: unknown): Json[] {
-  const group = objects(job["TaskGroups"], "TaskGroups").find(({ Name }) => Name === taskGroup);
-  return objects(group?.["Tasks"], "Tasks");
+  const group = list(job, "TaskGroups").find(({ Name }) => Name === taskGroup);
+  return list(group ?? {}, "Tasks");
 }
 
 export function decodeTask(value: unknown) {
@@ -296,7 +362,7 @@ export function decodeTask(value: unknown) {
     /** `pending`, `running`, `dead`. */
     state: text(task, "State"),
     failed: task["Failed"] === true,
-    restarts: count(task, "Restarts"),
+    restarts: Math.min(MAX_U32, count(task, "Restarts")),
     /** Of its last start; absent if it never started. */
     startedAtMs: dateMs(task, "StartedAt"),
     /** Absent while it runs. */
@@ -306,29 +372,35 @@ export function decodeTask(value: unknown) {
   });
 }
 
+const MAX_SIGNAL = 255;
+
 /** Every event has an exit code and a signal in Nomad's JSON; they mean something only if a task ended. */
 export function decodeEvent(entry: Json) {
   const { DisplayMessage, ExitCode, Signal } = entry;
   /** `Received`, `Driver Failure`, `Started`, … */
-  const type = text(entry, "Type");
+  const type = recordable(string(entry, "Type"));
   const hasEnded = type === "Terminated";
   return withoutUnknown({
     type,
     message: typeof DisplayMessage === "string" ? DisplayMessage : "",
     /** As exact as a double holds it: it orders the events of a task. */
-    atNs: finite(entry, "Time"),
-    exitCode: hasEnded && Number.isSafeInteger(ExitCode) ? (ExitCode as number) : undefined,
-    signal: hasEnded && typeof Signal === "number" && Signal > 0 ? Signal : undefined,
+    atNs: timeNs(entry, "Time"),
+    /** A signed 32-bit integer. Windows reports the same bits without a sign. */
+    exitCode: hasEnded && Number.isSafeInteger(ExitCode) ? (ExitCode as number) | 0 : undefined,
+    signal: hasEnded && isWithin(Signal, 1, MAX_SIGNAL) ? Signal : undefined,
   });
 }
 
-/** The host ports of `GET /v1/allocation/ID`, with bare addresses. One without an address is left out. */
+/** The longest IPv6 address, with the name of an interface. */
+const MAX_ADDRESS = 64;
+
+/** The host ports of `GET /v1/allocation/ID`, with bare addresses. One that cannot be reached is left out. */
 export function decodePorts(value: unknown) {
   const shared = part(part(object(value, "allocation"), "AllocatedResources"), "Shared");
   return list(shared, "Ports").flatMap((port) =>
-    port["HostIP"] === "" || port["Value"] === 0
+    port["HostIP"] === "" || !isWithin(port["Value"], 1, 65_535)
       ? []
-      : [{ label: text(port, "Label"), address: text(port, "HostIP"), port: count(port, "Value") }],
+      : [{ label: string(port, "Label"), address: recordable(text(port, "HostIP"), MAX_ADDRESS), port: port["Value"] }],
   );
 }
 
@@ -340,16 +412,27 @@ export function decodeIndexed(header: string | undefined): string {
 
 /** From Unix nanoseconds: beyond 2^53 JSON.parse rounds them by less than a microsecond. */
 function timeMs(from: Json, name: string): number {
+  return Math.floor(timeNs(from, name) / 1e6);
+}
+
+/** Nomad keeps times in 64 bits with a sign. */
+const MAX_NS = 2 ** 63;
+
+function timeNs(from: Json, name: string): number {
   const value = finite(from, name);
-  if (value < 0) throw new ShapeError(`${name} is not a time`);
-  return Math.floor(value / 1e6);
+  if (value < 0 || value > MAX_NS) throw new ShapeError(`${name} is not a time`);
+  return value;
+}
+
+function isWithin(value: unknown, min: number, max: number): value is number {
+  return typeof value === "number" && Number.isInteger(value) && value >= min && value <= max;
 }
 
 /** RFC 3339; null, or the year 1, is no time. */
 function dateMs(from: Json, name: string): number | undefined {
   if (from[name] === null || from[name] === undefined) return undefined;
   const ms = Date.parse(text(from, name));
-  if (Number.isNaN(ms)) throw new ShapeError(`${name} is not a time`);
+  if (Number.isNaN(ms) || ms > MAX_NS / 1e6) throw new ShapeError(`${name} is not a time`);
   return ms > 0 ? ms : undefined;
 }
 
@@ -360,11 +443,13 @@ function dateMs(from: Json, name: string): number | undefined {
 export function decodeUsage(value: unknown) {
   const usage = part(object(value, "stats"), "ResourceUsage");
   const [cpu, memory] = [measured(part(usage, "CpuStats")), measured(part(usage, "MemoryStats"))];
-  const [percent, bytes] = [cpu("Percent"), memory("RSS") ?? memory("Usage")];
+  // A counter of the kernel that wraps around gives a figure near 2^64.
+  const whole = (figure: number | undefined, factor = 1) =>
+    figure === undefined || figure * factor > Number.MAX_SAFE_INTEGER ? undefined : Math.round(figure * factor);
   return withoutUnknown({
     /** Millionths of a core. */
-    cpuPpm: percent && Math.round(percent * 1e4),
-    memoryBytes: bytes && Math.round(bytes),
+    cpuPpm: whole(cpu("Percent"), 1e4),
+    memoryBytes: whole(memory("RSS") ?? memory("Usage")),
   });
 }
 

@@ -1,5 +1,6 @@
 /** What the servers need from the sidecar: its nodes, and if it is ready. */
 import type { NodeView, SilentSource } from "../../beacon/trust/node-view.js";
+import type { LeftOutItem } from "../../sidecar/telemetry/left-out.js";
 
 export interface ClusterReader {
   /** All nodes in Consul, with or without a sidecar. Unknown values are absent. */
@@ -16,6 +17,8 @@ export interface ReadyStatus {
   standalone: boolean;
   /** Absent while there is none. */
   silent?: readonly SilentSource[];
+  /** What the sidecar skips because of an error. Absent while there is none. It does not affect `ready`. */
+  leftOut?: readonly LeftOutItem[];
   /** Absent if no federation is configured. It does not affect `ready`. */
   beaconNetwork?: "connecting" | "connected" | "unreachable";
 }

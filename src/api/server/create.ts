@@ -128,16 +128,18 @@ function namesOf({ node }: Self, { sources }: Agents): string[] {
  */
 function readyStatus(
   self: Self,
-  { sources }: Agents,
+  { sources, leftOut }: Agents,
   network: { state: () => ReadyStatus["beaconNetwork"] },
 ): ReadyStatus {
   const silent = sources.silent();
+  const items = leftOut.list();
   const beaconNetwork = network.state();
   return {
     ready: self.newest !== undefined && !self.steppedDown && (self.joined || silent.length > 0),
     consul: sources.state,
     standalone: self.node !== undefined && !self.joined,
     ...(silent.length === 0 ? {} : { silent }),
+    ...(items.length === 0 ? {} : { leftOut: items }),
     ...(beaconNetwork === undefined ? {} : { beaconNetwork }),
   };
 }

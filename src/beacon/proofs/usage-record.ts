@@ -73,6 +73,13 @@ const seen = {
 /** By the key of the node that the workload runs on. */
 export interface UsageSeen extends Of<typeof seen> {}
 
+const ENTRIES = { rows: message(row), seen: message(seen) };
+
+/** Throws RecordError if a report cannot contain this entry. */
+export function checkEntry(...[kind, entry]: ["rows", UsageRow] | ["seen", UsageSeen]): void {
+  ENTRIES[kind].read(ENTRIES[kind].write(entry as UsageRow & UsageSeen));
+}
+
 const statement = {
   node: name,
   datacenter: name,

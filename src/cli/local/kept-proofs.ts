@@ -4,9 +4,11 @@ import { inclusionProof } from "../../beacon/merkle.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootPlace } from "../../beacon/proofs/proof-file.js";
-import { readRoot, RUN_LOGS, SeriesFolder } from "../../sidecar/disk/signed-series.js";
+import { StateError } from "../../sidecar/disk/atomic-file.js";
+import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../../sidecar/disk/signed-series.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
+import { printable } from "../terminal/printable.js";
 
 export interface KeptProof {
   allocation: string;
@@ -16,28 +18,45 @@ export interface KeptProof {
   newest: Signed<ProofSegment>;
 }
 
-/** By allocation. Throws StateError, or CommandError if the newest record fails verification. */
-export function keptProofs(stateDir: string): KeptProof[] {
+/**
+ * By allocation. A damaged log is left out, with a warning on stderr. Throws StateError or CommandError if all are
+ * damaged, or one whose allocation ID begins with `needed`.
+ */
+export function keptProofs(stateDir: string, needed?: string): KeptProof[] {
   const folder = new SeriesFolder(stateDir, RUN_LOGS);
+  const damaged: Error[] = [];
   const allocations = folder.list().sort();
-  return allocations.flatMap((allocation) => {
-    const { segments = [], beacons = [], decision } = folder.read(allocation) ?? {};
-    const last = segments.at(-1);
-    if (last === undefined) return [];
-    const opened = verifyStatement(PROOF, last);
-    if (!opened.ok)
-      throw new CommandError(
-        "damaged-proof",
-        `the newest run record of allocation ${allocation} fails verification: ${opened.reason}: ${opened.detail}`,
-      );
-    return [withoutUnknown({ allocation, segments, beacons, newest: opened.signed, decision })];
+  const kept = allocations.flatMap((allocation) => {
+    try {
+      return keptProof(folder, allocation) ?? [];
+    } catch (error) {
+      const isDamage = error instanceof CommandError || (error instanceof StateError && error.code === "content");
+      if (!isDamage || (needed !== undefined && allocation.startsWith(needed))) throw error;
+      damaged.push(error);
+      return [];
+    }
   });
+  if (kept.length === 0 && damaged[0] !== undefined) throw damaged[0];
+  for (const { message } of damaged) process.stderr.write(`warning: left out: ${printable(message)}\n`);
+  return kept;
+}
+
+function keptProof(folder: SeriesFolder<RunLog>, allocation: string): KeptProof | undefined {
+  const { segments = [], beacons = [], decision } = folder.read(allocation) ?? {};
+  const last = segments.at(-1);
+  if (last === undefined) return undefined;
+  const opened = verifyStatement(PROOF, last);
+  if (opened.ok) return withoutUnknown({ allocation, segments, beacons, newest: opened.signed, decision });
+  throw new CommandError(
+    "damaged-proof",
+    `the newest run record of allocation ${allocation} fails verification: ${opened.reason}: ${opened.detail}`,
+  );
 }
 
 /** `workload`: a job ID, or at least 8 characters of an allocation ID. Throws StateError or CommandError. */
 export function exportProofs(stateDir: string, workload: string): { file: ProofFile; found: KeptProof[] } {
   const root = readRoot(stateDir); // first: a chain may be newer than the root, and not the other way round
-  const kept = keptProofs(stateDir);
+  const kept = keptProofs(stateDir, workload.length >= 8 ? workload : undefined);
   const byJob = kept.filter(({ newest }) => newest.record.job === workload);
   const found =
     byJob.length > 0 ? byJob : kept.filter(({ allocation }) => workload.length >= 8 && allocation.startsWith(workload));

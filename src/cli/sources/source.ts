@@ -122,7 +122,8 @@ export async function openConsul(
   ]);
   const settings = consulSettingsFrom(process.env);
   const chosen = datacenter ?? settings.datacenter;
-  return { consul: connectConsul({ ...settings, datacenter: chosen }), datacenter: chosen ?? undefined };
+  const consul = connectConsul({ ...settings, datacenter: chosen }, { retriesRateLimit: true });
+  return { consul, datacenter: chosen ?? undefined };
 }
 
 /** Rejects with UsageError or SettingsError. */

@@ -4,7 +4,6 @@
  * if it names none, this host.
  */
 import type {
-  Indexed,
   NomadAgentSelf,
   NodeAllocation,
   NomadApi,
@@ -17,6 +16,8 @@ import { FollowedList } from "../watch/followed.js";
 import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 
 export type LocalCalls = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
+
+type AllocationList = Awaited<ReturnType<NomadApi["allocations"]>>;
 
 export interface LocalIdentity {
   /** Absent if no Consul agent has answered. */
@@ -52,7 +53,7 @@ export async function readLocalNomad(
   ]);
   return {
     node,
-    allocations: allocations.value === undefined ? allocations : complete(self.value, allocations.value.value),
+    allocations: allocations.value === undefined ? allocations : complete(self.value, allocations.value),
     evaluations,
   };
 }
@@ -61,8 +62,11 @@ export async function readLocalNomad(
  * Without `read-job`, Nomad silently leaves out allocations. If the client holds more than the list has, the number is
  * unknown. The client is asked first, so that an allocation that is placed in between does not look hidden.
  */
-function complete(self: NomadAgentSelf & { isClient: true }, shown: NodeAllocation[]): Reading<NodeAllocation[]> {
-  if (!self.aclEnabled || shown.length >= self.heldAllocations) return measured(shown);
+function complete(
+  self: NomadAgentSelf & { isClient: true },
+  { value: shown, skipped = 0 }: AllocationList,
+): Reading<NodeAllocation[]> {
+  if (!self.aclEnabled || shown.length + skipped >= self.heldAllocations) return measured(shown);
   return unmeasured("nomad-allocations-hidden", `${self.heldAllocations} held, ${shown.length} shown`);
 }
 
@@ -85,7 +89,7 @@ const UNENDING = new AbortController().signal;
 interface Followed {
   nodeId: string;
   node: FollowedList<NomadNode>;
-  allocations: FollowedList<Indexed<NodeAllocation[]>>;
+  allocations: FollowedList<AllocationList>;
   /** When no evaluation waited for it. */
   noneWaitedAtMs?: number;
 }
@@ -115,7 +119,7 @@ export class SparingNomad implements LocalCalls {
     return this.#follow(nodeId).node.read(signal);
   }
 
-  allocations(nodeId: string, { signal = UNENDING }: NomadCallOptions = {}): Promise<Indexed<NodeAllocation[]>> {
+  allocations(nodeId: string, { signal = UNENDING }: NomadCallOptions = {}): Promise<AllocationList> {
     return this.#follow(nodeId).allocations.read(signal);
   }
 

@@ -6,11 +6,11 @@ import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { measured, type NodeReader, type Reading, type Readings, unmeasured } from "./reading.js";
-import type { NomadApi, NomadNode } from "../../agents/nomad/api.js";
+import type { NomadApi } from "../../agents/nomad/api.js";
 import { capabilitiesOf } from "./capabilities.js";
 import { signedCoordinate } from "../../beacon/quality/coordinate.js";
 import type { Headline } from "../../beacon/quality/headline.js";
-import { MAX_U32, recordable } from "../../beacon/records/fields.js";
+import { MAX_U32 } from "../../beacon/records/fields.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
@@ -90,7 +90,7 @@ export class ThisNode implements NodeReader {
         ? unmeasured("consul-absent")
         : await this.deps.uplink.used(self.address, promised.value ?? new Map(), signal);
     const detected = capabilitiesOf(local.node, host, extraCapabilities);
-    const zone = self?.zone ?? zoneOf(local.node.value);
+    const zone = self?.zone ?? local.node.value?.zone;
     const all = {
       coordinate: distance,
       "queue depth": queue,
@@ -106,8 +106,8 @@ export class ThisNode implements NodeReader {
       queueDepth: queue.value?.total,
       serfQueueDepth: queue.value?.serf,
       nomadNodeId: local.node.value?.id,
-      zone: zone && recordable(zone),
-      rack: self?.rack && recordable(self.rack),
+      zone,
+      rack: self?.rack,
       workloads: workloads.value,
       priceMicroUsdPerGb: microUsd.value,
       isDefaultPrice: (microUsd.value !== undefined && price.isDefault) || undefined,
@@ -178,14 +178,4 @@ export class ThisNode implements NodeReader {
     }
     return this.#host.value;
   }
-}
-
-/** Nomad reads them from the clouds' metadata services. */
-const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
-
-function zoneOf(node: NomadNode | undefined): string | undefined {
-  return (
-    node?.meta.get("zone") ??
-    ZONE_ATTRIBUTES.map((name) => node?.attributes.get(name)).find((zone) => zone !== undefined && zone !== "")
-  );
 }

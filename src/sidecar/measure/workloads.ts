@@ -1,5 +1,4 @@
 /** This node's workloads: Nomad allocations that run or wait to start. Without Nomad they are unknown, not none. */
-import { recordable } from "../../beacon/records/fields.js";
 import type { Workload } from "../../beacon/records/record.js";
 import { promisedKbit, readMeta } from "../../agents/nomad/job-meta.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
@@ -35,13 +34,12 @@ function isHere(allocation: NodeAllocation): boolean {
   return allocation.clientStatus === "running" || isQueued(allocation);
 }
 
-/** Nomad's users can give jobs and groups names that no record can have. */
 function workloadOf(a: NodeAllocation): Workload {
   const workload: Workload = {
     id: a.id,
-    job: recordable(a.jobId),
+    job: a.jobId,
     namespace: a.namespace,
-    taskGroup: recordable(a.taskGroup),
+    taskGroup: a.taskGroup,
     status: a.clientStatus,
     createdAtMs: a.createdAtMs,
   };

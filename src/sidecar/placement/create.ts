@@ -48,7 +48,7 @@ export function createPlacement({
   answers,
 }: PlacementDeps) {
   const { consul, self, clock, logger } = policies.parts;
-  const { sources } = agents;
+  const { sources, leftOut } = agents;
   // Nomad places only on this cluster's nodes.
   const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
   const outcomes = new PlacementOutcomes(
@@ -64,7 +64,15 @@ export function createPlacement({
       await reservations.release(job, options?.signal);
     },
   };
-  const given = { ...policies.parts, settings, nodes, outcomes, reservations, nomad: withLargePolicies(nomad, consul) };
+  const given = {
+    ...policies.parts,
+    settings,
+    nodes,
+    outcomes,
+    reservations,
+    leftOut,
+    nomad: withLargePolicies(nomad, consul),
+  };
   const shared = { ...given, selection: new NodeSelection(given), locks: new JobLocks(given) };
   const parts = { ...shared, placement: new JobPlacement(shared, new Recheck(given, answers)) };
   const placer = settings.placer ? new Placer(parts, templatesOf(parts)) : undefined;

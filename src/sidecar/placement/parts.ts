@@ -10,6 +10,7 @@ import type { Base } from "../../runtime/base.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import type { PlacementSettings } from "../../runtime/settings.js";
 import type { Self } from "../self.js";
+import type { LeftOut } from "../telemetry/left-out.js";
 import type { ClusterPolicy } from "./choose/cluster-policy.js";
 import type { Decisions } from "./choose/decisions.js";
 import type { NodeSelection } from "./choose/node-selection.js";
@@ -43,6 +44,7 @@ export interface Parts extends Base {
   locks: JobLocks;
   placement: JobPlacement;
   outcomes: PlacementOutcomes;
+  leftOut: Pick<LeftOut, "add">;
 }
 
 /** Options for all requests to Nomad and Consul within one call. */

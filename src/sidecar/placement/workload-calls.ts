@@ -30,7 +30,10 @@ export class WorkloadCalls implements Workloads {
   readonly #rooms = new OneAtATime<NodeRoom[]>();
 
   constructor(
-    private readonly deps: Pick<Parts, "consul" | "nomad" | "self" | "locks" | "selection" | "nodes" | "clock">,
+    private readonly deps: Pick<
+      Parts,
+      "consul" | "nomad" | "self" | "locks" | "selection" | "nodes" | "clock" | "leftOut"
+    >,
     private readonly placer: Placer | undefined,
   ) {}
 
@@ -67,7 +70,6 @@ export class WorkloadCalls implements Workloads {
   }
 
   status(id: string | undefined, call: WorkloadCall): Promise<WorkloadStatus[]> {
-    const { nomad } = this.deps;
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
       if (all.every(({ status }) => status === "running")) return all;
       const reasons = await readWithoutNode(this.deps, { signal: AbortSignal.timeout(LIST_MS) });
@@ -80,7 +82,7 @@ export class WorkloadCalls implements Workloads {
       if (id === undefined)
         return this.#lists.ask(
           "",
-          async () => withReasons(await notRunning(nomad, { signal: AbortSignal.timeout(LIST_MS) })),
+          async () => withReasons(await notRunning(this.deps, { signal: AbortSignal.timeout(LIST_MS) })),
           budget.signal,
         );
       const found = await this.#find(id, budget).catch((error: unknown) => {

@@ -5,9 +5,9 @@
  */
 import { JOB_PREFIX, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
-import type { JobAllocation, NomadJob, NomadJobs, TaskEvent } from "../../agents/nomad/api.js";
+import { isFaultOfItem, type JobAllocation, type NomadJob, type TaskEvent } from "../../agents/nomad/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
-import type { Budget } from "./parts.js";
+import type { Budget, Parts } from "./parts.js";
 
 export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "lost", "ended", "stopped"] as const;
 
@@ -74,8 +74,11 @@ export function newestVersion(allocations: readonly JobAllocation[]): JobAllocat
   return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
 
-/** All that should run and do not. At most 200. Rejects with NomadError. */
-export async function notRunning(nomad: NomadJobs, budget: Pick<Budget, "signal">): Promise<WorkloadStatus[]> {
+/** All that should run and do not. At most 200. A job that cannot be read is left out. Rejects with NomadError. */
+export async function notRunning(
+  { nomad, leftOut }: Pick<Parts, "nomad" | "leftOut">,
+  budget: Pick<Budget, "signal">,
+): Promise<WorkloadStatus[]> {
   const [{ value: jobs }, { value: all }] = await Promise.all([
     nomad.jobs(JOB_PREFIX, budget),
     nomad.allocationsOf(JOB_PREFIX, budget),
@@ -89,9 +92,17 @@ export async function notRunning(nomad: NomadJobs, budget: Pick<Budget, "signal"
     .slice(0, MAX_LISTED);
   const found: WorkloadStatus[] = [];
   await forEachOf(doubtful, READS_AT_ONCE, async ({ id }) => {
-    const [job, { value: allocations }] = await Promise.all([nomad.job(id, budget), nomad.jobAllocations(id, budget)]);
-    const status = job === null ? undefined : statusOf(job, allocations);
-    if (status !== undefined && isWrong(status)) found.push(status);
+    try {
+      const [job, { value: allocations }] = await Promise.all([
+        nomad.job(id, budget),
+        nomad.jobAllocations(id, budget),
+      ]);
+      const status = job === null ? undefined : statusOf(job, allocations);
+      if (status !== undefined && isWrong(status)) found.push(status);
+    } catch (error) {
+      if (!isFaultOfItem(error)) throw error;
+      leftOut.add("placement", `job ${id}`, error);
+    }
   });
   return found.sort((a, b) => (a.id < b.id ? -1 : 1));
 }

@@ -4,6 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Signed } from "../../beacon/records/envelope.js";
+import { MAX_U32 } from "../../beacon/records/fields.js";
 import { checkChain, nextSegment } from "../../beacon/proofs/proof-chain.js";
 import {
   addTraffic,
@@ -21,6 +22,9 @@ import type { AllocationRun } from "./allocation-run.js";
 export const KEPT_SEGMENTS = 96;
 /** Samples in one segment, which has one signature and one write to disk. */
 const SEGMENT_SAMPLES = 10;
+/** Half of a segment is for events. Each counts 64 bytes beside its names, so that there are at most 512. */
+const SEGMENT_EVENT_BYTES = 32 * 1024;
+const EVENT_BYTES = 64;
 /** If a sample is later than this many periods, the time before it is a gap without observation. */
 const GAP_PERIODS = 2.5;
 /** Reasons for a gap: the sidecar did not run or had not joined a cluster, or Nomad did not answer. */
@@ -125,41 +129,45 @@ export class AllocationChain {
   #seal(run: AllocationRun, nowMs: number, signing: Signing): void {
     const { node, datacenter, epoch, beacon } = signing;
     const { clientStatus, tasks, ...subject } = run;
-    const before = this.#last?.record;
     const ended = ENDED.has(clientStatus) ? clientStatus : "";
-    const segment = nextSegment(
-      {
-        ...subject,
-        node: before?.node ?? node,
-        datacenter: before?.datacenter ?? datacenter,
-        jobHash: before?.jobVersion === subject.jobVersion ? before.jobHash : subject.jobHash,
-      },
-      this.#last,
-      startOf(run),
-      {
-        epoch,
-        issuedAtMs: nowMs,
-        beaconHash: beacon.hash,
-        ended,
-        spans: this.#spans,
-        events: this.#newEvents(run),
-        restarts: Math.max(
-          before?.totals.restarts ?? 0,
-          tasks.reduce((sum, { restarts }) => sum + restarts, 0),
-        ),
-      },
-      KEPT_SEGMENTS,
-    );
-    const signed = signNext(RUN_LOGS, segment, signing);
-    const keeps = segment.index + 1 - segment.keptFrom;
-    const named = [...this.#named, beacon.hash].slice(-keeps);
+    const restarts = tasks.reduce((sum, task) => Math.min(MAX_U32, sum + task.restarts), 0);
+    const parts = inSegments(this.#newEvents(run));
+    let last = this.#last;
+    const added = parts.map((events, i) => {
+      const before = last?.record;
+      const segment = nextSegment(
+        {
+          ...subject,
+          node: before?.node ?? node,
+          datacenter: before?.datacenter ?? datacenter,
+          jobHash: before?.jobVersion === subject.jobVersion ? before.jobHash : subject.jobHash,
+        },
+        last,
+        startOf(run),
+        {
+          epoch,
+          issuedAtMs: nowMs,
+          beaconHash: beacon.hash,
+          ended: i === parts.length - 1 ? ended : "",
+          spans: i === 0 ? this.#spans : [],
+          events,
+          restarts: Math.max(before?.totals.restarts ?? 0, restarts),
+        },
+        KEPT_SEGMENTS,
+      );
+      last = signNext(RUN_LOGS, segment, signing);
+      return last;
+    });
+    const signed = added.at(-1) as Signed<ProofSegment>;
+    const keeps = signed.record.index + 1 - signed.record.keptFrom;
+    const named = [...this.#named, ...added.map(() => beacon.hash)].slice(-keeps);
     const beacons = new Map([
       ...this.#log.beacons.map((sealed) => [sha256(sealed), sealed] as const),
       [beacon.hash, beacon.sealed] as const,
     ]);
     const log: RunLog = {
       ...this.#log,
-      segments: [...this.#log.segments, signed.sealed].slice(-keeps),
+      segments: [...this.#log.segments, ...added.map(({ sealed }) => sealed)].slice(-keeps),
       beacons: [...new Set(named)].flatMap((hash) => beacons.get(hash) ?? []),
       eventsUntilNs: this.#untilNs(run),
     };
@@ -173,19 +181,39 @@ export class AllocationChain {
     return run.tasks
       .flatMap(({ name, events }) =>
         events
-          .filter(({ atNs }) => atNs > (this.#log.eventsUntilNs[name] ?? 0))
+          .filter(({ atNs }) => atNs > this.#recordedUntilNs(name))
           .map(({ atNs, ...event }) => ({ task: name, atMs: Math.floor(atNs / 1e6), ...event })),
       )
       .sort((a, b) => a.atMs - b.atMs);
   }
 
+  /** A task can have the name of something that every object inherits, such as `constructor`. */
+  #recordedUntilNs(task: string): number {
+    return (Object.hasOwn(this.#log.eventsUntilNs, task) ? this.#log.eventsUntilNs[task] : undefined) ?? 0;
+  }
+
   #untilNs(run: AllocationRun): Record<string, number> {
     const latest = run.tasks.map(
-      ({ name, events }) =>
-        [name, Math.max(this.#log.eventsUntilNs[name] ?? 0, ...events.map(({ atNs }) => atNs))] as const,
+      ({ name, events }) => [name, Math.max(this.#recordedUntilNs(name), ...events.map(({ atNs }) => atNs))] as const,
     );
     return { ...this.#log.eventsUntilNs, ...Object.fromEntries(latest) };
   }
+}
+
+/** The events of each segment. There is at least one segment, and more if the events do not fit into one. */
+function inSegments(events: readonly ProofEvent[]): ProofEvent[][] {
+  const parts: ProofEvent[][] = [];
+  let [part, sizeBytes] = [[] as ProofEvent[], 0];
+  for (const event of events) {
+    const eventBytes = EVENT_BYTES + Buffer.byteLength(event.task + event.type);
+    if (sizeBytes + eventBytes > SEGMENT_EVENT_BYTES) {
+      parts.push(part);
+      [part, sizeBytes] = [[], 0];
+    }
+    part.push(event);
+    sizeBytes += eventBytes;
+  }
+  return [...parts, part];
 }
 
 function sha256(bytes: Uint8Array): string {

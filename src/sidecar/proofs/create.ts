@@ -56,12 +56,11 @@ function createTraffic(deps: Deps): TrafficMeter {
   let last: Signed<UsageStatement> | null = null;
   try {
     for (const name of folder.list().slice(-keep())) {
-      const sealed = folder.read(name) ?? new Uint8Array();
       try {
-        last = openOwn(TRAFFIC_REPORTS, sealed, self);
+        last = openOwn(TRAFFIC_REPORTS, folder.read(name) ?? new Uint8Array(), self);
         publisher.take(last);
       } catch (error) {
-        logger.error({ name, err: error }, "ignoring a traffic report on disk that this node did not sign");
+        agents.leftOut.add("traffic-reports", `report ${name} on disk`, error);
       }
     }
   } catch (error) {
@@ -82,6 +81,7 @@ function createTraffic(deps: Deps): TrafficMeter {
     periodMs: settings.usagePeriodMs,
     partsOf: (start) => folder.list().filter((name) => name.startsWith(`${start}-`)).length,
     last,
+    onLeftOut: (item, error) => agents.leftOut.add("traffic-reports", item, error),
     write: (statement) => {
       publisher.take(statement);
       folder.write(statementName(statement.record), statement.sealed);

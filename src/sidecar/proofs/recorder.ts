@@ -1,24 +1,25 @@
 /**
  * Records what runs on this node: samples its allocations each --proof-interval and adds to the run log of each. Never
- * rejects. If a run log cannot be continued, the error is logged and the allocation is skipped.
+ * rejects. If a run log cannot be continued, the allocation is left out, and the others are recorded.
  */
 import { referenceTo } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
+import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
 import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
 import { storedIn } from "../placement/choose/stored-records.js";
 import type { Shared } from "../inputs.js";
 import { RUN_LOGS, type RunLog, SeriesFolder } from "../disk/signed-series.js";
 import { AllocationChain, type Signing } from "./allocation-chain.js";
-import { type AllocationRun, runOf } from "./allocation-run.js";
+import { runOf } from "./allocation-run.js";
 import { RootPublisher } from "./root-publisher.js";
 
 export class ProofRecorder {
   readonly #folder: SeriesFolder<RunLog>;
   readonly #root: RootPublisher;
   readonly #chains = new Map<string, AllocationChain>();
-  /** By allocation, or by "" for all: the last error that was logged. */
-  readonly #logged = new Map<string, string>();
+  /** The last error that was logged of those that affect all allocations. */
+  #logged: string | undefined;
   /** By allocation: what its chain was told of. */
   readonly #carried = new Map<string, Traffic>();
 
@@ -38,13 +39,13 @@ export class ProofRecorder {
     await every(clock, this.shared.settings.proofIntervalMs, async () => {
       const signing = this.#signing;
       if (signing === undefined) return;
-      await this.#look(signal).catch((error: unknown) => this.#log("", error, signal));
+      await this.#look(signal).catch((error: unknown) => this.#log(error, signal));
       await this.#root.offer(signing, signal);
     })(signal);
     const signing = this.#signing;
     if (signing !== undefined)
       for (const [allocation, chain] of this.#chains)
-        this.#change(allocation, chain, () => chain.flush(clock.nowMs(), signing));
+        await this.#alone(allocation, () => this.#change(allocation, chain, () => chain.flush(clock.nowMs(), signing)));
   }
 
   get #signing(): Signing | undefined {
@@ -62,22 +63,23 @@ export class ProofRecorder {
     const nodeId = this.shared.self.nomadNode;
     if (nodeId === undefined) return;
     const { value: allocations } = await this.shared.agents.nomad.allocations(nodeId, { signal });
-    const runs = allocations.flatMap((allocation) => runOf(allocation) ?? []);
-    this.#logged.delete("");
+    this.#logged = undefined;
     const traffic = await this.traffic(signal);
-    for (const run of runs) await this.#record(run, traffic.get(run.allocation), signal);
-    const listed = new Set(runs.map(({ allocation }) => allocation));
+    for (const one of allocations) await this.#alone(one.id, () => this.#record(one, traffic.get(one.id), signal));
+    const listed = new Set(allocations.map(({ id }) => id));
     for (const known of [this.#chains, this.#carried])
       for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
     // Nomad has forgotten the others. A second log of an allocation would contradict the first.
     for (const old of this.#folder.prune((allocation) => listed.has(allocation))) this.#root.drop(old);
   }
 
-  async #record(run: AllocationRun, counted: Traffic | undefined, signal: AbortSignal): Promise<void> {
+  async #record(listed: NodeAllocation, counted: Traffic | undefined, signal: AbortSignal): Promise<void> {
     const { nomad, consul } = this.shared.agents;
+    const run = runOf(listed);
+    if (run === undefined) return;
     const { allocation } = run;
     const chain = this.#chainOf(allocation);
-    if (chain === undefined || chain.ended) return;
+    if (chain.ended) return;
     // Without a value, this time becomes a gap at the next sample or at the end.
     const usage =
       run.clientStatus === "running" ? await nomad.usage(allocation, { signal }).catch(() => undefined) : undefined;
@@ -96,46 +98,45 @@ export class ProofRecorder {
     this.#change(allocation, chain, () => chain.see(run, usage, this.shared.base.clock.nowMs(), signing, traffic));
   }
 
-  #chainOf(allocation: string): AllocationChain | undefined {
-    const known = this.#chains.get(allocation);
-    if (known !== undefined) return known;
+  /** Throws if the log on disk cannot be continued. */
+  #chainOf(allocation: string): AllocationChain {
     const { settings, self } = this.shared;
-    try {
-      const chain = new AllocationChain(settings.proofIntervalMs, this.#folder.read(allocation), self, (kept) =>
+    const chain =
+      this.#chains.get(allocation) ??
+      new AllocationChain(settings.proofIntervalMs, this.#folder.read(allocation), self, (kept) =>
         this.#folder.write(allocation, kept),
       );
-      this.#chains.set(allocation, chain);
-      return chain;
-    } catch (error) {
-      this.#log(allocation, error);
-      return undefined;
-    }
+    this.#chains.set(allocation, chain);
+    return chain;
   }
 
-  /** After a failed write, the file is read again. */
   #change(allocation: string, chain: AllocationChain, change: () => void): void {
     const { metrics, clock } = this.shared.base;
     const [before, startedMs] = [chain.newest, clock.monoMs()];
+    change();
+    if (chain.newest !== before) {
+      metrics.proofGenerated.observe((clock.monoMs() - startedMs) / 1_000);
+      this.shared.agents.leftOut.remove("run-records", `allocation ${allocation}`);
+    }
+    if (chain.newest !== undefined) this.#root.take(allocation, chain.newest.hash);
+  }
+
+  /** A failure affects only this allocation. Its file is then read again at the next sample. */
+  async #alone(allocation: string, act: () => Promise<void> | void): Promise<void> {
     try {
-      change();
-      if (chain.newest !== before) metrics.proofGenerated.observe((clock.monoMs() - startedMs) / 1_000);
-      if (chain.newest !== undefined) this.#root.take(allocation, chain.newest.hash);
-      this.#logged.delete(allocation);
+      await act();
     } catch (error) {
       this.#chains.delete(allocation);
-      this.#log(allocation, error);
+      this.shared.agents.leftOut.add("run-records", `allocation ${allocation}`, error);
     }
   }
 
   /** Once for each reason. */
-  #log(allocation: string, error: unknown, signal?: AbortSignal): void {
+  #log(error: unknown, signal: AbortSignal): void {
     const reason = error instanceof Error ? error.message : String(error);
-    if (signal?.aborted === true || this.#logged.get(allocation) === reason) return;
-    this.#logged.set(allocation, reason);
-    this.shared.base.logger.error(
-      { reason, ...(allocation === "" ? {} : { allocation }) },
-      "could not write run records",
-    );
+    if (signal.aborted || this.#logged === reason) return;
+    this.#logged = reason;
+    this.shared.base.logger.error({ reason }, "could not write run records");
   }
 }
 

@@ -20,6 +20,7 @@ const RETRY_MS = 60_000;
 /** A task that starts and ends within this time can be missed. */
 const SETTLE_MS = 50;
 const MIN_SLEEP_MS = 20;
+const NEWEST_REPORT = "the newest report";
 
 export class TrafficMeter {
   readonly #table: NftTable;
@@ -116,10 +117,10 @@ export class TrafficMeter {
         this.#asked.clear();
         this.#readAtMs = undefined;
         await this.#table.open(signal);
-        this.#health.up();
       }
       // Each read starts a process: not without counters.
       const counts = this.#asked.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
+      this.#health.up();
       // Elements that the kernel does not have are added again.
       for (const id of this.#asked.keys()) if (!counts.has(id)) this.#asked.delete(id);
       this.#report(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
@@ -131,16 +132,18 @@ export class TrafficMeter {
   }
 
   #report(added: readonly Added[], nowMs: number): void {
-    const { metrics, logger } = this.shared.base;
+    const { base, agents } = this.shared;
     for (const { of, bytesIn, bytesOut } of added) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
-      metrics.carried("in", bytesIn);
-      metrics.carried("out", bytesOut);
+      base.metrics.carried("in", bytesIn);
+      base.metrics.carried("out", bytesOut);
     }
     try {
       this.ledger.add(added, this.#readAtMs ?? nowMs, nowMs);
+      agents.leftOut.remove("traffic-reports", NEWEST_REPORT);
     } catch (error) {
-      logger.error({ err: error }, "could not write traffic counts to disk: trying again with the next ones");
+      // The ledger keeps the counts, and writes them with the next ones.
+      agents.leftOut.add("traffic-reports", NEWEST_REPORT, error);
     }
     this.#readAtMs = nowMs;
   }

@@ -3,9 +3,11 @@
  * period. A report is on disk before it is published. After a restart within the period, it continues.
  */
 import type { Signed } from "../../beacon/records/envelope.js";
+import { RecordError } from "../../beacon/records/fields.js";
 import { isPast } from "../../beacon/records/record.js";
 import {
   type Carried,
+  checkEntry,
   comparePeers,
   compareRows,
   compareSeen,
@@ -37,14 +39,17 @@ export interface UsageLedgerDeps {
   last: Signed<UsageStatement> | null;
   /** On disk when it returns. If it throws, it is written again with the next one. */
   write: (statement: Signed<UsageStatement>) => void;
+  /** Called for each count that no report can contain. The other counts are reported. */
+  onLeftOut: (item: string, error: RecordError) => void;
 }
 
 /**
  * Estimated size at which a report is full. With its envelope and one more entry it is still less than USAGE.maxBytes.
  */
 const FULL_BYTES = 240 * 1024;
-/** Size of an entry without its names. */
+/** Size of an entry without its names, except an ID as long as a UUID. */
 const ENTRY_BYTES = 112;
+const UUID_BYTES = 36;
 
 interface Open extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
   sizeBytes: number;
@@ -78,28 +83,41 @@ export class UsageLedger {
       if (fromMs <= endMs) this.#open.untilMs = endMs; // counting continued after the end, and belongs to the next period
       this.#close();
     } else if (this.#open !== undefined && !isPast(this.#open.periodStartMs, toMs)) this.#close(); // the clock was ahead
-    if (this.#open === undefined && added.length === 0) return;
+    if (this.#open === undefined && added.length === 0) return this.#write();
     const at = (this.#open ??= this.#begin(start, this.deps.partsOf?.(start) ?? 0));
     at.untilMs = Math.min(at.periodStartMs + this.deps.periodMs, Math.max(at.untilMs, toMs));
-    for (const one of added) this.#enter(one);
+    for (const one of added) {
+      try {
+        this.#enter(one);
+      } catch (error) {
+        if (!(error instanceof RecordError)) throw error;
+        this.deps.onLeftOut(itemOf(one), error);
+      }
+    }
     if (toMs >= at.periodStartMs + this.deps.periodMs) this.#close();
     else this.#sign();
+    this.#write();
+  }
+
+  #write(): void {
     for (const [id, statement] of this.#unwritten) {
       this.deps.write(statement);
       this.#unwritten.delete(id);
     }
   }
 
+  /** Throws RecordError, before it adds anything, if a report cannot contain these counts. */
   #enter({ of, ...more }: Added): void {
     const { bytesIn, bytesOut } = more;
     const count = (entry: UsageRow | UsageSeen) => {
       entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + more.meteredMs);
       carry(entry, more);
     };
-    if ("far" in of)
-      return count(
-        this.#room("seen", seenId(of.far), { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 }, of.far.node),
-      );
+    if ("far" in of) {
+      checkEntry("seen", { ...of.far, ...more });
+      const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
+      return count(this.#room("seen", seenId(of.far), none));
+    }
     const { id: allocation, job, namespace } = of.allocation;
     const price = this.deps.price();
     const empty: UsageRow & { peers: UsagePeer[] } = {
@@ -113,7 +131,8 @@ export class UsageLedger {
       peers: [],
     };
     if (of.peer !== undefined && bytesIn + bytesOut === 0) return;
-    const row = this.#room("rows", rowId(empty), empty, job + namespace);
+    checkEntry("rows", { ...empty, ...more, peers: of.peer === undefined ? [] : [{ ...of.peer, bytesIn, bytesOut }] });
+    const row = this.#room("rows", rowId(empty), empty);
     if (of.peer === undefined) return count(row);
     const { key, node } = of.peer;
     const own = this.deps.price(key);
@@ -130,7 +149,6 @@ export class UsageLedger {
     list: K,
     id: string,
     empty: K extends "rows" ? UsageRow & { peers: UsagePeer[] } : UsageSeen,
-    names: string,
   ) {
     let at = this.#open as Open;
     if (at.sizeBytes >= FULL_BYTES) {
@@ -143,7 +161,7 @@ export class UsageLedger {
     const known = map.get(id);
     if (known !== undefined) return known;
     map.set(id, empty);
-    at.sizeBytes += ENTRY_BYTES + names.length;
+    at.sizeBytes += sizeOf(empty);
     return empty;
   }
 
@@ -186,6 +204,20 @@ export class UsageLedger {
   }
 }
 
+/** In bytes. A character of a name can take three. */
+function sizeOf(entry: UsageRow | UsageSeen): number {
+  const base = ENTRY_BYTES + Math.max(0, Buffer.byteLength(entry.allocation) - UUID_BYTES);
+  if ("key" in entry) return base + entry.node.length;
+  const peers = entry.peers.reduce((sum, { node }) => sum + ENTRY_BYTES + node.length, 0);
+  return base + Buffer.byteLength(entry.job + entry.namespace) + peers;
+}
+
+function itemOf({ of }: Added): string {
+  if ("far" in of) return `allocation ${of.far.allocation} on ${of.far.node}`;
+  const peer = of.peer === undefined ? "" : `, traffic with ${of.peer.node}`;
+  return `allocation ${of.allocation.id} of job ${of.allocation.job}${peer}`;
+}
+
 function carry(to: Carried, { bytesIn, bytesOut }: Carried): void {
   [to.bytesIn, to.bytesOut] = [to.bytesIn + bytesIn, to.bytesOut + bytesOut];
 }
@@ -199,12 +231,8 @@ function seenId({ key, allocation }: Pick<UsageSeen, "key" | "allocation">): str
 }
 
 function opened({ periodStartMs, part, untilMs, previousHash, rows, seen }: UsageStatement): Open {
-  const names = rows.reduce(
-    (sum, { job, namespace, peers }) => sum + job.length + namespace.length + ENTRY_BYTES * (1 + peers.length),
-    0,
-  );
   return {
-    sizeBytes: names + ENTRY_BYTES * seen.length,
+    sizeBytes: [...rows, ...seen].reduce((sum, entry) => sum + sizeOf(entry), 0),
     periodStartMs,
     part,
     untilMs,

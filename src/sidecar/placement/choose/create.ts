@@ -45,7 +45,7 @@ export function createPolicies({
       requests: new PolicyRequests({ ...parts, decisions }),
       stored,
       services: (names: readonly string[], options: CallOptions) => serviceNodes(consul, names, options),
-      maySubmit: nomad.maySubmit,
+      maySubmit: (token: string, signal: AbortSignal) => nomad.maySubmit(token, settings.placement.jobDrivers, signal),
       clusterPolicy: () => own?.document,
     },
     queries: new PolicyQueries(parts),

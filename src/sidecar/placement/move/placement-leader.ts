@@ -217,7 +217,9 @@ export class PlacementLeader {
 
   /** Logs a job's failure once. If Nomad or Consul does not answer, `health` has logged that. */
   #failed(id: string, error: unknown): undefined {
-    if (!isOutage(error) && this.#checks.isNew(id, "failure", textOf(error)))
+    if (isOutage(error)) return;
+    this.deps.leftOut.add("placement", `job ${id}`, error, { isLogged: true });
+    if (this.#checks.isNew(id, "failure", textOf(error)))
       this.deps.logger.warn({ job: id, err: error }, "could not check or move a workload; the others are not affected");
   }
 

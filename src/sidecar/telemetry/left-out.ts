@@ -1,0 +1,67 @@
+/**
+ * Items that a loop skipped, so that it could continue with the others: an allocation, a job, a row of a report. Each is
+ * logged once, counted once, and listed by /readyz.
+ */
+import { excerpt } from "../../agents/json.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { LeftOutPart } from "../../runtime/metrics.js";
+
+export interface LeftOutItem {
+  part: LeftOutPart;
+  item: string;
+  reason: string;
+  /** Unix milliseconds of the first and of the latest failure. */
+  sinceMs: number;
+  lastMs: number;
+}
+
+/** An item that has not failed for this long is forgotten. The slowest loop, at its longest interval, takes 10 minutes. */
+const FORGET_MS = 900_000;
+/** Further items are neither logged nor counted, so that a flood of them cannot fill the memory or the log. */
+const MAX_ITEMS = 200;
+
+export class LeftOut {
+  readonly #items = new Map<string, { shown: LeftOutItem; monoMs: number }>();
+
+  constructor(
+    private readonly logger: { warn(fields: object, message: string): void },
+    private readonly clock: Pick<Clock, "nowMs" | "monoMs">,
+    private readonly count: (part: LeftOutPart) => void,
+  ) {}
+
+  /** Call it at each failure. `isLogged`: the caller writes a log line of its own. */
+  add(part: LeftOutPart, item: string, error: unknown, { isLogged = false } = {}): void {
+    this.#expire();
+    const key = keyOf(part, item);
+    const known = this.#items.get(key)?.shown;
+    if (known === undefined && this.#items.size >= MAX_ITEMS) return;
+    const reason = excerpt(error instanceof Error ? error.message : String(error));
+    const facts = { part, item: excerpt(item), reason };
+    const nowMs = this.clock.nowMs();
+    const shown = { ...facts, sinceMs: known?.sinceMs ?? nowMs, lastMs: nowMs };
+    this.#items.set(key, { shown, monoMs: this.clock.monoMs() });
+    if (known !== undefined) return;
+    this.count(part);
+    if (!isLogged) this.logger.warn(facts, "an item is left out");
+  }
+
+  /** The item works again. */
+  remove(part: LeftOutPart, item: string): void {
+    if (this.#items.size > 0) this.#items.delete(keyOf(part, item));
+  }
+
+  /** Oldest first. */
+  list(): LeftOutItem[] {
+    this.#expire();
+    return [...this.#items.values()].map(({ shown }) => shown);
+  }
+
+  #expire(): void {
+    const nowMs = this.clock.monoMs();
+    for (const [key, { monoMs }] of this.#items) if (nowMs - monoMs > FORGET_MS) this.#items.delete(key);
+  }
+}
+
+function keyOf(part: LeftOutPart, item: string): string {
+  return `${part} ${excerpt(item)}`;
+}
