@@ -1,6 +1,6 @@
 /**
- * nomad/hypercore-ibrl.service under systemd as the first process: set up as its head says, with a token that systemd
- * hands over, on a Consul with ACLs; its limits and rights, a crash, a boot, and its end.
+ * nomad/hypercore-ibrl.service under systemd as the first process: set up as its head says, with a token that only
+ * root reads, on a Consul with ACLs; its limits and rights, a crash, a boot, and its end.
  */
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -208,6 +208,15 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     const [, command = ""] = /^The other hosts know the key in .*someone.* Run: sudo (.+)$/m.exec(await log()) ?? [];
     expect(existsSync(join(root, "var/lib/hypercore-ibrl/identity.pem"))).toBe(false);
     expect(await host.exec("sh", "-c", command)).toContain(`Moved ${trial} to /var/lib/hypercore-ibrl`);
+    await goesOn(before);
+  }, 120_000);
+
+  test("a credential consul-token that a drop-in adds comes before the token file", async () => {
+    const before = await beacon();
+    writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), randomUUID());
+    edit([`SetCredential=consul-token:${TOKEN}`]);
+    await host.exec("systemctl", "daemon-reload");
+    await host.exec("systemctl", "restart", UNIT);
     await goesOn(before);
   }, 120_000);
 
