@@ -16,7 +16,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { createProgress } from "../src/dev/progress.js";
 import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
@@ -69,7 +69,28 @@ async function makeTree(folder, packed, architecture, work) {
   writeFileSync(join(folder, "hypercore"), start, { mode: 0o755 });
 }
 
-function addDebian(tree, version, architecture) {
+/** The person who makes the package maintains it. Debian's own tools read the same two variables. */
+function maintainerOf({ DEBFULLNAME: name, DEBEMAIL: address }) {
+  if (!address) return undefined;
+  const maintainer = address.includes("<") ? address : `${name || NAME} <${address}>`;
+  if (/^[^<>\n]+ <[^<>@\s]+@[^<>@\s]+>$/.test(maintainer)) return maintainer;
+  throw new Error(`DEBFULLNAME and DEBEMAIL are not a name and an e-mail address: ${JSON.stringify(maintainer)}`);
+}
+
+/** Debian Policy 12.5 wants the licences of all that the package contains in one file. */
+function copyrightOf(home) {
+  const bundled = readdirSync(home, { recursive: true }).filter((path) => basename(path) === "LICENCES.txt");
+  if (bundled.length === 0) throw new Error("The package has no LICENCES.txt of its libraries.");
+  return [
+    `${NAME} is licensed under the Apache License, Version 2.0. On Debian, its text is in\n/usr/share/common-licenses/Apache-2.0.`,
+    `The package contains Node.js ${NODE.version}, with this licence:`,
+    readFileSync(join(home, "LICENSE.node"), "utf8"),
+    "It also contains these libraries, with their licences:",
+    ...bundled.map((path) => readFileSync(join(home, path), "utf8")),
+  ].join("\n\n");
+}
+
+function addDebian(tree, version, architecture, maintainer) {
   const write = (path, text, mode = 0o644) => {
     mkdirSync(join(tree, path, ".."), { recursive: true });
     writeFileSync(join(tree, path), text, { mode });
@@ -80,14 +101,15 @@ function addDebian(tree, version, architecture) {
   mkdirSync(join(tree, "etc", NAME), { mode: 0o700 });
   const unit = readFileSync(join(root, "nomad", UNIT), "utf8");
   write(`lib/systemd/system/${UNIT}`, unit.replaceAll(`/usr/lib/node_modules/${NAME}`, HOME));
+  write(`usr/share/doc/${NAME}/copyright`, copyrightOf(join(tree, HOME)));
   const { description } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
   write(
     "DEBIAN/control",
     `Package: ${NAME}
 Version: ${version}
 Architecture: ${DEBIAN[architecture]}
-Maintainer: hypercore-ibrl
-Depends: libc6 (>= 2.28), libstdc++6 (>= 8), passwd
+Maintainer: ${maintainer}
+Depends: libc6 (>= 2.28), libstdc++6 (>= 8), init-system-helpers (>= 1.52), passwd
 Suggests: consul, nftables
 Section: net
 Priority: optional
@@ -101,6 +123,10 @@ Description: ${description}
 }
 
 async function make(progress) {
+  const maintainer = maintainerOf(process.env);
+  if (maintainer === undefined) progress.note("The .deb has no maintainer's address. To add yours, set DEBEMAIL");
+  // Other users than the one who unpacks the files must be able to run them.
+  process.umask(0o022);
   await build(progress);
   const work = mkdtempSync(join(tmpdir(), "hypercore-package-"));
   try {
@@ -117,7 +143,7 @@ async function make(progress) {
       const tree = join(work, architecture);
       mkdirSync(join(tree, "usr/lib"), { recursive: true });
       cpSync(join(work, name), join(tree, HOME), { recursive: true });
-      addDebian(tree, version, architecture);
+      addDebian(tree, version, architecture, maintainer ?? NAME);
       await run(
         "dpkg-deb",
         "--root-owner-group",

@@ -18,9 +18,13 @@ export async function whyNoDebianTree(): Promise<string | null> {
 }
 
 /** `packages`: beside those that Debian calls required, and what Node.js is linked with. */
-export async function makeDebianTree(root: string, packages: readonly string[] = []): Promise<void> {
+export async function makeDebianTree(
+  root: string,
+  packages: readonly string[] = [],
+  suite = "bookworm",
+): Promise<void> {
   const include = ["libstdc++6", "ca-certificates", ...packages].join(",");
-  await run("debootstrap", ["--variant=minbase", `--include=${include}`, "bookworm", root], { maxBuffer: MAX_OUTPUT });
+  await run("debootstrap", ["--variant=minbase", `--include=${include}`, suite, root], { maxBuffer: MAX_OUTPUT });
 }
 
 /**

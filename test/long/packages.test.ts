@@ -1,8 +1,9 @@
 /**
- * What `npm run package` makes: the .deb on a Debian that has systemd and no Node.js, installed, updated, removed and
- * purged; the tarball there, by a normal user; and of those for arm64, their content.
+ * The files of `npm run package`. The .deb is installed, updated, removed and purged on Debian 11, which has systemd 247
+ * and no Node.js, beside a Consul with ACLs. A normal user runs the tarball there. For arm64, only the content is checked.
  */
 import { execFile } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -17,6 +18,7 @@ import { SystemdHost, whyNoSystemdHost } from "../harness/systemd-host.js";
 
 const run = promisify(execFile);
 const NAME = "hypercore-ibrl";
+const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 /** e_machine of an ELF file. */
 const MACHINE = { x64: 62, arm64: 183 };
@@ -37,16 +39,20 @@ const why = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
 const here = why === null ? describe : describe.skip;
 here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
   beforeAll(async () => {
-    await run(process.execPath, ["scripts/package.mjs"], { cwd: builtProject() });
+    const env = { ...process.env, DEBFULLNAME: "A Packager", DEBEMAIL: "packager@example.org" };
+    await run(process.execPath, ["scripts/package.mjs"], { cwd: builtProject(), env });
     folder = testRunFolder();
     root = join(folder.path, "root");
-    await makeDebianTree(root, ["systemd", "curl"]);
+    await makeDebianTree(root, ["systemd", "curl"], "bullseye");
     network = await NamespaceNetwork.create(1, folder);
     cluster = await startTestCluster({
       nodes: 1,
       sidecars: false,
       placement: () => network.nodes[0]!.placement,
-      consulConfig: () => ({ addresses: { http: `${network.nodes[0]!.address} 127.0.0.1` } }),
+      consulConfig: () => ({
+        addresses: { http: `${network.nodes[0]!.address} 127.0.0.1` },
+        acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
+      }),
     });
     host = await SystemdHost.boot(root, network.nodes[0]!, folder);
   }, 1_200_000);
@@ -58,7 +64,8 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
 
   async function instances(): Promise<Instance[]> {
     const address = await network.nodes[0]!.forward((cluster.nodes[0] as LocalNode).ports.consulHttp);
-    return (await (await fetch(`http://${address}/v1/health/service/ibrl-beacon`)).json()) as Instance[];
+    const headers = { "x-consul-token": TOKEN };
+    return (await (await fetch(`http://${address}/v1/health/service/ibrl-beacon`, { headers })).json()) as Instance[];
   }
   async function beacon() {
     const [instance = await Promise.reject(new Error("it is not in the catalog"))] = await instances();
@@ -66,6 +73,12 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
   }
   /** Of a file that the host has in /var/tmp. */
   const dpkg = (...args: string[]) => host.exec("dpkg", ...args);
+  const show = async (property: string) => (await host.exec("systemctl", "show", "-P", property, NAME)).trim();
+  /** Only root can read the file. A purge deletes it. */
+  function giveToken(): void {
+    mkdirSync(join(root, "etc/hypercore-ibrl"), { recursive: true });
+    writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), TOKEN, { mode: 0o400 });
+  }
   const kept = () =>
     ["etc/hypercore-ibrl/environment", "var/lib/hypercore-ibrl/identity.pem"].filter((path) =>
       existsSync(join(root, path)),
@@ -98,11 +111,19 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
   test("`dpkg -i` is all: its sidecar runs as a user of its own, and is in the catalog", async () => {
     mkdirSync(join(root, "var/tmp"), { recursive: true });
     copyFileSync(named("_amd64.deb"), join(root, "var/tmp/first.deb"));
+    giveToken();
     await dpkg("-i", "/var/tmp/first.deb");
     await eventually(beacon, WITHIN);
     expect((await host.exec("systemctl", "show", "-P", "User", NAME)).trim()).toBe(NAME);
     expect(await host.exec("hypercore", "cluster", "metrics")).toContain("Beacon ID:");
   }, 120_000);
+
+  test("the .deb names its packager, and has the licences of all that it contains", async () => {
+    expect(await dpkg("--status", NAME)).toContain("Maintainer: A Packager <packager@example.org>\n");
+    const copyright = readFileSync(join(root, "usr/share/doc/hypercore-ibrl/copyright"), "utf8");
+    for (const part of ["common-licenses/Apache-2.0", "Node.js is licensed for use as follows", "@oclif/core"])
+      expect(copyright).toContain(part);
+  });
 
   test("an update keeps the key and the settings, and so do a removal and a new installation; purged, nothing is left", async () => {
     const { key } = await beacon();
@@ -148,15 +169,57 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
     await host.exec("useradd", "--create-home", "someone");
     await host.exec("su", "someone", "-c", "cd && tar -xzf /var/tmp/any.tar.gz");
     // A background job of sh ignores SIGINT.
-    const script = "~/hypercore-ibrl-*/hypercore sidecar & while [ ! -e ~/stop ]; do sleep 0.2; done; kill $!; wait $!";
+    const script = `CONSUL_HTTP_TOKEN=${TOKEN} ~/hypercore-ibrl-*/hypercore sidecar & while [ ! -e ~/stop ]; do sleep 0.2; done; kill $!; wait $!`;
     const running = host.exec("su", "someone", "-c", script);
     const { key } = await eventually(beacon, WITHIN);
     expect(key).toMatch(/^[0-9a-f]{64}$/);
     await host.exec("su", "someone", "-c", "touch ~/stop");
     await running;
     expect(await instances()).toEqual([]);
+    giveToken();
     await host.exec("env", "SUDO_USER=someone", "dpkg", "-i", "/var/tmp/first.deb");
     expect((await eventually(beacon, WITHIN)).key).toBe(key);
     expect((await host.exec("systemctl", "show", "-P", "User", NAME)).trim()).toBe(NAME);
   }, 180_000);
+
+  test("an update does not enable or start a disabled service", async () => {
+    await host.exec("systemctl", "disable", "--now", NAME);
+    // The unit can have been enabled without Debian's helper, which then has no record of it.
+    await host.exec("rm", `/var/lib/systemd/deb-systemd-helper-enabled/${NAME}.service.dsh-also`);
+    await dpkg("-i", "/var/tmp/next.deb");
+    expect([await show("UnitFileState"), await show("ActiveState")]).toEqual(["disabled", "inactive"]);
+  }, 120_000);
+
+  test("a purge succeeds while a process runs as the service's user, and says what is left", async () => {
+    await host.exec("systemd-run", "--unit=other", `--uid=${NAME}`, "--service-type=exec", "sleep", "600");
+    expect(await host.exec("sh", "-c", `dpkg --purge ${NAME} 2>&1`)).toContain(`sudo userdel ${NAME}`);
+    await expect(dpkg("--status", NAME)).rejects.toThrow("is not installed");
+    await host.exec("sh", "-ec", `systemctl stop other; userdel ${NAME}`);
+  }, 120_000);
+
+  test.each([
+    [
+      "policy-rc.d forbids it",
+      "printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d",
+      "rm /usr/sbin/policy-rc.d",
+    ],
+    ["its unit is masked", `systemctl mask ${NAME}`, `systemctl unmask ${NAME}; systemctl enable ${NAME}`],
+  ])(
+    "the .deb installs without starting the service or making a key if %s",
+    async (_, forbid, allow) => {
+      await host.exec("sh", "-ec", forbid);
+      for (const file of ["first", "next"]) await dpkg("-i", `/var/tmp/${file}.deb`);
+      expect([await show("ActiveState"), existsSync(join(root, "var/lib/hypercore-ibrl"))]).toEqual([
+        "inactive",
+        false,
+      ]);
+      await host.exec("sh", "-ec", allow);
+      expect(await show("UnitFileState")).toBe("enabled");
+      // It also starts without a token file.
+      await host.exec("systemctl", "start", NAME);
+      await eventually(() => host.exec("curl", "-sf", "http://127.0.0.1:8001/healthz"), WITHIN);
+      await dpkg("--purge", NAME);
+    },
+    180_000,
+  );
 });
