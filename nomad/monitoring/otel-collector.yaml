@@ -23,11 +23,11 @@ receivers:
               target_label: instance
 
 exporters:
-  otlphttp:
+  otlp_http: # Collectors before 0.144 call it otlphttp, here and below
     endpoint: ${env:OTLP_ENDPOINT}
 
 service:
   pipelines:
     metrics:
       receivers: [prometheus]
-      exporters: [otlphttp]
+      exporters: [otlp_http]
