@@ -12,6 +12,18 @@ variable "datacenters" {
   default = ["*"]
 }
 
+variable "node_pool" {
+  description = "With Nomad 2.0.1, name one pool: see docs/reference/compatibility.md."
+  type        = string
+  default     = "all"
+}
+
+variable "priority" {
+  description = "If a port or memory is not free, a system job evicts jobs whose priority is at least 10 lower. With 10, it evicts none."
+  type        = number
+  default     = 10
+}
+
 variable "consul_http_addr" {
   type    = string
   default = "http://127.0.0.1:8500"
@@ -26,7 +38,8 @@ variable "consul_token_file" {
 job "hypercore-ibrl" {
   type        = "system"
   datacenters = var.datacenters
-  priority    = 80
+  node_pool   = var.node_pool
+  priority    = var.priority
 
   constraint {
     attribute = "${attr.unique.consul.name}"
@@ -41,6 +54,9 @@ job "hypercore-ibrl" {
   }
 
   group "sidecar" {
+    # Nomad 2.0.1 and later warns of a service without it.
+    shutdown_delay = "1s"
+
     restart {
       attempts = 5
       interval = "5m"

@@ -9,6 +9,12 @@ image = "hypercore-ibrl:0.3.0"
 # Nomad datacenters to run in.
 datacenters = ["*"]
 
+# The node pool to run in. With Nomad 2.0.1, name one pool: see docs/reference/compatibility.md.
+node_pool = "all"
+
+# If a port or memory is not free, a system job evicts jobs whose priority is at least 10 lower. With 10, it evicts none.
+priority = 10
+
 # The local Consul agent.
 consul_http_addr = "http://127.0.0.1:8500"
 

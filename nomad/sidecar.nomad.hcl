@@ -3,14 +3,42 @@
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 #
 # sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them. docs/how-to/install.md has the steps.
-# Each host needs the package, a user, and two host volumes:
+# If you give it a tarball, each host needs only one volume. It has the host's key, and the host's files, such as its Consul token:
 #
-#   client {
-#     host_volume "hypercore-ibrl-state"  { path = "/var/lib/hypercore-ibrl" }                    # the host's key
-#     host_volume "hypercore-ibrl-config" { path = "/etc/hypercore-ibrl"  read_only = true }      # its Consul token
+#   host_volume "hypercore-ibrl-state" { path = "/var/lib/hypercore-ibrl" }
+#
+# Without a tarball, each host also needs Node.js, the package, the user hypercore-ibrl, and a second volume for the host's files:
+#
+#   host_volume "hypercore-ibrl-config" {
+#     path      = "/etc/hypercore-ibrl"
+#     read_only = true
 #   }
 #
 # The Consul token is a file on each host, not a variable: everybody who can read the job would see a variable.
+
+variable "tarball_url" {
+  description = "Address of the tarball for x64 hosts. Without any tarball, the job runs the installed package."
+  type        = string
+  default     = ""
+}
+
+variable "tarball_sha256" {
+  description = "Its checksum, from SHA256SUMS."
+  type        = string
+  default     = ""
+}
+
+variable "arm64_tarball_url" {
+  description = "Address of the tarball for arm64 hosts."
+  type        = string
+  default     = ""
+}
+
+variable "arm64_tarball_sha256" {
+  description = "Its checksum, from SHA256SUMS."
+  type        = string
+  default     = ""
+}
 
 variable "datacenters" {
   type    = list(string)
@@ -22,40 +50,58 @@ variable "namespace" {
   default = "default"
 }
 
+variable "node_pool" {
+  description = "With Nomad 2.0.1, name one pool: see docs/reference/compatibility.md."
+  type        = string
+  default     = "all"
+}
+
+variable "priority" {
+  description = "If a port or memory is not free, a system job evicts jobs whose priority is at least 10 lower. With 10, it evicts none."
+  type        = number
+  default     = 10
+}
+
 variable "node_program" {
-  description = "Path of Node.js 20.19 or newer, inside the task."
+  description = "Without a tarball: the path of Node.js 20.19 or newer, inside the task."
   type        = string
   default     = "/usr/bin/node"
 }
 
 variable "hypercore" {
-  description = "Path of the package's bin/run.js, inside the task."
+  description = "Without a tarball: the path of the package's bin/run.js, inside the task."
   type        = string
   default     = "/usr/lib/node_modules/hypercore-ibrl/bin/run.js"
 }
 
 variable "user" {
-  description = "User of the host that owns the two directories. Not root."
+  description = "User of the host that owns the state directory. Not root. Empty: nobody with a tarball, otherwise hypercore-ibrl."
   type        = string
-  default     = "hypercore-ibrl"
+  default     = ""
 }
 
 variable "consul_http_addr" {
-  description = "Address of the local Consul agent. With https://, put the CA into the config volume as ca.pem."
+  description = "Address of the local Consul agent. With https://, add the CA to the host's files as ca.pem."
   type        = string
   default     = "http://127.0.0.1:8500"
 }
 
 variable "consul_token_file" {
-  description = "File in the config volume. Empty if Consul has no ACLs."
+  description = "One of the host's files. Empty if Consul has no ACLs."
   type        = string
   default     = "consul-token"
 }
 
 variable "consul_client_certificate" {
-  description = "Use client.pem and client-key.pem of the config volume, if Consul asks for a certificate."
+  description = "Use client.pem and client-key.pem of the host's files, if Consul asks for a certificate."
   type        = bool
   default     = false
+}
+
+variable "nomad_addr" {
+  description = "Address of the local Nomad client. Empty: the task's own socket, whose path can have at most 107 bytes."
+  type        = string
+  default     = ""
 }
 
 variable "bind_address" {
@@ -81,7 +127,7 @@ variable "probe_port" {
 }
 
 variable "settings_file" {
-  description = "File in the config volume with more settings (docs/reference/settings.md)."
+  description = "One of the host's files, with more settings (docs/reference/settings.md)."
   type        = string
   default     = ""
 }
@@ -105,16 +151,27 @@ variable "release" {
 }
 
 locals {
-  config = "/etc/hypercore-ibrl"
-  tls    = substr(var.consul_http_addr, 0, 8) == "https://"
+  tarballs = [
+    for tarball in [
+      { group = "sidecar", arch = "amd64", url = var.tarball_url, sha256 = var.tarball_sha256 },
+      { group = "sidecar-arm64", arch = "arm64", url = var.arm64_tarball_url, sha256 = var.arm64_tarball_sha256 },
+    ] : tarball if tarball.url != "" || tarball.sha256 != ""
+  ]
+  installed = length(local.tarballs) == 0
+  # Each tarball has a group for the hosts of its architecture. The installed package has one group for all hosts.
+  groups = local.installed ? [{ group = "sidecar", arch = "", url = "", sha256 = "" }] : local.tarballs
+  # The shell finds the tarball's directory, whose name contains the version.
+  program = local.installed ? [var.node_program, var.hypercore] : ["/bin/sh", "-c", "exec local/ibrl/*/bin/node local/ibrl/*/bin/run.js \"$@\"", "hypercore"]
+  config  = local.installed ? "/etc/hypercore-ibrl" : "/var/lib/hypercore-ibrl"
+  tls     = substr(var.consul_http_addr, 0, 8) == "https://"
 }
 
 job "hypercore-ibrl" {
   type        = "system"
   datacenters = var.datacenters
   namespace   = var.namespace
-  # Above normal jobs, below what the cluster itself needs.
-  priority = 80
+  node_pool   = var.node_pool
+  priority    = var.priority
 
   meta {
     release = var.release
@@ -134,123 +191,159 @@ job "hypercore-ibrl" {
     progress_deadline = "20m"
   }
 
-  group "sidecar" {
-    # If the sidecar cannot start, its log has the reason. Nomad tries again without end.
-    restart {
-      attempts = 5
-      interval = "5m"
-      delay    = "5s"
-      mode     = "delay"
-    }
-
-    network {
-      mode = "host"
-      port "grpc" {
-        static = var.grpc_port
-      }
-      port "http" {
-        static = var.http_port
-      }
-      port "probe" {
-        static = var.probe_port
-      }
-    }
-
-    volume "state" {
-      type   = "host"
-      source = "hypercore-ibrl-state"
-    }
-
-    volume "config" {
-      type      = "host"
-      source    = "hypercore-ibrl-config"
-      read_only = true
-    }
-
-    service {
-      name     = "hypercore-ibrl"
-      provider = "nomad"
-      port     = "http"
-      address  = var.bind_address
-
-      check {
-        name     = "alive"
-        type     = "http"
-        path     = "/healthz"
-        interval = "10s"
-        timeout  = "2s"
+  dynamic "group" {
+    for_each = local.groups
+    labels   = [group.value.group]
+    content {
+      dynamic "constraint" {
+        for_each = local.installed ? [] : [group.value.arch]
+        content {
+          attribute = "${attr.cpu.arch}"
+          value     = constraint.value
+        }
       }
 
-      check {
-        name     = "ready"
-        type     = "http"
-        path     = "/readyz"
-        interval = "10s"
-        timeout  = "2s"
-      }
-    }
+      # Nomad 2.0.1 and later warns of a service without it.
+      shutdown_delay = "1s"
 
-    task "sidecar" {
-      driver       = "exec"
-      user         = var.user
-      kill_timeout = "15s"
-
-      config {
-        command  = var.node_program
-        cap_drop = ["all"]
-        cap_add  = var.count_traffic ? ["net_admin"] : []
-        args = concat(
-          [var.hypercore, "sidecar"],
-          var.settings_file == "" ? [] : ["--config", "${local.config}/${var.settings_file}"],
-        )
+      # If the sidecar cannot start, its log has the reason. Nomad tries again without end.
+      restart {
+        attempts = 5
+        interval = "5m"
+        delay    = "5s"
+        mode     = "delay"
       }
 
-      env {
-        NODE_ENV               = "production"
-        NODE_OPTIONS           = "--max-semi-space-size=2 --v8-pool-size=1" # Node keeps less unused memory, and has fewer threads
-        MALLOC_ARENA_MAX       = "1"
-        IBRL_STATE_DIR         = "/var/lib/hypercore-ibrl"
-        IBRL_GRPC_BIND_ADDR    = "${var.bind_address}:${var.grpc_port}"
-        IBRL_HTTP_BIND_ADDR    = "${var.bind_address}:${var.http_port}"
-        IBRL_LOG_FORMAT        = "json"
-        IBRL_TRAFFIC_METER     = var.count_traffic ? "nft" : "off"
-        CONSUL_HTTP_ADDR       = var.consul_http_addr
-        CONSUL_HTTP_TOKEN_FILE = var.consul_token_file == "" ? "" : "${local.config}/${var.consul_token_file}"
-        CONSUL_CACERT          = local.tls ? "${local.config}/ca.pem" : ""
-        CONSUL_CLIENT_CERT     = var.consul_client_certificate ? "${local.config}/client.pem" : ""
-        CONSUL_CLIENT_KEY      = var.consul_client_certificate ? "${local.config}/client-key.pem" : ""
-        # The task's own socket to Nomad needs no address and no certificate.
-        NOMAD_ADDR = "unix://${NOMAD_SECRETS_DIR}/api.sock"
+      network {
+        mode = "host"
+        port "grpc" {
+          static = var.grpc_port
+        }
+        port "http" {
+          static = var.http_port
+        }
+        port "probe" {
+          static = var.probe_port
+        }
       }
 
-      # The socket always needs a NOMAD_TOKEN. Without ACLs the task's identity is enough. With ACLs, Nomad before
-      # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install.md).
-      identity {
-        env = true
+      volume "state" {
+        type   = "host"
+        source = "hypercore-ibrl-state"
       }
 
-      template {
-        destination = "${NOMAD_SECRETS_DIR}/nomad.env"
-        env         = true
-        data        = <<-EOT
-          {{ if nomadVarExists "nomad/jobs/hypercore-ibrl" }}{{ with nomadVar "nomad/jobs/hypercore-ibrl" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}{{ end }}
-        EOT
+      dynamic "volume" {
+        for_each = local.installed ? ["config"] : []
+        labels   = [volume.value]
+        content {
+          type      = "host"
+          source    = "hypercore-ibrl-config"
+          read_only = true
+        }
       }
 
-      volume_mount {
-        volume      = "state"
-        destination = "/var/lib/hypercore-ibrl"
+      service {
+        name     = "hypercore-ibrl"
+        provider = "nomad"
+        port     = "http"
+        address  = var.bind_address
+
+        check {
+          name     = "alive"
+          type     = "http"
+          path     = "/healthz"
+          interval = "10s"
+          timeout  = "2s"
+        }
+
+        check {
+          name     = "ready"
+          type     = "http"
+          path     = "/readyz"
+          interval = "10s"
+          timeout  = "2s"
+        }
       }
 
-      volume_mount {
-        volume      = "config"
-        destination = "/etc/hypercore-ibrl"
-        read_only   = true
-      }
+      task "sidecar" {
+        driver       = "exec"
+        user         = var.user != "" ? var.user : local.installed ? "hypercore-ibrl" : "nobody"
+        kill_timeout = "15s"
 
-      resources {
-        cpu    = 100
-        memory = 192
+        dynamic "artifact" {
+          for_each = local.installed ? [] : [group.value]
+          content {
+            source      = artifact.value.url
+            destination = "local/ibrl"
+            options {
+              # Nomad refuses a job whose checksum is empty.
+              checksum = "sha256:${artifact.value.sha256}"
+              archive  = "tar.gz"
+            }
+          }
+        }
+
+        config {
+          command  = local.program[0]
+          cap_drop = ["all"]
+          cap_add  = var.count_traffic ? ["net_admin"] : []
+          args = concat(
+            slice(local.program, 1, length(local.program)),
+            ["sidecar"],
+            var.settings_file == "" ? [] : ["--config", "${local.config}/${var.settings_file}"],
+          )
+        }
+
+        env {
+          NODE_ENV               = "production"
+          NODE_OPTIONS           = "--max-semi-space-size=2 --v8-pool-size=1" # Node keeps less unused memory, and has fewer threads
+          MALLOC_ARENA_MAX       = "1"
+          IBRL_STATE_DIR         = "/var/lib/hypercore-ibrl"
+          IBRL_GRPC_BIND_ADDR    = "${var.bind_address}:${var.grpc_port}"
+          IBRL_HTTP_BIND_ADDR    = "${var.bind_address}:${var.http_port}"
+          IBRL_LOG_FORMAT        = "json"
+          IBRL_TRAFFIC_METER     = var.count_traffic ? "nft" : "off"
+          CONSUL_HTTP_ADDR       = var.consul_http_addr
+          CONSUL_HTTP_TOKEN_FILE = var.consul_token_file == "" ? "" : "${local.config}/${var.consul_token_file}"
+          CONSUL_CACERT          = local.tls ? "${local.config}/ca.pem" : ""
+          CONSUL_CLIENT_CERT     = var.consul_client_certificate ? "${local.config}/client.pem" : ""
+          CONSUL_CLIENT_KEY      = var.consul_client_certificate ? "${local.config}/client-key.pem" : ""
+          # The task's own socket to Nomad needs no address and no certificate.
+          NOMAD_ADDR = var.nomad_addr != "" ? var.nomad_addr : "unix://${NOMAD_SECRETS_DIR}/api.sock"
+        }
+
+        # The socket always needs a NOMAD_TOKEN. Without ACLs the task's identity is enough. With ACLs, Nomad before
+        # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install.md).
+        identity {
+          env = true
+        }
+
+        template {
+          destination = "${NOMAD_SECRETS_DIR}/nomad.env"
+          env         = true
+          data        = <<-EOT
+            {{ if nomadVarExists "nomad/jobs/hypercore-ibrl" }}{{ with nomadVar "nomad/jobs/hypercore-ibrl" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}{{ end }}
+          EOT
+        }
+
+        volume_mount {
+          volume      = "state"
+          destination = "/var/lib/hypercore-ibrl"
+        }
+
+        dynamic "volume_mount" {
+          for_each = local.installed ? ["config"] : []
+          content {
+            volume      = volume_mount.value
+            destination = local.config
+            read_only   = true
+          }
+        }
+
+        resources {
+          cpu    = 100
+          memory = 192
+        }
       }
     }
   }

@@ -3,25 +3,43 @@
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 
+# Address and checksum (from SHA256SUMS) of the tarball for x64 hosts, and of that for arm64 hosts. Hosts whose tarball is missing get
+# no sidecar. Without any tarball, the job runs the package that is installed on each host.
+tarball_url          = ""
+tarball_sha256       = ""
+arm64_tarball_url    = ""
+arm64_tarball_sha256 = ""
+
 # Nomad datacenters and namespace to run in.
 datacenters = ["*"]
 namespace   = "default"
 
-# Node.js 20.19 or newer, and the package's bin/run.js, as the task sees them.
+# The node pool to run in. With Nomad 2.0.1, name one pool: see docs/reference/compatibility.md.
+node_pool = "all"
+
+# If a port or memory is not free, a system job evicts jobs whose priority is at least 10 lower. With 10, it evicts none.
+priority = 10
+
+# Without a tarball: Node.js 20.19 or newer, and the package's bin/run.js, as the task sees them.
 node_program = "/usr/bin/node"
 hypercore    = "/usr/lib/node_modules/hypercore-ibrl/bin/run.js"
 
-# The user that owns the directories of the two host volumes. Not root.
-user = "hypercore-ibrl"
+# The user that owns the state directory. Not root. "" is nobody with a tarball, otherwise hypercore-ibrl.
+user = ""
 
-# The local Consul agent. With https://, put the CA into the config volume as ca.pem.
+# The host's files, which the next variables name, are in /var/lib/hypercore-ibrl with a tarball, otherwise in /etc/hypercore-ibrl.
+
+# The local Consul agent. With https://, add the CA to the host's files as ca.pem.
 consul_http_addr = "http://127.0.0.1:8500"
 
-# File in the config volume with this host's Consul token. If Consul has no ACLs: "".
+# File with this host's Consul token. If Consul has no ACLs: "".
 consul_token_file = "consul-token"
 
-# true: use client.pem and client-key.pem of the config volume, if Consul asks for a certificate.
+# true: use client.pem and client-key.pem, if Consul asks for a certificate.
 consul_client_certificate = false
+
+# The local Nomad client. "" is the task's own socket, whose path can have at most 107 bytes.
+nomad_addr = ""
 
 # Address for gRPC and HTTP. Other addresses than loopback need TLS (docs/how-to/secure-consul.md).
 bind_address = "127.0.0.1"
@@ -31,7 +49,7 @@ http_port    = 8001
 # UDP port for probes. If you change it, also set probe-bind-addr in the settings file.
 probe_port = 8862
 
-# File in the config volume with more settings (docs/reference/settings.md). Without one: "".
+# File with more settings (docs/reference/settings.md). Without one: "".
 settings_file = ""
 
 # true: count the traffic of Nomad jobs (docs/how-to/report-traffic.md). Each Nomad client must allow CAP_NET_ADMIN.

@@ -4,10 +4,13 @@
  * what is beside it, as far as it can be tried without Docker and without systemd as the first process.
  */
 import { execFile, execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
+import { once } from "node:events";
 import {
   chmodSync,
   chownSync,
   copyFileSync,
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -17,6 +20,8 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -114,7 +119,16 @@ async function install(): Promise<void> {
   );
 }
 
-async function deploy(release: string): Promise<void> {
+/** Has the layout of the tarball of `npm run package`, with this machine's Node.js. test/long runs the real one. */
+async function makeTarball(): Promise<Buffer> {
+  const name = "hypercore-ibrl-0.0.0+1-linux";
+  cpSync(join(scratch, "node_modules", JOB), join(scratch, name), { recursive: true });
+  copyFileSync(process.execPath, join(scratch, name, "bin/node"));
+  await run("tar", ["--use-compress-program=gzip -1", "-cf", "any.tar.gz", name], scratch);
+  return readFileSync(join(scratch, "any.tar.gz"));
+}
+
+async function deploy(release: string, more: Record<string, string> = {}): Promise<void> {
   const { ports } = cluster.nodes[0] as LocalNode;
   const given = {
     // A test has less time than an operator; still many times what a sidecar takes to start.
@@ -129,6 +143,7 @@ async function deploy(release: string): Promise<void> {
     grpc_port: String(ports.sidecarGrpc),
     http_port: String(ports.sidecarHttp),
     settings_file: "settings.json",
+    ...more,
   };
   await nomad(
     "job",
@@ -174,13 +189,15 @@ async function runsEverywhere(version: number): Promise<void> {
   }, LONG);
 }
 
+const FROM_PACKAGE = new RegExp(`^${NODE_PROGRAM}\0${INSTALLED}/hypercore-ibrl/`);
+const FROM_TARBALL = /^local\/ibrl\/hypercore-ibrl-0\.0\.0/;
+
 /** Processes of the task, by the path that only its chroot has. */
-function processes(): string[] {
+function processes(commands = [FROM_PACKAGE, FROM_TARBALL]): string[] {
   return readdirSync("/proc").filter((pid) => {
     try {
       return (
-        /^\d+$/.test(pid) &&
-        readFileSync(`/proc/${pid}/cmdline`, "utf8").startsWith(`${NODE_PROGRAM}\0${INSTALLED}/hypercore-ibrl/`)
+        /^\d+$/.test(pid) && commands.some((command) => command.test(readFileSync(`/proc/${pid}/cmdline`, "utf8")))
       );
     } catch {
       return false; // it has ended
@@ -291,6 +308,7 @@ describe("the system job", () => {
           },
         ],
         client: {
+          node_pool: index === 0 ? "default" : "other",
           meta: { address: `127.0.0.${String(index + 1)}` },
           // The machine may have it.
           options: { "driver.denylist": "mock_driver,docker" },
@@ -325,7 +343,40 @@ describe("the system job", () => {
     if (scratch !== undefined) rmSync(scratch, { recursive: true, force: true });
   }, 120_000);
 
-  test("one sidecar on each client, with its health checked by Nomad, and Nomad read over the task's socket", async () => {
+  test("neither job evicts a job of the lowest priority that has its port, unless its own priority is raised", async () => {
+    const file = join(scratch, "tenant.nomad.hcl");
+    writeFileSync(
+      file,
+      `job "tenant" {
+        priority = 1
+        group "tenant" {
+          network {
+            port "http" { static = 8001 }
+          }
+          task "tenant" {
+            driver = "raw_exec"
+            config {
+              command = "/bin/sleep"
+              args    = ["600"]
+            }
+          }
+        }
+      }`,
+    );
+    await nomad("job", "run", "-detach", file);
+    // `job plan` ends with code 1 if it would place an allocation.
+    const plan = async (...flags: string[]): Promise<string> =>
+      (await nomad("job", "plan", ...flags, "nomad/sidecar.nomad.hcl").catch((error: Output) => error)).stdout;
+    await eventually(async () => expect(await plan("-var=priority=11")).toMatch(/Preemptions:[^]*tenant/), LONG);
+    const planned = await plan();
+    expect(planned).toContain("failed to place 1 allocation");
+    expect(planned).not.toContain("Preemptions");
+    const { stdout } = await nomad("job", "run", "-output", "nomad/sidecar-docker.nomad.hcl");
+    expect(JSON.parse(stdout)).toMatchObject({ Job: { Priority: 10 } });
+    await nomad("job", "stop", "-purge", "-detach", "tenant");
+  }, 200_000);
+
+  test("one sidecar on each client of both node pools, with its health checked by Nomad, and Nomad read over the task's socket", async () => {
     await deploy("1");
     await runsEverywhere(0);
     // Before 1.6.3 Nomad's checks take no variable in a service's address (hashicorp/nomad#18574), and this test needs
@@ -374,6 +425,39 @@ describe("the system job", () => {
       expect(after[name]?.key).toBe(before[name]?.key);
       expect(after[name]?.epoch).toBeGreaterThan(before[name]?.epoch ?? Infinity);
     }
+  }, 200_000);
+
+  test("with a tarball it needs a checksum, runs the download with only the state volume, and keeps each host's key", async () => {
+    const before = await beacons();
+    const tarball = await makeTarball();
+    const server = createServer((_, response) => response.end(tarball)).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    try {
+      const [own, other] = process.arch === "arm64" ? ["arm64_", ""] : ["", "arm64_"];
+      const url = `http://127.0.0.1:${String((server.address() as AddressInfo).port)}/download`;
+      await expect(deploy("2", { [`${own}tarball_url`]: url })).rejects.toThrow("checksum");
+      for (const { index } of cluster.nodes)
+        await run("sh", ["-c", `cp -p '${volume("config", index)}'/* .`], volume("state", index));
+      await deploy("2", {
+        stagger: "1s",
+        user: "",
+        [`${own}tarball_url`]: url,
+        [`${own}tarball_sha256`]: createHash("sha256").update(tarball).digest("hex"),
+        // A host that took the tarball of the other architecture would refuse it.
+        [`${other}tarball_url`]: url,
+        [`${other}tarball_sha256`]: "0".repeat(64),
+      });
+      await runsEverywhere(2);
+    } finally {
+      server.close();
+    }
+    expect([processes([FROM_PACKAGE]).length, processes([FROM_TARBALL]).length]).toEqual([0, 2]);
+    for (const pid of processes()) {
+      expect(readFileSync(`/proc/${pid}/status`, "utf8")).toContain(`Uid:\t${String(userId())}\t`);
+      expect(existsSync(`/proc/${pid}/root/etc/hypercore-ibrl`)).toBe(false);
+    }
+    const after = await beacons();
+    for (const name of NODES) expect(after[name]?.key).toBe(before[name]?.key);
   }, 200_000);
 
   test("stopped and purged it leaves only pins, proofs' roots and statements of usage in Consul and the volumes on the hosts; those removed, nothing", async () => {
