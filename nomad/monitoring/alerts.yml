@@ -1,16 +1,37 @@
 # Prometheus alerts for the sidecars, scraped as job "ibrl": docs/how-to/monitor.md says what to do about each.
+# The label `instance` must be the host's name in Consul.
 groups:
   - name: ibrl
     rules:
+      # A dead host exports nothing. So a host that is not scraped also counts if most of its peers, and at least two, get no reply.
+      # If a sidecar reads the whole cluster and counts no host as down, that decides: it knows which troubles the operator has hidden.
+      - record: ibrl:host_down
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"} or label_replace(sum by (peer) (hypercore_ibrl_link_fault{fault="no-answer"}) >= 2 and avg by (peer) (hypercore_ibrl_link_fault{fault="no-answer"}) > 0.5 unless on (peer) label_replace(up{job="ibrl"} == 1, "peer", "$1", "instance", "(.*)") unless on () max(hypercore_ibrl_faults{kind="hosts-down"}) == 0, "node", "$1", "peer", "(.*)"))
+
+      - record: ibrl:host_bad
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"} or ibrl:host_down)
+
+      # The links of such a host have no alerts of their own.
+      - record: ibrl:link_of_bad_host
+        expr: count by (instance, peer) (hypercore_ibrl_link_fault and on (peer) label_replace(ibrl:host_bad, "peer", "$1", "node", "(.*)") or hypercore_ibrl_link_fault and on (instance) label_replace(ibrl:host_bad, "instance", "$1", "node", "(.*)"))
+
+      # A sidecar that stops removes its service from Consul. Its `up` then ends, and does not become 0.
       - alert: IbrlSidecarDown
-        expr: up{job="ibrl"} == 0
+        expr: up{job="ibrl"} == 0 or (max_over_time(up{job="ibrl"}[1h]) unless on (instance) up{job="ibrl"})
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: "The sidecar on {{ $labels.instance }} does not answer"
 
+      - alert: IbrlNoSidecars
+        expr: absent(up{job="ibrl"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus finds no sidecar"
+
       - alert: IbrlPacketLoss
-        expr: hypercore_ibrl_loss_ratio > 0.01
+        expr: hypercore_ibrl_loss_ratio > 0.01 unless on (instance) ibrl:link_of_bad_host
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -18,40 +39,64 @@ groups:
 
       # Sidecars that do not sign faults yet have only the average of five minutes.
       - alert: IbrlBadLink
-        expr: hypercore_ibrl_link_fault{fault="loss"} == 1 or (hypercore_ibrl_link_loss_ratio > 0.02 unless on (instance, peer) hypercore_ibrl_link_fault)
+        expr: hypercore_ibrl_link_fault{fault="loss"} == 1 unless on (instance, peer) ibrl:link_of_bad_host or (hypercore_ibrl_link_loss_ratio > 0.02 unless on (instance, peer) hypercore_ibrl_link_fault)
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} loses packets on its link with {{ $labels.peer }}"
 
       - alert: IbrlSlowLink
-        expr: hypercore_ibrl_link_fault{fault="slow"} == 1
+        expr: hypercore_ibrl_link_fault{fault="slow"} == 1 unless on (instance, peer) ibrl:link_of_bad_host
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The link between {{ $labels.instance }} and {{ $labels.peer }} is much slower than usual"
 
       - alert: IbrlSilentLink
-        expr: hypercore_ibrl_link_fault{fault="no-answer"} == 1
+        expr: hypercore_ibrl_link_fault{fault="no-answer"} == 1 unless on (instance, peer) ibrl:link_of_bad_host
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.peer }} does not answer {{ $labels.instance }}"
 
-      # Only if sidecars place jobs: they read the whole cluster.
+      # The kinds that the three alerts above do not cover. It fires for both ends.
+      - alert: IbrlFaultyLink
+        expr: max by (node, kind) (hypercore_ibrl_finding{scope="link",level="bad",kind!~"loss|slow|no-answer"}) unless on (node) ibrl:host_bad
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A link of {{ $labels.node }} is bad ({{ $labels.kind }})"
+
+      # In this alert and the next, the part after `or` is for sidecars that only count hosts.
       - alert: IbrlHostDown
-        expr: max(hypercore_ibrl_faults{kind="hosts-down"}) > 0
+        expr: ibrl:host_down or (max(hypercore_ibrl_faults{kind="hosts-down"}) > 0 unless on () ibrl:host_down)
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} hosts are down or do not answer: `hypercore cluster top` names them"
+          summary: >-
+            {{ if $labels.node }}{{ $labels.node }} is down or does not answer
+            {{- else }}{{ $value }} hosts are down or do not answer: `hypercore cluster top` names them{{ end }}
 
+      # The kinds are not labels, so that a host has one alert, which continues if they change.
       - alert: IbrlBadHost
-        expr: max(hypercore_ibrl_faults{kind="hosts-bad"}) > 0
+        expr: (ibrl:host_bad unless ibrl:host_down) or (max(hypercore_ibrl_faults{kind="hosts-bad"}) > 0 unless on () hypercore_ibrl_finding{scope="host"})
         for: 30s
         labels: { severity: warning }
         annotations:
-          summary: "Most links of {{ $value }} hosts are bad: `hypercore cluster top` names them"
+          summary: >-
+            {{ if $labels.node }}The network of {{ $labels.node }} is bad:
+            {{- range printf `max by (kind) (hypercore_ibrl_finding{scope="host",level="bad",node=%q})` $labels.node | query | sortByLabel "kind" }}
+            {{ .Labels.kind }}{{ end }}
+            {{- else }}Most links of {{ $value }} hosts are bad: `hypercore cluster top` names them{{ end }}
+
+      - alert: IbrlBadNetwork
+        expr: max by (scope, kind) (hypercore_ibrl_finding{scope=~"boundary|cluster",level="bad"})
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: >-
+            The network {{ if eq $labels.scope "cluster" }}of the whole cluster{{ else }}between groups of hosts{{ end }}
+            is bad ({{ $labels.kind }}): `hypercore cluster top` says more
 
       # A value that is unknown has no sample.
       - alert: IbrlNotMeasured

@@ -7,9 +7,11 @@ import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { ALERT_CASES, promtoolTest } from "../harness/alert-cases.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { notRoot, testUnless } from "../harness/needs.js";
 
+type Output = { stdout: string; stderr: string };
 const run = promisify(execFile);
 const ADDRESS = "127.0.0.1:29999";
 const MONITORING = join(projectRoot(), "nomad/monitoring");
@@ -125,79 +127,20 @@ test("each query of the dashboard and the alerts is valid, and the dashboard's h
   for (const expr of alerts) await query(expr);
   await eventually(
     async () => {
-      for (const expr of panels.flatMap(({ targets }) => targets.map((target) => target.expr)))
-        expect({ expr, values: (await query(expr)).length }).not.toEqual({ expr, values: 0 });
+      for (const expr of panels.flatMap(({ targets }) => targets.map((target) => target.expr))) {
+        const values = (await query(expr)).length;
+        // A healthy cluster has no findings. The cases of the alerts give that panel values.
+        if (!expr.includes("hypercore_ibrl_finding")) expect({ expr, values }).not.toEqual({ expr, values: 0 });
+      }
     },
     { timeoutMs: 60_000 },
   );
 }, 90_000);
 
-test("each kind of fault has its alert, and a sidecar that signs none is still judged by its loss", async () => {
-  const series = (name: string, labels: Record<string, string>, values: string) => ({
-    series: `${name}{${Object.entries({ job: "ibrl", ...labels })
-      .map(([label, value]) => `${label}="${value}"`)
-      .join()}}`,
-    values,
-  });
-  const fault = (peer: string, kind: string) =>
-    series("hypercore_ibrl_link_fault", { instance: "node-1", peer, fault: kind }, "1x10");
-  const loss = (instance: string, peer: string) =>
-    series("hypercore_ibrl_link_loss_ratio", { instance, peer, direction: "to" }, "0.5x10");
-  const fires = (alertname: string, labels: Record<string, string>, summary: string) => ({
-    eval_time: "4m",
-    alertname,
-    exp_alerts: [{ exp_labels: labels, exp_annotations: { summary } }],
-  });
-  const link = (peer: string, kind: string) => ({
-    severity: "warning",
-    job: "ibrl",
-    instance: "node-1",
-    peer,
-    fault: kind,
-  });
+test.each(ALERT_CASES.map((each) => [each.title, each] as const))("alerts: %s", async (_, each) => {
   const file = join(folder.path, "alerts-test.json");
-  const tests = [
-    {
-      interval: "30s",
-      input_series: [
-        fault("node-2", "slow"),
-        fault("node-3", "no-answer"),
-        // The average of five minutes still has what is over.
-        loss("node-1", "node-2"),
-        loss("earlier", "node-2"),
-        series("hypercore_ibrl_faults", { kind: "hosts-down" }, "2x10"),
-        series("hypercore_ibrl_faults", { kind: "hosts-bad" }, "1x10"),
-        series("hypercore_ibrl_placement_leader", {}, "0x10"),
-      ],
-      alert_rule_test: [
-        fires("IbrlSlowLink", link("node-2", "slow"), "The link between node-1 and node-2 is much slower than usual"),
-        fires("IbrlSilentLink", link("node-3", "no-answer"), "node-3 does not answer node-1"),
-        fires(
-          "IbrlBadLink",
-          { severity: "warning", job: "ibrl", instance: "earlier", peer: "node-2", direction: "to" },
-          "earlier loses packets on its link with node-2",
-        ),
-        fires(
-          "IbrlHostDown",
-          { severity: "critical" },
-          "2 hosts are down or do not answer: `hypercore cluster top` names them",
-        ),
-        fires(
-          "IbrlBadHost",
-          { severity: "warning" },
-          "Most links of 1 hosts are bad: `hypercore cluster top` names them",
-        ),
-        fires(
-          "IbrlNoPlacementLeader",
-          { severity: "critical" },
-          "No sidecar moves workloads if a host fails: is Consul without a leader?",
-        ),
-      ],
-    },
-  ];
-  writeFileSync(
-    file,
-    JSON.stringify({ rule_files: [join(MONITORING, "alerts.yml")], evaluation_interval: "30s", tests }),
-  );
-  await run(join(bin, "promtool"), ["test", "rules", file]);
+  writeFileSync(file, JSON.stringify(promtoolTest(each)));
+  // promtool prints what it expected and what it got.
+  const printed = await run(join(bin, "promtool"), ["test", "rules", file]).catch((error: Output) => error);
+  expect(printed.stdout + printed.stderr).toMatch(/^\s*SUCCESS$/m);
 });

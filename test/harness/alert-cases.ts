@@ -1,0 +1,272 @@
+/** Cases for `promtool test rules` on nomad/monitoring/alerts.yml. In each case, all alerts that it does not name are quiet. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { projectRoot } from "../../src/dev/project-root.js";
+
+type Labels = Record<string, string>;
+interface Series {
+  series: string;
+  /** In promtool's notation, one value every 30 s. */
+  values: string;
+}
+export interface AlertCase {
+  title: string;
+  input: Series[];
+  /** The time of the check. Default: "10m". */
+  at?: string;
+  /** The severity is "warning" unless the labels have another one. */
+  fires: [alert: string, labels: Labels, summary: string][];
+  /** The label sets that the dashboard's panel of findings shows. */
+  panel?: Labels[];
+}
+
+const ALWAYS = "1x200";
+const STOPS = "1x4 stale";
+const CRITICAL = { severity: "critical" };
+const HOSTS = ["a", "b", "c", "d"];
+
+const selector = (name: string, labels: Labels): string =>
+  `${name}{${Object.entries(labels)
+    .map(([label, value]) => `${label}="${value}"`)
+    .join()}}`;
+const of = (instance: string, labels: Labels = {}): Labels => ({ job: "ibrl", instance, ...labels });
+const up = (instance: string, values = ALWAYS): Series => ({ series: selector("up", of(instance)), values });
+const metric = (name: string, instance: string, labels: Labels = {}, values = ALWAYS): Series => ({
+  series: selector(`hypercore_ibrl_${name}`, of(instance, labels)),
+  values,
+});
+/** Sidecars that answer and measure. */
+const running = (...instances: string[]): Series[] =>
+  instances.flatMap((instance) => [up(instance), metric("latency_seconds", instance, { source: "measured" })]);
+const link = (instance: string, peer: string, fault: string, values = ALWAYS): Series =>
+  metric("link_fault", instance, { peer, fault }, values);
+const finding = (instance: string, node: string, scope: string, kind: string, level = "bad", values = ALWAYS) =>
+  metric("finding", instance, { node, scope, kind, level }, values);
+/** Each link of host d has this fault, at both ends. */
+const linksOfD = (fault: string): Series[] =>
+  ["a", "b", "c"].flatMap((other) => [link(other, "d", fault), link("d", other, fault)]);
+
+export const ALERT_CASES: AlertCase[] = [
+  {
+    title: "a healthy cluster fires none",
+    input: [
+      ...running(...HOSTS),
+      link("a", "b", "loss", "0x200"),
+      metric("loss_ratio", "a", {}, "0.005x200"),
+      metric("consul_up", "a"),
+      metric("placement_leader", "a"),
+      metric("faults", "a", { kind: "hosts-down" }, "0x200"),
+    ],
+    fires: [],
+  },
+  {
+    title: "a bad host that three sidecars report, with two kinds, fires one alert",
+    input: [
+      ...running(...HOSTS),
+      ...["a", "b", "d"].flatMap((by) => [finding(by, "d", "host", "loss"), finding(by, "d", "host", "slow")]),
+      ...linksOfD("loss"),
+      ...HOSTS.map((host) => metric("loss_ratio", host, {}, "0.07x200")),
+      metric("faults", "a", { kind: "hosts-bad" }),
+    ],
+    fires: [["IbrlBadHost", { node: "d" }, "The network of d is bad: loss slow"]],
+    panel: ["loss", "slow"].map((kind) => ({ node: "d", kind, scope: "host", level: "bad" })),
+  },
+  {
+    title: "two bad hosts that only their own sidecars report are both named, and so is a link between others",
+    input: [
+      ...running(...HOSTS),
+      finding("c", "c", "host", "large-packets"),
+      finding("d", "d", "host", "probe-port"),
+      ...linksOfD("no-answer"),
+      link("a", "b", "slow"),
+    ],
+    fires: [
+      ["IbrlBadHost", { node: "c" }, "The network of c is bad: large-packets"],
+      ["IbrlBadHost", { node: "d" }, "The network of d is bad: probe-port"],
+      ["IbrlSlowLink", of("a", { peer: "b", fault: "slow" }), "The link between a and b is much slower than usual"],
+    ],
+  },
+  {
+    title: "a degraded host and a finding that has ended fire none",
+    input: [
+      ...running(...HOSTS),
+      finding("a", "a", "host", "host-stalled", "degraded"),
+      finding("b", "b", "host", "loss", "bad", STOPS),
+    ],
+    fires: [],
+  },
+  {
+    title: "a host that two readers of the cluster find silent is down, and not also bad",
+    input: [
+      ...running("a", "b", "c"),
+      ...["a", "b"].flatMap((by) => [
+        finding(by, "d", "host", "no-answer"),
+        metric("faults", by, { kind: "hosts-down" }),
+      ]),
+    ],
+    fires: [["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"]],
+  },
+  {
+    title: "a dead host is named by its peers' links if no sidecar reads the cluster",
+    input: [
+      ...running("a", "b", "c"),
+      up("d", "1x4 0x200"),
+      ...["a", "b", "c"].map((by) => link(by, "d", "no-answer", "0x4 1x200")),
+    ],
+    fires: [
+      ["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"],
+      ["IbrlSidecarDown", of("d"), "The sidecar on d does not answer"],
+    ],
+  },
+  {
+    title: "a dead host whose trouble the operator has hidden fires only the alerts of its links",
+    input: [
+      ...running("a", "b"),
+      ...["a", "b"].map((by) => link(by, "d", "no-answer")),
+      metric("faults", "a", { kind: "hosts-down" }, "0x200"),
+    ],
+    fires: ["a", "b"].map((by) => [
+      "IbrlSilentLink",
+      of(by, { peer: "d", fault: "no-answer" }),
+      `d does not answer ${by}`,
+    ]),
+  },
+  {
+    title: "one silent link of a host that is not scraped does not make it down",
+    input: [...running("a", "b", "c"), link("a", "d", "no-answer"), link("b", "d", "no-answer", "0x200")],
+    fires: [["IbrlSilentLink", of("a", { peer: "d", fault: "no-answer" }), "d does not answer a"]],
+  },
+  {
+    title: "each kind of bad link fires its own alert",
+    input: [
+      ...running(...HOSTS),
+      link("a", "b", "loss"),
+      finding("a", "a", "link", "loss"),
+      ...["a", "c", "d"].flatMap((by) => ["c", "d"].map((node) => finding(by, node, "link", "some-paths"))),
+    ],
+    fires: [
+      ["IbrlBadLink", of("a", { peer: "b", fault: "loss" }), "a loses packets on its link with b"],
+      ["IbrlFaultyLink", { node: "c", kind: "some-paths" }, "A link of c is bad (some-paths)"],
+      ["IbrlFaultyLink", { node: "d", kind: "some-paths" }, "A link of d is bad (some-paths)"],
+    ],
+  },
+  {
+    title: "a fault of a boundary or of the cluster fires once, and blames no host",
+    input: [
+      ...running(...HOSTS),
+      ...HOSTS.flatMap((by) => [finding(by, by, "boundary", "slow"), finding(by, "", "cluster", "loss")]),
+    ],
+    fires: [
+      [
+        "IbrlBadNetwork",
+        { ...CRITICAL, scope: "boundary", kind: "slow" },
+        "The network between groups of hosts is bad (slow): `hypercore cluster top` says more",
+      ],
+      [
+        "IbrlBadNetwork",
+        { ...CRITICAL, scope: "cluster", kind: "loss" },
+        "The network of the whole cluster is bad (loss): `hypercore cluster top` says more",
+      ],
+    ],
+  },
+  {
+    title: "sidecars without findings still fire by their counts of hosts",
+    input: [
+      ...running("a"),
+      metric("faults", "a", { kind: "hosts-down" }, "2x200"),
+      metric("faults", "a", { kind: "hosts-bad" }),
+    ],
+    fires: [
+      ["IbrlHostDown", CRITICAL, "2 hosts are down or do not answer: `hypercore cluster top` names them"],
+      ["IbrlBadHost", {}, "Most links of 1 hosts are bad: `hypercore cluster top` names them"],
+    ],
+  },
+  {
+    title: "only a sidecar that signs no faults is judged by a link's average loss",
+    input: [
+      ...running("a", "b"),
+      link("a", "c", "loss", "0x200"),
+      ...["a", "b"].map((by) => metric("link_loss_ratio", by, { peer: "c", direction: "to" }, "0.5x200")),
+    ],
+    fires: [["IbrlBadLink", of("b", { peer: "c", direction: "to" }), "b loses packets on its link with c"]],
+  },
+  {
+    title: "a sidecar that left Consul fires, unless it has returned",
+    input: [
+      ...running("a"),
+      up("b", STOPS),
+      up("c", `${STOPS} _x5 1x200`),
+      metric("latency_seconds", "c", { source: "measured" }),
+    ],
+    fires: [["IbrlSidecarDown", of("b"), "The sidecar on b does not answer"]],
+  },
+  {
+    title: "if all sidecars have left, one alert still fires after the first hour",
+    input: [up("a", STOPS), up("b", STOPS)],
+    at: "90m",
+    fires: [["IbrlNoSidecars", { job: "ibrl" }, "Prometheus finds no sidecar"]],
+  },
+  {
+    title: "loss, no measurement and a silent Consul each name their sidecar",
+    input: [
+      ...running("a", "c"),
+      metric("loss_ratio", "a", {}, "0.05x200"),
+      up("b"),
+      metric("consul_up", "c", {}, "0x200"),
+    ],
+    fires: [
+      ["IbrlPacketLoss", of("a"), "a loses 5% of its probes"],
+      ["IbrlNotMeasured", of("b"), "The latency of b is not measured"],
+      ["IbrlConsulDown", of("c"), "The sidecar on c hears nothing new from Consul: `hypercore cluster list` says why"],
+    ],
+  },
+  {
+    title: "a key conflict, no placement leader and a stuck workload fire once for two sidecars",
+    input: [
+      ...running("a", "b"),
+      ...["a", "b"].flatMap((by) => [
+        metric("nodes", by, { trust: "pin-conflict" }, "2x200"),
+        metric("placement_leader", by, {}, "0x200"),
+        metric("workloads_stuck", by, { state: "may-live" }, "3x200"),
+      ]),
+    ],
+    fires: [
+      [
+        "IbrlKeyConflict",
+        { ...CRITICAL, trust: "pin-conflict" },
+        "2 hosts are pin-conflict: `hypercore trust list` names them",
+      ],
+      ["IbrlNoPlacementLeader", CRITICAL, "No sidecar moves workloads if a host fails: is Consul without a leader?"],
+      ["IbrlWorkloadStuck", CRITICAL, "3 workloads should move and cannot: the log of the placement leader says why"],
+    ],
+  },
+];
+
+/** The content of a file for `promtool test rules`. */
+export function promtoolTest({ input, at = "10m", fires, panel }: AlertCase): object {
+  const [rules, dashboard] = ["alerts.yml", "dashboard.json"].map((name) =>
+    join(projectRoot(), "nomad/monitoring", name),
+  ) as [string, string];
+  const { panels } = JSON.parse(readFileSync(dashboard, "utf8")) as {
+    panels: { title: string; targets: { expr: string }[] }[];
+  };
+  const alerts = Array.from(readFileSync(rules, "utf8").matchAll(/- alert: (\w+)/g), ([, alertname]) => ({
+    eval_time: at,
+    alertname,
+    exp_alerts: fires
+      .filter(([name]) => name === alertname)
+      .map(([, labels, summary]) => ({ exp_labels: { severity: "warning", ...labels }, exp_annotations: { summary } })),
+  }));
+  const query = panel && {
+    eval_time: at,
+    expr: panels.find(({ title }) => title === "Findings")?.targets[0]?.expr,
+    exp_samples: panel.map((labels) => ({ labels: selector("", labels), value: 1 })),
+  };
+  const test = {
+    interval: "30s",
+    input_series: input,
+    alert_rule_test: alerts,
+    promql_expr_test: query ? [query] : [],
+  };
+  return { rule_files: [rules], evaluation_interval: "30s", tests: [test] };
+}
