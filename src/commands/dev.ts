@@ -6,7 +6,7 @@ import { Args, Flags } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { ENDING_SIGNALS, untilEnded } from "../cli/command/daemon.js";
 import { DevError } from "../dev/dev-error.js";
-import { deathNotice, guide, nomadNotice, noNomadNotice, startedLine } from "../dev/guide.js";
+import { deathNotice, guide, jobNotice, nomadNotice, noNomadNotice, startedLine } from "../dev/guide.js";
 import { type Disturbance, disturbNode, killNode } from "../dev/disturb-node.js";
 import {
   DEV_FOLDER_PREFIX,
@@ -19,6 +19,7 @@ import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
 import { projectRoot } from "../dev/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
+import { checkJobNode, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../runtime/settings.js";
 
@@ -56,6 +57,10 @@ export default class Dev extends BaseCommand {
     nodes: Flags.integer({ summary: "Number of nodes.", default: 3, min: 1, max: 50 }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
     nomad: Flags.boolean({ summary: "Also start Nomad.", default: true, allowNo: true }),
+    "try-job": Flags.boolean({
+      summary: "Start no sidecar on the last node, so that you can run it there as a Nomad job. Needs root.",
+      exclusive: ["once"],
+    }),
     kill: Flags.string({
       summary: "Kill this node of the running cluster: its agents, sidecar and workloads.",
       helpValue: "NODE",
@@ -102,6 +107,8 @@ export default class Dev extends BaseCommand {
       return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
     if (flags.slow !== undefined) return this.#disturb(flags.slow, "slow");
     if (flags.lossy !== undefined) return this.#disturb(flags.lossy, "lossy");
+    const jobNode = flags["try-job"];
+    if (jobNode) checkJobNode(flags);
     const progress = createProgress();
     const ending = new AbortController();
     let cluster: LocalCluster | undefined;
@@ -125,6 +132,7 @@ export default class Dev extends BaseCommand {
         servers: flags.nodes < 3 ? 1 : 3, // with three any one node can be killed
         // Otherwise Consul removes a dead server within seconds, and the node list would not show it.
         consulConfig: () => ({ autopilot: { cleanup_dead_servers: false } }),
+        jobNode,
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
         sidecarEnv: () => ({ IBRL_USAGE_PERIOD: "1m", ...settings }), // so that traffic shows within a minute
@@ -136,7 +144,8 @@ export default class Dev extends BaseCommand {
       const running = cluster;
       running.onDeath((death) => this.logToStderr(`\n${deathNotice(running, death)}`));
       // The node list does not wait for Nomad, which may have to be built first.
-      if (canRunWorkloads) void this.#addNomad(running, progress).then((hasNomad) => (canRunWorkloads = hasNomad));
+      if (canRunWorkloads)
+        void this.#addNomad(running, progress, jobNode).then((hasNomad) => (canRunWorkloads = hasNomad));
       await waitForValues(cluster, progress, ending.signal);
       this.logToStderr(startedLine(cluster, performance.now() - startedAt));
       await printListing(cluster, ending.signal);
@@ -155,10 +164,12 @@ export default class Dev extends BaseCommand {
   }
 
   /** Tells if it is there, and if it will not come. */
-  async #addNomad(cluster: LocalCluster, progress: Progress): Promise<boolean> {
+  async #addNomad(cluster: LocalCluster, progress: Progress, jobNode: boolean): Promise<boolean> {
     try {
-      await cluster.addNomad(inBackground(progress));
+      const { path } = await cluster.addNomad(inBackground(progress));
       progress.note(await nomadNotice(cluster));
+      const last = cluster.nodes.at(-1) as LocalNode;
+      if (jobNode) progress.note(jobNotice(last, writeJobEnvironment(cluster.folder, last, path)));
       return true;
     } catch (error) {
       if ((error as Error).name !== "AbortError") progress.note(noNomadNotice(error)); // else the cluster is being stopped
@@ -206,7 +217,7 @@ function sidecarSettings(env: NodeJS.ProcessEnv): Record<string, string> {
  * node list does not wait.
  */
 async function waitForValues(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<void> {
-  const wanted = cluster.nodes.length;
+  const wanted = cluster.nodes.filter(({ sidecar }) => sidecar !== null).length;
   const step = progress.step("Measuring the network");
   const untilMs = performance.now() + (wanted < 2 ? 0 : MEASURED_WITHIN_MS); // one node alone has nothing to measure
   let measured = 0;

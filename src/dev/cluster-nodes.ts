@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { ConsulAgent } from "./agents/consul-agent.js";
 import type { ConsulRules, ConsulSecurity } from "./agents/consul-security.js";
 import type { HttpsAccess } from "./agents/https-access.js";
+import { prepareJobClient } from "./agents/job-node.js";
 import type { NodeHost } from "./agents/managed-service.js";
 import { NomadAgent } from "./agents/nomad-agent.js";
 import type { Program } from "./binaries/program.js";
@@ -25,6 +26,8 @@ export interface NodeSettings {
   servers?: 1 | 3;
   /** Default true. */
   sidecars?: boolean;
+  /** Default false. The last node has no sidecar, and can run it as a Nomad job. That replaces its `nomadConfig`. */
+  jobNode?: boolean;
   /**
    * Default false. A Nomad client on each node, and a Nomad server on each Consul server. "later": by addNomad() of the
    * cluster.
@@ -112,6 +115,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
     serverNodes.map((server) => `${server.address}:${server.ports[port]}`);
   const agent = { nodeName: name, address, ports, datacenter, host };
   const isServer = index < servers;
+  const isJobNode = settings.jobNode === true && index === endpoints.length - 1;
 
   const security = await context.security?.issue(name, address, isServer);
   const consul = new ConsulAgent({
@@ -135,26 +139,29 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
       serverRpc: serversAt("nomadRpc"),
       consul: { address: consul.httpAddr, ...security?.nomadConsul },
       chroot,
-      extraConfig: settings.nomadConfig?.(index) ?? {},
+      extraConfig: isJobNode
+        ? { client: prepareJobClient(folder, address, ports.sidecarProbe) }
+        : (settings.nomadConfig?.(index) ?? {}),
       access: settings.nomadAccess,
     });
   const sidecarEnv = security === undefined ? {} : { CONSUL_HTTP_ADDR: consul.httpUrl, ...security.sidecarEnv };
   const hook = settings.packetFaults === true ? preparePacketHook(folder) : undefined;
-  const sidecar = sidecars
-    ? new SidecarProcess({
-        ...agent,
-        folder: join(folder, "sidecar"),
-        consulAddr: consul.httpAddr,
-        nomadAddr: `${address}:${ports.nomadHttp}`,
-        // On every node, because any one of them can be killed.
-        args: [
-          ...(nomad === false ? [] : ["--enable-placement", ...DEV_DRIVERS]),
-          ...(settings.sidecarArgs?.(index) ?? []),
-        ],
-        env: { ...DEV_BANDWIDTH, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index) },
-        execArgv: hook?.execArgv ?? [],
-      })
-    : null;
+  const sidecar =
+    sidecars && !isJobNode
+      ? new SidecarProcess({
+          ...agent,
+          folder: join(folder, "sidecar"),
+          consulAddr: consul.httpAddr,
+          nomadAddr: `${address}:${ports.nomadHttp}`,
+          // On every node, because any one of them can be killed.
+          args: [
+            ...(nomad === false ? [] : ["--enable-placement", ...DEV_DRIVERS]),
+            ...(settings.sidecarArgs?.(index) ?? []),
+          ],
+          env: { ...DEV_BANDWIDTH, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index) },
+          execArgv: hook?.execArgv ?? [],
+        })
+      : null;
   return { index, name, address, ports, consul, nomad: null, createNomad, sidecar, sidecarEnv };
 }
 

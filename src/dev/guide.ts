@@ -12,7 +12,7 @@ import type { ProcessExit } from "./agents/managed-process.js";
  */
 export function guide(cluster: LocalCluster, program: string, workloads: boolean): string {
   const first = cluster.nodes[0] as LocalNode;
-  const last = cluster.nodes.at(-1) as LocalNode;
+  const last = cluster.nodes.findLast(({ sidecar }) => sidecar !== null) ?? first;
   const port = first.ports.sidecarHttp;
   const page = `${first.address}:${port}`;
   const lines = [
@@ -63,6 +63,14 @@ export async function nomadNotice(cluster: LocalCluster): Promise<string> {
   const nomad = cluster.nodes.find((node) => node.nomad !== null)?.nomad;
   const page = (await nomad?.hasWebPage()) === true ? ` Nomad's web page: ${nomad?.httpUrl}/ui/jobs` : "";
   return `✓ Nomad ${cluster.nomadBinary?.version} is ready: you can run workloads now.${page}`;
+}
+
+/** For --try-job. `file` has the variables for the user's shell. */
+export function jobNotice({ name }: LocalNode, file: string): string {
+  return [
+    `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/install.md), begin in another terminal with:`,
+    `  . ${file}`,
+  ].join("\n");
 }
 
 export function noNomadNotice(error: unknown): string {

@@ -5,6 +5,7 @@
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";
+import { dirname, join } from "node:path";
 
 const PROGRAMS = ["/bin/sh", ...["env", "cat", "date", "ls", "sleep", "python3"].map((name) => `/usr/bin/${name}`)];
 const FILES = ["/etc/passwd", "/etc/group", "/etc/hosts"];
@@ -16,6 +17,13 @@ export function execChroot(more: readonly string[] = []): Record<string, string>
   const all = [...programs, ...programs.flatMap(librariesOf), ...python, ...FILES.filter((path) => existsSync(path))];
   // Nomad copies links as links, and their target would be missing.
   return Object.fromEntries(all.map((path) => [realpathSync(path), path]));
+}
+
+/** The libraries that the Node.js of the tarball needs. They are beside the C library. */
+export function nodeLibraries(): string[] {
+  const libc = librariesOf("/bin/sh").find((path) => path.endsWith("/libc.so.6"));
+  const names = ["libdl.so.2", "libstdc++.so.6", "libm.so.6", "libgcc_s.so.1", "libpthread.so.0"];
+  return libc === undefined ? [] : names.map((name) => join(dirname(libc), name));
 }
 
 /** As the dynamic linker finds them: "libc.so.6 => /lib/…/libc.so.6 (0x…)" and "/lib64/ld-linux-x86-64.so.2 (0x…)". */
