@@ -1,12 +1,18 @@
 // `npm run test:long [-- NAME]`: what takes too long for `npm test`. Each run is a command of its own; all are run, and
 // the last lines say how each ended.
 import "./node-version.mjs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { formatElapsed } from "../src/dev/progress.js";
 import { passThrough, root } from "./children.mjs";
 
 /** On the pinned Consul and Nomad. */
 const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "--all", ...paths];
+
+const ELIGIBILITY = "test/long/eligibility.test.ts";
+const longTests = readdirSync(join(root, "test/long"))
+  .filter((name) => name.endsWith(".test.ts"))
+  .map((name) => `test/long/${name}`);
 
 const RUNS = [
   // The policy module that the tests take as it was committed, built again with Open Policy Agent from the Go module
@@ -20,7 +26,10 @@ const RUNS = [
   { name: "soak", command: test("test/integration/soak.test.ts"), env: { HYPERCORE_TEST_SOAK_MINUTES: "60" } },
   // nomad/Dockerfile and the docker driver with Docker engines of its own, nomad/hypercore-ibrl.service under systemd:
   // root, and docker.io, debootstrap and systemd-container of Debian. An OpenTelemetry Collector, which Go builds.
-  { name: "deployed", command: test("test/long") },
+  { name: "deployed", command: test(...longTests.filter((path) => path !== ELIGIBILITY)) },
+  // --nomad-eligibility with its real two and five minutes: about 20 minutes without ACLs, and as long with them.
+  { name: "eligibility", command: test(ELIGIBILITY) },
+  { name: "eligibility-secured", command: test(ELIGIBILITY), env: { HYPERCORE_TEST_SECURED: "1" } },
 ];
 
 const wanted = process.argv.slice(2);

@@ -287,6 +287,12 @@ export const SETTINGS = [
     { default: "false" },
   ),
   placement(
+    "nomad-eligibility",
+    "choice",
+    "Keep all Nomad jobs off bad hosts: make a host ineligible after two bad minutes, and eligible after five good ones. dry-run only reports it. Needs --enable-placement, and for on the Nomad policy nomad-eligibility.hcl.",
+    { default: "off", choices: ["off", "dry-run", "on"] },
+  ),
+  placement(
     "job-drivers",
     "list",
     "Nomad drivers that `cluster spawn` can use. Add raw_exec or qemu only if you trust all callers: they can read the host's files.",
@@ -427,6 +433,7 @@ export function resolveSettings(sources: SettingSources) {
     nomadMetadata: isOn("nomad-metadata"),
     placement: {
       placer: isOn("enable-placement"),
+      eligibility: text("nomad-eligibility") as "off" | "dry-run" | "on",
       jobDrivers: list("job-drivers"),
       /** Empty: the package's own. */
       jobTemplates: text("job-templates"),

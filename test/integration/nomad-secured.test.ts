@@ -40,6 +40,21 @@ const JOB = `job "sleeper" {
     }
   }
 }`;
+const MOVABLE_JOB = `job "mover" {
+  meta { ibrl_leave_bad_hosts = "true" }
+  group "web" {
+    update { min_healthy_time = "100ms" }
+    scaling { max = 1 }
+    count = 1
+    task "sleep" {
+      driver = "raw_exec"
+      config {
+        command = "sleep"
+        args    = ["600"]
+      }
+    }
+  }
+}`;
 
 let run: RunFolder;
 let ports: PortSet;
@@ -317,6 +332,61 @@ test(
       async () => {
         await nomad(management, "system", "gc");
         return (await apps?.jobAllocations("ibrl-secured"))?.value.length === 0 ? true : undefined;
+      },
+      { timeoutMs: SEEN_MS, everyMs: 500 },
+    );
+  },
+  2 * SEEN_MS,
+);
+
+test(
+  "nomad-eligibility.hcl adds what changes a client's eligibility and stops an allocation",
+  async () => {
+    const management = { NOMAD_TOKEN: managementToken };
+    const shipped = async (name: string) => readFile(join(projectRoot(), `nomad/acl/nomad-${name}.hcl`), "utf8");
+    const placerToken = await tokenFor("shipped-placer", await shipped("placer"));
+    await tokenFor("eligibility", await shipped("eligibility"));
+    const policies = ["-policy=shipped-placer", "-policy=eligibility"];
+    const token = secretOf(await nomad(management, "acl", "token", "create", "-json", ...policies));
+    const connect = (NOMAD_TOKEN: string) => connectNomad(nomadSettingsFrom({ ...tls, NOMAD_TOKEN })).eligibility;
+    const [placer, calls] = [connect(placerToken), connect(token)];
+    const file = join(run.path, "mover.hcl");
+    await writeFile(file, MOVABLE_JOB);
+    await nomad(management, "job", "run", "-detach", file);
+    const name = { namespace: "default", jobId: "mover" };
+    expect(await calls.movableJobs()).toEqual([name]);
+    const { id, clientId } = await waitFor(
+      "a healthy allocation",
+      async () => (await calls.allocations(name)).find(({ isHealthy }) => isHealthy),
+      { timeoutMs: SEEN_MS },
+    );
+    const job = await calls.job(name);
+    expect([job.counts.get("web"), await calls.planExtraCopy(job, "web")]).toEqual([1, []]);
+
+    const before = await calls.client(clientId);
+    await expect(placer.setEligible(clientId, false)).rejects.toMatchObject({ fields: { permission: "node:write" } });
+    // The second call leaves no trace.
+    for (const isEligible of [false, false]) await calls.setEligible(clientId, isEligible);
+    expect(await calls.clients()).toEqual([{ id: clientId, isReady: true, isEligible: false }]);
+    expect(await calls.planExtraCopy(job, "web")).toHaveLength(1);
+    await expect(placer.stopAllocation("default", id)).rejects.toMatchObject({ code: "permission" });
+    await calls.stopAllocation("default", id);
+    expect(await calls.allocations(name)).toMatchObject([{ id, isLive: false, isHealthy: false }]);
+    await nomad(management, "job", "stop", "-purge", "-detach", "mover");
+    await calls.setEligible(clientId, true);
+    const { changes, lastDrain } = await calls.client(clientId);
+    const since = changes.filter(({ index }) => index > before.index);
+    expect(since.map(({ isEligible }) => isEligible)).toEqual([false, true]);
+    expect(since[0]?.atMs).toBeGreaterThan(Date.now() - 10 * SEEN_MS);
+
+    await nomad(management, "node", "drain", "-enable", "-yes", "-detach", clientId);
+    expect([lastDrain, (await calls.client(clientId)).lastDrain]).toEqual(["", expect.stringMatching(/^\d{4}-/)]);
+    await nomad(management, "node", "drain", "-disable", "-yes", clientId);
+    await waitFor(
+      "its task ended",
+      async () => {
+        await nomad(management, "system", "gc");
+        return (await read({ NOMAD_TOKEN: placerToken })).allocations.value?.length === 0 ? true : undefined;
       },
       { timeoutMs: SEEN_MS, everyMs: 500 },
     );

@@ -150,6 +150,7 @@ describe("gRPC", () => {
       policies: answer,
       policyBytes: answer,
       usage: answer,
+      eligibility: answer,
     },
     clusterPolicy: () => undefined,
     services: answer,

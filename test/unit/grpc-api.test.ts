@@ -241,6 +241,7 @@ test("a policy is stored for a Nomad token that may submit jobs, and for no othe
         policies: refuse,
         policyBytes: refuse,
         usage: refuse,
+        eligibility: refuse,
       },
       clusterPolicy: () => undefined,
       services: refuse,

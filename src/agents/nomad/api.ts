@@ -25,11 +25,23 @@ export type ReservedWork = Awaited<ReturnType<NomadConnection["reservedWork"]>>[
 /** Of this node. */
 export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "usage" | "waitingEvaluations">;
 /** For placement. */
-export type NomadJobs = Omit<NomadConnection, Exclude<keyof NomadApi, "node">>;
+export type NomadJobs = Omit<NomadConnection, Exclude<keyof NomadApi, "node"> | "eligibility">;
 export type NomadTokenCheck = NomadConnection["checkToken"];
 
 /** Dynamic metadata of a Nomad node. Null removes the key. */
 export type NodeMeta = Readonly<Record<string, string | null>>;
+
+export interface NomadCall {
+  operation: string;
+  needs: string;
+  method?: "PUT" | "POST" | "DELETE";
+  path: string;
+  query?: Record<string, string>;
+  body?: unknown;
+  /** Any server can answer: no load on the leader, and it works without one. For readings, not for decisions. */
+  stale?: boolean;
+  maxBytes?: number;
+}
 
 export interface NomadCallOptions {
   /** Deadline of the whole call; the client has a default. */

@@ -13,6 +13,7 @@ import {
   type JobDocument,
   type NodeAllocation,
   type NodeMeta,
+  type NomadCall,
   type NomadCallOptions,
   NomadError,
 } from "./api.js";
@@ -40,6 +41,7 @@ import {
   decodeWaitingEvaluations,
   type Skip,
 } from "./decode.js";
+import { eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META } from "./job-meta.js";
 import type { NomadSettings } from "./settings.js";
 
@@ -80,18 +82,6 @@ export interface LogRequest {
   follow: boolean;
   /** Bytes before the end to begin at; absent: from the beginning. */
   lastBytes?: number | undefined;
-}
-
-interface NomadCall {
-  operation: string;
-  needs: string;
-  method?: "PUT" | "POST" | "DELETE";
-  path: string;
-  query?: Record<string, string>;
-  body?: unknown;
-  /** Any server can answer: no load on the leader, and it works without one. For readings, not for decisions. */
-  stale?: boolean;
-  maxBytes?: number;
 }
 
 /** Reads the value of an answer. `next`: its X-Nomad-Index. */
@@ -291,6 +281,8 @@ export function connectNomad(
       } as const;
       await get(call, (value) => object(object(value, "answer")["Meta"], "Meta"), options);
     },
+
+    eligibility: eligibilityCalls(get),
 
     document,
     /** Null if Nomad does not know it. */

@@ -42,8 +42,10 @@ export async function askForClusterPolicy(options: CallOptions): Promise<StoredD
 }
 
 export function storedAt(options: CallOptions): StoredRecords {
-  const ask = async (query: ibrl.v1.StoredQuery.$Properties) =>
-    ((await callSidecar(PoliciesDefinition.GetStored, query, options)).documents ?? []).map(documentOf);
+  const ask = async (query: ibrl.v1.StoredQuery.$Properties, limit: Pick<CallOptions, "timeoutMs"> = {}) =>
+    ((await callSidecar(PoliciesDefinition.GetStored, query, { ...options, ...limit })).documents ?? []).map(
+      documentOf,
+    );
   const one = async (query: ibrl.v1.StoredQuery.$Properties) => (await ask(query))[0]?.value;
   return {
     decision: (decision) => one({ decision }),
@@ -51,6 +53,7 @@ export function storedAt(options: CallOptions): StoredRecords {
     policy: (policy) => one({ policy }),
     policyBytes: (hash) => one({ policy_hash: hash }),
     policies: () => ask({}),
+    eligibility: ({ timeoutMs } = {}) => ask({ eligibility: true }, timeoutMs === undefined ? {} : { timeoutMs }),
     usage: ({ node = "", fromMs, toMs }) => ask({ usage: { node, from_ms: fromMs, to_ms: toMs } }),
   };
 }

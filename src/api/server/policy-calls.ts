@@ -68,10 +68,12 @@ async function documents(
     policy_hash: hash,
     cluster_policy: cluster,
     usage,
+    eligibility,
   }: ibrl.v1.StoredQuery.$Properties,
   signal: AbortSignal,
 ): Promise<StoredDocument[]> {
   if (cluster === true) return [clusterPolicy() ?? []].flat();
+  if (eligibility === true) return stored.eligibility({ signal });
   const one = (name: string, value: Uint8Array | undefined): StoredDocument[] =>
     value === undefined ? [] : [{ name, value }];
   if (usage !== null && usage !== undefined) {

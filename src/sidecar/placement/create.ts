@@ -23,12 +23,15 @@ import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
 import type { Parts } from "./parts.js";
 import type { NomadJobs } from "../../agents/nomad/api.js";
 import type { ClusterView } from "../view/cluster-view.js";
+import { verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
+import { conditionsOf } from "./eligibility/host-conditions.js";
 
 interface PlacementDeps {
   settings: Pick<SidecarSettings, "placement">;
   agents: Agents;
   watch: Pick<Watch, "registry">;
-  view: Pick<ClusterView, "list">;
+  view: Pick<ClusterView, "list" | "silent">;
   policies: Policies;
   /** Asks peers over mTLS; undefined if this sidecar has no certificate. */
   answers: PeerAnswers | undefined;
@@ -76,14 +79,33 @@ export function createPlacement({
   const shared = { ...given, selection: new NodeSelection(given), locks: new JobLocks(given) };
   const parts = { ...shared, placement: new JobPlacement(shared, new Recheck(given, answers)) };
   const placer = settings.placer ? new Placer(parts, templatesOf(parts)) : undefined;
+  const lock = new LeaderLock(parts);
   const leader =
     placer &&
     new PlacementLeader({
       ...parts,
       policies: new PolicyWatch(parts),
-      lock: new LeaderLock(parts),
+      lock,
       health: sources.health("placement"),
     });
+  const eligibility =
+    leader &&
+    new EligibilityKeeper({
+      mode: settings.eligibility,
+      consul,
+      nomad: agents.nomad.eligibility,
+      clock,
+      logger,
+      onRound: sources.health("nomad eligibility").ended,
+      leads: () => (leader.isLeading ? self.place?.datacenter : undefined),
+      stillLeads: (signal) => lock.stillHeld(signal),
+      conditions: async () => {
+        const views = await nodes();
+        return conditionsOf(views, verdictOf({ nodes: views, silent: view.silent(), nowMs: clock.nowMs() }));
+      },
+    });
+  if (!settings.placer && settings.eligibility !== "off")
+    logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
   return {
     // Stop, Logs and Workloads need no policy, and go on if a large one is lost.
     workloads: new WorkloadCalls({ ...parts, nomad }, placer),
@@ -92,6 +114,7 @@ export function createPlacement({
     capabilities: settings.placer ? [PLACER_CAPABILITY] : [],
     loops: {
       placement: (until) => leader?.run(until),
+      eligibility: (until) => eligibility?.run(until),
       "dead records":
         leader && every(clock, HOUR_MS, (until) => removeAsLeader({ consul, clock, self, leader, logger }, until)),
     } satisfies Loops,

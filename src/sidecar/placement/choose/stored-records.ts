@@ -8,6 +8,7 @@ import { decisionKey, readableDecision } from "../../../policy/decision/decision
 import { MAX_STORED_BYTES, policyBytesKey, policyNameKey } from "../../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
+import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
 import { Turns } from "./turns.js";
 
 export interface StoredDocument {
@@ -26,6 +27,8 @@ export interface StoredRecords {
   policyBytes(hash: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
   /** Traffic reports, with their keys in KV. */
   usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
+  /** The ledger of --nomad-eligibility, with its key in KV. It is not signed. Empty if there is none. */
+  eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
 
 /** Every call rejects with ConsulError. `at` applies to all calls. */
@@ -73,6 +76,7 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
       };
       return list(USAGE_PREFIX, options, JSON.stringify(query), isWanted);
     },
+    eligibility: (options) => list(LEDGERS_PREFIX, options, "", isLedgerKey),
     policies: (options) => named(POLICY_NAMES_PREFIX, options),
   };
 }

@@ -1,0 +1,154 @@
+/**
+ * The calls that keep jobs off a host: a client's scheduling eligibility, and the allocations that can be moved off it.
+ * They need nomad/acl/nomad-eligibility.hcl. connect.ts sends them. Times are Unix milliseconds by Nomad's servers.
+ */
+import { count, type Json, list, object, objects, part, text } from "../json.js";
+import type { NomadCall, NomadCallOptions } from "./api.js";
+import { decodePlan } from "./decode.js";
+
+/** A job with this key in its `meta`, set to "true", has its allocations moved off bad hosts. */
+const MOVE_META = "ibrl_leave_bad_hosts";
+
+export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
+export type NomadClient = ReturnType<typeof decodeClient>;
+export type ListedClient = ReturnType<typeof decodeListedClient>;
+export type GroupAllocation = ReturnType<typeof decodeGroupAllocation>;
+export type MovableJob = ReturnType<typeof decodeMovableJob>;
+
+export interface JobName {
+  namespace: string;
+  jobId: string;
+}
+
+type Send = <T>(call: NomadCall, decode: (value: unknown) => T, options?: NomadCallOptions) => Promise<T>;
+
+const READ = "namespace:read-job";
+
+export function eligibilityCalls(send: Send) {
+  const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
+  const ofJob = ({ namespace, jobId }: JobName, rest = "") => ({
+    path: `/v1/job/${encodeURIComponent(jobId)}${rest}`,
+    query: { namespace },
+  });
+  return {
+    clients: (options?: NomadCallOptions) =>
+      send(
+        { operation: "nodes", needs: "node:read", path: "/v1/nodes" },
+        (value) => objects(value, "nodes").map(decodeListedClient),
+        options,
+      ),
+    /** Rejects with `not-found` if the client was purged. */
+    client: (id: string, options?: NomadCallOptions) =>
+      send({ operation: "node", needs: "node:read", path: nodePath(id) }, decodeClient, options),
+    /** Nomad refuses to make a draining client eligible. */
+    setEligible: (id: string, isEligible: boolean, options?: NomadCallOptions): Promise<void> => {
+      const body = { NodeID: id, Eligibility: isEligible ? "eligible" : "ineligible" };
+      const path = `${nodePath(id)}/eligibility`;
+      return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
+    },
+    /** The service jobs that have MOVE_META, in all namespaces that the token may list. */
+    movableJobs: (options?: NomadCallOptions): Promise<JobName[]> => {
+      const query = { meta: "true", namespace: "*", filter: `"${MOVE_META}" in Meta` };
+      const decode = (value: unknown) =>
+        objects(value, "jobs")
+          .filter((job) => job["Type"] === "service" && job["Stop"] !== true && part(job, "Meta")[MOVE_META] === "true")
+          .map((job) => ({ namespace: text(job, "Namespace"), jobId: text(job, "ID") }));
+      return send({ operation: "jobs", needs: "namespace:list-jobs", path: "/v1/jobs", query }, decode, options);
+    },
+    job: (job: JobName, options?: NomadCallOptions) =>
+      send({ operation: "job", needs: READ, ...ofJob(job) }, decodeMovableJob, options),
+    allocations: (job: JobName, options?: NomadCallOptions) =>
+      send(
+        { operation: "job allocations", needs: READ, ...ofJob(job, "/allocations") },
+        (value) => objects(value, "allocations").map(decodeGroupAllocation),
+        options,
+      ),
+    /** Plans the job with one more copy of the group, which changes nothing. Returns why that copy has no room. */
+    planExtraCopy: (job: MovableJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
+      // A scaling policy's maximum would make Nomad refuse the higher count.
+      const TaskGroups = list(job.document, "TaskGroups").map((one) =>
+        one["Name"] === group ? { ...one, Count: count(one, "Count") + 1, Scaling: null } : one,
+      );
+      const body = { Job: { ...job.document, TaskGroups } };
+      const call = { operation: "plan", needs: "namespace:submit-job", method: "PUT", body } as const;
+      return send({ ...call, ...ofJob(job, "/plan") }, decodeObstacles, options);
+    },
+    /** Nomad then places a replacement. */
+    stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
+      const call = { operation: "stop allocation", needs: "namespace:alloc-lifecycle", method: "POST" } as const;
+      const path = `/v1/allocation/${encodeURIComponent(id)}/stop`;
+      return send({ ...call, path, query: { namespace } }, () => {}, options);
+    },
+  };
+}
+
+function decodeListedClient(node: Json) {
+  return {
+    id: text(node, "ID"),
+    isReady: text(node, "Status") === "ready",
+    isEligible: text(node, "SchedulingEligibility") === "eligible",
+  };
+}
+
+/** Nomad's node events have no type, only these messages. */
+const ELIGIBILITY_EVENTS: ReadonlyMap<unknown, boolean> = new Map([
+  ["Node marked as eligible for scheduling", true],
+  ["Node marked as ineligible for scheduling", false],
+]);
+
+function decodeClient(value: unknown) {
+  const node = object(value, "node");
+  const attribute = (name: string) => {
+    const found = part(node, "Attributes")[name];
+    return typeof found === "string" ? found : undefined;
+  };
+  const { StartedAt } = part(node, "LastDrain");
+  return {
+    ...decodeListedClient(node),
+    /** The Consul agent beside the client, as the client reports it. */
+    consulNode: attribute("unique.consul.name"),
+    consulDatacenter: attribute("consul.datacenter"),
+    isDraining: node["Drain"] === true || (node["DrainStrategy"] ?? null) !== null,
+    /** Identifies the client's last drain by its start. Empty if it was never drained. */
+    lastDrain: typeof StartedAt === "string" ? StartedAt : "",
+    /** The Raft index of the client's last change. */
+    index: count(node, "ModifyIndex"),
+    /** The changes of eligibility among the client's last ten events, oldest first. */
+    changes: list(node, "Events").flatMap((event) => {
+      const isEligible = ELIGIBILITY_EVENTS.get(event["Message"]);
+      if (isEligible === undefined) return [];
+      return [{ isEligible, index: count(event, "CreateIndex"), atMs: Date.parse(text(event, "Timestamp")) }];
+    }),
+  };
+}
+
+function decodeMovableJob(value: unknown) {
+  const document = object(value, "job");
+  return {
+    namespace: text(document, "Namespace"),
+    jobId: text(document, "ID"),
+    /** How many copies each group should have. */
+    counts: new Map(list(document, "TaskGroups").map((group) => [text(group, "Name"), count(group, "Count")])),
+    document,
+  };
+}
+
+function decodeGroupAllocation(entry: Json) {
+  const status = text(entry, "ClientStatus");
+  const isWanted = entry["DesiredStatus"] === "run" && part(entry, "DesiredTransition")["Migrate"] !== true;
+  return {
+    id: text(entry, "ID"),
+    clientId: text(entry, "NodeID"),
+    group: text(entry, "TaskGroup"),
+    /** It runs or is about to, and nothing has asked it to stop. */
+    isLive: isWanted && (status === "running" || status === "pending"),
+    /** It runs, and passed the health checks of its `update` or `migrate` block after it started. */
+    isHealthy: isWanted && status === "running" && part(entry, "DeploymentStatus")["Healthy"] === true,
+  };
+}
+
+function decodeObstacles(value: unknown): string[] {
+  const { problems, answer } = decodePlan(value);
+  const preempts = list(part(answer, "Annotations"), "PreemptedAllocs").length > 0;
+  return preempts ? [...problems, "it would preempt other allocations"] : problems;
+}

@@ -1,0 +1,107 @@
+/**
+ * Finds the next allocation to move off an ineligible host, and follows the one that is being moved. It only reads from
+ * Nomad: eligibility-keeper.ts writes the ledger and stops the allocation.
+ */
+import { unless } from "../../../agents/agent-error.js";
+import { NomadError } from "../../../agents/nomad/api.js";
+import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { progressOf, reasonToStay } from "./allocation-rules.js";
+import type { Action, Move, Note } from "./ledger.js";
+
+export interface MoveStep {
+  /** The ledger's next `move`. */
+  move?: Move;
+  actions?: Action[];
+  /** The allocation of `move` is to be stopped, once the ledger is written. */
+  shouldStop?: true;
+}
+
+/** An allocation that had to stay is considered again after this time, because a plan is work for Nomad's leader. */
+const RETRY_MS = 30_000;
+
+export class AllocationMoves {
+  /** By job, on the monotonic clock. */
+  readonly #retryAtMs = new Map<string, number>();
+  /** The allocations that a dry run has reported. */
+  readonly #reported = new Set<string>();
+
+  constructor(
+    private readonly deps: {
+      nomad: NomadEligibility;
+      clock: Pick<Clock, "nowMs" | "monoMs">;
+      onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
+    },
+  ) {}
+
+  /** Rejects with NomadError. */
+  async follow(move: Move, signal: AbortSignal): Promise<MoveStep> {
+    const { nomad, clock } = this.deps;
+    const job = await unless("not-found", nomad.job(move, { signal }));
+    if (job === undefined) return {};
+    const all = await nomad.allocations(move, { signal });
+    const progress = progressOf(move, all, job.counts.get(move.group) ?? 0, clock.nowMs());
+    if (progress === "stopped") return { move: { ...move, isStopped: true }, actions: [actionOf(move, false)] };
+    return progress === "over" ? {} : { move };
+  }
+
+  /** `notes`: those of the hosts to move off. `avoided`: see reasonToStay(). Rejects with NomadError. */
+  async next(notes: readonly Note[], avoided: ReadonlySet<string>, signal: AbortSignal): Promise<MoveStep> {
+    const { nomad, clock, onStay } = this.deps;
+    if (notes.length === 0) {
+      this.#retryAtMs.clear();
+      this.#reported.clear();
+      return {};
+    }
+    for (const name of await nomad.movableJobs({ signal })) {
+      const key = JSON.stringify(name);
+      if (clock.monoMs() < (this.#retryAtMs.get(key) ?? Number.NEGATIVE_INFINITY)) continue;
+      const step = await this.#nextOf(name, notes, avoided, signal).catch((error: unknown) => {
+        // A job that Nomad refuses to show or plan must not hold up the others.
+        if (!(error instanceof NomadError) || ["unreachable", "timeout", "aborted"].includes(error.code)) throw error;
+        return onStay({ job: name.jobId, reason: error.message });
+      });
+      if (step !== undefined) return step;
+      this.#retryAtMs.set(key, clock.monoMs() + RETRY_MS);
+    }
+    return {};
+  }
+
+  /** Lets the other jobs go first, after Nomad has refused to stop the allocation. */
+  postpone({ namespace, jobId }: JobName, forMs: number): void {
+    this.#retryAtMs.set(JSON.stringify({ namespace, jobId }), this.deps.clock.monoMs() + forMs);
+  }
+
+  async #nextOf(name: JobName, notes: readonly Note[], avoided: ReadonlySet<string>, signal: AbortSignal) {
+    const { nomad, clock, onStay } = this.deps;
+    const all = await nomad.allocations(name, { signal });
+    for (const allocation of all.filter(({ id, isLive }) => isLive && !this.#reported.has(id))) {
+      const { id, group } = allocation;
+      const note = notes.find(({ clientId }) => clientId === allocation.clientId);
+      if (note === undefined) continue;
+      const job = await nomad.job(name, { signal });
+      const reason =
+        reasonToStay(allocation, all, job.counts.get(group) ?? 0, avoided) ??
+        noRoomText(await nomad.planExtraCopy(job, group, { signal }));
+      if (reason !== undefined) {
+        onStay({ node: note.node, job: name.jobId, allocation: id, reason });
+        continue;
+      }
+      const move = { node: note.node, ...name, group, allocationId: id, atMs: clock.nowMs(), isStopped: false };
+      if (!note.isDryRun) return { move, shouldStop: true } satisfies MoveStep;
+      this.#reported.add(id);
+      return { actions: [actionOf(move, true)] } satisfies MoveStep;
+    }
+    return undefined;
+  }
+}
+
+function noRoomText(obstacles: readonly string[]): string | undefined {
+  return obstacles.length === 0 ? undefined : `No host has room for another copy: ${obstacles.join(", ")}.`;
+}
+
+function actionOf({ node, namespace, jobId, group, allocationId, atMs }: Move, isDryRun: boolean): Action {
+  const job = namespace === "default" ? jobId : `${namespace}/${jobId}`;
+  const reason = `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
+  return { atMs, node, what: "moved", reason, isDryRun };
+}

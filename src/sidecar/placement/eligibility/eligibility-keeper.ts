@@ -1,0 +1,183 @@
+/**
+ * The loop of --nomad-eligibility, which acts only on the placement leader. Each round reads the ledger, the cluster and
+ * Nomad, lets eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If a read fails, the round does
+ * nothing.
+ */
+import type { Logger } from "pino";
+import { unless } from "../../../agents/agent-error.js";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import { forEachOf } from "../../../agents/for-each-of.js";
+import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { every } from "../../../runtime/loops.js";
+import { AllocationMoves, type MoveStep } from "./allocation-moves.js";
+import { clientsToRead, decide, type Mode } from "./eligibility-rules.js";
+import { type HostCondition, NO_CONDITIONS, observe } from "./host-conditions.js";
+import { type Action, CALL_MS, encodeLedger, type Ledger, ledgerKey, readLedger, withActions } from "./ledger.js";
+
+export interface KeeperDeps {
+  mode: Exclude<Mode, "stopping">;
+  consul: Pick<ConsulApi, "kvGet" | "kvPut">;
+  nomad: NomadEligibility;
+  clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
+  logger: Pick<Logger, "info" | "warn">;
+  /** Called after each round: undefined, or why it failed. */
+  onRound: (error: unknown) => void;
+  /** The datacenter if this sidecar was the leader at the last check, otherwise undefined. */
+  leads: () => string | undefined;
+  /** Asks Consul whether it still is. */
+  stillLeads: (signal: AbortSignal) => Promise<boolean>;
+  /** Undefined while Consul does not answer. */
+  conditions: () => Promise<ReadonlyMap<string, HostCondition> | undefined>;
+}
+
+/** The ledger as it is in KV. */
+interface Stored {
+  datacenter: string;
+  ledger: Ledger;
+  index: string;
+}
+
+const ROUND_MS = 5_000;
+/** The round after a call records its result. */
+const CONFIRM_MS = 1_000;
+const STOP_MS = 4_000;
+const READS_AT_ONCE = 4;
+const MAX_WARNED = 1_000;
+
+const MESSAGES: Readonly<Record<string, readonly [done: string, dryRun: string]>> = {
+  ineligible: ["made a bad host ineligible in Nomad", "dry run: would make a bad host ineligible in Nomad"],
+  eligible: ["made a host eligible in Nomad again", "dry run: would make a host eligible in Nomad again"],
+  moved: ["moved an allocation off a bad host", "dry run: would move an allocation off a bad host"],
+  "left-to-operator": ["leaving a host's eligibility to the operator", "dry run: would leave a host to the operator"],
+};
+
+export class EligibilityKeeper {
+  #conditions = NO_CONDITIONS;
+  /** The ledger had nothing to finish or undo when this sidecar last read it as the leader. */
+  #isIdle = false;
+  #pauseMs = ROUND_MS;
+  readonly #warned = new Set<string>();
+  readonly #moves: AllocationMoves;
+
+  constructor(private readonly deps: KeeperDeps) {
+    const onStay = (fields: object) => this.#warnOnce(fields, "an allocation stays on a bad host");
+    this.#moves = new AllocationMoves({ nomad: deps.nomad, clock: deps.clock, onStay });
+  }
+
+  /** Ends when the signal aborts; never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, mode, onRound } = this.deps;
+    const round = (until: AbortSignal) => this.#round(mode, until);
+    await every(clock, () => this.#pauseMs, round, { ended: onRound })(signal);
+    await this.#releaseAll();
+  }
+
+  /** This may be the last placing sidecar, and without one nothing would make the hosts eligible again. */
+  async #releaseAll(): Promise<void> {
+    const signal = AbortSignal.timeout(STOP_MS);
+    try {
+      // One round can confirm a call that was under way, one releases, and one records that.
+      for (let round = 0; round < 3 && !this.#isIdle; round++) await this.#round("stopping", signal);
+    } catch (error) {
+      this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
+    }
+  }
+
+  async #round(mode: Mode, signal: AbortSignal): Promise<void> {
+    const { consul, clock, leads, conditions } = this.deps;
+    const datacenter = leads();
+    this.#pauseMs = ROUND_MS;
+    if (datacenter === undefined) {
+      this.#conditions = NO_CONDITIONS;
+      this.#isIdle = false;
+      return;
+    }
+    if (mode === "off" && this.#isIdle) return;
+    const before = this.#conditions;
+    this.#conditions = observe(before, undefined, [], clock.monoMs());
+    const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
+    const { notes, move } = stored.ledger;
+    this.#isIdle = notes.length === 0 && move === undefined;
+    if (mode === "on" || mode === "dry-run") {
+      const noted = notes.map(({ node }) => node);
+      this.#conditions = observe(before, await conditions(), noted, clock.monoMs());
+      if (this.#conditions.isStale) return;
+    }
+    if (!(await this.#keepClients(mode, stored, signal))) await this.#keepAllocations(mode, stored, signal);
+  }
+
+  /** Returns true if it had something to write. */
+  async #keepClients(mode: Mode, stored: Stored, signal: AbortSignal): Promise<boolean> {
+    const { nomad, clock } = this.deps;
+    const known = { mode, ...stored, hosts: this.#conditions.hosts, nowMs: clock.nowMs() };
+    const ids = clientsToRead(known);
+    if (ids.length === 0) {
+      this.#warned.clear();
+      return false;
+    }
+    const listed = await nomad.clients({ signal });
+    const clients = new Map<string, NomadClient>();
+    // A host can sign any text as its client's ID, so only IDs that Nomad lists are asked for.
+    const existing = listed.filter(({ id }) => ids.includes(id));
+    await forEachOf(existing, READS_AT_ONCE, async ({ id }) => {
+      const client = await unless("not-found", nomad.client(id, { signal }));
+      if (client !== undefined) clients.set(id, client);
+    });
+    const { notes, actions, calls, skipped } = decide({ ...known, listed, clients, nowMs: clock.nowMs() });
+    for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
+    const ledger = withActions({ ...stored.ledger, notes }, actions);
+    if (calls.length === 0 && encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
+    if (!(await this.#write(mode, stored, ledger, actions, signal))) return true;
+    await forEachOf(calls, 1, ({ clientId, isEligible }) => nomad.setEligible(clientId, isEligible, { signal }));
+    this.#pauseMs = CONFIRM_MS;
+    return true;
+  }
+
+  async #keepAllocations(mode: Mode, stored: Stored, signal: AbortSignal): Promise<void> {
+    if (mode === "stopping") return;
+    const { move, actions = [], shouldStop } = await this.#moveStep(mode, stored.ledger, signal);
+    const ledger = withActions({ ...stored.ledger, move }, actions);
+    if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return;
+    if (!(await this.#write(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop) return;
+    await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
+      this.#moves.postpone(move, 5 * CALL_MS);
+      throw error;
+    });
+    this.#pauseMs = CONFIRM_MS;
+  }
+
+  async #moveStep(mode: Mode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
+    if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.follow(move, signal);
+    const { hosts } = this.#conditions;
+    // A host that has become good again keeps what still runs there.
+    const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && hosts.get(node)?.condition === "bad");
+    const avoided = [...hosts.values()].flatMap(({ condition, clientId }) =>
+      condition === "bad" || condition === "silent" ? (clientId ?? []) : [],
+    );
+    return this.#moves.next(leaving, new Set(avoided), signal);
+  }
+
+  /** Returns false if another sidecar leads or has written the ledger meanwhile. Nothing may be done then. */
+  async #write(mode: Mode, stored: Stored, ledger: Ledger, actions: readonly Action[], signal: AbortSignal) {
+    const { consul, logger, stillLeads } = this.deps;
+    // A sidecar that stops gives up its lock at the same time.
+    if (mode !== "stopping" && !(await stillLeads(signal))) return false;
+    this.#isIdle = false;
+    const value = encodeLedger(ledger);
+    // A call that is repeated needs no new note.
+    if (value === encodeLedger(stored.ledger)) return true;
+    if (!(await consul.kvPut(ledgerKey(stored.datacenter), value, { cas: stored.index, signal }))) return false;
+    for (const { what, node, reason, isDryRun } of actions)
+      logger.info({ node, reason }, MESSAGES[what]?.[isDryRun ? 1 : 0] ?? what);
+    return true;
+  }
+
+  #warnOnce(fields: object, message: string): void {
+    const key = JSON.stringify(fields);
+    if (this.#warned.has(key)) return;
+    if (this.#warned.size >= MAX_WARNED) this.#warned.clear();
+    this.#warned.add(key);
+    this.deps.logger.warn(fields, message);
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * The ledger: one JSON value in Consul KV with what the placement leader does to Nomad's clients, and its last actions.
+ * The leader writes it with check-and-set before each call to Nomad, so that any later leader can finish or undo the
+ * action. Times are Unix milliseconds.
+ */
+import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
+import { count, type Json, list, object, ShapeError, string, text } from "../../../agents/json.js";
+import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+
+const PHASES = [
+  "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
+  "ineligible", // The client is ineligible because of IBRL.
+  "enabling", // The leader is about to make the client eligible again, or has not seen the result yet.
+  "operator", // An operator has taken over. IBRL leaves the client alone until the fault is over.
+] as const;
+
+export interface Note {
+  node: string;
+  clientId: string;
+  phase: (typeof PHASES)[number];
+  /** When the phase began. */
+  atMs: number;
+  /** Why it began, for people. */
+  reason: string;
+  /** The client's `index` and `lastDrain` before IBRL changed it. They reveal what an operator did since. */
+  clientIndex: number;
+  lastDrain: string;
+  isDryRun: boolean;
+}
+
+/** The one allocation that is being moved. */
+export interface Move {
+  node: string;
+  namespace: string;
+  jobId: string;
+  group: string;
+  allocationId: string;
+  atMs: number;
+  /** Nomad has accepted the stop. */
+  isStopped: boolean;
+}
+
+export interface Action {
+  atMs: number;
+  node: string;
+  /** `ineligible`, `eligible`, `left-to-operator` or `moved`. Later releases can add others. */
+  what: string;
+  /** For people. */
+  reason: string;
+  isDryRun: boolean;
+}
+
+export interface Ledger {
+  notes: readonly Note[];
+  move?: Move | undefined;
+  /** Oldest first. */
+  actions: readonly Action[];
+}
+
+/** A call to Nomad that has had no effect after this time never arrived. */
+export const CALL_MS = 60_000;
+const MAX_ACTIONS = 200;
+const VERSION = 1;
+
+export class LedgerError extends Error {
+  override readonly name = "LedgerError";
+  readonly code = "invalid-ledger";
+  readonly transient = false;
+}
+
+export function ledgerKey(datacenter: string): string {
+  return `${placementPrefix(datacenter)}eligibility`;
+}
+
+/** For readers that do not know the datacenter's name. */
+export const LEDGERS_PREFIX = placementPrefix("").slice(0, -1);
+
+export function isLedgerKey(key: string): boolean {
+  return key === ledgerKey(key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "");
+}
+
+export function withActions(ledger: Ledger, actions: readonly Action[]): Ledger {
+  return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_ACTIONS) };
+}
+
+/** `index` is for the check-and-set of the next write. Rejects with ConsulError or LedgerError. */
+export async function readLedger(
+  consul: Pick<ConsulApi, "kvGet">,
+  datacenter: string,
+  options?: CallOptions,
+): Promise<{ ledger: Ledger; index: string }> {
+  const key = ledgerKey(datacenter);
+  const { value: entry } = await consul.kvGet(key, options);
+  if (entry === null) return { ledger: { notes: [], actions: [] }, index: "0" };
+  return { ledger: parseLedger(key, entry.value), index: entry.modifyIndex };
+}
+
+/** Throws LedgerError. */
+export function parseLedger(key: string, value: Uint8Array): Ledger {
+  try {
+    return decodeLedger(JSON.parse(Buffer.from(value).toString("utf8")));
+  } catch (error) {
+    const problem = error instanceof ShapeError ? error.message : "it is not JSON";
+    throw new LedgerError(
+      `The Consul key ${key} is not valid: ${problem}. Delete it, and check \`nomad node status\` for ineligible hosts.`,
+    );
+  }
+}
+
+export function encodeLedger({ notes, move, actions }: Ledger): string {
+  return JSON.stringify({ version: VERSION, notes, move, actions });
+}
+
+function decodeLedger(value: unknown): Ledger {
+  const ledger = object(value, "the value");
+  if (ledger["version"] !== VERSION) throw new ShapeError(`version is not ${VERSION}`);
+  return {
+    notes: list(ledger, "notes").map(decodeNote),
+    move: ledger["move"] === undefined ? undefined : decodeMove(object(ledger["move"], "move")),
+    actions: list(ledger, "actions").map((action) => ({
+      atMs: count(action, "atMs"),
+      node: text(action, "node"),
+      what: text(action, "what"),
+      reason: string(action, "reason"),
+      isDryRun: action["isDryRun"] === true,
+    })),
+  };
+}
+
+function decodeNote(note: Json): Note {
+  const phase = PHASES.find((known) => known === note["phase"]);
+  if (phase === undefined) throw new ShapeError(`phase is not one of ${PHASES.join(", ")}`);
+  return {
+    node: text(note, "node"),
+    clientId: text(note, "clientId"),
+    phase,
+    atMs: count(note, "atMs"),
+    reason: string(note, "reason"),
+    clientIndex: count(note, "clientIndex"),
+    lastDrain: string(note, "lastDrain"),
+    isDryRun: note["isDryRun"] === true,
+  };
+}
+
+function decodeMove(move: Json): Move {
+  return {
+    node: text(move, "node"),
+    namespace: text(move, "namespace"),
+    jobId: text(move, "jobId"),
+    group: text(move, "group"),
+    allocationId: text(move, "allocationId"),
+    atMs: count(move, "atMs"),
+    isStopped: move["isStopped"] === true,
+  };
+}

@@ -1,0 +1,162 @@
+/**
+ * Placement leaders with --nomad-eligibility in virtual time, on a model of Nomad's clients and allocations. The model
+ * behaves as test/integration/nomad-secured.test.ts shows it of the real Nomad.
+ */
+import { ConsulError } from "../../src/agents/consul/api.js";
+import { NomadError } from "../../src/agents/nomad/api.js";
+import type { GroupAllocation, NomadClient, NomadEligibility } from "../../src/agents/nomad/eligibility.js";
+import { EligibilityKeeper, type KeeperDeps } from "../../src/sidecar/placement/eligibility/eligibility-keeper.js";
+import type { HostCondition } from "../../src/sidecar/placement/eligibility/host-conditions.js";
+import { readLedger } from "../../src/sidecar/placement/eligibility/ledger.js";
+import { KvStore } from "./kv-store.js";
+import { VirtualTime } from "./virtual-time.js";
+
+interface ModelJob {
+  hasMeta: boolean;
+  hasRoom: boolean;
+  count: number;
+  allocations: GroupAllocation[];
+}
+
+/** Host `n` is the Consul node `node-n` with the Nomad client `client-n`. */
+export class EligibilityModel {
+  readonly time = new VirtualTime(1_795_464_000_000);
+  readonly kv = new KvStore();
+  readonly hosts = new Map<string, HostCondition>();
+  readonly clients = new Map<string, NomadClient>();
+  readonly jobs = new Map<string, ModelJob>();
+  /** The calls that changed something in Nomad. */
+  readonly calls: string[] = [];
+  readonly log: string[] = [];
+  readonly errors: unknown[] = [];
+  readonly answers = { consul: true, view: true, nomad: true };
+  /** Runs before a change reaches Nomad, and after it. What it throws is the call's result. */
+  beforeCall: () => void = () => {};
+  afterCall: () => void = () => {};
+  #leader: object | undefined;
+  #index = 1;
+
+  constructor(size: number) {
+    for (let n = 1; n <= size; n++) {
+      this.set(n, "good");
+      const client = { id: `client-${n}`, consulNode: `node-${n}`, consulDatacenter: "dc1", lastDrain: "", index: 1 };
+      this.clients.set(client.id, { ...client, isReady: true, isEligible: true, isDraining: false, changes: [] });
+    }
+  }
+
+  set(n: number, condition: HostCondition["condition"], clientId = `client-${n}`): void {
+    this.hosts.set(`node-${n}`, { condition, clientId, finding: `node-${n} loses packets.` });
+  }
+
+  client(n: number): NomadClient {
+    return this.clients.get(`client-${n}`) as NomadClient;
+  }
+
+  get ineligible(): number[] {
+    return [...this.clients.values()].flatMap(({ id, isEligible }) => (isEligible ? [] : Number(id.slice(7))));
+  }
+
+  async ledger() {
+    return (await readLedger(this.kv, "dc1")).ledger;
+  }
+
+  async actions(): Promise<string[]> {
+    return (await this.ledger()).actions.map(({ node, what, isDryRun }) => `${isDryRun ? "dry " : ""}${node} ${what}`);
+  }
+
+  pass(seconds: number): Promise<void> {
+    return this.time.pass(seconds * 1_000);
+  }
+
+  /** As in Nomad, setting the value that the client has leaves no trace. */
+  setEligible(client: NomadClient, isEligible: boolean): void {
+    if (client.isEligible === isEligible) return;
+    Object.assign(client, { isEligible, index: ++this.#index });
+    client.changes = [...client.changes, { isEligible, index: client.index, atMs: this.time.nowMs() }];
+  }
+
+  /** A drain that is over at once. It leaves the client ineligible. */
+  drain(n: number): void {
+    Object.assign(this.client(n), { isEligible: false, lastDrain: String(this.time.nowMs()), index: ++this.#index });
+  }
+
+  /** A job of one group with a healthy copy on each of these hosts. */
+  addJob(id: string, on: readonly number[], options: Partial<ModelJob> = {}): ModelJob {
+    const allocations = on.map((n, i) => copyOf(`${id}-${i}`, n));
+    const job = { hasMeta: true, hasRoom: true, count: on.length, allocations, ...options };
+    this.jobs.set(id, job);
+    return job;
+  }
+
+  /** The leader is killed. It does nothing more. */
+  killLeader(): void {
+    this.#leader = undefined;
+  }
+
+  /** A new sidecar takes the lock. Returns the function that shuts it down in order. */
+  startLeader(mode: KeeperDeps["mode"] = "on", more: Partial<KeeperDeps> = {}): () => Promise<void> {
+    const self = (this.#leader = {});
+    const consul = <T>(call: () => Promise<T>) =>
+      this.answers.consul ? call() : Promise.reject(new ConsulError("no-leader", "kv", "No cluster leader"));
+    const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
+    const stopping = new AbortController();
+    const ended = new EligibilityKeeper({
+      mode,
+      consul: {
+        kvGet: (key) => consul(() => this.kv.kvGet(key)),
+        kvPut: (key, value, options) => consul(() => this.kv.kvPut(key, value, options)),
+      },
+      nomad: this.#nomad(),
+      clock: this.time,
+      logger: { info: log, warn: log },
+      onRound: (error) => void (error !== undefined && this.errors.push(error)),
+      leads: () => (this.#leader === self ? "dc1" : undefined),
+      stillLeads: async () => this.#leader === self,
+      conditions: async () => (this.answers.view ? new Map(this.hosts) : undefined),
+      ...more,
+    }).run(stopping.signal);
+    return () => (stopping.abort(), ended);
+  }
+
+  #nomad(): NomadEligibility {
+    const read = async <T>(value: () => T): Promise<T> => {
+      if (!this.answers.nomad) throw new NomadError("unreachable", "model", "Nomad does not answer");
+      return value();
+    };
+    const change = (call: string, apply: () => void) =>
+      read(() => {
+        this.beforeCall();
+        this.calls.push(call);
+        apply();
+        this.afterCall();
+      });
+    const jobOf = (id: string) => this.jobs.get(id) as ModelJob;
+    return {
+      clients: () => read(() => [...this.clients.values()].map((client) => ({ ...client }))),
+      client: (id) => read(() => ({ ...(this.clients.get(id) as NomadClient) })),
+      setEligible: (id, isEligible) =>
+        change(`${id} ${isEligible ? "eligible" : "ineligible"}`, () =>
+          this.setEligible(this.clients.get(id) as NomadClient, isEligible),
+        ),
+      movableJobs: () =>
+        read(() => [...this.jobs].flatMap(([jobId, job]) => (job.hasMeta ? { namespace: "default", jobId } : []))),
+      job: ({ namespace, jobId }) =>
+        read(() => ({ namespace, jobId, counts: new Map([["web", jobOf(jobId).count]]), document: {} })),
+      allocations: ({ jobId }) => read(() => jobOf(jobId).allocations.map((allocation) => ({ ...allocation }))),
+      planExtraCopy: ({ jobId }) => read(() => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
+      stopAllocation: (_, id) =>
+        change(`stop ${id}`, () => {
+          for (const { allocations } of this.jobs.values()) {
+            const stopped = allocations.find((allocation) => allocation.id === id);
+            if (stopped === undefined) continue;
+            Object.assign(stopped, { isLive: false, isHealthy: false });
+            allocations.push({ ...copyOf(`${id}-next`, 1), isHealthy: false });
+          }
+        }),
+    };
+  }
+}
+
+function copyOf(id: string, host: number): GroupAllocation {
+  return { id, clientId: `client-${host}`, group: "web", isLive: true, isHealthy: true };
+}
