@@ -3,13 +3,12 @@
 groups:
   - name: ibrl
     rules:
-      # A dead host exports nothing. So a host that is not scraped also counts if most of its peers, and at least two, get no reply.
-      # If a sidecar reads the whole cluster and counts no host as down, that decides: it knows which troubles the operator has hidden.
+      # A dead host exports nothing, and its peers stop probing it. If no sidecar reads the whole cluster, IbrlSidecarDown names it.
       - record: ibrl:host_down
-        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"} or label_replace(sum by (peer) (hypercore_ibrl_link_fault{fault="no-answer"}) >= 2 and avg by (peer) (hypercore_ibrl_link_fault{fault="no-answer"}) > 0.5 unless on (peer) label_replace(up{job="ibrl"} == 1, "peer", "$1", "instance", "(.*)") unless on () max(hypercore_ibrl_faults{kind="hosts-down"}) == 0, "node", "$1", "peer", "(.*)"))
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"})
 
       - record: ibrl:host_bad
-        expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"} or ibrl:host_down)
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"})
 
       # The links of such a host have no alerts of their own.
       - record: ibrl:link_of_bad_host

@@ -107,45 +107,26 @@ export const ALERT_CASES: AlertCase[] = [
     fires: [["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"]],
   },
   {
-    title: "a dead host is named by its peers' links if no sidecar reads the cluster",
+    title: "a dead host is named by its sidecar if no sidecar reads the cluster",
     input: [
       ...running("a", "b", "c"),
       up("d", "1x4 0x200"),
-      ...["a", "b", "c"].map((by) => link(by, "d", "no-answer", "0x4 1x200")),
+      ...["a", "b", "c"].map((by) => link(by, "d", "no-answer", "0x4 1 stale")),
     ],
-    fires: [
-      ["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"],
-      ["IbrlSidecarDown", of("d"), "The sidecar on d does not answer"],
-    ],
-  },
-  {
-    title: "a dead host whose trouble the operator has hidden fires only the alerts of its links",
-    input: [
-      ...running("a", "b"),
-      ...["a", "b"].map((by) => link(by, "d", "no-answer")),
-      metric("faults", "a", { kind: "hosts-down" }, "0x200"),
-    ],
-    fires: ["a", "b"].map((by) => [
-      "IbrlSilentLink",
-      of(by, { peer: "d", fault: "no-answer" }),
-      `d does not answer ${by}`,
-    ]),
-  },
-  {
-    title: "one silent link of a host that is not scraped does not make it down",
-    input: [...running("a", "b", "c"), link("a", "d", "no-answer"), link("b", "d", "no-answer", "0x200")],
-    fires: [["IbrlSilentLink", of("a", { peer: "d", fault: "no-answer" }), "d does not answer a"]],
+    fires: [["IbrlSidecarDown", of("d"), "The sidecar on d does not answer"]],
   },
   {
     title: "each kind of bad link fires its own alert",
     input: [
       ...running(...HOSTS),
       link("a", "b", "loss"),
+      link("b", "c", "no-answer"),
       finding("a", "a", "link", "loss"),
       ...["a", "c", "d"].flatMap((by) => ["c", "d"].map((node) => finding(by, node, "link", "some-paths"))),
     ],
     fires: [
       ["IbrlBadLink", of("a", { peer: "b", fault: "loss" }), "a loses packets on its link with b"],
+      ["IbrlSilentLink", of("b", { peer: "c", fault: "no-answer" }), "c does not answer b"],
       ["IbrlFaultyLink", { node: "c", kind: "some-paths" }, "A link of c is bad (some-paths)"],
       ["IbrlFaultyLink", { node: "d", kind: "some-paths" }, "A link of d is bad (some-paths)"],
     ],
