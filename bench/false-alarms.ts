@@ -6,13 +6,13 @@
 import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { sentenceOf } from "../src/cli/views/nodes/verdict.js";
+import { type Sentence, sentenceOf } from "../src/cli/views/nodes/verdict.js";
 import { childOf } from "../src/runtime/child-signal.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";
 import { type Report, runBench } from "./report.js";
 
-const LOOK_EVERY_MS = 500;
+const LOOK_EVERY_MS = 2_000;
 const AT_ONCE = 8;
 const SPAWN = ["cluster", "spawn", "--image-ref=raw_exec:///bin/sleep?arg=600", "--cpu=0.05", "--mem=16"];
 
@@ -26,7 +26,7 @@ async function measure(
   try {
     for (let start = 1; start <= starts; start += 1) {
       const isLast = start === starts;
-      const lab = await Lab.start(5, { nomad: isLast ? 5 : 0 });
+      const lab = await Lab.start(5, { nomad: isLast && placements > 0 ? 5 : 0 });
       try {
         const looks = new Looks(lab.hosts.slice(0, 2), signal);
         await sleep(seconds * 1_000, undefined, { signal });
@@ -44,11 +44,12 @@ async function measure(
   }
   return {
     title: "False alarms",
-    method: `Method: five hosts with an address, a Consul agent and a sidecar each, beside ${String(loops)} busy loops; the page of two of them, looked at twice a second.`,
+    method: `Method: five hosts with an address, a Consul agent and a sidecar each, beside ${String(loops)} busy loops; the page of two of them, looked at every two seconds.`,
     columns: [
       { key: "what", heading: "While" },
       { key: "looks", heading: "Looks" },
       { key: "alarms", heading: "Alarms" },
+      { key: "degraded", heading: "Degraded" },
       { key: "said", heading: "They said" },
     ],
     rows,
@@ -73,7 +74,7 @@ class Looks {
   readonly #closing: AbortController;
   readonly #ended: Promise<unknown>;
   #looks = 0;
-  readonly #alarms: string[] = [];
+  readonly #findings: Sentence[] = [];
 
   constructor(hosts: readonly Host[], signal: AbortSignal) {
     this.#closing = childOf(signal);
@@ -81,10 +82,12 @@ class Looks {
   }
 
   /** Since the last result. */
-  result(): { looks: number; alarms: number; said: string } {
-    const [looks, alarms] = [this.#looks, this.#alarms.splice(0)];
+  result(): { looks: number; alarms: number; degraded: number; said: string } {
+    const [looks, found] = [this.#looks, this.#findings.splice(0)];
     this.#looks = 0;
-    return { looks, alarms: alarms.length, said: [...new Set(alarms)].join(" ") };
+    const alarms = found.filter(({ look }) => look === "bad").length;
+    const said = [...new Set(found.map(({ suspect }) => suspect))].join(" ");
+    return { looks, alarms, degraded: found.length - alarms, said };
   }
 
   async end(): Promise<void> {
@@ -96,7 +99,7 @@ class Looks {
     while (!signal.aborted) {
       const { verdict, atMs } = await pageOf(host);
       this.#looks += 1;
-      if (verdict.isBad) this.#alarms.push(sentenceOf(verdict, atMs).suspect);
+      if (verdict.isBad || verdict.level === "degraded") this.#findings.push(sentenceOf(verdict, atMs));
       await sleep(LOOK_EVERY_MS, undefined, { signal }).catch(() => {});
     }
   }

@@ -38,7 +38,7 @@ const impaired =
   };
 const dropped = (test: (packet: Packet, network: SimulatedNetwork) => boolean) =>
   impaired((packet, network) => (test(packet, network) ? undefined : 0));
-export const lossy = (percent: number) => dropped((_, { random }) => random() * 100 < percent);
+const lossy = (percent: number) => dropped((_, { random }) => random() * 100 < percent);
 const delayed = (ms: number) => impaired(() => ms);
 /** One of so many paths, chosen by a hash of the flow, has this loss. */
 const onePath = (paths: number, percent: number) =>

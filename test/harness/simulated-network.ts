@@ -30,7 +30,7 @@ export interface Packet {
 /** By how many milliseconds a round trip is longer. Undefined: it is lost. */
 export type Impairment = (packet: Packet) => number | undefined;
 
-export const PROBE_BYTES = 140;
+const PROBE_BYTES = 140;
 const STARTED_MS = 1_795_464_000_000;
 const TIMEOUT_MS = 1_000;
 const REPORT_S = 5;
@@ -91,7 +91,7 @@ interface Link {
   peerStarts: number;
 }
 
-export class SimulatedHost implements ScanNetwork {
+class SimulatedHost implements ScanNetwork {
   readonly name: string;
   /** What the host signs beside its links. */
   readonly says: Partial<NodeState> = { scanMtu: 1_500 };

@@ -112,7 +112,8 @@ const every =
 
 test.each<[string, Behaviour, string | undefined]>([
   ["10 ms more than usual", during(60, 120, () => 11), "slow"],
-  ["9.9 ms more than usual", during(60, 120, () => 10.9), undefined],
+  ["9.9 ms more than usual", during(60, 120, () => 10.9), "slight-delay"],
+  ["1.9 ms more than usual", during(60, 120, () => 2.9), undefined],
   ["late for 12 s", during(60, 72, late), undefined],
   ["late for 13 s", during(60, 73, late), "slow"],
   ["no answer for 13 s", during(60, 73, lost), "no-answer"],
@@ -213,4 +214,31 @@ test("a fault goes on after a restart, and the last day's are kept: the oldest g
   expect(starts).toEqual(Array.from({ length: MAX_FAULTS }, (_, i) => 3_000 - 300 * i));
   often.log.judge([{ peer: "b", probes: [], usualUs: undefined }], START_MS + 89_000 * MS, true);
   expect(often.faults().map(({ sinceS }) => sinceS)).toEqual([3_000, 2_700]);
+});
+
+test.each([
+  ["slow", 15],
+  ["slight-delay", 5],
+])("FaultLog: a link that stays %s ends that after a day, and the new round trip is its usual one", (what, ms) => {
+  const node = new Judging({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
+  expect(node.open()).toMatchObject([{ what, usualUs: 1_000 }]);
+  // One probe in 100 s keeps the test quick.
+  for (; node.second < 86_400 + 600; node.second += 99) node.pass(1);
+  expect(node.faults()).toMatchObject([{ what, sinceS: 120, becameUsual: true }]);
+  expect(node.open()).toEqual([]);
+});
+
+test.each([
+  ["its first probe got a late reply", [100], ["host-stalled"]],
+  ["only its last probes did, as after ARP", [106, 107], []],
+])("FaultLog: an interruption is a stall of the peer if %s", (_name, lateS, expected) => {
+  const probes = Array.from({ length: 120 }, (_, sequence): CountedProbe => {
+    const head = { sequence, sentAtMs: START_MS + sequence * MS };
+    if (sequence < 100 || sequence >= 108)
+      return { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false, ...head };
+    return { outcome: "lost", ...head, ...(lateS.includes(sequence) && { isLate: true as const }) };
+  });
+  const log = new FaultLog();
+  log.judge([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
+  expect(log.of("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(expected);
 });

@@ -29,7 +29,7 @@ const slow = { what: "slow", rttUs: 41_000, usualUs: 500 } as const;
 
 interface Cluster {
   hosts?: number;
-  /** By pairs such as "1-3": what the first of them signs. */
+  /** By pairs such as "1-3": what both of them sign. */
   faults?: Record<string, Partial<LinkFault>>;
   sent?: (pair: string) => number;
   /** By number. */
@@ -46,6 +46,8 @@ function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent 
       const fault = faults[pair];
       const half = {
         sent: sent(pair),
+        received: sent(pair),
+        scanned: { paths: 32, packetBytes: 1_500, tcp: true },
         startMs: NOW_MS - 10_000,
         endMs: NOW_MS,
         faults: fault === undefined ? [] : [{ sinceMs: SINCE_MS, ...fault }],
@@ -58,6 +60,7 @@ function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent 
         lossRatio: 0,
         rtt: { p50Us: 500, p95Us: 900 },
         fromA: { half, ageMs: 0 },
+        fromB: { half, ageMs: 0 },
       } as unknown as LinkView;
     }),
   );
@@ -151,7 +154,7 @@ test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: s
     { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
     "node-2 and node-3 are down.",
     "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
-    "Start them. 5 workloads ran there.",
+    "Start them. If they run, look at the network there. 5 workloads ran there.",
   ],
   [
     "the same, and Consul is silent",
@@ -194,7 +197,9 @@ test("more than two suspects are named by their zone, if it is one", () => {
   const ill = (...zones: (string | undefined)[]): Cluster => ({
     hosts: 8,
     faults: Object.fromEntries(
-      [6, 7, 8].flatMap((end) => [1, 2, 3, 4, 5].map((other) => [`${String(other)}-${String(end)}`, slow])),
+      [6, 7, 8].flatMap((end) =>
+        [1, 2, 3, 4, 5, 6, 7].slice(0, end - 1).map((other) => [`${String(other)}-${String(end)}`, slow]),
+      ),
     ),
     nodes: Object.fromEntries(zones.map((name, i) => [6 + i, zone(name)])),
   });
@@ -242,7 +247,7 @@ test("hosts that are gone, in maintenance, elsewhere or without a sidecar are co
   expect(said({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
     suspect: "All 6 links are good.",
     proof:
-      "4 hosts reach each other as usual. Not counted: 1 host left, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
+      "4 hosts reach each other as usual. Not counted: 1 host left the cluster, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
     look: "good",
   });
 });

@@ -31,9 +31,12 @@ const SCATTER_FACTOR = 1.25;
 /** An interruption has at least so many lost probes in a row, and so many replies before it. */
 const INTERRUPTION_PROBES = 3;
 const REPLIES_BEFORE_INTERRUPTION = 10;
-/** A host stood still if so many probes of an interruption, or all, got their replies late. ARP holds back fewer. */
+/**
+ * A host stood still if the first probe of an interruption got its reply late, or so many of them did. A dead link loses
+ * the first one, and ARP holds back only the last few.
+ */
 const STALLED_PROBES = 5;
-/** A slight delay takes three quarters of so many replies to this multiple of the usual time, and this much above it. */
+/** A slight delay takes three quarters of so many replies to this multiple of the fastest one, and this much above usual. */
 const DELAY_PROBES = 48;
 const DELAY_FACTOR = 3;
 const DELAY_US = 2_000;
@@ -48,6 +51,16 @@ export interface Interruption {
   untilMs: number;
   /** The probes arrived, and waited for a host that stood still. */
   isStall: boolean;
+}
+
+/** Whether no detector can find anything: none of the probes is lost, and few are delayed. It is much cheaper than they. */
+export function isCalm(probes: readonly CountedProbe[], usualUs: number): boolean {
+  let delayed = 0;
+  for (const probe of probes) {
+    if (probe.outcome === "lost") return false;
+    if (probe.outcome === "received" && probe.rttUs >= usualUs + DELAY_US) delayed += 1;
+  }
+  return delayed < TAIL_EPISODES;
 }
 
 export function silenceIn(probes: readonly CountedProbe[]): LinkFault | undefined {
@@ -100,7 +113,7 @@ export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[]
         found.push({
           sinceMs: first.sentAtMs,
           untilMs: probe.sentAtMs,
-          isStall: late >= Math.min(STALLED_PROBES, run.length),
+          isStall: "isLate" in first || late >= STALLED_PROBES,
         });
       [replies, run] = [0, []];
     }
@@ -151,9 +164,11 @@ export function slightDelayIn(
   usualUs: number,
   isOpen: boolean,
 ): LinkFault | undefined {
-  const limitUs = Math.max(DELAY_FACTOR * usualUs, usualUs + DELAY_US);
-  const isDelayed = ({ rttUs }: ReceivedProbe): boolean => rttUs >= (isOpen ? (usualUs + limitUs) / 2 : limitUs);
   const replies = probes.filter(isTimed);
+  // The fastest reply is the path's own time, also on a busy host.
+  const fastestUs = Math.min(usualUs, ...replies.map(({ rttUs }) => rttUs));
+  const limitUs = Math.max(DELAY_FACTOR * fastestUs, usualUs + DELAY_US);
+  const isDelayed = ({ rttUs }: ReceivedProbe): boolean => rttUs >= (isOpen ? (usualUs + limitUs) / 2 : limitUs);
   const recent = replies.slice(isOpen ? -DELAY_PROBES / 2 : -DELAY_PROBES);
   const needed = isOpen ? recent.length / 4 : DELAY_PROBES * (3 / 4);
   if (recent.filter(isDelayed).length < needed) return undefined;
@@ -203,7 +218,9 @@ function recentCount(probes: readonly CountedProbe[]): number {
 }
 
 function recentReplies(probes: readonly CountedProbe[]): ReceivedProbe[] {
-  return probes.filter(isTimed).slice(-recentCount(probes));
+  const count = recentCount(probes);
+  const newest = probes.slice(-count).filter(isTimed);
+  return newest.length === count ? newest : probes.filter(isTimed).slice(-count);
 }
 
 /** A CUSUM from the newest probe backwards: the probes since the likeliest change point, and the sum of their weights. */

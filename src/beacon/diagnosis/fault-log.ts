@@ -12,6 +12,7 @@ import {
   type CountedProbe,
   type Interruption,
   interruptionsIn,
+  isCalm,
   isLost,
   lastBadMs,
   lateTailIn,
@@ -124,12 +125,10 @@ export class FaultLog {
     // While a link is delayed, its usual round trip is the one from before.
     const delay = known.find((fault) => DELAYS.has(fault.what) && isLasting(fault));
     const usualUs = delay?.usualUs ?? link.usualUs ?? memory.minUs;
-    const isOpen = (faults: readonly LinkFault[], what: FaultCode): boolean =>
-      faults.some((fault) => isLasting(fault) && fault.what === what);
-    const found = faultsIn(link, usualUs, memory.interruptions, nowMs, (what) => isOpen(known, what));
+    const found = faultsIn(link, usualUs, memory.interruptions, nowMs, known);
     const followed = known.map((fault) => follow(fault, link, found, nowMs));
-    const begun = found.filter(({ what }) => !isOpen(followed, what));
-    return { link, memory, followed, begun, badAtMs: lastBadMs(link.probes, usualUs) };
+    const begun = found.filter(({ what }) => !hasOpen(followed, what));
+    return { link, memory, followed, begun, badAtMs: begun.length === 0 ? 0 : lastBadMs(link.probes, usualUs) };
   }
 
   /**
@@ -183,21 +182,26 @@ function faultsIn(
   usualUs: number,
   interruptions: readonly Interruption[],
   nowMs: number,
-  isOpen: (what: FaultCode) => boolean,
+  known: readonly LinkFault[],
 ): LinkFault[] {
+  const isOpen = (what: FaultCode): boolean => hasOpen(known, what);
   const scanned = scan?.faults ?? [];
   const silence = silenceIn(probes);
   // The handshake shows that the peer is there, so a silence needs no more probes than its own.
   const blocked = silence && scan?.tcpPasses === true ? [{ ...silence, tcpPasses: true as const }] : [];
   if (probes.length < MIN_PROBES) return [...scanned, ...blocked];
+  if (interruptions.length === 0 && !known.some(isLasting) && isCalm(probes, usualUs)) return [...scanned];
   const slow = slownessIn(probes, usualUs);
   const isSlow = slow !== undefined || isOpen("slow");
+  // The replies of a slow time that is over are no late tail.
+  const slowUntilMs = known.find(({ what }) => what === "slow")?.untilMs ?? 0;
+  const sinceSlow = probes.filter(({ sentAtMs }) => sentAtMs >= slowUntilMs);
   const steady = [
     blocked[0] ?? silence,
     scanned.some(({ what }) => what === "loss") ? undefined : lossIn(probes, scan !== undefined),
     slow,
     isSlow ? undefined : slightDelayIn(probes, usualUs, isOpen("slight-delay")),
-    isSlow ? undefined : lateTailIn(probes, usualUs, isOpen("late-tail")),
+    isSlow ? undefined : lateTailIn(sinceSlow, usualUs, isOpen("late-tail")),
     isOpen("loss") && !isOpen("flapping") ? undefined : flappingIn(interruptions, nowMs),
     stallIn(interruptions, nowMs),
   ];
@@ -231,6 +235,10 @@ function stallIn(series: readonly Interruption[], nowMs: number): LinkFault | un
 function isConfirmed(fault: LinkFault, scan: ScanResult | undefined): boolean {
   const isSimple = fault.what === "no-answer" || fault.what === "loss" || fault.what === "slow";
   return !isSimple || fault.tcpPasses === true || scan?.faults.includes(fault) === true;
+}
+
+function hasOpen(faults: readonly LinkFault[], what: FaultCode): boolean {
+  return faults.some((fault) => isLasting(fault) && fault.what === what);
 }
 
 function isLasting({ untilMs }: LinkFault): boolean {

@@ -55,9 +55,17 @@ export function isDecided(link: LinkView): boolean {
 export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const { links, troubles, nodes } = inputs;
   if (troubles.length === 0) return [];
-  const troubled = new Set(troubles.map(pairOf));
-  const others = links.filter(({ a, b }) => !troubled.has(pairOf({ from: a, to: b })));
-  const placesFor = (faulty: readonly Trouble[]): Place[] => placesOf(evidenceFor(faulty, others, nodes));
+  const byPair = new Map(troubles.map((trouble) => [pairOf(trouble), trouble]));
+  const placesFor = (faulty: readonly Trouble[]): Place[] => {
+    const [mildest] = faulty.toSorted(compareKinds).slice(-1);
+    if (mildest === undefined) return [];
+    // A link names its worst fault only, so a worse one can hide this kind, and a milder one cannot.
+    const others = links.filter(({ a, b }) => {
+      const trouble = byPair.get(pairOf({ from: a, to: b }));
+      return trouble === undefined || (trouble.kind !== mildest.kind && compareKinds(trouble, mildest) > 0);
+    });
+    return placesOf(evidenceFor(faulty, others, nodes));
+  };
   // Each kind is placed by itself first, so that a fault of the cluster does not hide another one of a host.
   const byKind = [...new Set(troubles.map(({ kind }) => kind))].flatMap((kind) =>
     placesFor(troubles.filter((trouble) => trouble.kind === kind)),
@@ -93,7 +101,7 @@ function isBad({ level }: Trouble): boolean {
   return level === "bad";
 }
 
-/** `others`: the links without a fault. */
+/** `others`: the links that do not have this fault. */
 function evidenceFor(
   faulty: readonly Trouble[],
   others: readonly LinkView[],

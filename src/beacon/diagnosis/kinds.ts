@@ -3,10 +3,10 @@ import type { FaultCode, LINK_FAULTS } from "../records/record.js";
 
 /** If a link has several of one level, the first one here is named. It explains those after it. */
 export const FINDING_KINDS = [
+  "some-paths",
   "probe-port",
   "no-answer",
   "new-flows",
-  "some-paths",
   "host-stalled",
   "loss",
   "large-packets",

@@ -293,9 +293,10 @@ function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boo
 function explain(host: MissedHost, findings: readonly Finding[], troubles: readonly Trouble[]): void {
   const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
   if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
-  // The peers' records may be from before the host died.
+  // Only some faults show that the host runs. The others may be from before it died.
   const isSilent = troubles.some((trouble) => trouble.kind === "no-answer" && endsOf(trouble).includes(host.node));
-  if (host.what === "agent-down" || (cause.kind === "consul-port" && !isSilent)) host.cause = cause;
+  const needsReplies = cause.kind === "consul-port" || cause.kind === "some-paths";
+  if (host.what === "agent-down" || (needsReplies && !isSilent)) host.cause = cause;
 }
 
 /** An agent that is really down is no fault of the network. */

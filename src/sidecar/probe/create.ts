@@ -38,7 +38,7 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
   loops: Loops;
 }
 
-const GREETING_PROBES = 20;
+const GREETING_PROBES = 17;
 /** With a long interval, the windows grow, so that they hold enough probes for a value and for a verdict. */
 const MIN_WINDOW_PROBES = 4;
 const MIN_LINK_WINDOW_PROBES = 30;

@@ -118,6 +118,11 @@ export class KnownPeers {
     return [undefined, ...draws].some((draw) => isDrawn(observer, name, draw, size));
   }
 
+  /** Whether the cluster is so large that a peer can take as long to learn of a new host as a silence takes to count. */
+  get areSlowToLearn(): boolean {
+    return (this.deps.peerRecords.nodes?.size ?? 0) * STRANGER_PER_NODE_MS > LIST_MIN_MS;
+  }
+
   /** Consul's servers always probe each other, because a fault between them takes the whole cluster down. */
   isFellowServer(node: string): boolean {
     const servers = this.deps.peerRecords.servers.map(({ name }) => name);

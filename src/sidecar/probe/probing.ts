@@ -88,7 +88,10 @@ export class Probing {
     // links with those that are dead, unless all seem to be: then it may be us who are cut off.
     const answers = ({ key }: ProbePeer): boolean => {
       const { answeredAtMs, silentSinceMs } = prober.reach.of(key);
-      return answeredAtMs !== undefined && silentSinceMs === undefined;
+      if (answeredAtMs !== undefined && silentSinceMs === undefined) return true;
+      // The steady flow can be on a dead path, like Consul's gossip, while the scans' other flows get replies.
+      const { scan } = prober.report?.outgoing.find(({ id }) => id === key) ?? {};
+      return scan?.faults.some(({ what }) => what === "dead-paths") === true;
     };
     const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || answers(peer));
     const misled = hasCopy(self, peerRecords) ? peers.silentOfFirstRelease() : [];
@@ -116,7 +119,9 @@ export class Probing {
           : [],
       ),
       senders: known.map(({ key: id, contact: { address }, keys }) => ({ id, address, key: keys.incoming })),
-      scans: linked.flatMap((peer) => this.#scanTargetOf(peer) ?? []),
+      scans: known
+        .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
+        .flatMap((peer) => this.#scanTargetOf(peer) ?? []),
     });
     if ([...before].sort().join() !== [...peers.linked].sort().join())
       logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");
@@ -124,9 +129,11 @@ export class Probing {
 
   /** Both ends must take scans. A reflector of an earlier release would drop most of their probes. */
   #scanTargetOf({ key: id, name, contact, keys, scanMtu }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
-    const { peerRecords } = this.deps;
+    const { peerRecords, prober } = this.deps;
     const { scanMtu: ownMtu } = this.port;
     if (scanMtu === undefined || ownMtu === undefined) return undefined;
+    // A new peer that may not know this host yet would look like one behind a firewall.
+    if (this.peers.areSlowToLearn && prober.reach.of(id).answeredAtMs === undefined) return undefined;
     return withoutUnknown({
       id,
       address: contact.address,

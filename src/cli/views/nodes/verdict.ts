@@ -419,7 +419,7 @@ function knownText({ known }: Verdict): Text {
 }
 
 const ASIDE: Record<keyof Verdict["aside"], string> = {
-  left: "left",
+  left: "left the cluster",
   maintenance: "in maintenance",
   "no-sidecar": "without a sidecar",
   "other-cluster": "in other clusters",

@@ -10,6 +10,9 @@ import { isIP, SocketAddress } from "node:net";
 /** Largest hop limit, as RFC 5357 (4.2.1) has it for test packets: the receiver can tell the distance. */
 const PROBE_TTL = 255;
 
+/** Linux doubles this. It then holds the rounds that eight scanning peers can have under way. */
+const RECEIVE_BUFFER_BYTES = 212_992;
+
 export interface UdpSocketOptions {
   /** Numeric; decides the family. */
   address: string;
@@ -40,6 +43,7 @@ export class UdpSocket {
     });
     socket.on("error", () => {}); // the packet is lost, and the socket goes on
     socket.setTTL(PROBE_TTL);
+    if (port !== 0) socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
     return new UdpSocket(socket);
   }
 

@@ -1,0 +1,40 @@
+/** How often and how fast each gray fault is named, on a modelled network in virtual time. gray-faults.ts uses real hosts. */
+import { GRAY_FAULTS, OTHER_FAULTS, type Outcome, runGrayFault } from "../test/harness/gray-faults.js";
+import { median, type Report, runBench } from "./report.js";
+
+async function measure({ hosts, runs }: Record<"hosts" | "runs", number>, signal: AbortSignal): Promise<Report> {
+  const rows: Report["rows"][number][] = [];
+  for (const fault of [...GRAY_FAULTS, ...OTHER_FAULTS]) {
+    const outcomes: Omit<Outcome, "network">[] = [];
+    for (let seed = 1; seed <= runs; seed += 1) {
+      signal.throwIfAborted();
+      const { network: _, ...outcome } = await runGrayFault(fault, hosts, seed);
+      outcomes.push(outcome);
+    }
+    const seconds = outcomes.flatMap((outcome) => outcome.seconds ?? []);
+    rows.push({
+      name: fault.name,
+      right: seconds.length,
+      steady: outcomes.filter(({ isSteady }) => isSteady).length,
+      seconds: seconds.length === 0 ? null : median(seconds),
+      blamed: outcomes.filter(({ blamed }) => blamed.length > 0).length,
+      wrong: [...new Set(outcomes.flatMap(({ wrong }) => wrong))].join("; "),
+    });
+    process.stderr.write(`${JSON.stringify(rows.at(-1))}\n`);
+  }
+  return {
+    title: "Gray faults in virtual time",
+    method: `Method: ${runs} seeds with ${hosts} hosts. A run is right if the expected finding is the only one in time.`,
+    columns: [
+      { key: "name", heading: "Fault" },
+      { key: "right", heading: "Right" },
+      { key: "steady", heading: "Steady for a minute" },
+      { key: "seconds", heading: "Median, s" },
+      { key: "blamed", heading: "Runs that blamed a healthy host" },
+      { key: "wrong", heading: "Other names on the way" },
+    ],
+    rows,
+  };
+}
+
+await runBench({ hosts: 8, runs: 20 }, measure);
