@@ -175,7 +175,7 @@ test("answers from another place, another session or with another T1 are refused
   receive(changed(15));
   receive(changed(27));
   receive(changed(35));
-  receive(answer.subarray(0, 43));
+  receive(answer.subarray(0, 37));
   receive(last(sent).bytes);
   expect(samples).toEqual([]);
   expect(sender.counters.refused).toMatchObject({ "unknown-peer": 2, unmatched: 4, short: 1 });

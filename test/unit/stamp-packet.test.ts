@@ -170,3 +170,20 @@ test("lengths outside the format and a multiplier of 0 have their names", () => 
   expect(decodeSenderPacket(Buffer.alloc(1473))).toEqual({ ok: false, reason: "long" });
   expect(decodeSenderPacket(Buffer.alloc(111), Buffer.alloc(32))).toEqual({ ok: false, reason: "short" });
 });
+
+test("decodeReflectorPacket takes the shorter replies of TWAMP Light, and decodeSenderPacket no shorter probe", () => {
+  const head = { sequence: 1, timestamp: 2n, error: 3, ssid: 0 };
+  const packet = {
+    ...head,
+    receiveTimestamp: 4n,
+    senderSequence: 5,
+    senderTimestamp: 6n,
+    senderError: 7,
+    senderTtl: 8,
+  };
+  const reply = encodeReflectorPacket(packet, new Uint8Array());
+  expect(decodeReflectorPacket(reply.subarray(0, 41))).toEqual({ ok: true, packet });
+  expect(decodeReflectorPacket(reply.subarray(0, 38))).toEqual({ ok: true, packet: { ...packet, senderTtl: 0 } });
+  expect(decodeReflectorPacket(reply.subarray(0, 37))).toEqual({ ok: false, reason: "short" });
+  expect(decodeSenderPacket(reply.subarray(0, 41))).toEqual({ ok: false, reason: "short" });
+});

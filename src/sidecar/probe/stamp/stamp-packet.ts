@@ -73,7 +73,7 @@ export function decodeSenderPacket(bytes: Uint8Array, key?: HmacKey): Decoded<Se
 }
 
 export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded<ReflectorPacket> {
-  return decode(bytes, key, (view, { reflector: at }) => {
+  return decode(key === undefined ? withTail(bytes) : bytes, key, (view, { reflector: at }) => {
     const { sequence, timestamp, error, ssid } = readHead(view, at);
     return {
       sequence,
@@ -87,6 +87,16 @@ export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded
       senderTtl: view.getUint8(at.senderTtl),
     };
   });
+}
+
+/**
+ * A TWAMP Light reflector ends its reply after the TTL, with 41 octets, and twampy before it, with 38. The missing octets
+ * count as zeros.
+ */
+function withTail(reply: Uint8Array): Uint8Array {
+  const { baseBytes, reflector } = UNAUTHENTICATED;
+  const isCut = reply.length >= reflector.senderError + 2 && reply.length < baseBytes;
+  return isCut ? Buffer.concat([reply], baseBytes) : reply;
 }
 
 function layoutOf(key: HmacKey | undefined): ModeLayout {
