@@ -19,7 +19,7 @@ export const WRITE_TARGETS = ["check", "service", "kv", "pin", "event"] as const
 export type WriteTarget = (typeof WRITE_TARGETS)[number];
 
 /** What an item can be left out of: a response of Consul or Nomad, or the work of a loop. */
-const LEFT_OUT_PARTS = ["consul", "nomad", "run-records", "traffic-reports", "placement"] as const;
+const LEFT_OUT_PARTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
 export type LeftOutPart = (typeof LEFT_OUT_PARTS)[number];
 
 // Objects, so that the compiler reports a missing value of the union.
@@ -592,7 +592,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
 
     leftOut: countBy(
       "hypercore_ibrl_left_out_total",
-      "Entries, jobs and allocations that the sidecar skipped because of an error, by part. /readyz names them.",
+      "Entries, jobs, allocations and peers that the sidecar skipped because of an error, by part. /readyz names them.",
       "part",
       LEFT_OUT_PARTS,
     ),
