@@ -52,6 +52,23 @@ interface Measured {
   findings: ProbeFindings;
 }
 
+/** The control for large probes that got no answer. It takes the same way as they did, and prints nothing. */
+async function doSmallProbesPass(
+  { address, port, node = address }: ProbedTarget,
+  { timeoutMs }: Run,
+  { sidecar, key, signal }: { sidecar: Sidecar | undefined; key: Uint8Array | undefined; signal: AbortSignal },
+): Promise<boolean> {
+  const small = { port, count: TRIES, intervalMs: ASKED_LIMITS.intervalMs.min, timeoutMs };
+  if (sidecar === undefined) {
+    const { ping } = await import("../sidecar/probe/ping.js");
+    return wasAnswered(await ping(withoutUnknown({ address, key, packetBytes: 0, ...small }), () => {}, signal));
+  }
+  const { askToProbe } = await import("../api/client/probe-client.js");
+  const order = { host: node, sizeBytes: 0, giveUpAfter: 0, ...small };
+  const asked = await askToProbe(order, { onHost: () => {}, onSample: () => {} }, sidecar);
+  return "samples" in asked && asked.samples.some(({ outcome }) => outcome !== "lost");
+}
+
 export default class Probe extends PlainCommand {
   static override summary = "Measure latency, jitter and packet loss to a host, like ping.";
   static override description =
@@ -59,9 +76,12 @@ export default class Probe extends PlainCommand {
     `The sidecar of this host sends the probes, at most ${ASKED_LIMITS.count.max} at a time, ` +
     "because a sidecar answers only nodes of its own cluster.\n\n" +
     "Any other host must run a STAMP reflector (RFC 8762). The time that the reflector holds a probe is subtracted.\n\n" +
-    "If no probe is answered, nothing is measured. The command then says why, and exits with code 1.";
+    "If no probe is answered, nothing is measured. The command then says why, and exits with code 1.\n\n" +
+    "With --scan, the sidecar runs all its tests to a host of the cluster now, within 15 s. " +
+    "The exit code is 0 if all of them passed, and 1 if one failed or could not run.";
   static override examples = this.usedWith(
     "web-17",
+    "web-17 --scan",
     "web-17 -c 100 -i 200ms",
     "[2001:db8::1]:862 -c 20",
     "192.0.2.9 -c 10 --key-file probe.key --json",
@@ -92,6 +112,10 @@ export default class Probe extends PlainCommand {
       summary: "Time after which a probe without an answer is lost. A number alone is seconds.",
       default: "1s",
       helpValue: "TIME",
+    }),
+    scan: Flags.boolean({
+      summary: "Test reply, loss, new flows, paths, large packets and TCP, and print a checklist.",
+      exclusive: ["count", "interval", "timeout", "size", "key-file", "ipv4", "ipv6"],
     }),
     // oclif's type of `char` leaves digits out, its parser does not.
     ipv4: Flags.boolean({ char: "4" as "a", summary: "Use IPv4.", exclusive: ["ipv6"] }),
@@ -136,16 +160,57 @@ export default class Probe extends PlainCommand {
     };
     const target: Target = { ...given, authenticated: key !== undefined, sizeBytes };
 
+    const port = isIP(args.host) !== 6 && /:\d+$/.test(args.host) ? given.port : 0;
+    const sidecarUntil = (signal: AbortSignal): Sidecar => ({ ...callerAt(flags), quiet: true, signal });
+    if (flags.scan) return untilEnded((signal) => this.#scan(given.host, port, sidecarUntil(signal)));
+
     const { target: probed, findings } = await untilEnded(async (signal) => {
-      if (key !== undefined)
-        return this.#ping({ ...target, address: await resolveProbeAddress(given.host, family) }, run, signal, key);
-      const hasPort = isIP(args.host) !== 6 && /:\d+$/.test(args.host);
-      const sidecar = { ...callerAt(flags), quiet: true, signal };
-      return this.#measure(target, hasPort ? given.port : 0, run, sidecar);
+      const measured =
+        key === undefined
+          ? await this.#measure(target, port, run, sidecarUntil(signal))
+          : await this.#ping({ ...target, address: await resolveProbeAddress(given.host, family) }, run, signal, key);
+      const { summary, unreachable } = measured.findings;
+      const isSilent = !wasAnswered(measured.findings) && summary.sent > 0 && unreachable === undefined;
+      if (isSilent && sizeBytes > baseBytes && !signal.aborted) {
+        const sidecar = measured.target.sidecar === undefined ? undefined : sidecarUntil(signal);
+        measured.findings.smallProbesPass = await doSmallProbesPass(measured.target, run, { sidecar, key, signal });
+      }
+      return measured;
     });
     this.log(probeSummary(probed, findings));
     if (!wasAnswered(findings)) process.exitCode = 1;
     return summaryDocument(probed, findings);
+  }
+
+  /** Only a sidecar can scan. `port`: 0 if none was given. */
+  async #scan(host: string, port: number, sidecar: Sidecar) {
+    const [{ askToScan }, { scanDocument, scanHead, scanRefusal, scanText }] = await Promise.all([
+      import("../api/client/probe-client.js"),
+      import("../cli/views/probe/scan-output.js"),
+    ]);
+    const { address: at, signal } = sidecar;
+    const onHost = (found: ProbedHost): void => {
+      for (const line of [scanHead(found, at), ...(found.isGuest ? hostNotes(found) : [])]) this.log(line);
+    };
+    const ask = (name: string) =>
+      askToScan({ host: name, port }, onHost, sidecar).catch((error: unknown) => {
+        if (failureOf(error, this.ctor).code !== "unimplemented") throw error;
+        return { refusal: "unimplemented", host: undefined };
+      });
+    let asked = await ask(host);
+    if ("refusal" in asked && asked.refusal === "unknown-host") {
+      // Consul may know the host by another name.
+      const address = await resolveProbeAddress(host, undefined).catch(() => host);
+      if (address !== host) asked = await ask(address);
+    }
+    if (signal.aborted) process.exit(130);
+    if ("refusal" in asked)
+      return this.error(`not scanned: ${scanRefusal(host, { at, ...asked.host, refusal: asked.refusal })}`, {
+        exit: 1,
+      });
+    const document = scanDocument(host, at, asked.host, asked.figures);
+    if (document.result !== "passed") process.exitCode = 1;
+    return this.show(document, scanText);
   }
 
   /** Through the sidecar if it can, otherwise from this process. `port`: 0 if none was given. */

@@ -9,11 +9,20 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { SummaryDocument } from "../../src/cli/views/probe/probe-output.js";
+import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
+import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "../harness/built-cli.js";
 import { TestCa } from "../harness/certificates.js";
-import { eventually, runsSecured, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import {
+  eventually,
+  runsSecured,
+  startTestCluster,
+  stopTestCluster,
+  TEST_FOLDER_PREFIX,
+  testRunFolder,
+} from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 
@@ -40,6 +49,7 @@ beforeAll(async () => {
   }
   cluster = await startTestCluster({
     nodes: 4,
+    packetFaults: true,
     placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: () => sidecarArgs,
   });
@@ -77,9 +87,9 @@ function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio
 }
 
 /** The last line of --json, as the schema says. */
-async function summary(...args: string[]): Promise<SummaryDocument & { code: number | null }> {
+async function summary<D = SummaryDocument>(...args: string[]): Promise<D & { code: number | null }> {
   const { code, stdout } = await probe(...args, "--json");
-  const document = JSON.parse(stdout.trimEnd().split("\n").at(-1) ?? "") as SummaryDocument;
+  const document = JSON.parse(stdout.trimEnd().split("\n").at(-1) ?? "") as D;
   const validate = new Ajv2020({ strict: true, allowUnionTypes: true }).compile(
     JSON.parse(readFileSync(join(builtProject(), "schemas/probe.schema.json"), "utf8")) as object,
   );
@@ -167,6 +177,30 @@ test.each([
     }
   },
 );
+
+test("large packets are dropped: --scan finds the size that passes, and --size points to the MTU", async () => {
+  const { name } = node(1);
+  const ending = new AbortController();
+  const fault = disturbNode(join(cluster.folder, name), "large-packets", TEST_FOLDER_PREFIX, ending.signal);
+  try {
+    await eventually(async () => {
+      const { code, stdout } = await probe(name, "-c", "1", "--size", "1472");
+      expect([code, stdout]).toEqual([1, expect.stringContaining("Look at the MTU")]);
+    });
+    await eventually(
+      async () => {
+        const found = await summary<ScanDocument>(name, "--scan");
+        expect(found).toMatchObject({ code: 1, result: "failed", packetBytes: 1_400 });
+        const notPassed = found.checks.filter(({ status }) => status !== "passed");
+        expect(notPassed).toMatchObject([{ test: "large-packets", advice: expect.stringContaining("MTU to 1400") }]);
+      },
+      { timeoutMs: 60_000 },
+    );
+  } finally {
+    ending.abort();
+    await fault;
+  }
+});
 
 test("a name that does not exist", async () => {
   const { code, stdout, stderr } = await probe("web-99.invalid", "-c", "1");

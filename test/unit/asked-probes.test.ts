@@ -1,9 +1,10 @@
 /**
  * Probes on request: two hosts of a large cluster that do not know each other, what a run may cost, and who may ask.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { jest } from "@jest/globals";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
-import { AskedProbes, type AskedEvent, type ProbeOrder } from "../../src/sidecar/probe/asked-probes.js";
+import { AskedProbes, type AskedEvent, type ProbeOrder, type ScanOrder } from "../../src/sidecar/probe/asked-probes.js";
 import { peerAddress, ProbingNode } from "../harness/probing-node.js";
 import { ProberBench } from "../harness/prober-bench.js";
 import { BEARER, someGuard } from "../harness/some-guard.js";
@@ -49,8 +50,20 @@ async function inLargeCluster() {
     },
     port: node.port,
     peers: node.peers,
+    scanTargetOf: ({ key: id, contact: { address, port }, keys }) => ({
+      id,
+      address,
+      port,
+      key: keys.outgoing,
+      mtu: 1_500,
+      isFailed: false,
+    }),
     prober: {
       reach: new ReachHistory(),
+      scan: async ({ address, mtu }) => {
+        pinged.push(`scan ${address}`);
+        return { rounds: 0, replies: [], mtu, tcp: "unknown" };
+      },
       ping: async ({ address }) => {
         pinged.push(node.known.find(({ contact }) => contact.address === address)?.name ?? "");
         await new Promise<void>((resolve) => (end = resolve));
@@ -58,7 +71,7 @@ async function inLargeCluster() {
       },
     },
   });
-  const run = async (order: Partial<ProbeOrder>) => {
+  const run = async (order: Partial<ProbeOrder & ScanOrder>) => {
     const events: AskedEvent[] = [];
     await asked.run({ ...ORDER, ...order }, (event) => events.push(event), new AbortController().signal);
     return events;
@@ -101,6 +114,37 @@ test.each<[string, Partial<ProbeOrder>]>([
   const host = node.known[0]?.name ?? "";
   expect(await run({ host, ...order })).toMatchObject([{ refusal: "over-limits", host: { node: host } }]);
   expect(pinged).toEqual([]);
+  await node.stop();
+});
+
+test("AskedProbes refuses a scan if either host takes none, and says which", async () => {
+  const { node, run, pinged } = await inLargeCluster();
+  const order = { host: node.known[0]?.name ?? "", isScan: true } as const;
+  expect(await run(order)).toMatchObject([{ refusal: "scans-off" }]);
+  node.port.scanMtu = 1_500;
+  expect(await run(order)).toMatchObject([{ refusal: "peer-takes-no-scans", host: { node: order.host } }]);
+  expect(await run({ host: "198.51.100.7", isScan: true })).toEqual([{ refusal: "unknown-host" }]);
+  expect(pinged).toEqual([]);
+  await node.stop();
+});
+
+test("AskedProbes scans a peer without a link at once, and a guest after its first reply", async () => {
+  const { node, stranger, run, pinged, end } = await inLargeCluster();
+  node.peers.invite(stranger.name);
+  await node.pass(3_000);
+  const unlinked = node.known.find(({ key, name }) => !node.peers.linked.has(key) && name !== stranger.name);
+  for (const taker of [node.port, ...node.known]) taker.scanMtu = 1_500;
+  expect(await run({ host: unlinked?.name ?? "", isScan: true })).toMatchObject([
+    { host: { isGuest: false } },
+    { scan: { mtu: 1_500 } },
+  ]);
+  expect(pinged.splice(0)).toEqual([`scan ${unlinked?.contact.address}`]);
+  const running = run({ host: stranger.name, isScan: true });
+  while (pinged.length === 0) await nextTurn();
+  expect(pinged).toEqual([stranger.name]);
+  end();
+  expect(await running).toMatchObject([{ host: { isGuest: true } }, { scan: { mtu: 1_500 } }]);
+  expect(pinged).toEqual([stranger.name, `scan ${stranger.address}`]);
   await node.stop();
 });
 

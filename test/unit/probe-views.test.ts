@@ -135,11 +135,19 @@ test.each<[string, SidecarWord, Partial<ProbeFindings>, string, string]>([
   ["a silent host that is up", WORD, {}, "no-answer", "a firewall blocks UDP port 8862"],
   [
     "a silent host that never answered",
-    { ...WORD, isKnown: false },
+    { ...WORD, isKnown: false, isGuest: true },
     {},
     "no-answer",
     "a sidecar of an older release answers only some",
   ],
+  [
+    "a silent host of a small cluster",
+    { ...WORD, isKnown: false },
+    {},
+    "no-answer",
+    "UDP port 8862.\nA stateless firewall must also allow the replies",
+  ],
+  ["large probes where small ones pass", WORD, { smallProbesPass: true }, "no-answer", "Look at the MTU"],
   ["no route, as the system says", WORD, { unreachable: "ENETUNREACH" }, "unreachable", "Cannot reach 192.0.2.9"],
   [
     "a host without a sidecar",

@@ -2,14 +2,16 @@
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbeOrder } from "../../sidecar/probe/asked-probes.js";
+import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 import { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_ORDER, PROBED_HOST, type ProbedHost } from "../messages/tables.js";
+import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../messages/tables.js";
 import type { CallOptions } from "./client.js";
 import { streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
 /** A refusal is as in proto/ibrl.proto. A sidecar of a later release can have more. */
-export type Probed = { refusal: string; host?: ProbedHost } | { samples: ProbeSample[]; host: ProbedHost; end: Ended };
+type Refused = { refusal: string; host?: ProbedHost };
+export type Probed = Refused | { samples: ProbeSample[]; host: ProbedHost; end: Ended };
 /** `unreachable`: the system's error code, if nothing came back. */
 type Ended = { refused: Readonly<Record<string, number>>; unreachable?: string };
 
@@ -42,8 +44,7 @@ export async function askToProbe(
       firstMs: FIRST_MS,
     },
   )) {
-    if (refusal)
-      return { refusal: refusal.reason ?? "", ...(refusal.host ? { host: PROBED_HOST.read(refusal.host) } : {}) };
+    if (refusal) return refusedBy(refusal);
     if (host) onHost((probed = PROBED_HOST.read(host)));
     if (end) ended = { refused: end.refused ?? {}, ...(end.unreachable ? { unreachable: end.unreachable } : {}) };
     const sample = message ? sampleOf(message) : undefined;
@@ -52,6 +53,26 @@ export async function askToProbe(
     onSample(sample);
   }
   return probed === undefined ? { refusal: "" } : { host: probed, samples, end: ended };
+}
+
+/** If the signal aborts, it resolves with an empty refusal. Rejects with ApiError, or with what `onHost` throws. */
+export async function askToScan(
+  order: { host: string; port: number },
+  onHost: (host: ProbedHost) => void,
+  options: CallOptions,
+): Promise<Refused | { host: ProbedHost; figures: ScanFigures }> {
+  let scanned: ProbedHost | undefined;
+  const limits = { maxBytes: MAX_ANSWER_BYTES, firstMs: FIRST_MS };
+  for await (const { host, refusal, scan } of streamOverGrpc(ProbesDefinition.Scan, order, options, limits)) {
+    if (refusal) return refusedBy(refusal);
+    if (host) onHost((scanned = PROBED_HOST.read(host)));
+    if (scan && scanned) return { host: scanned, figures: SCAN_FIGURES.read(scan) };
+  }
+  return { refusal: "" };
+}
+
+function refusedBy({ reason, host }: ibrl.v1.ProbeRefusal.$Properties): Refused {
+  return { refusal: reason ?? "", ...(host ? { host: PROBED_HOST.read(host) } : {}) };
 }
 
 function sampleOf({

@@ -58,6 +58,7 @@ export const PoliciesDefinition = service("ibrl.v1.Policies", ibrl.v1, {
 
 export const ProbesDefinition = service("ibrl.v1.Probes", ibrl.v1, {
   Probe: ["ProbeRequest", "stream ProbeAnswer", "readers"],
+  Scan: ["ScanRequest", "stream ProbeAnswer", "readers"],
 });
 
 export const BeaconNetworkDefinition = service(NETWORK_NAME, ibrl.v1, {

@@ -4,6 +4,7 @@ import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import type { cluster, ibrl } from "../../proto/messages.js";
 import { WORKLOAD_STATES, type WorkloadStatus } from "../../sidecar/placement/workload-status.js";
 import type { AskedHost, ProbeOrder } from "../../sidecar/probe/asked-probes.js";
+import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 
 /** A sidecar of a later release can know more states. */
 export type ProbedHost = Omit<AskedHost, "consulStatus"> & { consulStatus: string };
@@ -62,4 +63,16 @@ export const PROBED_HOST = table<ibrl.v1.ProbedHost.$Properties, ProbedHost>({
   sizeBytes: number,
   consulStatus: text,
   isKnown: flag,
+  isGuest: flag,
+});
+
+export const SCAN_FIGURES = table<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
+  rounds: number,
+  replies: list(number, Infinity),
+  rttUs: optional(number),
+  badPaths: optional(message({ shareRatio: number, lossRatio: number })),
+  mtu: number,
+  packetBytes: optional(number),
+  tcp: { ...text, read: (value) => ["connected", "refused", "blocked"].find((known) => known === value) ?? "unknown" },
+  tcpPort: optional(number),
 });

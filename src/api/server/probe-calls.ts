@@ -1,22 +1,24 @@
 /** The service Probes: what the sidecar finds while it probes a host for the caller, as it comes. */
 import { status } from "@grpc/grpc-js";
 import type { ibrl } from "../../proto/messages.js";
-import type { AskedEvent, AskedHost, AskedProbes } from "../../sidecar/probe/asked-probes.js";
+import type { AskedEvent, AskedHost, AskedProbes, ProbeOrder, ScanOrder } from "../../sidecar/probe/asked-probes.js";
 import type { ProbesDefinition } from "../messages/service-definition.js";
-import { PROBE_ORDER, PROBED_HOST } from "../messages/tables.js";
+import { PROBE_ORDER, PROBED_HOST, SCAN_FIGURES } from "../messages/tables.js";
 import { CallError, type Handlers } from "./calls.js";
 
 type Answer = ibrl.v1.ProbeAnswer.$Properties;
 
 export function probeCalls(asked: Pick<AskedProbes, "run">): Handlers<typeof ProbesDefinition> {
+  const run = async (order: ProbeOrder | ScanOrder, tell: (answer: Answer) => unknown, signal: AbortSignal) => {
+    try {
+      await asked.run(order, (event) => void tell(answerOf(event)), signal);
+    } catch (error) {
+      throw new CallError(error instanceof Error ? error.message : String(error), status.UNAVAILABLE);
+    }
+  };
   return {
-    Probe: async (request, { signal }, tell) => {
-      try {
-        await asked.run(PROBE_ORDER.read(request), (event) => void tell(answerOf(event)), signal);
-      } catch (error) {
-        throw new CallError(error instanceof Error ? error.message : String(error), status.UNAVAILABLE);
-      }
-    },
+    Probe: (request, { signal }, tell) => run(PROBE_ORDER.read(request), tell, signal),
+    Scan: ({ host, port }, { signal }, tell) => run({ isScan: true, host: host ?? "", port: port ?? 0 }, tell, signal),
   };
 }
 
@@ -24,6 +26,7 @@ function answerOf(event: AskedEvent): Answer {
   if ("refusal" in event)
     return { refusal: { reason: event.refusal, ...(event.host === undefined ? {} : { host: hostOf(event.host) }) } };
   if ("host" in event) return { host: hostOf(event.host) };
+  if ("scan" in event) return { scan: SCAN_FIGURES.write(event.scan) };
   if ("end" in event) return { end: { refused: event.end.refused, unreachable: event.end.unreachable ?? "" } };
   const { outcome, sequence, sentAtMs, ...more } = event.sample;
   return {

@@ -13,10 +13,13 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "./known-peers.js";
-import type { PingResult } from "./ping.js";
+import type { PingOptions, PingResult } from "./ping.js";
+import type { AgreedKeys } from "./probe-keys.js";
 import type { ProbePort } from "./probe-port.js";
 import { ASKED_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";
 import { type Prober, ProberError } from "./prober.js";
+import type { Probing } from "./probing.js";
+import type { ScanFigures } from "./scan/asked-scan.js";
 import { AUTHENTICATED } from "./stamp/stamp-layout.js";
 import { canonicalAddress } from "./stamp/udp-socket.js";
 
@@ -34,6 +37,11 @@ export interface ProbeOrder {
   giveUpAfter: number;
 }
 
+/** All tests of a scan (scan/asked-scan.ts). */
+export interface ScanOrder extends Pick<ProbeOrder, "host" | "port"> {
+  isScan: true;
+}
+
 export interface AskedHost {
   node: string;
   /** Empty or 0 if it is not known. */
@@ -44,6 +52,8 @@ export interface AskedHost {
   consulStatus: Member["status"] | undefined;
   /** It answered this node before. */
   isKnown: boolean;
+  /** In a large cluster: the two sidecars read each other's records only for this run. */
+  isGuest: boolean;
 }
 
 export type RefusalReason =
@@ -54,16 +64,20 @@ export type RefusalReason =
   | "not-trusted" // its record cannot be used, so that there is no key
   | "not-ready" // this sidecar does not probe: no reflector, or no list of nodes yet
   | "over-limits" // of ASKED_LIMITS
+  | "scans-off" // this sidecar takes no scans
+  | "peer-takes-no-scans"
   | "busy"; // another run
 
 export type AskedEvent =
   | { host: AskedHost }
   | { refusal: RefusalReason; host?: AskedHost }
   | { sample: ProbeSample }
+  | { scan: ScanFigures }
   | { end: Pick<PingResult, "refused" | "unreachable"> };
 
 /** How long a host that does not know this one may take to read its record. */
 const GREETING_MS = 15_000;
+const SCAN_GREETING = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
 /** How long to wait for the record of a host that this one does not know. */
 const RECORD_MS = 5_000;
 /** Strangers' addresses are looked up this often at most. */
@@ -76,9 +90,10 @@ export interface AskedProbesDeps {
   clock: Pick<Clock, "monoMs" | "sleep">;
   self: Pick<Self, "place">;
   peerRecords: Pick<PeerRecords, "nodes">;
-  port: Pick<ProbePort, "listening">;
-  peers: Pick<KnownPeers, "all" | "invite">;
-  prober: Pick<Prober, "ping" | "reach">;
+  port: Pick<ProbePort, "listening" | "scanMtu">;
+  peers: Pick<KnownPeers, "all" | "invite" | "isGuest">;
+  prober: Pick<Prober, "ping" | "scan" | "reach">;
+  scanTargetOf: Probing["scanTargetOf"];
 }
 
 export class AskedProbes {
@@ -89,43 +104,44 @@ export class AskedProbes {
 
   constructor(private readonly deps: AskedProbesDeps) {}
 
-  /** Until `count` probes are through or the signal aborts. Rejects with ProberError, or with ConsulError. */
-  async run(order: ProbeOrder, tell: (event: AskedEvent) => void, signal: AbortSignal): Promise<void> {
+  /** Until the run is through or the signal aborts. Rejects with ProberError, or with ConsulError. */
+  async run(order: ProbeOrder | ScanOrder, tell: (event: AskedEvent) => void, signal: AbortSignal): Promise<void> {
     const found = await this.#find(order, signal);
     if ("refusal" in found) return tell(found);
     const { peer, host } = found;
-    if (!isWithinLimits(order)) return tell({ refusal: "over-limits", host });
-    if (this.#isBusy) return tell({ refusal: "busy", host });
+    const refusal = this.#refusalOf(order, peer);
+    if (refusal !== undefined) return tell({ refusal, host });
     this.#isBusy = true;
     try {
       tell({ host });
-      if (peer.keys === undefined) throw new ProberError("NO-KEY", "this host and that one have no common key");
-      const { count, intervalMs, timeoutMs, giveUpAfter } = order;
+      const { keys } = peer;
+      if (keys === undefined) throw new ProberError("NO-KEY", "this host and that one have no common key");
+      if ("isScan" in order) return tell({ scan: await this.#scan({ ...peer, keys }, host, signal) });
       // Anybody on the path can send an answer again.
-      let left = 3 * count;
+      let left = 3 * order.count;
       const onSample = (sample: ProbeSample): void => void ((left -= 1) >= 0 && tell({ sample }));
-      const isGreeted = !host.isKnown && (host.consulStatus ?? "alive") === "alive";
-      const greetingProbes = isGreeted ? Math.ceil(GREETING_MS / Math.max(intervalMs, timeoutMs)) : 0;
-      const { address, port } = peer.contact;
-      const { refused, unreachable } = await this.deps.prober.ping(
-        {
-          address,
-          port,
-          key: peer.keys.outgoing,
-          count,
-          giveUpAfter: giveUpAfter || count,
-          intervalMs,
-          timeoutMs,
-          packetBytes: host.sizeBytes,
-          greetingProbes,
-        },
-        onSample,
-        signal,
-      );
+      const { refused, unreachable } = await this.deps.prober.ping(pingOptions(order, host, keys), onSample, signal);
       tell({ end: { refused, ...(unreachable !== undefined && { unreachable }) } });
     } finally {
       this.#isBusy = false;
     }
+  }
+
+  #refusalOf(order: ProbeOrder | ScanOrder, peer: ProbePeer): RefusalReason | undefined {
+    if ("isScan" in order) {
+      if (this.deps.port.scanMtu === undefined) return "scans-off";
+      if (peer.scanMtu === undefined) return "peer-takes-no-scans";
+    } else if (!isWithinLimits(order)) return "over-limits";
+    return this.#isBusy ? "busy" : undefined;
+  }
+
+  async #scan(peer: ProbePeer & { keys: AgreedKeys }, host: AskedHost, signal: AbortSignal): Promise<ScanFigures> {
+    const { prober, scanTargetOf } = this.deps;
+    const target = scanTargetOf(peer);
+    if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
+    // The probes that a guest drops before it has read this node's record are not the network's loss.
+    if (host.isGuest) await prober.ping(pingOptions(SCAN_GREETING, host, peer.keys), () => {}, signal);
+    return prober.scan(target, signal);
   }
 
   /**
@@ -157,7 +173,7 @@ export class AskedProbes {
   }
 
   async #find(
-    { host, port, sizeBytes }: ProbeOrder,
+    { host, port, sizeBytes }: Pick<ProbeOrder, "host" | "port"> & { sizeBytes?: number },
     signal: AbortSignal,
   ): Promise<{ peer: ProbePeer; host: AskedHost } | { refusal: RefusalReason; host?: AskedHost }> {
     const { self, peerRecords, port: own, peers, prober } = this.deps;
@@ -180,6 +196,7 @@ export class AskedProbes {
       sizeBytes: sizeBytes || AUTHENTICATED.baseBytes,
       consulStatus: member?.status,
       isKnown: peer !== undefined && prober.reach.of(peer.key).answeredAtMs !== undefined,
+      isGuest: peers.isGuest(node),
     });
     if (node === self.place?.node)
       return { refusal: port === 0 || port === own.listening.port ? "itself" : "other-port", host: seen() };
@@ -212,6 +229,26 @@ export class AskedProbes {
       throw error;
     }
   }
+}
+
+function pingOptions(
+  { count, intervalMs, timeoutMs, giveUpAfter }: Omit<ProbeOrder, "host" | "port" | "sizeBytes">,
+  { address, port, sizeBytes: packetBytes, isKnown, consulStatus = "alive" }: AskedHost,
+  { outgoing: key }: AgreedKeys,
+): PingOptions {
+  const isGreeted = !isKnown && consulStatus === "alive";
+  const greetingProbes = isGreeted ? Math.ceil(GREETING_MS / Math.max(intervalMs, timeoutMs)) : 0;
+  return {
+    address,
+    port,
+    key,
+    count,
+    giveUpAfter: giveUpAfter || count,
+    intervalMs,
+    timeoutMs,
+    packetBytes,
+    greetingProbes,
+  };
 }
 
 function isWithinLimits(order: ProbeOrder): boolean {

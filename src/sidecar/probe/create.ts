@@ -10,6 +10,7 @@ import { readHistory } from "../disk/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
 import type { OwnLinks } from "../publish/record-signer.js";
 import { ProbeTelemetry } from "../telemetry/probe-telemetry.js";
+import { SkippedPeers } from "../telemetry/skipped-peers.js";
 import { LinkHistory } from "../view/link-history.js";
 import type { Watch } from "../watch/create.js";
 import { AskedProbes } from "./asked-probes.js";
@@ -73,10 +74,11 @@ export function createProbe({
     },
     {
       onSamples: (samples) => telemetry.sampled(samples),
-      onReport: ({ reflector, callers, scans }) => {
+      onReport: ({ reflector, callers, scans, skipped }) => {
         if (port.isPublished) links.judge(); // the report's samples, before the next state is signed
         telemetry.reported(links.headline(), links.linked(), reflector);
         telemetry.scanned(scans);
+        skippedPeers.reported(skipped);
         void asked.called(callers);
       },
       onCrash: (error, respawnMs) => telemetry.crashed(error, respawnMs),
@@ -108,7 +110,17 @@ export function createProbe({
     logger,
   });
   const { links, port, peers } = probing;
-  const asked = new AskedProbes({ consul: agents.consul, clock, self, peerRecords, port, peers, prober });
+  const skippedPeers = new SkippedPeers(agents.leftOut, (id) => peers.get(id)?.name);
+  const asked = new AskedProbes({
+    consul: agents.consul,
+    clock,
+    self,
+    peerRecords,
+    port,
+    peers,
+    prober,
+    scanTargetOf: (peer) => probing.scanTargetOf(peer),
+  });
   return {
     asked,
     history,

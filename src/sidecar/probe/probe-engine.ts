@@ -9,6 +9,8 @@ import { ProbeWindow } from "../../beacon/quality/window.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import { childOf } from "../../runtime/child-signal.js";
 import { systemClock, untilBeat } from "../../runtime/clock.js";
+import { type ScanFigures, scanNow } from "./scan/asked-scan.js";
+import type { ScanTarget } from "./scan/scan-network.js";
 import { Scanner } from "./scan/scanner.js";
 import { StampNetwork } from "./scan/stamp-network.js";
 import { openSourceSocket } from "./stamp/source-socket.js";
@@ -124,6 +126,17 @@ export class ProbeEngine {
     this.scanner.setTargets(scans.filter((target) => !isSkipped(target)));
   }
 
+  /** Scans a peer now, which need not be a target. Rejects with the system's error if a socket cannot be opened. */
+  async scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
+    await this.openSource(familyOf(target.address) ?? "ipv4");
+    return scanNow(target, {
+      network: this.scanNetwork,
+      rounds: this.scanner.rounds,
+      clock: systemClock,
+      signal,
+    });
+  }
+
   pause(forMs: number): void {
     this.sender.pause(forMs);
     this.scanNetwork.pause(forMs);
@@ -182,16 +195,18 @@ export class ProbeEngine {
   private async openSources(targets: readonly ProbeTarget[]): Promise<void> {
     this.openError = undefined;
     for (const family of new Set(targets.map((target) => familyOf(target.address)))) {
-      if (family === undefined || this.sources.has(family)) continue;
-      try {
-        const socket = await openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
-          if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
-        });
-        this.sources.set(family, socket);
-      } catch (error) {
-        this.openError = error as Error;
-      }
+      if (family !== undefined) await this.openSource(family).catch((error: Error) => (this.openError = error));
     }
+  }
+
+  private async openSource(family: AddressFamily): Promise<void> {
+    if (this.sources.has(family)) return;
+    const socket = await openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
+      if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
+    });
+    // A scan and new peers can ask for a socket at the same time.
+    if (this.sources.has(family) || !this.running) await socket.close();
+    else this.sources.set(family, socket);
   }
 
   /** A window belongs to one target as it is now; another address under the same id is another link. */

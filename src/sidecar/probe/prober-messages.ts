@@ -2,6 +2,7 @@
 import type { LinkSummary, ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ExchangeRecord } from "../../beacon/quality/exchange.js";
 import type { ScanResult } from "../../beacon/diagnosis/fault-log.js";
+import type { ScanFigures } from "./scan/asked-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 import type { KnownSender, ProbeEndpoint, ProbeSettings, ProbeTarget } from "./probe-settings.js";
 import type { PingOptions, PingResult } from "./ping.js";
@@ -25,6 +26,8 @@ export type ToWorker =
   | { type: "pause"; forMs: number }
   /** Probes one host more, on request. One at a time. */
   | { type: "ping"; options: PingOptions }
+  /** Scans one host now, on request. It takes the place of a ping, and ends and fails like one. */
+  | { type: "scan"; target: ScanTarget }
   | { type: "end-ping" }
   | { type: "stop" };
 
@@ -68,5 +71,5 @@ export type FromWorker =
   | { type: "samples"; samples: TargetSample[] }
   | { type: "report"; report: ProbeReport }
   | { type: "ping-sample"; sample: ProbeSample }
-  | { type: "pinged"; result: PingResult }
+  | { type: "pinged"; result: PingResult | ScanFigures }
   | { type: "ping-failed"; code: string; message: string };

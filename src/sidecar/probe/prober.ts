@@ -15,6 +15,8 @@ import { ReachHistory } from "./links/reach-history.js";
 import type { PingOptions, PingResult } from "./ping.js";
 import type { FromWorker, ProbePeers, ProbeReport, TargetSample, ToWorker, WorkerStart } from "./prober-messages.js";
 import type { ProbeEndpoint, ProbeSettings } from "./probe-settings.js";
+import type { ScanFigures } from "./scan/asked-scan.js";
+import type { ScanTarget } from "./scan/scan-network.js";
 
 export interface ProberParts {
   /** In order of arrival, a few at a time. */
@@ -38,7 +40,7 @@ export class ProberError extends Error {
 
 interface Pinging {
   onSample: (sample: ProbeSample) => void;
-  done: (result: PingResult) => void;
+  done: (result: PingResult | ScanFigures) => void;
   failed: (error: Error) => void;
 }
 
@@ -106,16 +108,29 @@ export class Prober {
    * Probes one host more, in the worker. One at a time. Rejects with ProberError if the host cannot be probed or if the
    * worker is away.
    */
-  async ping(options: PingOptions, onSample: (sample: ProbeSample) => void, signal: AbortSignal): Promise<PingResult> {
+  ping(options: PingOptions, onSample: (sample: ProbeSample) => void, signal: AbortSignal): Promise<PingResult> {
+    const { source, sourcePorts } = this.settings;
+    return this.#ask({ type: "ping", options: withoutUnknown({ source, sourcePorts, ...options }) }, onSample, signal);
+  }
+
+  /** Runs all tests of a scan now. It takes the place of a ping, and rejects like one. */
+  scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
+    return this.#ask({ type: "scan", target }, () => {}, signal);
+  }
+
+  async #ask<R extends PingResult | ScanFigures>(
+    request: ToWorker,
+    onSample: Pinging["onSample"],
+    signal: AbortSignal,
+  ): Promise<R> {
     const isAway = this.endpoints.length === 0;
     if (isAway || this.#pinging !== undefined)
       throw new ProberError("BUSY", "the prober cannot probe another host now");
     const end = (): void => this.#post({ type: "end-ping" });
-    const { source, sourcePorts } = this.settings;
     try {
-      return await new Promise<PingResult>((done, failed) => {
-        this.#pinging = { onSample, done, failed };
-        this.#post({ type: "ping", options: withoutUnknown({ source, sourcePorts, ...options }) });
+      return await new Promise<R>((done, failed) => {
+        this.#pinging = { onSample, done: (result) => done(result as R), failed };
+        this.#post(request);
         signal.addEventListener("abort", end, { once: true });
         if (signal.aborted) end();
       });

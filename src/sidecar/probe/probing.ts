@@ -121,19 +121,19 @@ export class Probing {
       senders: known.map(({ key: id, contact: { address }, keys }) => ({ id, address, key: keys.incoming })),
       scans: known
         .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
-        .flatMap((peer) => this.#scanTargetOf(peer) ?? []),
+        // A new peer that may not know this host yet would look like one behind a firewall.
+        .filter(({ key }) => !peers.areSlowToLearn || prober.reach.of(key).answeredAtMs !== undefined)
+        .flatMap((peer) => this.scanTargetOf(peer) ?? []),
     });
     if ([...before].sort().join() !== [...peers.linked].sort().join())
       logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");
   }
 
   /** Both ends must take scans. A reflector of an earlier release would drop most of their probes. */
-  #scanTargetOf({ key: id, name, contact, keys, scanMtu }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
-    const { peerRecords, prober } = this.deps;
+  scanTargetOf({ key: id, name, contact, keys, scanMtu }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
+    const { peerRecords } = this.deps;
     const { scanMtu: ownMtu } = this.port;
     if (scanMtu === undefined || ownMtu === undefined) return undefined;
-    // A new peer that may not know this host yet would look like one behind a firewall.
-    if (this.peers.areSlowToLearn && prober.reach.of(id).answeredAtMs === undefined) return undefined;
     return withoutUnknown({
       id,
       address: contact.address,

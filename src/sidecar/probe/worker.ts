@@ -4,7 +4,7 @@
  */
 import { parentPort, workerData } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
-import { ping, type PingOptions } from "./ping.js";
+import { ping } from "./ping.js";
 import { ProbeEngine } from "./probe-engine.js";
 import type { FromWorker, TargetSample, ToWorker, WorkerStart } from "./prober-messages.js";
 import { raiseThreadPriority } from "./thread-priority.js";
@@ -40,11 +40,14 @@ const engine = new ProbeEngine(settings, {
 let pinging: { end: AbortController; engine?: Pick<ProbeEngine, "pause"> } | undefined;
 
 /** Never rejects: a host that cannot be probed must not end the probing of all others. */
-async function pingOne(options: PingOptions): Promise<void> {
+async function runAsked(request: Extract<ToWorker, { type: "ping" | "scan" }>): Promise<void> {
   const run: typeof pinging = (pinging = { end: new AbortController() });
   try {
     const onSample = (sample: ProbeSample): void => post({ type: "ping-sample", sample });
-    const result = await ping(options, onSample, run.end.signal, (started) => (run.engine = started));
+    const result =
+      request.type === "scan"
+        ? await engine.scan(request.target, run.end.signal)
+        : await ping(request.options, onSample, run.end.signal, (started) => (run.engine = started));
     post({ type: "pinged", result });
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
@@ -58,7 +61,7 @@ async function handle(message: ToWorker): Promise<void> {
     unanswered.clear();
     return engine.setPeers(message.peers);
   }
-  if (message.type === "ping") return void pingOne(message.options);
+  if (message.type === "ping" || message.type === "scan") return void runAsked(message);
   if (message.type === "end-ping") return pinging?.end.abort();
   if (message.type === "pause") {
     pinging?.engine?.pause(message.forMs);

@@ -33,7 +33,12 @@ export interface ProbeFindings extends Omit<PingResult, "refused"> {
   refused: Readonly<Record<string, number>>;
   /** Absent if no sidecar was asked. */
   word?: SidecarWord;
+  /** After large probes without an answer: whether probes of the smallest size got one. Absent if none were sent. */
+  smallProbesPass?: boolean;
 }
+
+export const STATELESS_FIREWALL =
+  "A stateless firewall must also allow the replies, which go to random ports unless you set --probe-source-ports.";
 
 export interface ProbeProblem {
   code: "port-unreachable" | "unreachable" | "not-permitted" | "bad-hmac" | "no-stamp" | "no-answer" | "none-finished";
@@ -62,6 +67,17 @@ export function probeProblem(target: ProbedTarget, findings: ProbeFindings): Pro
       code: "no-stamp",
       message: `The answers are not STAMP answers to these probes (${reasons.join(", ")}). Another program uses this port.`,
     };
+  if (findings.smallProbesPass === true) {
+    const packetBytes = target.sizeBytes + (address.includes(":") ? 48 : 28);
+    const scan =
+      target.node === undefined
+        ? ""
+        : `\n\`hypercore probe ${printable(target.node)} --scan\` finds the size that passes.`;
+    return {
+      code: "no-answer",
+      message: `Small probes pass, and these do not (IP packets of ${packetBytes} bytes). Look at the MTU of the tunnels and switch ports on the path.${scan}`,
+    };
+  }
   const isClosed = unreachable === "ECONNREFUSED";
   const known = word && reasonInCluster(target, findings, word);
   if (known !== undefined) return { code: isClosed ? "port-unreachable" : "no-answer", message: known };
@@ -94,29 +110,37 @@ export function probeProblem(target: ProbedTarget, findings: ProbeFindings): Pro
   };
 }
 
-/** Of a host of the cluster. Undefined if the sidecar knows no more than that it is silent. */
-function reasonInCluster(
-  { port, address }: ProbedTarget,
-  { summary, unreachable }: ProbeFindings,
-  { at, refusal, node: name = "", consulStatus = "", isKnown = true }: SidecarWord,
-): string | undefined {
+/** Why the sidecar does not probe a host of the cluster. Undefined if it is refused for another reason. */
+export function refusalInCluster({ at, refusal, node: name = "", consulStatus = "" }: SidecarWord): string | undefined {
   const node = printable(name);
   if (refusal === "itself") return `${node} is the host that sends the probes. Name another one.`;
   if (refusal === "busy")
     return `The sidecar at ${at} sends probes for another user now. Try again when that has ended.`;
-  if (refusal !== undefined && refusal !== "no-sidecar" && refusal !== "not-trusted") return undefined;
-  if (node === "" || (refusal === undefined && summary.sent === 0 && unreachable === undefined)) return undefined;
+  if (node === "" || (refusal !== "no-sidecar" && refusal !== "not-trusted")) return undefined;
   if (isDown(consulStatus)) return `${reported(node, consulStatus)} Check if the host is up.`;
   if (refusal === "no-sidecar") return `No sidecar runs on ${node}. Start one there with \`hypercore sidecar\`.`;
-  if (refusal === "not-trusted")
-    return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
+  return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
+}
+
+/** Of a host of the cluster. Undefined if the sidecar knows no more than that it is silent. */
+function reasonInCluster(
+  { port, address }: ProbedTarget,
+  { summary, unreachable }: ProbeFindings,
+  word: SidecarWord,
+): string | undefined {
+  if (word.refusal !== undefined) return refusalInCluster(word);
+  const { node: name = "", consulStatus = "", isKnown = true, isGuest = false } = word;
+  const node = printable(name);
+  if (node === "" || (summary.sent === 0 && unreachable === undefined)) return undefined;
+  if (isDown(consulStatus)) return `${reported(node, consulStatus)} Check if the host is up.`;
   if (unreachable === "ECONNREFUSED")
     return `No program uses UDP port ${port} on ${node} (${address}). Start the sidecar there.`;
   if (unreachable !== undefined) return undefined;
-  const older = isKnown
-    ? ""
-    : " In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them.";
-  return `Consul does not report ${node} as down. Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}`;
+  const older =
+    isGuest && !isKnown
+      ? " In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them."
+      : "";
+  return `Consul does not report ${node} as down. Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL}`;
 }
 
 const isDown = (consulStatus: string): boolean => consulStatus !== "" && consulStatus !== "alive";

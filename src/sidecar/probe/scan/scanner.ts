@@ -49,14 +49,15 @@ const SWEEP_LOSSES = 30;
 const INTERRUPTION_PROBES = 3;
 
 export class Scanner {
+  /** A scan that a user asks for shares their rate. */
+  readonly rounds: Rounds;
   readonly #links = new Map<string, Link>();
-  readonly #rounds: Rounds;
   readonly #checkIntervalMs: number;
   #routineMs: number;
   #sweptAtMs = -Infinity;
 
   constructor(private readonly deps: ScannerDeps) {
-    this.#rounds = new Rounds(deps);
+    this.rounds = new Rounds(deps);
     this.#checkIntervalMs = Math.max(MIN_CHECK_INTERVAL_MS, PROBES_PER_CHECK * deps.intervalMs);
     this.#routineMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
   }
@@ -75,7 +76,7 @@ export class Scanner {
       if (before.isFailed !== target.isFailed || before.mtu !== target.mtu) this.#checkSoon(link, 0);
       link.scan.target = target;
     }
-    this.#rounds.setSteadyRate((targets.length * 1_000) / this.deps.intervalMs);
+    this.rounds.setSteadyRate((targets.length * 1_000) / this.deps.intervalMs);
   }
 
   /** Takes note of a steady probe. */
@@ -129,7 +130,7 @@ export class Scanner {
       scan: new LinkScan(target, {
         network,
         clock,
-        rounds: this.#rounds,
+        rounds: this.rounds,
         signal: ending.signal,
         onSuspicion: (lossRatio) => this.#sweep(lossRatio),
       }),

@@ -1,0 +1,204 @@
+/**
+ * Output of `hypercore probe --scan`: the figures of a scan as a checklist, with advice for what fails. A test passes
+ * only if it ran. schemas/probe.schema.json describes the JSON.
+ */
+import { coarseKindOf, type FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import type { Trouble } from "../../../beacon/diagnosis/trouble.js";
+import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
+import type { ProbedHost } from "../../../api/messages/tables.js";
+import type { ScanFigures } from "../../../sidecar/probe/scan/asked-scan.js";
+import { known, lines, printable } from "../../terminal/printable.js";
+import { counted } from "../../terminal/wording.js";
+import { reasonOutside, refusalInCluster, STATELESS_FIREWALL, type SidecarWord } from "./probe-problem.js";
+
+const TITLES = {
+  reply: "reply",
+  loss: "loss",
+  "new-flows": "new flows",
+  paths: "paths",
+  "large-packets": "large packets",
+  tcp: "TCP",
+} as const;
+type TestName = keyof typeof TITLES;
+const TEST_NAMES = Object.keys(TITLES) as TestName[];
+
+interface Check {
+  status: "passed" | "failed" | "not-tested";
+  message: string;
+  /** Absent if another failed test explains this one. */
+  advice?: string | undefined;
+}
+
+const MARKS: Record<Check["status"], string> = { passed: "ok", failed: "FAIL", "not-tested": "--" };
+
+/** The same limit as for a link (link-loss.ts). Fewer lost probes than `MIN_LOST` can be chance. */
+const BAD_LOSS_RATIO = 0.0075;
+const MIN_LOST = 5;
+/** Fewer rounds show neither a silence nor that new flows fail. */
+const MIN_ROUNDS = 3;
+/** Fewer probes cannot show that a loss is below the limit. */
+const MIN_PROBES = 300;
+const TOO_FEW = "too few probes could be sent in time";
+
+const passed = (message: string): Check => ({ status: "passed", message });
+const failed = (message: string, advice?: string): Check => ({ status: "failed", message, advice });
+const untested = (reason: string): Check => ({ status: "not-tested", message: `not tested: ${reason}` });
+
+export function scanHead({ node, address, port }: ProbedHost, sidecar: string): string {
+  return printable(`SCAN ${node} (${address}) port ${port}, from the sidecar at ${sidecar}`);
+}
+
+export type ScanDocument = ReturnType<typeof scanDocument>;
+
+export function scanDocument(given: string, sidecar: string, host: ProbedHost, figures: ScanFigures) {
+  const { rounds, replies, rttUs, badPaths, mtu, packetBytes } = figures;
+  const found = checksOf(host, figures);
+  const checks = TEST_NAMES.map((test) => ({ test, ...found[test], advice: found[test].advice }));
+  const has = (status: Check["status"]): boolean => checks.some((check) => check.status === status);
+  return known({
+    schemaVersion: 1,
+    type: "scan" as const,
+    target: { host: given, node: host.node, address: host.address, port: host.port, sidecar },
+    result: has("failed") ? ("failed" as const) : has("not-tested") ? ("incomplete" as const) : ("passed" as const),
+    checks,
+    sent: rounds * replies.length,
+    received: sum(replies),
+    rttMs: rttUs === undefined ? undefined : Math.round(rttUs) / 1_000,
+    badPaths,
+    mtu,
+    packetBytes,
+  });
+}
+
+export function scanText({ checks, result, target }: ScanDocument): string {
+  const count = (status: Check["status"]): number => checks.filter((check) => check.status === status).length;
+  return lines(
+    checks.map(({ test, status, message }) => `  ${MARKS[status].padEnd(6)}${TITLES[test].padEnd(15)}${message}`),
+    "",
+    {
+      passed: `All ${checks.length} tests from this host to ${target.node} passed.`,
+      failed: `${counted(count("failed"), "test")} of ${checks.length} failed.`,
+      incomplete: `No test failed, but ${count("not-tested")} of ${checks.length} could not run.`,
+    }[result],
+    checks.flatMap(({ advice }) => advice?.split("\n") ?? []),
+  );
+}
+
+/** Why the sidecar did not scan. */
+export function scanRefusal(given: string, word: SidecarWord): string {
+  const { at, refusal, node = given } = word;
+  const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
+  if (refusal === "unimplemented")
+    return `The sidecar at ${at} cannot scan: it is of release 0.2 or older. Update it. ${instead}`;
+  if (refusal === "scans-off") return `The sidecar at ${at} runs with --probe-scans off. ${instead}`;
+  if (refusal === "peer-takes-no-scans")
+    return `${node} takes no scans: its sidecar is of release 0.2 or older, or runs with --probe-scans off. ${instead}`;
+  return refusalInCluster(word) ?? reasonOutside(given, word);
+}
+
+function checksOf(host: ProbedHost, figures: ScanFigures): Record<TestName, Check> {
+  const { rounds, replies, rttUs, badPaths } = figures;
+  const [steady = 0, ...ofNewFlows] = replies;
+  if (sum(replies) === 0) return checksOfSilence(host, figures);
+  const newFlows = ofNewFlows.filter((count) => count > 0).length;
+  const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
+  const size = sizeCheck(host, figures);
+  if (newFlows === 0) {
+    const rest = untested("no new flow passes");
+    const message = `the old flow passes, and none of ${ofNewFlows.length} new ones`;
+    const flows = steady < MIN_ROUNDS ? untested(TOO_FEW) : failed(message, adviceFor("new-flows", host));
+    const tcp = { ...tcpCheck(host, figures), ...(flows.status === "failed" && { advice: undefined }) };
+    return { reply, loss: rest, "new-flows": flows, paths: rest, "large-packets": size, tcp };
+  }
+  const loss = lossCheck(host, rounds * replies.length, sum(replies));
+  return {
+    reply,
+    loss: badPaths === undefined ? loss : { ...loss, advice: undefined },
+    "new-flows": passed(`${newFlows} of ${ofNewFlows.length} new flows get replies`),
+    paths: pathsCheck(host, figures),
+    "large-packets": size,
+    tcp: tcpCheck(host, figures),
+  };
+}
+
+function checksOfSilence(host: ProbedHost, figures: ScanFigures): Record<TestName, Check> {
+  const { rounds, replies, tcp } = figures;
+  const isSilent = rounds >= MIN_ROUNDS;
+  const rest = untested(isSilent ? "no probe gets a reply" : TOO_FEW);
+  const message = `none of ${rounds * replies.length} probes got a reply`;
+  return {
+    reply: isSilent
+      ? failed(message, silenceAdvice(host, tcp))
+      : { ...rest, advice: "A bandwidth test or a busy sidecar can prevent a scan. Try again." },
+    loss: rest,
+    "new-flows": rest,
+    paths: rest,
+    "large-packets": rest,
+    tcp: { ...tcpCheck(host, figures), advice: undefined },
+  };
+}
+
+function silenceAdvice(host: ProbedHost, tcp: ScanFigures["tcp"]): string {
+  const { node, consulStatus } = host;
+  if (tcp === "connected" || tcp === "refused")
+    return `${node} is up. Check that its sidecar runs.\n${adviceFor("probe-port", host)}\n${STATELESS_FIREWALL}`;
+  const status = consulStatus === "" || consulStatus === "alive" ? "" : `Consul reports ${node} as ${consulStatus}. `;
+  return `${status}Check that ${node} is up, and that its connection table is not full.\n${adviceFor("no-answer", host)}`;
+}
+
+function lossCheck(host: ProbedHost, sent: number, received: number): Check {
+  const lost = sent - received;
+  const message = `${lost} of ${sent} probes lost${lost === 0 ? "" : ` (${percentText(lost / sent)})`}`;
+  if (lost / sent < BAD_LOSS_RATIO) return sent < MIN_PROBES ? untested(TOO_FEW) : passed(message);
+  return lost < MIN_LOST ? untested(TOO_FEW) : failed(message, adviceFor("loss", host));
+}
+
+function pathsCheck(host: ProbedHost, { rounds, replies, badPaths }: ScanFigures): Check {
+  if (badPaths !== undefined) {
+    const { shareRatio, lossRatio } = badPaths;
+    const what = lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`;
+    return failed(`${percentText(shareRatio)} of the flows ${what}`, adviceFor("some-paths", host));
+  }
+  if (rounds * replies.length < MIN_PROBES) return untested(TOO_FEW);
+  if (replies.includes(0)) return untested("too many probes are lost");
+  return passed(`each of ${replies.length} flows gets replies`);
+}
+
+function sizeCheck(host: ProbedHost, { mtu, packetBytes }: ScanFigures): Check {
+  if (packetBytes === undefined) return untested("too many small probes are lost, or the time ran out");
+  if (packetBytes >= mtu) return passed(`${bytesText(packetBytes)} pass`);
+  const message = `no packet above ${bytesText(packetBytes)} passes, and the hosts' MTU is ${bytesText(mtu)}`;
+  return failed(message, adviceFor("large-packets", host, packetBytes));
+}
+
+function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): Check {
+  if (tcpPort === undefined) return untested(`the sidecar does not know the gossip port of ${host.node}`);
+  const port = `Consul's gossip port ${tcpPort}`;
+  if (tcp === "connected") return passed(`${port} accepts a connection`);
+  if (tcp === "blocked") return failed(`no connection to ${port}`, adviceFor("tcp", host));
+  if (tcp === "unknown") return untested("the handshakes gave no clear result");
+  return failed(
+    `${port} refuses the connection`,
+    `Check that the Consul agent of ${host.node} runs, and that no firewall rejects its port.`,
+  );
+}
+
+/** One host's scan cannot tell which end is at fault, so the advice is that for a link. */
+function adviceFor(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
+  const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
+  const worst: Trouble = {
+    kind,
+    level: "bad",
+    what: coarseKindOf(kind),
+    lossRatio: 0,
+    packetBytes,
+    signers: [],
+    ...ends,
+  };
+  const advice = adviceText({ kind, level: "bad", scope: "link", nodes: [ends.from.name, node], links: 1, worst });
+  return advice.replace("between them", () => `between this host and ${node}`);
+}
+
+function sum(counts: readonly number[]): number {
+  return counts.reduce((total, count) => total + count, 0);
+}

@@ -1,0 +1,177 @@
+/**
+ * The scan that a user asks for (`hypercore probe --scan`): all tests of one peer at once, within a fixed time. It only
+ * measures. The command judges the figures, and nothing of them is signed or changes the link's own scans.
+ */
+import { median } from "../../../beacon/quality/statistics.js";
+import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { type BadPaths, badPathsIn } from "./bad-paths.js";
+import { largestPacket, testTcp } from "./path-tests.js";
+import type { Rounds } from "./rounds.js";
+import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
+
+export interface ScanFigures {
+  /** How many rounds count. Each has one probe on the steady flow and one on each new flow. */
+  rounds: number;
+  /** How many of those probes got a reply, for each flow. The steady flow is the first. */
+  replies: number[];
+  /** The median round trip, including the time in the peer's reflector. */
+  rttUs?: number;
+  badPaths?: BadPaths;
+  /** The size of the largest IP packet that was tried, and of the largest one that passed. */
+  mtu: number;
+  packetBytes?: number;
+  /** The handshake with the peer's gossip port, which is absent if the sidecar does not know it. */
+  tcp: Handshake;
+  tcpPort?: number;
+}
+
+export interface AskedScanDeps {
+  network: ScanNetwork;
+  /** The scanner's own, so that all scans of this host share one rate. */
+  rounds: Pick<Rounds, "send">;
+  clock: Pick<Clock, "monoMs" | "sleep">;
+  signal: AbortSignal;
+}
+
+/** About 1,000 probes, which show a loss of 1 %. They take 6 s if no link is scanned meanwhile. */
+const MAX_ROUNDS = 30;
+/** No test begins later. With those that are under way and the start of the command, a scan ends within 15 s. */
+const DEADLINE_MS = 9_000;
+/** So many rounds wait for their turn at once, so that the bursts of a host's links leave this scan enough of them. */
+const QUEUED_ROUNDS = 4;
+/** A peer is silent after so many rounds without a reply. */
+const SILENT_ROUNDS = 12;
+const TIMED_PROBES = 7;
+const TIMED_SPACING_MS = 20;
+/** A large probe is lost after this time and two round trips. With the usual timeout, a bisection can take 17 s. */
+const PATIENCE_MS = 250;
+/** On a flow with more loss, all copies of a large probe or of a SYN can be lost by chance. */
+const MAX_CONTROL_LOSS = 1 / 3;
+
+/** Rejects if the new flows cannot be opened. If the signal aborts, it resolves with what it has. */
+export function scanNow(target: ScanTarget, deps: AskedScanDeps): Promise<ScanFigures> {
+  return deps.network.withFlows(target, () => new AskedScan(target, deps).run());
+}
+
+class AskedScan {
+  readonly #endMs: number;
+  readonly #results: boolean[][] = [];
+  #sentRounds = 0;
+
+  constructor(
+    private readonly target: ScanTarget,
+    private readonly deps: AskedScanDeps,
+  ) {
+    this.#endMs = deps.clock.monoMs() + DEADLINE_MS;
+  }
+
+  async run(): Promise<ScanFigures> {
+    const { mtu, gossip } = this.target;
+    let onFlow = (_flow: number | undefined): void => {};
+    const passing = new Promise<number | undefined>((resolve) => (onFlow = resolve));
+    const sending = Promise.all(Array.from({ length: QUEUED_ROUNDS }, () => this.#sendRounds(onFlow)));
+    void sending.then(() => onFlow(undefined));
+    const flow = await passing;
+    const found = flow === undefined ? { tcp: await this.#handshake() } : await this.#testOn(flow);
+    await sending;
+
+    const rounds = this.#results.length;
+    const replies = Array.from({ length: NEW_FLOWS + 1 }, (_, at) => this.#results.filter((round) => round[at]).length);
+    const figures: ScanFigures = withoutUnknown({ rounds, replies, mtu, tcpPort: gossip?.port, ...found });
+    if (flow === undefined) return figures;
+    if (1 - (replies[flow] ?? 0) / rounds > MAX_CONTROL_LOSS) {
+      if (figures.packetBytes !== mtu) delete figures.packetBytes;
+      if (figures.tcp === "blocked") figures.tcp = "unknown";
+    }
+    const hasNewFlows = replies.findLastIndex((count) => count > 0) > STEADY_FLOW;
+    return withoutUnknown({ badPaths: hasNewFlows ? badPathsIn(this.#results) : undefined, ...figures });
+  }
+
+  get #isOver(): boolean {
+    return this.deps.signal.aborted || this.deps.clock.monoMs() >= this.#endMs;
+  }
+
+  /** `onFlow` is called with a flow that passes, after each round that has one. */
+  async #sendRounds(onFlow: (flow: number) => void): Promise<void> {
+    const results = this.#results;
+    const isSilent = (): boolean => results.length >= SILENT_ROUNDS && !results.some((round) => round.includes(true));
+    const underWay: Promise<void>[] = [];
+    const count = (replies: boolean[] | undefined): void => {
+      if (replies === undefined) return void (this.#sentRounds -= 1);
+      results.push(replies);
+      if (replies.includes(true)) onFlow(replies.lastIndexOf(true));
+    };
+    while (this.#sentRounds < MAX_ROUNDS && !this.#isOver && !isSilent()) {
+      this.#sentRounds += 1;
+      const { started, replies } = await this.deps.rounds.send(this.target);
+      underWay.push(replies.then(count));
+      await started;
+    }
+    await Promise.all(underWay);
+  }
+
+  /** If no probe passes, a handshake says whether the host is there. */
+  async #handshake(): Promise<Handshake> {
+    const { gossip } = this.target;
+    if (gossip === undefined || this.deps.signal.aborted) return "unknown";
+    const results = await Promise.all([1, 2, 3].map(() => this.deps.network.handshake(gossip)));
+    return results.find((result) => result !== "blocked") ?? "blocked";
+  }
+
+  async #testOn(flow: number): Promise<Pick<ScanFigures, "rttUs" | "packetBytes" | "tcp">> {
+    const { target } = this;
+    const rttUs = await this.#roundTripUs(flow);
+    const network = this.#hurried(flow, PATIENCE_MS + (2 * (rttUs ?? 0)) / 1_000);
+    const [packetBytes, tcp] = await Promise.all([
+      this.#repeat(() => largestPacket(network, target, { flow, bytes: target.mtu }), undefined),
+      target.gossip === undefined ? this.#handshake() : this.#repeat(() => testTcp(network, target), "unknown"),
+    ]);
+    return withoutUnknown({ rttUs, packetBytes, tcp });
+  }
+
+  async #roundTripUs(flow: number): Promise<number | undefined> {
+    const { network, clock, signal } = this.deps;
+    const timed = Array.from({ length: TIMED_PROBES }, async (_, at) => {
+      await clock.sleep((at + 1) * TIMED_SPACING_MS, signal);
+      const startMs = clock.monoMs();
+      const replies = await network.exchange(this.target, [{ flow }]).replies;
+      return replies?.[0] === true ? [(clock.monoMs() - startMs) * 1_000] : [];
+    });
+    return median((await Promise.all(timed)).flat());
+  }
+
+  /** Runs a test again while it has no result and there is time. */
+  async #repeat<T>(test: () => Promise<T>, noResult: T): Promise<T> {
+    while (!this.#isOver) {
+      const result = await test();
+      if (result !== noResult) return result;
+      await this.deps.clock.sleep(PATIENCE_MS, this.deps.signal);
+    }
+    return noResult;
+  }
+
+  /**
+   * The network as the tests of path-tests.ts get it: every probe uses a flow that is known to pass, is lost after
+   * `patienceMs`, and says nothing after the deadline. A short patience is safe, because each large probe is followed by
+   * small ones, and counts as lost only if one of those was in time.
+   */
+  #hurried(flow: number, patienceMs: number): ScanNetwork {
+    const { network, clock, signal } = this.deps;
+    return {
+      withFlows: (target, scan) => network.withFlows(target, scan),
+      handshake: async (to) => (this.#isOver ? "unknown" : network.handshake(to)),
+      exchange: (target, probes) => {
+        if (this.#isOver) return { started: Promise.resolve(), replies: Promise.resolve(undefined) };
+        const timeout = clock.sleep(patienceMs, signal).then(() => [false]);
+        const each = probes.map((probe) =>
+          Promise.race([network.exchange(target, [{ ...probe, flow }]).replies, timeout]),
+        );
+        const replies = Promise.all(each).then((all) =>
+          all.includes(undefined) ? undefined : all.map((one) => one?.[0] === true),
+        );
+        return { started: Promise.resolve(), replies };
+      },
+    };
+  }
+}
