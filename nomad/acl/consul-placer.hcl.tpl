@@ -1,6 +1,6 @@
 # For a sidecar that places jobs (--enable-placement), or stores decisions and policies. It also needs consul-sidecar.hcl.tpl.
 
-# Locks, held with a session of the sidecar's own node.
+# Locks, held with a session of the sidecar's own node, and the notes of --nomad-eligibility.
 session "{{node}}" { policy = "write" }
 key_prefix "ibrl/v1/placement/{{datacenter}}/" { policy = "write" }
 
