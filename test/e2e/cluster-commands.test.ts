@@ -136,7 +136,7 @@ test("both topic separators, sorting, filtering and choosing work together", asy
   expect(stdout.split("\n").map((line) => line.split(" ")[0])).toEqual(["NODE", "node-1", "node-2", ""]);
 });
 
-test.each(["metrics", "list", "top"])(
+test.each(["metrics", "list", "top", "faults"])(
   "cluster %s --json is as its schema says, with nothing on stderr",
   async (command) => {
     nodes.push(forged());

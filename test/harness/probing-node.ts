@@ -18,7 +18,7 @@ import { SessionSender } from "../../src/sidecar/probe/stamp/session-sender.js";
 import { seededRandom } from "./seeded-random.js";
 import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { OwnProblems } from "../../src/sidecar/own-problems.js";
-import type { KeptObservation } from "../../src/sidecar/disk/observation-file.js";
+import type { Observed } from "../../src/sidecar/disk/observation-file.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { KvStore } from "./kv-store.js";
@@ -49,7 +49,7 @@ export class ProbingNode {
   /** By how much its wall clock is wrong. */
   aheadMs = 0;
   /** What it has on its disk. */
-  kept: readonly KeptObservation[] = [];
+  kept: Observed = { observations: [], faults: [] };
   /** What it says of its links. */
   readonly probing: SignedLinks;
   readonly port: ProbePort;
@@ -68,7 +68,7 @@ export class ProbingNode {
   constructor(
     private readonly count: number,
     linked = count,
-    kept: readonly KeptObservation[] = [],
+    kept: Observed = { observations: [], faults: [] },
   ) {
     for (let n = 1; n <= count; n += 1) this.publish(n);
     this.consulSays(() => true);
@@ -122,7 +122,7 @@ export class ProbingNode {
       intervalMs: DEFAULT_PROBE_SETTINGS.intervalMs,
       peers: linked,
       usualUs: () => undefined,
-      kept: { observations: kept, write: (all) => (this.kept = all) },
+      kept: { ...kept, write: (all) => (this.kept = all) },
     });
     this.probing = probing.links;
     this.port = probing.port;

@@ -312,7 +312,7 @@ export class SimulatedCluster {
       recordsHealth: { ended: nothing },
       diskHealth: { ended: nothing },
       logger: { debug: nothing },
-      kept: { observations: [], write: nothing },
+      kept: { observations: [], faults: [], write: nothing },
       bind: undefined,
       advertiseAddr: undefined,
       intervalMs,

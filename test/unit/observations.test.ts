@@ -54,9 +54,9 @@ test("observations are kept on the disk; what is not one is left out, and a brok
   const write = (content: string) => writeFileSync(join(folder, "observations.json"), content, { mode: 0o600 });
   const kept = [{ peer: "node-a", scorePpm: 990_000, atMs: NOW_MS }];
   try {
-    expect(readObservations(folder)).toEqual([]);
-    writeObservations(folder, kept);
-    expect(readObservations(folder)).toEqual(kept);
+    expect(readObservations(folder).observations).toEqual([]);
+    writeObservations(folder, { observations: kept, faults: [] });
+    expect(readObservations(folder).observations).toEqual(kept);
     write(
       JSON.stringify({
         v: 1,
@@ -69,10 +69,10 @@ test("observations are kept on the disk; what is not one is left out, and a brok
         ],
       }),
     );
-    expect(readObservations(folder)).toEqual(kept);
+    expect(readObservations(folder).observations).toEqual(kept);
     for (const broken of ["", "{", "null", '{"v":2,"observations":[]}']) {
       write(broken);
-      expect(readObservations(folder)).toEqual([]);
+      expect(readObservations(folder).observations).toEqual([]);
     }
   } finally {
     rmSync(folder, { recursive: true });

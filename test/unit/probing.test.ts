@@ -153,14 +153,14 @@ test("with more peers than links, all others are observed in turn; its own numbe
 
 test("after a restart, what the node observed before stands for its links until they are old enough to be compared", async () => {
   const kept = [1, 2, 3].map((n) => ({ peer: `node-${String(n)}`, scorePpm: 990_000, atMs: STARTS_AT_MS }));
-  node = new ProbingNode(3, 3, kept);
+  node = new ProbingNode(3, 3, { observations: kept, faults: [] });
   const signed = kept.map(({ peer, scorePpm }) => ({ peer, scorePpm }));
   expect(node.probing.observations()).toEqual(signed);
   await node.pass(120_000);
   expect(node.probing.observations()).toEqual(signed);
   await node.pass(180_000);
   expect(node.probing.observations()).toEqual([]);
-  expect(node.kept).toEqual(
+  expect(node.kept.observations).toEqual(
     kept.map(({ peer }) => ({ peer, scorePpm: 1_000_000, atMs: expect.any(Number) as number })),
   );
 });

@@ -64,7 +64,16 @@ function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent 
       } as unknown as LinkView;
     }),
   );
-  return { nodes: numbers.map((i) => host(`node-${String(i)}`, nodes[i])), links, silent, nowMs: NOW_MS };
+  // Past faults are read from the states.
+  const hasPast = Object.values(faults).some(({ untilMs }) => untilMs !== undefined);
+  const stateOf = (node: string) => {
+    const own = links.flatMap(({ a, b, fromA }) =>
+      [a.name, b.name].includes(node) ? [{ ...fromA?.half, peer: (a.name === node ? b : a).name }] : [],
+    );
+    return { state: { record: { node, issuedAtMs: NOW_MS, links: own } } } as unknown as Partial<NodeView>;
+  };
+  const views = numbers.map((i) => host(`node-${i}`, { ...(hasPast && stateOf(`node-${i}`)), ...nodes[i] }));
+  return { nodes: views, links, silent, nowMs: NOW_MS };
 }
 const said = (of: Cluster | VerdictInputs) => {
   const inputs = "nowMs" in of ? of : cluster(of);

@@ -1,7 +1,8 @@
 /**
  * Converts a NodeStateResponse to a NodeView, for clients. All values come from signed records that are verified here.
- * If a plain field differs from them, the answer was changed. Node ID, address, `alive` and a worse trust state cannot
- * be verified, and are taken from the server, which knows earlier keys. client.ts computes reputation itself.
+ * If a plain field differs from them, the answer was changed. Node ID, address, `alive`, a worse trust state and the
+ * former states cannot be verified, and are taken from the server, which knows earlier keys and records. client.ts
+ * computes reputation itself.
  */
 import {
   BEACON,
@@ -24,7 +25,7 @@ import {
   SOURCE_NAMES,
 } from "../../beacon/trust/node-view.js";
 import { recordable } from "../../beacon/records/fields.js";
-import { policyMessage } from "../../beacon/records/state-codec.js";
+import { decodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/registry.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
@@ -90,7 +91,17 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   if (evidence.ok && evidence.beacon !== undefined) view.beacon = evidence.beacon;
   if (evidence.ok && evidence.state !== undefined) view.state = evidence.state;
   if (evidence.ok && evidence.rotations !== undefined) view.rotations = evidence.rotations;
+  const formerStates = (message.former_states ?? []).flatMap(decodedOrNone);
+  if (isTrusted(trust) && formerStates.length > 0) view.formerStates = formerStates;
   return view;
+}
+
+function decodedOrNone(payload: Uint8Array): NodeState[] {
+  try {
+    return [decodeState(payload)];
+  } catch {
+    return []; // the list of past faults does without it
+  }
 }
 
 /** A fault or a source that is unknown here is one of a later release. */

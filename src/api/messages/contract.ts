@@ -11,7 +11,7 @@ import {
   type Reputation,
   type SilentSource,
 } from "../../beacon/trust/node-view.js";
-import { policyMessage } from "../../beacon/records/state-codec.js";
+import { encodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState, ProofReference, Workload } from "../../beacon/records/record.js";
 import { reputationHash } from "../../beacon/quality/reputation-document.js";
 import { trustedRecords, reputationsFrom } from "../../beacon/quality/reputation.js";
@@ -111,6 +111,7 @@ export function messageOf(view: NodeView): NodeStateMessage {
     state_signature: state === undefined ? null : signatureText(state),
     policy: state?.record.policy === undefined ? null : policyMessage(state.record.policy),
     version: state?.record.version ?? null,
+    ...(view.formerStates && { former_states: view.formerStates.map(encodeState) }),
   });
 }
 

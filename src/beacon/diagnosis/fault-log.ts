@@ -6,8 +6,9 @@
  * faults are held back for a minute, unless a scan confirms them, and their links are undecided meanwhile. If the cause
  * is the node, the other ends do not wait.
  */
-import { MAX_FAULTS } from "../records/link-codec.js";
-import { type FaultCode, isPast, type LinkFault, type ScanCoverage } from "../records/record.js";
+import { SILENT_PROBES } from "../quality/headline.js";
+import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../records/link-codec.js";
+import { type FaultCode, isPast, type LinkFault, type PeerFault, type ScanCoverage } from "../records/record.js";
 import {
   type CountedProbe,
   type Interruption,
@@ -71,6 +72,8 @@ const MAX_FLAP_PERIOD_MS = 1_800_000;
 const MAX_INTERRUPTION_MS = 60_000;
 /** Flapping is over if the link has been steady for so many of its longest periods. */
 const FLAP_PERIODS = 2.5;
+/** One link keeps at most so many faults, which leaves room in the record for those of other links. */
+const MAX_LINK_FAULTS = 32;
 const DELAYS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-tail"]);
 
 /** The last day's faults of one node's links. */
@@ -83,8 +86,28 @@ export class FaultLog {
     this.#faults = new Map(before);
   }
 
+  /** The faults that are signed as part of the link. */
   of(peer: string): readonly LinkFault[] {
-    return this.#faults.get(peer) ?? [];
+    return (this.#faults.get(peer) ?? []).filter(({ what }) => what !== "interruption").slice(0, MAX_FAULTS);
+  }
+
+  /** All faults of the last day. Those of a peer that is not `probed` any more ended when it was judged last. */
+  all(probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
+    return [...this.#faults].flatMap(([peer, faults]) => {
+      const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
+      return faults
+        .map((fault) => ({ peer, fault: probed.has(peer) ? fault : cutShort(fault, judgedMs) }))
+        .filter(({ fault }) => isOfLastDay(fault, nowMs));
+    });
+  }
+
+  /** The faults that are signed beside the links with the `linked` peers. If there are too many, the worst stay. */
+  others(linked: ReadonlySet<string>, probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
+    const signed = new Set([...linked].flatMap((peer) => this.of(peer)));
+    return this.all(probed, nowMs)
+      .filter(({ peer, fault }) => !linked.has(peer) || !signed.has(fault))
+      .sort((a, b) => compareWorth(a.fault, b.fault))
+      .slice(0, MAX_OTHER_FAULTS);
   }
 
   isUndecided(peer: string): boolean {
@@ -106,12 +129,18 @@ export class FaultLog {
     const isAlarm = ({ what, untilMs }: LinkFault): boolean => untilMs === undefined && MEANINGS[what].level === "bad";
     const bad = judged.filter(({ followed, begun }) => [...followed, ...begun].some(isAlarm)).length;
     const isCommon = bad > 1 && bad * 2 > links.length;
-    for (const { link, memory, followed, begun, badAtMs } of judged) {
+    for (const { link, memory, followed, begun, badAtMs, interruption } of judged) {
       const isHeld = (fault: LinkFault): boolean =>
         isCommon && !isConfirmed(fault, link.scan) && badAtMs - fault.sinceMs < HOLD_MS;
       const named = begun.filter((fault) => canJudge && !isHeld(fault));
-      const all = named.reduce(withFault, followed).sort((a, b) => endOf(b) - endOf(a));
-      this.#faults.set(link.peer, all.slice(0, MAX_FAULTS));
+      const all = named.reduce(withFault, followed);
+      if (canJudge && interruption !== undefined && !all.some((fault) => explains(fault, interruption)))
+        all.push({ what: "interruption", sinceMs: interruption.sinceMs, untilMs: interruption.untilMs });
+      const kept = all.sort(compareWorth).slice(0, MAX_LINK_FAULTS);
+      this.#faults.set(
+        link.peer,
+        kept.sort((a, b) => endOf(b) - endOf(a)),
+      );
       memory.isUndecided = !all.some(isLasting) && (begun.some(isAlarm) || link.scan?.isUndecided === true);
     }
     this.#forget(nowMs);
@@ -119,16 +148,27 @@ export class FaultLog {
 
   #judgeOne(link: ProbedLink, nowMs: number) {
     const known = this.#known(link.peer, nowMs);
+    const [firstBefore] = this.#links.get(link.peer)?.interruptions ?? [];
     const memory = this.#remember(link, nowMs);
+    // The later interruptions of a series are signed as flapping.
+    const [first] = memory.interruptions;
+    const interruption = first === firstBefore || first?.isStall === true ? undefined : first;
     if (known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs))
       memory.minUs = recentMedianUs(link.probes) ?? Infinity;
     // While a link is delayed, its usual round trip is the one from before.
     const delay = known.find((fault) => DELAYS.has(fault.what) && isLasting(fault));
     const usualUs = delay?.usualUs ?? link.usualUs ?? memory.minUs;
     const found = faultsIn(link, usualUs, memory.interruptions, nowMs, known);
-    const followed = known.map((fault) => follow(fault, link, found, nowMs));
+    const followed = known.map((fault) => follow(fault, link, found, memory.interruptions, nowMs));
     const begun = found.filter(({ what }) => !hasOpen(followed, what));
-    return { link, memory, followed, begun, badAtMs: begun.length === 0 ? 0 : lastBadMs(link.probes, usualUs) };
+    return {
+      link,
+      memory,
+      followed,
+      begun,
+      interruption,
+      badAtMs: begun.length === 0 ? 0 : lastBadMs(link.probes, usualUs),
+    };
   }
 
   /**
@@ -137,14 +177,12 @@ export class FaultLog {
    */
   #known(peer: string, nowMs: number): LinkFault[] {
     const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
-    const ended = nowMs - judgedMs < PAUSE_MS ? {} : { untilMs: judgedMs };
     const isUsual = (fault: LinkFault): boolean =>
       isLasting(fault) && MEANINGS[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
-    return this.of(peer)
-      .map((fault) => ({ ...ended, ...fault }))
+    return (this.#faults.get(peer) ?? [])
+      .map((fault) => (nowMs - judgedMs < PAUSE_MS ? fault : cutShort(fault, judgedMs)))
       .map((fault): LinkFault => (isUsual(fault) ? { ...fault, untilMs: nowMs, becameUsual: true } : fault))
-      .filter(({ sinceMs, untilMs = sinceMs }) => isPast(untilMs, nowMs))
-      .filter(({ untilMs = nowMs }) => nowMs - untilMs < DAY_MS);
+      .filter((fault) => isOfLastDay(fault, nowMs));
   }
 
   #remember({ peer, probes }: ProbedLink, nowMs: number): LinkMemory {
@@ -174,6 +212,8 @@ export class FaultLog {
       this.#links.delete(peer);
       this.#faults.delete(peer);
     }
+    for (const [peer, faults] of this.#faults)
+      if (!this.#links.has(peer) && faults.every((fault) => nowMs - endOf(fault) >= DAY_MS)) this.#faults.delete(peer);
   }
 }
 
@@ -249,22 +289,61 @@ function endOf({ untilMs }: LinkFault): number {
   return untilMs ?? Number.MAX_SAFE_INTEGER;
 }
 
+function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
+  return isPast(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS;
+}
+
+/** Ends the fault at that time if it lasts, because the link is not probed any more. */
+export function cutShort(fault: LinkFault, untilMs: number): LinkFault {
+  return isLasting(fault) ? { ...fault, untilMs: Math.max(untilMs, fault.sinceMs), isCutShort: true } : fault;
+}
+
+/** Sorts the faults that are worth most first: lasting, bad, degraded, interruptions. Of equals, the newest is first. */
+function compareWorth(a: LinkFault, b: LinkFault): number {
+  const rank = (fault: LinkFault): number =>
+    isLasting(fault) ? 0 : MEANINGS[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
+  return rank(a) - rank(b) || endOf(b) - endOf(a);
+}
+
+function explains(fault: LinkFault, { sinceMs, untilMs }: Interruption): boolean {
+  const { kind, level } = MEANINGS[fault.what];
+  return level === "bad" && kind !== "slow" && fault.sinceMs <= untilMs && endOf(fault) >= sinceMs;
+}
+
 function withFault(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
   const same = known.find(
     ({ what, untilMs = 0, becameUsual }) => what === begun.what && !becameUsual && begun.sinceMs - untilMs < PAUSE_MS,
   );
-  return [...known.filter((fault) => fault !== same), { ...begun, sinceMs: same?.sinceMs ?? begun.sinceMs }];
+  if (same === undefined) return [...known, begun];
+  const { untilMs: _, isCutShort: __, ...before } = same;
+  return [...known.filter((fault) => fault !== same), withFigures(before, begun)];
+}
+
+/** The fault with the figures of `now`. Loss and slowness keep their worst value. */
+function withFigures(fault: LinkFault, now: LinkFault): LinkFault {
+  const isBetter = (fault.what === "loss" || fault.what === "slow") && badness(now) <= badness(fault);
+  return isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
 }
 
 /** The fault with its end, or with its new figures. `found`: what is wrong now. */
-function follow(fault: LinkFault, link: ProbedLink, found: readonly LinkFault[], nowMs: number): LinkFault {
+function follow(
+  fault: LinkFault,
+  link: ProbedLink,
+  found: readonly LinkFault[],
+  series: readonly Interruption[],
+  nowMs: number,
+): LinkFault {
   if (!isLasting(fault)) return fault;
   const now = found.find(({ what }) => what === fault.what);
   const untilMs = endMsOf(fault, link, now !== undefined, nowMs);
-  if (untilMs !== undefined) return { ...fault, untilMs };
-  // Loss and slowness keep their worst value.
-  const isBetter = (fault.what === "loss" || fault.what === "slow") && badness(now ?? fault) <= badness(fault);
-  return now === undefined || isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
+  if (untilMs !== undefined) {
+    // A stall and flapping are named for a while after their last interruption, with which they ended.
+    const last = fault.what === "host-stalled" || fault.what === "flapping" ? series.at(-1) : undefined;
+    return { ...fault, untilMs: last?.untilMs ?? untilMs };
+  }
+  // The probes to a host that has just died would make its loss look worse than it was.
+  const isFallingSilent = fault.what === "loss" && link.probes.slice(-SILENT_PROBES).every(isLost);
+  return now === undefined || isFallingSilent ? fault : withFigures(fault, now);
 }
 
 /** Undefined while the fault lasts. */

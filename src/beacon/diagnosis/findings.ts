@@ -8,6 +8,7 @@ import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { withoutUnknown } from "../without-unknown.js";
 import { compareKinds, type FindingKind, type Level } from "./kinds.js";
+import { beginningOf } from "./past.js";
 import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
 import { compareTrouble, pairOf, type Trouble } from "./trouble.js";
 
@@ -154,7 +155,7 @@ function findingOf({ troubles, ...place }: Place, inputs: DiagnosisInputs): Find
   // One host's word cannot make another host bad.
   const level = place.scope === "host" && !isWitnessed(node, troubles, "bad") ? "degraded" : worst.level;
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
-  const sinceMs = times.length === 0 ? undefined : times.reduce((first, ms) => Math.min(first, ms));
+  const sinceMs = times.length === 0 ? undefined : beginningOf(times);
   const hint = hintOf(place, worst.kind, alike, inputs);
   const isFailed = place.scope === "host" && isFailedInConsul(inputs.nodes.get(node));
   const kind =

@@ -40,6 +40,8 @@ export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Le
   "host-stalled": { kind: "host-stalled", level: "degraded" },
   "slight-loss": { kind: "loss", level: "degraded" },
   "slight-delay": { kind: "slow", level: "degraded" },
+  // It is over when it is signed, and never part of a link, so it is only in the list of past faults.
+  interruption: { kind: "no-answer", level: "degraded" },
 };
 
 export function coarseKindOf(kind: FindingKind): CoarseKind {

@@ -1,12 +1,15 @@
 /**
- * The bad faults of the last day that are over, from what the ends of the links signed. Pure. Faults that overlap or
- * follow each other closely are one, and get their place by the same rules as present ones (places.ts).
+ * The faults of the last day that are over, from what the ends of the links signed (signed-faults.ts). Pure.
+ *
+ * Each kind is taken by itself, the worst first. The links that had it at one moment get their place by the same rules as
+ * present faults (places.ts). A signed fault that no host, boundary or the cluster explains is a fault of its link.
  */
-import type { LinkView } from "../quality/links.js";
-import type { LinkFault } from "../records/record.js";
 import { withoutUnknown } from "../without-unknown.js";
-import { type Ends, type LinkEvidence, type Place, placesOf } from "./places.js";
-import { compareTrouble, pairOf, type Trouble, troubleSigned, withoutExplained } from "./trouble.js";
+import { PAUSE_MS } from "./fault-log.js";
+import { compareKinds } from "./kinds.js";
+import { type Ends, endsOf, type Place, placesOf } from "./places.js";
+import type { SignedFault, SignedFaults } from "./signed-faults.js";
+import { compareTrouble, type Trouble } from "./trouble.js";
 
 export interface PastFault
   extends Omit<Trouble, "from" | "to" | "signers" | "sinceMs" | "untilMs">, Pick<Place, "scope" | "nodes" | "sides"> {
@@ -20,62 +23,215 @@ export interface PastFault
   untilMs: number;
 }
 
-type Ended = Trouble & Required<Pick<LinkFault, "sinceMs" | "untilMs">>;
+interface Span {
+  sinceMs: number;
+  untilMs: number;
+}
 
-const DAY_MS = 86_400_000;
-/** Faults that follow each other within this time are one. */
+/** A fault of one place, with the signed faults that give it its times and figures. */
+interface Episode extends Span {
+  place: Omit<Place, "troubles">;
+  faults: readonly SignedFault[];
+  /** All links that it explains. */
+  pairs: ReadonlySet<string>;
+}
+
+/** Faults of one place that follow each other within this time are one. Its links begin and end about so far apart. */
 const SAME_FAULT_MS = 60_000;
+/** The hosts' clocks and probes are up to this time apart. */
+const SAME_MOMENT_MS = 5_000;
+/** The list has at most so many faults of each level. */
 const MAX_PAST_FAULTS = 100;
+/** Each placement looks at all links, so a large cluster places only the newest moments of each kind. */
+const MAX_PLACED_LINKS = 400_000;
 
-/** The newest first. `links`: also those with hosts that are down now. */
-export function pastFaults(links: readonly LinkView[], labelsOf: LinkEvidence["labelsOf"], nowMs: number): PastFault[] {
-  const ended = links
-    .flatMap(({ a, b, fromA, fromB }) => [
-      ...withoutExplained(fromA?.half.faults ?? []).map((fault) => troubleSigned(fault, a, b)),
-      ...withoutExplained(fromB?.half.faults ?? []).map((fault) => troubleSigned(fault, b, a)),
-    ])
-    .filter((fault): fault is Ended => fault.level === "bad" && (fault.untilMs ?? 0) >= nowMs - DAY_MS);
-  const found = episodesOf(ended).flatMap((faults) => {
-    const byLink = new Map<string, Ended[]>();
-    for (const fault of faults) byLink.set(pairOf(fault), [...(byLink.get(pairOf(fault)) ?? []), fault]);
-    const faulty = [...byLink.values()].map((own) => ({
-      ...(own[0] as Ended),
-      signers: own.flatMap(({ signers }) => signers),
-    }));
-    const good = links
-      .filter(({ a, b }) => !byLink.has(pairOf({ from: a, to: b })))
-      .map(({ a, b }): Ends => [a.name, b.name]);
-    return placesOf({ faulty, good, undecided: [], labelsOf }).flatMap(({ troubles, ...place }) =>
-      episodesOf(troubles.flatMap((trouble) => byLink.get(pairOf(trouble)) ?? [])).map((own) =>
-        pastFaultOf(place, own),
+/** The newest first. */
+export function pastFaults(signed: SignedFaults, nowMs: number): PastFault[] {
+  const sorted = [...signed.faults].sort((a, b) => compareKinds(a, b) || b.untilMs - a.untilMs);
+  const episodes: Episode[] = [];
+  const byPair = new Map<string, Episode[]>();
+  const isOpen = (fault: SignedFault): boolean => !byPair.get(fault.pair)?.some((worse) => isMostlyIn(fault, worse));
+  const add = (found: readonly Episode[]): void => {
+    episodes.push(...found);
+    for (const episode of found)
+      for (const pair of episode.pairs) byPair.set(pair, [...(byPair.get(pair) ?? []), episode]);
+  };
+  for (const level of ["bad", "degraded"] as const) {
+    const ofLevel = sorted.filter((fault) => fault.level === level);
+    const single = groupsOf(ofLevel, ({ kind }) => kind).flatMap((alike) => {
+      const { wide, left } = placed(alike.filter(isOpen), signed);
+      add(wide);
+      return left;
+    });
+    // A host's links can also be bad in different ways, such as some silent and some lossy.
+    const mixed = level === "bad" ? placed(single.filter(isOpen), signed) : { wide: [], left: single };
+    add(mixed.wide);
+    for (const alike of groupsOf(mixed.left, ({ kind }) => kind))
+      add(joined(alike.filter(isOpen).map((fault) => episodeOf({ scope: "link", nodes: endsOf(fault) }, [fault]))));
+  }
+  const past = episodes
+    .filter(({ faults, sinceMs }) => sinceMs <= nowMs && !faults.some(({ isLasting }) => isLasting))
+    .map(pastFaultOf)
+    .sort((a, b) => b.untilMs - a.untilMs);
+  const kept = new Set(groupsOf(past, ({ level }) => level).flatMap((all) => all.slice(0, MAX_PAST_FAULTS)));
+  return past.filter((fault) => kept.has(fault));
+}
+
+/** Since when the peers of a host that is down have had no reply. Empty until one of them signs that. */
+export function silenceOf(node: string, { faults }: SignedFaults): { silentSinceMs?: number } {
+  const silent = faults.filter(({ kind, to, isLasting }) => isLasting && kind === "no-answer" && to.name === node);
+  return silent.length === 0 ? {} : { silentSinceMs: beginningOf(silent.map(({ sinceMs }) => sinceMs)) };
+}
+
+/** A silence that was too short for an alarm, and did not come back. */
+export function isInterruption({ kind, level }: Pick<PastFault, "kind" | "level">): boolean {
+  return kind === "no-answer" && level !== "bad";
+}
+
+/**
+ * When a fault of several links began, from when each of them did. A link that was faulty long before most of the others
+ * had another fault then, such as one of the host at its other end.
+ */
+export function beginningOf(timesMs: readonly number[]): number {
+  const sorted = [...timesMs].sort((a, b) => a - b);
+  const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
+  return sorted.find((ms) => ms >= medianMs - SAME_FAULT_MS) ?? medianMs;
+}
+
+/** The episodes of hosts, boundaries and the cluster, and the faults that they do not explain. */
+function placed(faults: readonly SignedFault[], signed: SignedFaults): { wide: Episode[]; left: SignedFault[] } {
+  const wide: Episode[] = [];
+  const moments: number[] = [];
+  for (const fault of faults) {
+    if (fault.isLasting || moments.length * signed.links.size > MAX_PLACED_LINKS) continue;
+    const [rest] = unexplained(fault, wide);
+    if (rest === undefined) continue;
+    const atMs = (rest.sinceMs + rest.untilMs) / 2;
+    if (moments.some((ms) => Math.abs(ms - atMs) < SAME_MOMENT_MS / 2)) continue;
+    const then = faults.filter((one) => one.sinceMs - SAME_MOMENT_MS <= atMs && atMs <= one.untilMs + SAME_MOMENT_MS);
+    // Only links that share a host can have a wider place.
+    const ends = endsOf(fault);
+    if (!then.some((one) => one.pair !== fault.pair && endsOf(one).some((end) => ends.includes(end)))) continue;
+    moments.push(atMs);
+    wide.push(...wideEpisodes(then, atMs, signed));
+  }
+  return { wide: joined(wide), left: faults.filter((fault) => unexplained(fault, wide).length > 0) };
+}
+
+/** The parts of the fault's time that the episodes do not explain. One link can notice a change later than the others. */
+function unexplained(fault: SignedFault, episodes: readonly Episode[]): Span[] {
+  return episodes
+    .filter((episode) => isAt(fault, episode) && overlapMs(fault, episode) >= -SAME_MOMENT_MS)
+    .reduce<Span[]>(
+      (spans, { sinceMs, untilMs }) =>
+        spans
+          .flatMap((span) => [
+            { sinceMs: span.sinceMs, untilMs: Math.min(span.untilMs, sinceMs - PAUSE_MS) },
+            { sinceMs: Math.max(span.sinceMs, untilMs + PAUSE_MS), untilMs: span.untilMs },
+          ])
+          .filter((span) => span.sinceMs < span.untilMs),
+      [fault],
+    );
+}
+
+function isAt(fault: SignedFault, { place, pairs }: Episode): boolean {
+  return pairs.has(fault.pair) || (place.scope === "host" && endsOf(fault).includes(place.nodes[0] ?? ""));
+}
+
+/** Places the faults that all lasted at this moment. */
+function wideEpisodes(faults: readonly SignedFault[], atMs: number, { links, labelsOf }: SignedFaults): Episode[] {
+  const byLink = new Map<Trouble, SignedFault[]>(
+    groupsOf(faults, ({ pair }) => pair).map((own) => [
+      { ...(own[0] as SignedFault), signers: own.flatMap(({ signers }) => signers) },
+      own,
+    ]),
+  );
+  const pairs = new Set(faults.map(({ pair }) => pair));
+  const others = [...links].flatMap(([pair, link]) => (pairs.has(pair) ? [] : [link]));
+  const place = (faulty: readonly Trouble[], good: readonly { ends: Ends }[]): Place[] =>
+    placesOf({ faulty, good: good.map(({ ends }) => ends), undecided: [], labelsOf });
+  const first = place([...byLink.keys()], others);
+  // Links that began later do not clear a host that had several faulty ones. They still vouch for its witnesses.
+  const single = first.flatMap(({ scope, troubles }) => (scope === "link" ? troubles : []));
+  const accused = new Set(groupsOf(single.flatMap(endsOf), String).flatMap((names) => names.slice(1)));
+  const watched = others.filter((link) => link.watchedSinceMs <= atMs || !link.ends.some((end) => accused.has(end)));
+  const second = watched.length === others.length ? [] : place(single, watched);
+  return [...first, ...second]
+    .filter(({ scope }) => scope !== "link")
+    .map(({ troubles, ...where }) =>
+      episodeOf(
+        where,
+        troubles.flatMap((trouble) => byLink.get(trouble) ?? []),
       ),
     );
+}
+
+/** A link whose fault began much earlier or ended much later than the others' gives neither times nor figures. */
+function episodeOf(place: Episode["place"], all: readonly SignedFault[]): Episode {
+  const sinceMs = beginningOf(all.map((fault) => fault.sinceMs));
+  // A fault that was cut short says only that it lasted until then.
+  const seen = all.filter(({ isCutShort }) => isCutShort !== true);
+  const ends = (seen.length * 3 >= all.length ? seen : all).map((fault) => -fault.untilMs);
+  const untilMs = -beginningOf(ends);
+  const within = all.filter((fault) => fault.sinceMs >= sinceMs && fault.untilMs <= untilMs);
+  const faults = within.length > 0 ? within : all;
+  return { place, faults, pairs: new Set(all.map(({ pair }) => pair)), sinceMs, untilMs };
+}
+
+/** Joins the episodes of one place that overlap or follow each other closely. */
+function joined(episodes: readonly Episode[]): Episode[] {
+  const keyOf = ({ place: { scope, nodes, sides } }: Episode): string =>
+    JSON.stringify([scope, sides?.map((side) => side.label ?? side.nodes) ?? [...nodes].sort()]);
+  return groupsOf(episodes, keyOf).flatMap((own) => {
+    const all: Episode[] = [];
+    for (const next of own.sort((a, b) => a.sinceMs - b.sinceMs)) {
+      const last = all.at(-1);
+      if (last === undefined || next.sinceMs > last.untilMs + SAME_FAULT_MS) all.push(next);
+      else
+        all[all.length - 1] = {
+          ...last,
+          faults: [...last.faults, ...next.faults],
+          pairs: new Set([...last.pairs, ...next.pairs]),
+          untilMs: Math.max(last.untilMs, next.untilMs),
+        };
+    }
+    return all;
   });
-  return found.sort((x, y) => y.untilMs - x.untilMs).slice(0, MAX_PAST_FAULTS);
 }
 
-/** Groups the faults that overlap or follow each other closely. */
-function episodesOf(faults: readonly Ended[]): Ended[][] {
-  const episodes: Ended[][] = [];
-  let endMs = Number.NEGATIVE_INFINITY;
-  for (const fault of [...faults].sort((x, y) => x.sinceMs - y.sinceMs)) {
-    if (fault.sinceMs > endMs + SAME_FAULT_MS) episodes.push([]);
-    episodes.at(-1)?.push(fault);
-    endMs = Math.max(endMs, fault.untilMs);
-  }
-  return episodes;
-}
-
-function pastFaultOf(place: Omit<Place, "troubles">, faults: readonly Ended[]): PastFault {
-  const [{ from, to, signers: _, ...worst }] = [...faults].sort(compareTrouble) as [Ended];
+function pastFaultOf({ place, faults, pairs, sinceMs, untilMs }: Episode): PastFault {
+  const [first] = [...faults].sort(compareTrouble) as [SignedFault];
+  const { from, to, signers: _, pair: __, isLasting: ___, isCutShort: ____, ...worst } = first;
+  const { isCutShort } = faults.reduce((last, fault) => (fault.untilMs > last.untilMs ? fault : last));
   return {
     ...worst,
     ...place,
-    ...withoutUnknown({ node: place.scope === "host" ? place.nodes[0] : undefined }),
+    // A link has the direction of its worse end.
+    ...(place.scope === "link" && { nodes: endsOf(first) }),
+    ...withoutUnknown({
+      node: place.scope === "host" ? place.nodes[0] : undefined,
+      isCutShort,
+    }),
     from: from.name,
     to: to.name,
-    links: new Set(faults.map(pairOf)).size,
-    sinceMs: faults.reduce((first, { sinceMs }) => Math.min(first, sinceMs), Infinity),
-    untilMs: faults.reduce((last, { untilMs }) => Math.max(last, untilMs), 0),
+    links: pairs.size,
+    sinceMs,
+    untilMs,
   };
+}
+
+/** A worse fault of the same link explains one that it covers for the most part. */
+function isMostlyIn(fault: Span, worse: Span): boolean {
+  return overlapMs(fault, worse) * 2 > fault.untilMs - fault.sinceMs;
+}
+
+/** Negative if there is a gap between them. */
+function overlapMs(a: Span, b: Span): number {
+  return Math.min(a.untilMs, b.untilMs) - Math.max(a.sinceMs, b.sinceMs);
+}
+
+function groupsOf<T>(items: readonly T[], keyOf: (item: T) => string): T[][] {
+  const groups = new Map<string, T[]>();
+  for (const item of items) void (groups.get(keyOf(item))?.push(item) ?? groups.set(keyOf(item), [item]));
+  return [...groups.values()];
 }

@@ -10,8 +10,9 @@ import { isSettled, joinedLinks, settlesInMs } from "../quality/judged.js";
 import type { LinkView } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
 import type { FindingKind, Level } from "./kinds.js";
-import { type PastFault, pastFaults } from "./past.js";
+import { type PastFault, pastFaults, silenceOf } from "./past.js";
 import { type Ends, endsOf } from "./places.js";
+import { signedFaultsOf } from "./signed-faults.js";
 import { type Tested, testedOf } from "./tested.js";
 import { compareTrouble, pairOf, type Trouble, troubleOf } from "./trouble.js";
 
@@ -65,8 +66,10 @@ export interface Verdict {
   readyInMs?: number;
   /** Hosts that have no link yet. */
   unlinked: readonly string[];
-  /** What is over, the newest first: of the last day, and at most 100. */
+  /** The bad faults of the last day that are over, the newest first. There are at most 100. */
   past: readonly PastFault[];
+  /** The same for degraded faults and single interruptions, which colour nothing once they are over. */
+  pastDegraded: readonly PastFault[];
   /** What an operator knows already: it colours nothing until that time. */
   known: readonly KnownTrouble[];
   aside: Readonly<Record<(typeof ASIDE)[number], number>>;
@@ -85,6 +88,8 @@ export interface MissedHost extends HostRecord {
   /** By Consul. Otherwise it only does not answer. */
   isDown: boolean;
   sinceMs?: number;
+  /** When its peers got their last replies, by what they signed. `sinceMs` is when this reader noticed it. */
+  silentSinceMs?: number;
   /** How many of the hosts that probe it get no answer. */
   witnesses: number;
   observers: number;
@@ -179,7 +184,13 @@ export function verdictOf({
     scope === "host" && level === "bad" && worst ? [{ node, worst, ...finding, ...recordOf(byName.get(node)) }] : [],
   );
   const waiting = waitingLinks([...present.keys()], own, new Set(judged));
-  const past = pastFaults(links, (node) => byName.get(node)?.state?.record ?? {}, nowMs);
+  const isDown = (node: string): boolean =>
+    known.get(node)?.what === "down" ||
+    missed.some((host) => host.node === node && host.cause === undefined && host.what !== "agent-down");
+  const ofLastDay = signedFaultsOf(nodes, isDown, nowMs);
+  for (const host of missed) Object.assign(host, silenceOf(host.node, ofLastDay));
+  const ended = pastFaults(ofLastDay, nowMs);
+  const past = ended.filter(({ level }) => level === "bad");
   const tested = testedOf(judged.filter(({ a, b }) => !known.has(a.name) && !known.has(b.name)));
   const state = stateOf({
     "consul-silent": outages.length > 0,
@@ -189,7 +200,7 @@ export function verdictOf({
     "hosts-refused": refused.length > 0,
     "nothing-measured": present.size < 2,
     measuring: waiting.waiting > 0,
-    over: (past[0]?.untilMs ?? Number.NEGATIVE_INFINITY) > nowMs - OVER_MS,
+    over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - OVER_MS,
   });
   const isBad = VERDICTS.indexOf(state) < VERDICTS.indexOf("measuring");
   const isKnown = state === "good" || state === "over";
@@ -210,6 +221,7 @@ export function verdictOf({
     measured: judged.length,
     ...waiting,
     past,
+    pastDegraded: ended.filter(({ level }) => level !== "bad"),
     known: [...known.values()],
     aside,
   };

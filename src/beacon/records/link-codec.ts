@@ -25,8 +25,10 @@ import { FAULT_CODES, type FaultCode } from "./record.js";
 /** Serf works in 8 dimensions. */
 const MAX_DIMENSIONS = 16;
 const MAX_NS = 1e13;
-/** Of one link in a day. */
+/** A link has at most so many faults. Readers of release 0.2 refuse a record with more. */
 export const MAX_FAULTS = 8;
+/** A node signs at most so many faults beside those of its links: about 3 kB. */
+export const MAX_OTHER_FAULTS = 64;
 const count = int(MAX_U32);
 const us = rounded(MAX_US);
 /** The size of an IP packet. */
@@ -79,6 +81,8 @@ const fault = {
   tcpPasses: mark,
   /** A delay lasted for a day, and ended by becoming the usual round trip. */
   becameUsual: mark,
+  /** The fault still lasted when the link was probed last, so its end is not a recovery. */
+  isCutShort: { ...mark, wire: "cut_short" },
 };
 /** What was wrong with a link, as one of its ends saw it. Unix milliseconds by that end's clock. */
 export interface LinkFault extends Of<typeof fault> {
@@ -89,6 +93,22 @@ const judgement = as(
   ({ isJudged, faults }): readonly LinkFault[] | undefined =>
     isJudged ? faults.filter((each): each is LinkFault => each.what !== undefined) : undefined,
   (faults) => ({ isJudged: true as const, faults }),
+);
+
+/** A fault of the link with this peer, by its node name. */
+export interface PeerFault {
+  peer: string;
+  fault: LinkFault;
+}
+export const peerFault = message({ peer: name, fault: message(fault) });
+export const otherFaults = as(
+  // Later releases can sign more than this one does.
+  list(peerFault, 8 * MAX_OTHER_FAULTS),
+  (all): readonly PeerFault[] | undefined => {
+    const known = all.filter((each): each is PeerFault => each.fault.what !== undefined);
+    return known.length === 0 ? undefined : known;
+  },
+  (all) => all,
 );
 
 const coverage = {

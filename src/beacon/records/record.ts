@@ -5,7 +5,7 @@
 import type { Beacon, RecordHeader } from "./beacon-codec.js";
 
 export type { Beacon, RecordHeader };
-export type { Coordinate, LinkFault, ProbeContact, ScanCoverage, SignedLinkHalf } from "./link-codec.js";
+export type { Coordinate, LinkFault, PeerFault, ProbeContact, ScanCoverage, SignedLinkHalf } from "./link-codec.js";
 export type {
   BandwidthTest,
   NodeState,
@@ -64,6 +64,7 @@ export const FAULT_CODES = [
   "host-stalled",
   "slight-loss",
   "slight-delay",
+  "interruption",
 ] as const;
 export type FaultCode = (typeof FAULT_CODES)[number];
 

@@ -24,7 +24,7 @@ import {
   word,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
-import { coordinate, linkHalf, packetBytes, probe } from "./link-codec.js";
+import { coordinate, linkHalf, otherFaults, packetBytes, probe } from "./link-codec.js";
 import { HASH_BYTES } from "../merkle.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./record.js";
@@ -163,6 +163,8 @@ const fields = {
   stalledAtMs: optional(time),
   /** Probes arrive from this address, which no node of the cluster has. */
   unknownSender: filled(text),
+  /** The last day's faults that are not in `links`, such as those of peers that are gone. Never empty. */
+  otherFaults,
 };
 export interface NodeState extends Of<typeof fields> {}
 

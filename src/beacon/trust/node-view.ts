@@ -99,6 +99,11 @@ export interface NodeView {
   capacity?: Capacity;
   /** From the node's first key to this one, oldest first; absent if this is its first. */
   rotations?: readonly Rotation[];
+  /**
+   * Only the node of the sidecar that made the views has them: the faults and links of other hosts' last states, which
+   * that sidecar verified before they expired or were deleted. They count for past faults only.
+   */
+  formerStates?: readonly NodeState[];
 }
 
 /** What is known of its bandwidth. Its own word on what others measured does not count. */

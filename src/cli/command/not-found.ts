@@ -9,7 +9,8 @@ import { printable } from "../terminal/printable.js";
 /** Words of Consul, Nomad and other tools, and the commands that do the same here. */
 const SYNONYMS: readonly [RegExp, ...string[]][] = [
   [/^(status|members|nodes?|hosts|info|health)$/, "cluster:metrics"],
-  [/^(faults|history|monitor)$/, "cluster:top"],
+  [/^history$/, "cluster:faults"],
+  [/^monitor$/, "cluster:top"],
   [/^(ps|jobs?|allocs?|workloads)$/, "cluster:list"],
   [/^(rtt|ping)$/, "probe", "cluster:links"],
   [/^agent$/, "sidecar"],

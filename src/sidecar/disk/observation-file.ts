@@ -1,6 +1,8 @@
-/** What this node observed of others, for their reputation, so that a restart does not cost them their scores. */
+/** What this node observed of others, so that a restart costs neither their reputation nor the last day's faults. */
 import { join } from "node:path";
-import { hasFields, int, name, type Of, PPM } from "../../beacon/records/fields.js";
+import { hasFields, int, name, type Of, PPM, RecordError } from "../../beacon/records/fields.js";
+import { MAX_FAULTS, peerFault } from "../../beacon/records/link-codec.js";
+import { LINK_FAULTS, type PeerFault } from "../../beacon/records/record.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
 
 export const OBSERVATION_FILE = "observations.json";
@@ -14,17 +16,49 @@ const observation = {
 };
 export interface KeptObservation extends Of<typeof observation> {}
 
+export interface Observed {
+  observations: readonly KeptObservation[];
+  /** All of them have an end. */
+  faults: readonly PeerFault[];
+}
+
 /**
  * Empty if the file is not such a list: the nodes are soon observed again. Throws StateError if the file cannot be
  * read.
  */
-export function readObservations(stateDir: string): KeptObservation[] {
-  const read = ({ observations }: Record<string, unknown>) =>
-    (observations as unknown[]).filter((row) => hasFields(observation, row));
-  return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? [];
+export function readObservations(stateDir: string): Observed {
+  const read = ({ observations, faults }: Record<string, unknown>): Observed => {
+    const rows = (observations as unknown[]).filter((row) => hasFields(observation, row));
+    const ofRows = rows.flatMap(({ peer, ...row }) =>
+      "faults" in row && Array.isArray(row.faults) ? row.faults.map((fault: unknown) => ({ peer, fault })) : [],
+    );
+    return {
+      observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
+      faults: (Array.isArray(faults) ? faults : ofRows).flatMap((row: unknown) => signable(row) ?? []),
+    };
+  };
+  return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
 }
 
-/** Throws StateError. */
-export function writeObservations(stateDir: string, observations: readonly KeptObservation[]): void {
-  writeDocument(join(stateDir, OBSERVATION_FILE), { observations });
+/** Release 0.2 reads a peer's faults from its observation, so the ones that it knows are there too. Throws StateError. */
+export function writeObservations(stateDir: string, { observations, faults }: Observed): void {
+  const known = faults.filter(({ fault }) => LINK_FAULTS.some((what) => what === fault.what));
+  const rows = observations.map((row) => {
+    const own = known.filter(({ peer }) => peer === row.peer).map(({ fault }) => fault);
+    return own.length === 0 ? row : { ...row, faults: own.slice(0, MAX_FAULTS) };
+  });
+  writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }) });
+}
+
+/** Undefined if a record cannot contain the row: one such fault would keep the node from signing anything. */
+function signable(row: unknown): PeerFault | undefined {
+  try {
+    const { peer, fault } = peerFault.read(peerFault.write(row as PeerFault));
+    return fault.what === undefined || fault.untilMs === undefined
+      ? undefined
+      : { peer, fault: { ...fault, what: fault.what } };
+  } catch (error) {
+    if (error instanceof RecordError || error instanceof TypeError) return undefined;
+    throw error;
+  }
 }

@@ -9,6 +9,7 @@ import type { Shared } from "../inputs.js";
 import { readHistory } from "../disk/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
 import type { OwnLinks } from "../publish/record-signer.js";
+import { FaultTelemetry } from "../telemetry/fault-telemetry.js";
 import { ProbeTelemetry } from "../telemetry/probe-telemetry.js";
 import { SkippedPeers } from "../telemetry/skipped-peers.js";
 import { LinkHistory } from "../view/link-history.js";
@@ -28,7 +29,10 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
   pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause"> };
   /** For the signed state. The first call starts the reflector, so that the first state names it. */
   ownLinks: () => Promise<
-    Pick<OwnLinks, "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender">
+    Pick<
+      OwnLinks,
+      "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender" | "otherFaults"
+    >
   >;
   /** A day of links: what is usual. */
   history: LinkHistory;
@@ -60,6 +64,7 @@ export function createProbe({
   const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
   const telemetry = new ProbeTelemetry({ ...base, sharesKey: inputs.probeKey !== undefined });
+  const faultLines = new FaultTelemetry(logger, clock.nowMs());
   const keys = loadOrCreateProbeKeys(stateDir);
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");
   const prober = new Prober(
@@ -103,7 +108,8 @@ export function createProbe({
     readMtu: settings.probeScans ? hostMtu : undefined,
     peers: settings.probePeers,
     usualUs: (peer) => history.usualUs(self.place?.node ?? "", peer),
-    kept: { observations: readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
+    kept: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
+    onJudged: (faults, nowMs) => faultLines.judged(faults, nowMs),
     portHealth: health("STAMP reflector"),
     recordsHealth: health("consul records of peers"),
     diskHealth: health("observations on disk"),
@@ -131,6 +137,7 @@ export function createProbe({
     ownLinks: async () => {
       if (isOn) await port.bind();
       const [halves, observations] = [links.halves(), links.observations()];
+      const otherFaults = links.otherFaults(halves);
       return {
         ...(port.contact && { probe: port.contact, draws: ownDraws(secret, clock.nowMs()) }),
         ...withoutUnknown({
@@ -140,6 +147,7 @@ export function createProbe({
         }),
         ...(halves.length > 0 && { links: halves }),
         ...(observations.length > 0 && { observations }),
+        ...(otherFaults.length > 0 && { otherFaults }),
       };
     },
     peers: () => peerRecords.records(),

@@ -30,6 +30,7 @@ export type OwnLinks = Pick<
   | "scanMtu"
   | "stalledAtMs"
   | "unknownSender"
+  | "otherFaults"
 >;
 
 export class RecordSigner {

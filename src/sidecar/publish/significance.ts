@@ -3,7 +3,14 @@
  * threshold for a while, so that noise and flapping links cause no Raft writes. Other changes (capabilities, workloads,
  * the probe address) count at once.
  */
-import type { Beacon, NodeState, RecordHeader, SignedLinkHalf } from "../../beacon/records/record.js";
+import type {
+  Beacon,
+  LinkFault,
+  NodeState,
+  PeerFault,
+  RecordHeader,
+  SignedLinkHalf,
+} from "../../beacon/records/record.js";
 import { DEFAULT_PEER_COUNT } from "../probe/choose-peers.js";
 
 /** Called with what was written last, what is now, and the monotonic time. */
@@ -108,6 +115,7 @@ export const stateMoved: Moved<NodeState> = (before, now) =>
   wasClockSet(before, now) ||
   ((!hasItsLinks(before) || now.issuedAtMs - before.issuedAtMs >= LINKS_WAIT_MS) && hasNewLink(before, now)) ||
   hasTurnedLink(before, now) ||
+  hasOtherNews(before, now) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
   differ(before, now, STATE_FACTS) ||
   workloadsIn(before) !== workloadsIn(now);
@@ -133,6 +141,19 @@ function hasTurnedLink({ links = [] }: NodeState, now: NodeState): boolean {
       .join();
   const before = new Map(links.map((half) => [half.peerKey, troublesOf(half)]));
   return (now.links ?? []).some((half) => troublesOf(half) !== (before.get(half.peerKey) ?? ""));
+}
+
+/** The silence of a dead peer has begun or ended, or a link was interrupted. Old faults that move or expire are no news. */
+function hasOtherNews({ otherFaults: before = [] }: NodeState, { otherFaults: now = [] }: NodeState): boolean {
+  const keysOf = (faults: readonly PeerFault[], test: (fault: LinkFault) => boolean): string[] =>
+    faults.filter(({ fault }) => test(fault)).map(({ peer, fault }) => `${peer} ${fault.sinceMs}`);
+  const isSilence = ({ what, untilMs }: LinkFault): boolean => what === "no-answer" && untilMs === undefined;
+  const isInterruption = ({ what }: LinkFault): boolean => what === "interruption";
+  const written = new Set(keysOf(before, isInterruption));
+  return (
+    keysOf(before, isSilence).join() !== keysOf(now, isSilence).join() ||
+    keysOf(now, isInterruption).some((key) => !written.has(key))
+  );
 }
 
 function hasItsLinks({ links = [] }: NodeState): boolean {

@@ -22,6 +22,7 @@ import { forEachOf } from "../../agents/for-each-of.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { Sources } from "../watch/sources.js";
+import { FormerStates } from "./former-states.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
@@ -55,6 +56,7 @@ const BELIEVED_MS = 60_000;
 
 export class ClusterView {
   #snapshot = NOTHING;
+  readonly #former = new FormerStates();
   #reading: Promise<void> | undefined;
   /** When all states were read last. */
   #allReadMs = Number.NEGATIVE_INFINITY;
@@ -115,6 +117,9 @@ export class ClusterView {
       states: { get: (node) => this.#stateOf(node) },
       clock,
     });
+    const formerStates = this.#former.update(views, clock.nowMs());
+    const own = views.find(({ name }) => name === self.node);
+    if (own !== undefined && formerStates.length > 0) own.formerStates = formerStates;
     const local = this.deps.score(views);
     const federated = this.deps.federated?.(local) ?? [];
     return federated.length === 0 ? local : [...local, ...federated];

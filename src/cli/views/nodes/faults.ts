@@ -5,7 +5,8 @@
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { coarseKindOf } from "../../../beacon/diagnosis/kinds.js";
 import type { Tested } from "../../../beacon/diagnosis/tested.js";
-import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
+import type { Trouble } from "../../../beacon/diagnosis/trouble.js";
+import type { PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../policy/wording.js";
 import { printable } from "../../terminal/printable.js";
@@ -41,26 +42,31 @@ function findingJson(finding: Finding) {
     scope,
     level,
     nodes,
-    sides:
-      sides?.map(({ label, nodes: hosts }) => ({
-        zone: null,
-        rack: null,
-        ...(label && { [label.type]: label.name }),
-        nodes: hosts,
-      })) ?? null,
+    sides: sidesJson(sides),
     sinceMs: sinceMs ?? null,
     links,
     /** Of its worst link. */
-    figures: {
-      lossPercent: percent(worst?.lossRatio),
-      latencyMs: milliseconds(worst?.rttUs),
-      usualLatencyMs: milliseconds(worst?.usualUs),
-      largestPacketBytes: worst?.packetBytes ?? null,
-      sharePercent: percent(shareRatio),
-      interruptions: worst?.interruptions ?? null,
-    },
+    figures: figuresJson(worst, shareRatio),
     text: printable(findingText(finding)),
     advice: printable(adviceText(finding)),
+  };
+}
+
+export function sidesJson(sides: Finding["sides"]) {
+  return (
+    sides?.map(({ label, nodes }) => ({ zone: null, rack: null, ...(label && { [label.type]: label.name }), nodes })) ??
+    null
+  );
+}
+
+export function figuresJson(worst?: Omit<Trouble, "from" | "to" | "signers">, shareRatio?: number) {
+  return {
+    lossPercent: percent(worst?.lossRatio),
+    latencyMs: milliseconds(worst?.rttUs),
+    usualLatencyMs: milliseconds(worst?.usualUs),
+    largestPacketBytes: worst?.packetBytes ?? null,
+    sharePercent: percent(shareRatio),
+    interruptions: worst?.interruptions ?? null,
   };
 }
 
@@ -85,7 +91,9 @@ function milliseconds(us: number | undefined): number | null {
 }
 
 /** The faults of the last day: what lasts, then what is over, the newest first. With `level`, only those of that level. */
-export function faultsOf({ silent, missed, findings, past }: Verdict, level?: "bad") {
+export function faultsOf(verdict: Verdict, level?: "bad") {
+  const { silent, missed, findings } = verdict;
+  const past = level === undefined ? endedFaults(verdict) : verdict.past;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
     scope === "host" && missed.some(({ node }) => node === nodes[0]);
   /** `hosts`: as the nodes of a finding. Empty: Consul, or the whole network. `untilMs` null: it lasts. */
@@ -106,6 +114,11 @@ export function faultsOf({ silent, missed, findings, past }: Verdict, level?: "b
       .map((one) => fault(coarseKindOf(one.kind), one.nodes, one.sinceMs, findingText(one))),
     ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${pastText(one)}.`, one.untilMs)),
   ];
+}
+
+/** The faults of each level that are over, the newest first. */
+export function endedFaults({ past, pastDegraded }: Verdict): PastFault[] {
+  return [...past, ...pastDegraded].sort((a, b) => b.untilMs - a.untilMs);
 }
 
 /** A line for each, without headings. */

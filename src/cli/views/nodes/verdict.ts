@@ -4,6 +4,7 @@
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { Level } from "../../../beacon/diagnosis/kinds.js";
+import { isInterruption } from "../../../beacon/diagnosis/past.js";
 import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
 import {
   adviceText,
@@ -350,7 +351,12 @@ function worstText([worst]: readonly Trouble[] = [], nowMs: number): Text {
 
 /** `node-3 was slow for 14 min`. */
 export function pastText(past: PastFault): string {
-  return `${placeText(past)} ${KIND_WORDS[past.kind].past} for ${age(past.untilMs - past.sinceMs)}${past.becameUsual ? ", which is usual now" : ""}`;
+  const { kind, scope, to, sinceMs, untilMs, isCutShort, becameUsual } = past;
+  // Only one end of a link stalls.
+  const place = kind === "host-stalled" && scope === "link" ? to : placeText(past);
+  const verb = isInterruption(past) ? "was interrupted" : KIND_WORDS[kind].past;
+  const time = `${isCutShort ? "at least " : ""}${age(untilMs - sinceMs)}`;
+  return `${place} ${verb} for ${time}${becameUsual ? ", which is usual now" : ""}`;
 }
 
 function lastText([last]: readonly PastFault[], nowMs: number): Text {

@@ -1,13 +1,19 @@
 /** What this node says of its own network and of its links, from what the prober measured: most of it is signed. */
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
-import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
+import { cutShort, FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { type Headline, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
-import { type LinkFault, MAX_LINKS, type Observation, type SignedLinkHalf } from "../../../beacon/records/record.js";
+import {
+  type LinkFault,
+  MAX_LINKS,
+  type Observation,
+  type PeerFault,
+  type SignedLinkHalf,
+} from "../../../beacon/records/record.js";
 import { withoutUnknown } from "../../../beacon/without-unknown.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
-import type { KeptObservation } from "../../disk/observation-file.js";
+import type { Observed } from "../../disk/observation-file.js";
 import type { Cadence } from "../../publish/cadence.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "../known-peers.js";
@@ -16,9 +22,6 @@ import type { OutgoingLink } from "../prober-messages.js";
 import { Observations } from "./observations.js";
 import type { PeerReach } from "./reach-history.js";
 import { Standstill } from "./standstill.js";
-
-/** Of a peer, over a restart. Earlier releases leave out the faults, and read the rest. */
-type KeptPeer = KeptObservation & { faults?: readonly LinkFault[] };
 
 export interface SignedLinksDeps {
   prober: Pick<Prober, "report" | "reach">;
@@ -32,7 +35,9 @@ export interface SignedLinksDeps {
   /** The usual round trip to a node, by its name. */
   usualUs: (peer: string) => number | undefined;
   /** On this node's disk. `write` throws StateError. */
-  kept: { observations: readonly KeptPeer[]; write: (observations: readonly KeptPeer[]) => void };
+  kept: Observed & { write: (observed: Observed) => void };
+  /** Called with the last day's faults, each time that the links were judged. */
+  onJudged?: (faults: readonly PeerFault[], nowMs: number) => void;
   diskHealth: Pick<HealthLog, "ended">;
 }
 
@@ -50,6 +55,8 @@ export class SignedLinks {
   readonly #faults: FaultLog;
   /** Up to the probe that left then, and the report that was made then. */
   #judged = "";
+  /** Which faults the disk has, and which of them lasted. */
+  #keptFaults: string | undefined;
   #stalledAtMs: number | undefined;
   #turn = 0;
   /** The last headline that has values. */
@@ -59,8 +66,10 @@ export class SignedLinks {
     private readonly deps: SignedLinksDeps,
     private readonly known: KnownPeers,
   ) {
-    const { observations } = deps.kept;
-    this.#faults = new FaultLog(observations.map(({ peer, faults = [] }) => [peer, faults]));
+    const { observations, faults } = deps.kept;
+    const byPeer = new Map<string, LinkFault[]>();
+    for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
+    this.#faults = new FaultLog(byPeer);
     this.observed = new Observations(
       observations.map(({ atMs, ...observation }) => ({ ...observation, turn: this.#turnAt(atMs) })),
     );
@@ -162,6 +171,12 @@ export class SignedLinks {
     return halves.slice(0, MAX_LINKS);
   }
 
+  /** For the signed state: the last day's faults that are not in these halves. */
+  otherFaults(halves: readonly SignedLinkHalf[]): PeerFault[] {
+    const linked = halves.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
+    return this.#faults.others(new Set(linked), this.#judgedPeers(), this.deps.clock.nowMs());
+  }
+
   /**
    * What is wrong with its links, and with those to dead peers, for when they are back. Only if there is news.
    */
@@ -182,6 +197,16 @@ export class SignedLinks {
       });
       this.#faults.judge(links, clock.nowMs(), canJudge);
     }
+    const faults = this.#faults.all(this.#judgedPeers(), clock.nowMs());
+    this.deps.onJudged?.(faults, clock.nowMs());
+    const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
+    if (kept !== (this.#keptFaults ?? kept)) this.#keep();
+    this.#keptFaults = kept;
+  }
+
+  #judgedPeers(): Set<string> {
+    const { linked, dead } = this.known;
+    return new Set([...linked, ...dead].flatMap((key) => this.known.get(key)?.name ?? []));
   }
 
   /** Notes what came of the peers that are probed now, before others are. Returns the present turn. */
@@ -204,19 +229,21 @@ export class SignedLinks {
   }
 
   /**
-   * Once a turn, which is a minute. On the disk, what lasts ends now: after a restart it goes on if it is still there.
+   * Once a turn, which is a minute, and when a fault begins or ends. On the disk, what lasts ends now: after a restart
+   * it goes on if it is still there.
    */
   #keep(): void {
     const { clock, kept, diskHealth, intervalMs } = this.deps;
     const untilMs = clock.nowMs();
     try {
-      kept.write(
-        this.observed.all().map(({ turn, ...observation }) => {
-          const faults = this.#faults.of(observation.peer).map((fault) => ({ untilMs, ...fault }));
-          const atMs = turn * TURN_PROBES * intervalMs;
-          return { ...observation, atMs, ...(faults.length > 0 && { faults }) };
-        }),
-      );
+      kept.write({
+        observations: this.observed
+          .all()
+          .map(({ turn, ...observation }) => ({ ...observation, atMs: turn * TURN_PROBES * intervalMs })),
+        faults: this.#faults
+          .all(this.#judgedPeers(), untilMs)
+          .map(({ peer, fault }) => ({ peer, fault: cutShort(fault, untilMs) })),
+      });
       diskHealth.ended(undefined);
     } catch (error) {
       diskHealth.ended(error);

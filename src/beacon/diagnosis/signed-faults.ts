@@ -1,0 +1,119 @@
+/**
+ * Collects every fault that the hosts signed, also about hosts that are down or gone, and gives each its true end. Pure.
+ * past.ts makes a list of them.
+ */
+import type { LinkFault, NodeState } from "../records/record.js";
+import { isTrusted, type NodeView } from "../trust/node-view.js";
+import { cutShort } from "./fault-log.js";
+import type { Ends, HostLabels } from "./places.js";
+import { pairOf, type Trouble, troubleSigned, withoutExplained } from "./trouble.js";
+
+/** One end's fault. `from` signed it. If it lasts, `untilMs` is now. */
+export interface SignedFault extends Trouble {
+  sinceMs: number;
+  untilMs: number;
+  isLasting: boolean;
+  /** The same for both ends of the link. */
+  pair: string;
+}
+
+export interface ProbedPair {
+  ends: Ends;
+  /** An end has probed the link without a break since then. */
+  watchedSinceMs: number;
+}
+
+export interface SignedFaults {
+  faults: readonly SignedFault[];
+  /** By `pair`. Empty if there is no fault. */
+  links: ReadonlyMap<string, ProbedPair>;
+  labelsOf: (node: string) => HostLabels;
+}
+
+const DAY_MS = 86_400_000;
+/** After a silence, an end needs this time to see that an earlier fault is gone too. */
+const NOTICE_MS = 60_000;
+
+/** `isDown`: the verdict names the host as down, so that its silence is a present fault. */
+export function signedFaultsOf(
+  nodes: readonly NodeView[],
+  isDown: (node: string) => boolean,
+  nowMs: number,
+): SignedFaults {
+  const current = new Map(
+    nodes.flatMap(({ name, trust, state }) => (isTrusted(trust) && state !== undefined ? [[name, state.record]] : [])),
+  );
+  const former = nodes.flatMap(({ formerStates = [] }) => formerStates.map((state) => [state.node, state] as const));
+  const states = new Map([...former, ...current]);
+  const isGone = (node: string): boolean => !current.has(node) || isDown(node);
+  const nodeOf = (name: string) => ({ name, publicKey: "" });
+  const faults = [...states].flatMap(([signer, state]) =>
+    [...faultsByPeer(state)].flatMap(([peer, signed]) => {
+      const [from, to] = [nodeOf(signer), nodeOf(peer)];
+      const ended = (fault: LinkFault): LinkFault => {
+        const isOutage = fault.what === "no-answer" && isDown(peer);
+        // A host that is still down did not recover when its peer stopped probing it.
+        if (isOutage && fault.isCutShort === true && fault === signed.find(isSilence)) return withoutEnd(fault);
+        return !isOutage && (isGone(signer) || isGone(peer)) ? cutShort(fault, state.issuedAtMs) : fault;
+      };
+      return withTrueEnds(withoutExplained(signed))
+        .map(ended)
+        .filter(({ untilMs = nowMs }) => untilMs >= nowMs - DAY_MS)
+        .map((fault): SignedFault => ({
+          pair: pairOf({ from, to }),
+          ...troubleSigned(fault, from, to),
+          sinceMs: fault.sinceMs,
+          untilMs: fault.untilMs ?? Math.max(nowMs, fault.sinceMs),
+          isLasting: fault.untilMs === undefined,
+        }));
+    }),
+  );
+  const links = new Map<string, ProbedPair>();
+  for (const [node, { links: halves = [] }] of faults.length === 0 ? [] : states)
+    for (const { peer, sent, watchedSinceMs = 0 } of halves) {
+      const pair = pairOf({ from: nodeOf(node), to: nodeOf(peer) });
+      if (sent > 0 && watchedSinceMs < (links.get(pair)?.watchedSinceMs ?? Infinity))
+        links.set(pair, { ends: [node, peer], watchedSinceMs });
+    }
+  return { faults, links, labelsOf: (node) => states.get(node) ?? {} };
+}
+
+/** Each peer's faults, the one that began last first. */
+export function faultsByPeer({ links = [], otherFaults = [] }: NodeState): Map<string, LinkFault[]> {
+  const byPeer = new Map<string, LinkFault[]>();
+  const add = (peer: string, fault: LinkFault): void =>
+    void (byPeer.get(peer)?.push(fault) ?? byPeer.set(peer, [fault]));
+  for (const { peer, faults = [] } of links) for (const fault of faults) add(peer, fault);
+  for (const { peer, fault } of otherFaults) add(peer, fault);
+  for (const faults of byPeer.values()) faults.sort((a, b) => b.sinceMs - a.sinceMs);
+  return byPeer;
+}
+
+/**
+ * A silence that turns out to be a stall is left out. A fault that the link had when it fell silent ends there, unless it
+ * is still there afterwards.
+ */
+function withTrueEnds(faults: readonly LinkFault[]): LinkFault[] {
+  const isInStall = ({ sinceMs }: LinkFault): boolean =>
+    faults.some(
+      (stall) => stall.what === "host-stalled" && stall.sinceMs <= sinceMs && sinceMs < (stall.untilMs ?? Infinity),
+    );
+  const silences = faults.filter((fault) => isSilence(fault) && (fault.untilMs === undefined || !isInStall(fault)));
+  return faults.flatMap((fault) => {
+    if (isSilence(fault)) return silences.includes(fault) ? [fault] : [];
+    const { sinceMs, untilMs = Infinity } = fault;
+    const silence = silences.find(
+      (one) => sinceMs <= one.sinceMs && one.sinceMs < untilMs && untilMs <= (one.untilMs ?? Infinity) + NOTICE_MS,
+    );
+    return [silence === undefined ? fault : cutShort(withoutEnd(fault), silence.sinceMs)];
+  });
+}
+
+function isSilence({ what }: LinkFault): boolean {
+  return what === "no-answer";
+}
+
+function withoutEnd(fault: LinkFault): LinkFault {
+  const { untilMs: _, isCutShort: __, ...lasting } = fault;
+  return lasting;
+}

@@ -1,0 +1,98 @@
+import { Args, Flags } from "@oclif/core";
+import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
+import type { NodeView } from "../../beacon/trust/node-view.js";
+import { ReadingCommand } from "../../cli/command/reading-command.js";
+import { selectNodes } from "../../cli/flags/choose-nodes.js";
+import { type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
+import { type Columns, layOut, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
+import { printable } from "../../cli/terminal/printable.js";
+import { iso } from "../../cli/terminal/wording.js";
+import { concerns, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
+import { documentHead } from "../../cli/views/nodes/silence.js";
+import { clockText } from "../../policy/wording.js";
+import { timeGiven } from "./usage.js";
+
+export default class ClusterFaults extends ReadingCommand {
+  static override summary = "List the network faults of the last day.";
+  static override description =
+    "Faults that last come first, then those that are over, the newest first. Each has its place, its times in UTC, and the figures of its worst link.\n\n" +
+    "LEVEL is bad (an alarm), degraded (worth a look) or info (a single interruption of a few seconds).\n\n" +
+    "The list is made from what the hosts signed, so every sidecar has it. A host's faults stay in it after that host has died or left the cluster.";
+  static override examples = this.usedWith("", "node-3", "--since 2h", "--watch", "--json");
+  static override args = {
+    node: Args.string({
+      description: "Show only the faults of this host and its links, also if it has left the cluster.",
+    }),
+  };
+  // The flags that select and sort nodes mean nothing here.
+  static override baseFlags = { ...sourceFlags, ...watchFlags } as typeof readingFlags;
+  static override flags = {
+    since: Flags.string({
+      summary: "Only faults that lasted at or after this time: 2026-11-29T03:00Z, or how long ago (90m, 6h).",
+      helpValue: "TIME",
+    }),
+  };
+
+  async run() {
+    const { args, flags } = await this.parse(ClusterFaults);
+    const sinceMs = timeGiven("--since", flags.since, Date.now());
+    if (sinceMs !== undefined && Date.now() - sinceMs > DAY_MS + 60_000)
+      this.logToStderr("Faults are kept for 24 hours. Older ones are in the sidecars' logs.");
+    const listed = (nodes: readonly NodeView[], verdict: Verdict): ListedFault[] => {
+      const all = faultListOf(verdict);
+      const node = args.node === undefined ? undefined : nameOf(args.node, nodes, all);
+      return all.filter(
+        (fault) => (node === undefined || concerns(fault, node)) && (fault.untilMs ?? Infinity) >= (sinceMs ?? 0),
+      );
+    };
+    const none = [
+      "No fault",
+      args.node !== undefined && `of ${printable(args.node)}`,
+      sinceMs === undefined || Date.now() - sinceMs > DAY_MS
+        ? "in the last 24 hours."
+        : `since ${clockText(sinceMs, Date.now())} UTC.`,
+    ];
+    return this.present(
+      { ...flags, sort: "name" },
+      {
+        check: (nodes) => args.node !== undefined && listed(nodes, verdictOf({ nodes, silent: [], nowMs: Date.now() })),
+        text: (nodes, options) => {
+          const faults = listed(nodes, options.verdict);
+          return faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
+        },
+        document: (nodes, silent) => ({
+          ...documentHead(silent),
+          faults: listed(nodes, verdictOf({ nodes, silent, nowMs: Date.now() })),
+        }),
+      },
+    );
+  }
+}
+
+const DAY_MS = 86_400_000;
+
+/** A host that has left is known only by its faults. Throws UsageError. */
+function nameOf(given: string, nodes: readonly NodeView[], faults: readonly ListedFault[]): string {
+  return faults.some((fault) => fault.nodes.includes(given)) ? given : (selectNodes(nodes, [given])[0]?.name ?? given);
+}
+
+/** In a pipe the times have their date, for tickets and for searches in logs. */
+function faultTable(faults: readonly ListedFault[], options: TableOptions): string {
+  const timeText = (ms: number): string => (options.columns === Infinity ? iso(ms) : clockText(ms, Date.now()));
+  const columns: Columns<ListedFault> = {
+    since: {
+      heading: "SINCE (UTC)",
+      isLeft: true,
+      cell: ({ sinceMs }) => (sinceMs === null ? "-" : timeText(sinceMs)),
+    },
+    until: { isLeft: true, cell: ({ untilMs }) => (untilMs === null ? "now" : timeText(untilMs)) },
+    level: {
+      isLeft: true,
+      drop: 1,
+      color: (_, { level, untilMs }) => (untilMs !== null ? undefined : level === "bad" ? 31 : 33),
+    },
+    text: { heading: "FAULT", isLeft: true, shrink: 2 },
+    worst: { isLeft: true, shrink: 1, cell: ({ worst }) => worst || "-" },
+  };
+  return withNotes(layOut(columns, faults, options));
+}

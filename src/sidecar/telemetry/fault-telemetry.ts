@@ -1,0 +1,109 @@
+/**
+ * Log lines about the faults of this host's links: one when a fault begins, and one when it ends. Links that change
+ * together share a line. The end of a fault that has come back is logged only after it has stayed away for a while.
+ */
+import type { Logger } from "pino";
+import { MEANINGS } from "../../beacon/diagnosis/kinds.js";
+import type { LinkFault, PeerFault } from "../../beacon/records/record.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
+
+interface Entry extends PeerFault {
+  /** When it began, also if it has come back since. */
+  sinceMs: number;
+  /** The line that is in the log. */
+  logged: "none" | "begin" | "end";
+  /** When it was last seen to begin or to end. */
+  changedMs: number;
+  /** It came back soon after its end was logged. */
+  isRecurring: boolean;
+}
+
+/** A line waits so long for other links with the same change. */
+const GATHER_MS = 5_000;
+/** A fault recurs if it comes back within this time. It must then stay away for as long. */
+const HOLD_DOWN_MS = 1_800_000;
+const MAX_NAMES = 16;
+
+export class FaultTelemetry {
+  /** By peer and fault code. */
+  readonly #entries = new Map<string, Entry>();
+
+  /** `startedMs`: faults that ended earlier are from the disk, and are not logged again. */
+  constructor(
+    private readonly logger: Pick<Logger, "info" | "warn">,
+    private readonly startedMs: number,
+  ) {}
+
+  /** `faults`: all of the last day, and each peer's newest first. */
+  judged(faults: readonly PeerFault[], nowMs: number): void {
+    const seen = new Set<string>();
+    for (const { peer, fault } of faults) {
+      const key = `${peer} ${fault.what}`;
+      if (!seen.has(key)) this.#follow(key, { peer, fault }, nowMs);
+      seen.add(key);
+    }
+    for (const key of this.#entries.keys()) if (!seen.has(key)) this.#entries.delete(key);
+    const entries = [...this.#entries.values()];
+    const begun = entries.filter(({ logged }) => logged === "none");
+    for (const alike of due(begun, nowMs)) {
+      const isOver = alike[0]?.fault.what === "interruption";
+      if (isOver) this.logger.info(fieldsOf(alike), "links were interrupted briefly");
+      else this.logger.warn(fieldsOf(alike), "a network fault began");
+      for (const entry of alike) entry.logged = isOver ? "end" : "begin";
+    }
+    const ended = entries.filter(
+      ({ logged, fault, isRecurring, changedMs }) =>
+        logged === "begin" && fault.untilMs !== undefined && (!isRecurring || nowMs - changedMs >= HOLD_DOWN_MS),
+    );
+    for (const alike of due(ended, nowMs)) {
+      const isCutShort = alike[0]?.fault.isCutShort === true;
+      this.logger.info(fieldsOf(alike), isCutShort ? "faulty links are no longer probed" : "a network fault ended");
+      for (const entry of alike) entry.logged = "end";
+    }
+  }
+
+  #follow(key: string, now: PeerFault, nowMs: number): void {
+    const entry = this.#entries.get(key);
+    const { sinceMs, untilMs } = now.fault;
+    const isNews = entry === undefined ? (untilMs ?? Infinity) > this.startedMs : entry.fault.untilMs !== untilMs;
+    if (entry !== undefined && (!isNews || entry.logged !== "end")) {
+      Object.assign(entry, now, isNews && { changedMs: nowMs });
+      return;
+    }
+    const isRecurring = sinceMs - (entry?.fault.untilMs ?? -Infinity) < HOLD_DOWN_MS;
+    this.#entries.set(key, { ...now, sinceMs, logged: isNews ? "none" : "end", changedMs: nowMs, isRecurring });
+  }
+}
+
+/** The groups of entries that share a line, if their first one has waited long enough. */
+function due(entries: readonly Entry[], nowMs: number): Entry[][] {
+  const keyOf = ({ fault }: Entry): string => `${fault.what} ${fault.isCutShort}`;
+  return [...new Set(entries.map(keyOf))]
+    .map((key) => entries.filter((entry) => keyOf(entry) === key))
+    .filter((alike) => alike.some(({ changedMs }) => nowMs - changedMs >= GATHER_MS));
+}
+
+/** The figures are those of the worst link. */
+function fieldsOf(entries: readonly Entry[]) {
+  const faults = entries.map(({ fault }) => fault);
+  const [worst] = faults.sort((a, b) => (b.lossRatio ?? 0) - (a.lossRatio ?? 0) || (b.rttUs ?? 0) - (a.rttUs ?? 0));
+  const { what, lossRatio, rttUs, usualUs, packetBytes, shareRatio, interruptions } = worst as LinkFault;
+  const sinceMs = Math.min(...entries.map((entry) => entry.sinceMs));
+  const untilMs = Math.max(...faults.map((fault) => fault.untilMs ?? Infinity));
+  const isInterruption = what === "interruption";
+  return withoutUnknown({
+    kind: isInterruption ? what : MEANINGS[what].kind,
+    // pino has a field `level` of its own.
+    severity: isInterruption ? "info" : MEANINGS[what].level,
+    peers: entries.slice(0, MAX_NAMES).map(({ peer }) => peer),
+    links: entries.length,
+    since: new Date(sinceMs).toISOString(),
+    ...(untilMs < Infinity && { until: new Date(untilMs).toISOString(), durationMs: Math.round(untilMs - sinceMs) }),
+    lossPercent: lossRatio && Math.round(lossRatio * 1_000) / 10,
+    latencyMs: rttUs && Math.round(rttUs) / 1_000,
+    usualLatencyMs: usualUs && Math.round(usualUs) / 1_000,
+    largestPacketBytes: packetBytes,
+    sharePercent: shareRatio && Math.round(shareRatio * 1_000) / 10,
+    interruptions,
+  });
+}
