@@ -1,11 +1,14 @@
 /**
- * The last 24 hours of the worst links, on one time axis and one scale. Half of the round trips are below the line, 19
- * of 20 in the band.
+ * The worst links on one time axis and one scale: the last day, the last hour, or the time around a fault. Half of the
+ * round trips are below the line, 19 of 20 in the band.
  */
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
+import type { Level } from "../beacon/diagnosis/kinds.js";
+import { isInterruption } from "../beacon/diagnosis/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/trouble.js";
 import { USUAL_LINKS, type Verdict } from "../beacon/diagnosis/verdict.js";
+import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkMoment } from "../sidecar/view/link-history.js";
 import {
   ask,
@@ -19,6 +22,7 @@ import {
   linkBetween,
   missed,
   nameAt,
+  period,
   shortName,
   troubleBetween,
   verdictKey,
@@ -38,6 +42,42 @@ type Moments = readonly (LinkMoment | null)[];
 interface Pair {
   from: string;
   to: string;
+}
+
+interface Span {
+  sinceMs: number;
+  untilMs: number;
+}
+
+const HOUR_MS = 3_600_000;
+/** The charts show at least so much before and after a fault. */
+const MARGIN_MS = 300_000;
+const PERIODS = { day: "24 h", hour: "1 h" } as const;
+
+function spanOf({ sinceMs, untilMs }: ListedFault, atMs: number): Span {
+  return { sinceMs: sinceMs ?? atMs, untilMs: untilMs ?? atMs };
+}
+
+/** The part of the day that the charts show. Undefined: all of it. */
+function zoomOf(shown: typeof period.value, atMs: number): Span | undefined {
+  if (shown === "day") return undefined;
+  if (shown === "hour") return { sinceMs: atMs - HOUR_MS, untilMs: atMs };
+  const { sinceMs, untilMs } = spanOf(shown, atMs);
+  const marginMs = Math.max(MARGIN_MS, (untilMs - sinceMs) / 2);
+  return { sinceMs: sinceMs - marginMs, untilMs: Math.min(atMs, untilMs + marginMs) };
+}
+
+/** The links at a fault's place. A host that has left has none any more, but this sidecar may have their history. */
+function pairsAt({ scope, nodes, sides }: ListedFault): Pair[] {
+  const { links = [], nodes: hosts = [], self = "" } = cluster.value ?? {};
+  const [first = "", second = ""] = nodes;
+  if (scope === "link") return [{ from: first, to: second }];
+  const all = links.map(({ a, b }) => ({ from: nameAt(a), to: nameAt(b) }));
+  if (scope !== "host")
+    return all.filter(({ from, to }) => (sides ?? []).every((side) => side.nodes.some((n) => n === from || n === to)));
+  const linked = all.flatMap(({ from, to }) => (from === first ? [to] : to === first ? [from] : []));
+  const peers = new Set([self, ...linked, ...(hosts.length > USUAL_LINKS + 1 ? [] : hosts.map(({ name }) => name))]);
+  return [...peers].filter((from) => from !== first).map((from) => ({ from, to: first }));
 }
 
 /** Reads the links' days now and then, as long as they are shown. */
@@ -90,42 +130,66 @@ function useWorst(): { pairs: Pair[]; isBad: boolean } {
 const isAllShown = signal(false);
 
 export function Days() {
-  const { pairs, isBad } = useWorst();
-  const rows = (cluster.value?.nodes.length ?? 0) > 8 ? SHOWN : SHOWN - 2;
-  const shown = isAllShown.value ? pairs.slice(0, 50) : pairs.slice(0, rows);
-  const dayOf = useDays(shown);
-  const highest = highestUs(shown.map(dayOf));
   const { atMs = 0, verdict } = cluster.value ?? {};
+  const worst = useWorst();
+  const fault = typeof period.value === "string" ? undefined : period.value;
+  const zoom = zoomOf(period.value, atMs);
+  const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [pairsAt(fault), false];
+  const rows = (cluster.value?.nodes.length ?? 0) > 8 ? SHOWN : SHOWN - 2;
+  const shown = isAllShown.value && isBad ? pairs.slice(0, 50) : pairs.slice(0, rows);
+  const dayOf = useDays(shown);
+  const { sinceMs, untilMs } = zoom ?? { sinceMs: atMs - DAY_MS, untilMs: atMs };
+  const steps = stepsOf({ sinceMs, untilMs }, atMs);
+  const highest = highestUs(shown.map((pair) => steps.map((step) => dayOf(pair)[step] ?? null)));
+  const timeText = (ms: number): string => clockText(ms, ms).slice(0, 5);
   return (
     <section class="days" aria-labelledby="days" hidden={chosen.value !== undefined}>
       <div class="head">
-        <h2 id="days">Last 24 hours</h2>
+        <h2 id="days" tabIndex={-1}>
+          {fault ? `Around ${timeText(spanOf(fault, atMs).sinceMs)}` : zoom ? "Last hour" : "Last 24 hours"}
+        </h2>
         <span class="unit">UTC, 0 to {shortMs(highest)}</span>
+        <div class="choice" role="radiogroup" aria-label="Time">
+          {(["day", "hour"] as const).map((name) => (
+            <label key={name}>
+              <input
+                type="radio"
+                name="period"
+                checked={period.value === name}
+                onChange={() => (period.value = name)}
+              />
+              <span>{PERIODS[name]}</span>
+            </label>
+          ))}
+        </div>
       </div>
       <p class="axis">
-        {[4, 3, 2, 1].map((quarters) => (
-          <span key={quarters}>{clockText(atMs - (quarters * DAY_MS) / 4, atMs - DAY_MS).slice(0, 5)}</span>
-        ))}
-        <span>now</span>
+        {[0, 1, 2, 3, 4].map((quarters) => {
+          const ms = sinceMs + (quarters * (untilMs - sinceMs)) / 4;
+          return <span key={quarters}>{ms === atMs ? "now" : timeText(ms)}</span>;
+        })}
       </p>
       <ul>
         <li>
-          <strong>Whole cluster</strong>
-          <span class={isBad ? "bad" : ""}>{clusterText(verdict)}</span>
-          <Cluster />
+          <strong>{fault?.text ?? "Whole cluster"}</strong>
+          <span class={isBad ? (verdict?.isBad === true ? "bad" : "degraded") : ""}>
+            {fault?.worst ?? clusterText(verdict)}
+          </span>
+          <Cluster zoom={zoom} />
         </li>
         {shown.map(({ from, to }) => {
-          const trouble = troubleBetween(from, to);
-          const rtt = linkBetween(from, to)?.rtt;
+          // Beside the time of a fault, present values would mislead.
+          const trouble = fault ? undefined : troubleBetween(from, to);
+          const rtt = fault ? undefined : linkBetween(from, to)?.rtt;
           return (
             <li key={`${from} ${to}`}>
               <button onClick={() => choose({ from, to })}>
                 {shortName(from)} → {shortName(to)}
               </button>
-              <span class={trouble === undefined ? "" : "bad"}>
+              <span class={trouble?.level ?? ""}>
                 {trouble !== undefined ? troubleText(trouble) : rtt === undefined ? "" : shortMs(rtt.p50Us)}
               </span>
-              <Day from={from} to={to} moments={dayOf({ from, to })} highest={highest} />
+              <Day from={from} to={to} moments={dayOf({ from, to })} highest={highest} zoom={zoom} />
             </li>
           );
         })}
@@ -141,9 +205,10 @@ export function Days() {
 
 function clusterText(verdict: Verdict | undefined): string {
   if (verdict === undefined) return "";
-  const { hosts, measured, bad, state, waiting } = verdict;
+  const { hosts, measured, bad, degraded, state, waiting } = verdict;
   if (missed.value.size > 0) return `${missed.value.size} of ${hosts.toLocaleString("en")} hosts missing`;
   if (bad.length > 0) return `${bad.length} of ${measured.toLocaleString("en")} links bad`;
+  if (degraded.length > 0) return `${degraded.length} of ${measured.toLocaleString("en")} links degraded`;
   return state === "consul-silent" ? "old values" : waiting > 0 ? "measuring" : "all good";
 }
 
@@ -151,65 +216,87 @@ export function highestUs(days: readonly Moments[]): number {
   return Math.max(1_000, ...days.flatMap((moments) => moments.map((moment) => moment?.p95Us ?? 0)));
 }
 
-/** How many links were bad at each time, by what both ends signed. */
-function Cluster() {
+/** How many links were faulty at each time, by what both ends signed. */
+function Cluster({ zoom }: { zoom: Span | undefined }) {
   const { atMs = 0, verdict } = cluster.value ?? {};
-  const { hosts = 0 } = verdict ?? {};
+  const { hosts = 0, past = [], pastDegraded = [] } = verdict ?? {};
   const faults = [
-    ...(verdict?.past ?? []),
-    ...badLinks.value.map(({ to, sinceMs = atMs }) => ({
+    ...past,
+    // In the whole day, a few seconds would look like five minutes.
+    ...pastDegraded.filter((fault) => zoom !== undefined || !isInterruption(fault)),
+    ...badLinks.value.map(({ to, level, sinceMs = atMs }) => ({
+      level,
       links: missed.value.has(to.name) ? Math.min(hosts - 1, USUAL_LINKS) : 1,
       sinceMs,
       untilMs: atMs,
     })),
   ];
-  const counts = Array.from({ length: STEPS }, () => 0);
-  for (const fault of faults) for (const step of stepsOf(fault, atMs)) counts[step] = (counts[step] ?? 0) + fault.links;
-  const most = Math.max(1, ...counts);
+  const columns = zoom === undefined ? daySteps(atMs) : columnsOf(zoom);
+  const countsOf = (level: Level): number[] =>
+    columns.map((column) =>
+      faults.reduce((sum, fault) => sum + (fault.level === level && overlaps(fault, column) ? fault.links : 0), 0),
+    );
+  const [bad, degraded] = [countsOf("bad"), countsOf("degraded")];
+  const most = Math.max(1, ...bad, ...degraded);
+  const heights = (counts: readonly number[]): number[] => counts.map((count) => (count / most) * 0.8 * HIGH);
   return (
     <Chart
       said={badText(
-        counts.map((count) => count > 0),
-        atMs,
+        bad.map((count) => count > 0),
+        columns,
       )}
-      bad={counts.map((count) => (count / most) * 0.8 * HIGH)}
+      degraded={heights(degraded)}
+      bad={heights(bad)}
     />
   );
 }
 
-export function Day({ from, to, moments, highest }: Pair & { moments: Moments; highest: number }) {
+export function Day({
+  from,
+  to,
+  moments: ofDay,
+  highest,
+  zoom,
+}: Pair & { moments: Moments; highest: number; zoom?: Span | undefined }) {
   const { atMs = 0 } = cluster.value ?? {};
-  const times = moments.flatMap((moment) => moment?.p50Us ?? []).sort((a, b) => a - b);
+  const times = ofDay.flatMap((moment) => moment?.p50Us ?? []).sort((a, b) => a - b);
   const usualUs = times[Math.floor(times.length / 2)];
   const high = (us: number): number => (HIGH - 1) * Math.min(1, us / highest);
-  // The averages of five minutes do not show a short fault, or one that has just begun.
-  const isAtFault = new Set(faultsOf(from, to).flatMap((fault) => stepsOf(fault, atMs)));
-  const isBad = moments.map((moment, step) => {
-    if (isAtFault.has(step)) return true;
-    if (moment === null) return false;
+  const columns = zoom === undefined ? daySteps(atMs) : columnsOf(zoom);
+  const moments = columns.map(({ sinceMs }) => ofDay[stepOf(sinceMs, atMs)] ?? null);
+  // The signed faults have exact times. The averages of five minutes miss a short fault, and outlast a long one.
+  const faults = faultsOf(from, to);
+  const levels = columns.map((column, i): Level | undefined => {
+    const own = faults.filter((fault) => overlaps(fault, column));
+    if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : "degraded";
+    const moment = moments[i] ?? null;
+    const near = { sinceMs: column.sinceMs - 2 * STEP_MS, untilMs: column.untilMs + STEP_MS };
+    if (moment === null || faults.some((fault) => overlaps(fault, near))) return undefined;
     const { p50Us, toLossRatio, fromLossRatio } = moment;
-    return p50Us === undefined || isLossy(Math.max(toLossRatio, fromLossRatio)) || isSlow(p50Us, usualUs ?? p50Us);
+    const isLost = p50Us === undefined || isLossy(Math.max(toLossRatio, fromLossRatio));
+    return isLost || isSlow(p50Us, usualUs ?? p50Us) ? "bad" : undefined;
   });
   // Loss does not show in the times of what arrived.
   const heights = moments.map((moment, i) =>
-    moment === null
-      ? isBad[i] === true
-        ? HIGH
-        : 0
-      : isBad[i] === true && !isSlow(moment.p50Us ?? 0, usualUs ?? 0)
-        ? HIGH
+    levels[i] !== undefined && !isSlow(moment?.p50Us ?? 0, usualUs ?? 0)
+      ? HIGH
+      : moment === null
+        ? 0
         : Math.max(1, high(moment.p95Us ?? 0)),
   );
+  const heightsOf = (level?: Level): number[] => heights.map((height, i) => (levels[i] === level ? height : 0));
   const worst = Math.max(0, ...moments.map((moment) => Math.max(moment?.toLossRatio ?? 0, moment?.fromLossRatio ?? 0)));
   const usual =
     usualUs === undefined
       ? "Not measured yet"
       : `Usually ${milliseconds(usualUs / 1_000)}, at most ${percent(worst)} loss in 5 minutes`;
+  const isBad = levels.map((level) => level === "bad");
   return (
     <Chart
-      said={`${usual}; ${badText(isBad, atMs)}`}
-      band={heights.map((height, i) => (isBad[i] === true ? 0 : height))}
-      bad={heights.map((height, i) => (isBad[i] === true ? height : 0))}
+      said={`${usual}; ${badText(isBad, columns)}`}
+      band={heightsOf()}
+      degraded={heightsOf("degraded")}
+      bad={heightsOf("bad")}
       line={moments.map((moment) =>
         moment?.p50Us === undefined || high(moment.p50Us) < 2 ? undefined : HIGH - high(moment.p50Us),
       )}
@@ -217,35 +304,58 @@ export function Day({ from, to, moments, highest }: Pair & { moments: Moments; h
   );
 }
 
+/** A chart has as many columns as the day has steps, whatever time it shows. */
+function columnsOf({ sinceMs, untilMs }: Span): Span[] {
+  const widthMs = (untilMs - sinceMs) / STEPS;
+  return Array.from({ length: STEPS }, (_, i) => ({
+    sinceMs: sinceMs + i * widthMs,
+    untilMs: sinceMs + (i + 1) * widthMs,
+  }));
+}
+
+/** The last one contains now. */
+function daySteps(atMs: number): Span[] {
+  const untilMs = (Math.floor(atMs / STEP_MS) + 1) * STEP_MS;
+  return columnsOf({ sinceMs: untilMs - DAY_MS, untilMs });
+}
+
+function overlaps(fault: Span, column: Span): boolean {
+  return fault.sinceMs <= column.untilMs && fault.untilMs >= column.sinceMs;
+}
+
+function stepOf(ms: number, atMs: number): number {
+  return STEPS - 1 + Math.floor(ms / STEP_MS) - Math.floor(atMs / STEP_MS);
+}
+
 /** The steps of the day that the time touches. The last one is now. */
-function stepsOf({ sinceMs, untilMs }: { sinceMs: number; untilMs: number }, atMs: number): number[] {
-  const stepOf = (ms: number): number => STEPS - 1 + Math.floor(ms / STEP_MS) - Math.floor(atMs / STEP_MS);
-  const first = Math.max(0, stepOf(sinceMs));
-  return Array.from({ length: Math.max(0, stepOf(untilMs) - first + 1) }, (_, i) => first + i);
+function stepsOf({ sinceMs, untilMs }: Span, atMs: number): number[] {
+  const first = Math.max(0, stepOf(sinceMs, atMs));
+  return Array.from({ length: Math.max(0, stepOf(untilMs, atMs) - first + 1) }, (_, i) => first + i);
 }
 
 /** `bad 06:20 to 06:35 and since 02:40 UTC`. */
-function badText(isBad: readonly boolean[], atMs: number): string {
-  const timeOf = (step: number): string => clockText(atMs - (isBad.length - step) * STEP_MS, atMs - DAY_MS).slice(0, 5);
-  const spans = isBad.flatMap((bad, step) => {
-    if (!bad || isBad[step - 1] === true) return [];
-    const end = isBad.indexOf(false, step);
-    return [end === -1 ? `since ${timeOf(step)}` : `${timeOf(step)} to ${timeOf(end)}`];
+function badText(isBad: readonly boolean[], columns: readonly Span[]): string {
+  const timeOf = (column: number): string => new Date(columns[column]?.sinceMs ?? 0).toISOString().slice(11, 16);
+  const spans = isBad.flatMap((bad, column) => {
+    if (!bad || isBad[column - 1] === true) return [];
+    const end = isBad.indexOf(false, column);
+    return [end === -1 ? `since ${timeOf(column)}` : `${timeOf(column)} to ${timeOf(end)}`];
   });
-  return spans.length === 0 ? "no fault in the last 24 hours" : `bad ${spans.slice(-4).join(" and ")} UTC`;
+  return spans.length === 0 ? "not bad in this time" : `bad ${spans.slice(-4).join(" and ")} UTC`;
 }
 
 interface Heights {
   /** In words, for those who do not see it. */
   said: string;
-  /** One value for each step of the day, from the bottom. */
+  /** One value for each column, from the bottom. */
   band?: readonly number[];
+  degraded: readonly number[];
   bad: readonly number[];
   /** From the top. */
   line?: readonly (number | undefined)[];
 }
 
-function Chart({ said, band = [], bad, line = [] }: Heights) {
+function Chart({ said, band = [], degraded, bad, line = [] }: Heights) {
   const bars = (heights: readonly number[]): string =>
     heights
       .map((height, i) =>
@@ -253,9 +363,16 @@ function Chart({ said, band = [], bad, line = [] }: Heights) {
       )
       .join("");
   return (
-    <svg viewBox={`0 0 ${STEPS} ${HIGH}`} preserveAspectRatio="none" role="img" aria-label={said}>
+    <svg
+      viewBox={`0 0 ${STEPS} ${HIGH}`}
+      preserveAspectRatio="none"
+      shape-rendering="crispEdges"
+      role="img"
+      aria-label={said}
+    >
       <title>{said}</title>
       <path class="usual" d={bars(band)} />
+      <path class="degraded" d={bars(degraded)} />
       <path class="bad" d={bars(bad)} />
       <path
         class="median"

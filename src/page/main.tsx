@@ -3,13 +3,14 @@ import { signal } from "@preact/signals";
 import { render } from "preact";
 import { Days } from "./days.js";
 import { Details } from "./details.js";
+import { Faults, faults } from "./faults.js";
 import { Headline } from "./headline.js";
 import { Hosts } from "./hosts.js";
 import { Matrix } from "./matrix.js";
 import { cluster, listen } from "./state.js";
 import { placed, PolicyTrial, Workloads } from "./work.js";
 
-const TABS = { Hosts, Workloads, "Try a policy": PolicyTrial } as const;
+const TABS = { Hosts, Faults, Workloads, "Try a policy": PolicyTrial } as const;
 const tab = signal<keyof typeof TABS>("Hosts");
 
 function Tabs() {
@@ -17,6 +18,7 @@ function Tabs() {
   const Shown = TABS[tab.value];
   const counts: Partial<Record<keyof typeof TABS, number>> = {
     Hosts: cluster.value?.nodes.length ?? 0,
+    Faults: faults.value.length,
     Workloads: placed().length,
   };
   const onKeyDown = ({ key, currentTarget }: KeyboardEvent & { currentTarget: HTMLElement }): void => {

@@ -1,7 +1,9 @@
 /** What the page knows and shows: the cluster as the sidecar sends it, and what the user has chosen. */
 import { computed, signal } from "@preact/signals";
+import { isInterruption } from "../beacon/diagnosis/past.js";
 import type { Trouble } from "../beacon/diagnosis/trouble.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
+import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import { sharedBeginning } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.js";
 
@@ -39,11 +41,14 @@ export function closeDetails(): void {
   setTimeout(() => opener instanceof HTMLElement && opener.focus());
 }
 
-/** A host is good again for so long before the map forgets it: the averages still contain the fault. */
+/** The time that the charts show: the last day, the last hour, or the time around a fault. */
+export const period = signal<"day" | "hour" | ListedFault>("day");
+
+/** A host is good again for so long before the map forgets it. */
 const OVER_MS = 300_000;
 export const justOver = computed((): readonly PastFault[] => {
   const { verdict, atMs = 0 } = cluster.value ?? {};
-  return verdict?.past.filter(({ untilMs }) => untilMs > atMs - OVER_MS) ?? [];
+  return verdict?.past.filter(({ untilMs, isCutShort }) => untilMs > atMs - OVER_MS && !isCutShort) ?? [];
 });
 
 const links = computed(() => {
@@ -91,13 +96,14 @@ export function pairKey(a: string, b: string): string {
 export const shared = computed(() => sharedBeginning(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(shared.value.length);
 
-/** When the link was bad in the last day, and since when it is. */
-export function faultsOf(from: string, to: string): { sinceMs: number; untilMs: number }[] {
+/** When the link was bad or degraded in the last day, and since when it is. */
+export function faultsOf(from: string, to: string): Pick<PastFault, "level" | "sinceMs" | "untilMs">[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
   const now = troubleBetween(from, to);
   return [
     ...(verdict?.past ?? []).filter((past) => isOf(past, from, to)),
-    ...(now?.sinceMs === undefined ? [] : [{ sinceMs: now.sinceMs, untilMs: atMs }]),
+    ...(verdict?.pastDegraded ?? []).filter((past) => isOf(past, from, to) && !isInterruption(past)),
+    ...(now?.sinceMs === undefined ? [] : [{ level: now.level, sinceMs: now.sinceMs, untilMs: atMs }]),
   ];
 }
 

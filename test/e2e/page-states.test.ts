@@ -20,6 +20,8 @@ const test = testUnless(missing(PROGRAM));
 const SINCE_MS = NOW_MS - 1_900_000;
 const SLOW: LinkFault = { what: "slow", sinceMs: SINCE_MS, rttUs: 41_000, usualUs: 500 };
 const LOSSY: LinkFault = { what: "loss", sinceMs: SINCE_MS, lossRatio: 0.12 };
+const SLIGHT: LinkFault = { what: "slight-loss", sinceMs: SINCE_MS, lossRatio: 0.008 };
+const NIGHT: LinkFault = { ...SLOW, sinceMs: NOW_MS - 18_000_000, untilMs: NOW_MS - 17_520_000 };
 const ofHost = (host: number, fault: LinkFault) => (a: number, b: number) =>
   a === host || b === host ? fault : undefined;
 const longName = (host: number): string => `prod-frankfurt-kube-worker-${String(host).padStart(3, "0")}`;
@@ -35,6 +37,11 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   "one bad link": [
     { hosts: 5, faultOf: (a, b) => (a + b === 5 && a * b === 4 ? LOSSY : undefined) },
     "node-1 → node-4 loses packets.",
+  ],
+  "a degraded host": [{ hosts: 5, faultOf: ofHost(3, SLIGHT) }, "node-3 loses packets."],
+  "all good, with what was tested and a fault of the night": [
+    { hosts: 24, nameOf: longName, faultOf: ofHost(7, NIGHT) },
+    "All 152 links are good.",
   ],
   "one bad host": [{ hosts: 5, faultOf: ofHost(3, SLOW) }, "node-3 is slow."],
   "two dead hosts": [{ hosts: 5, isDown: (host) => host === 2 || host === 3 }, "node-2 and node-3 are down."],
@@ -205,6 +212,27 @@ test("if a host gets bad, it has a row of its own, and no other row moves", asyn
     const others = after.filter(([name]) => name !== "node-37");
     expect(others.map(([name]) => name)).toEqual(before.map(([name]) => name));
     others.forEach(([, y], i) => expect(y).toBeCloseTo(before[i]?.[1] ?? 0, 0));
+  });
+}, 120_000);
+
+test("the list has the day's faults, a click on one shows its time, and the axis can show the last hour", async () => {
+  await withPage({ hosts: 5, faultOf: ofHost(3, NIGHT) }, async (page) => {
+    const time = (ms: number): string => new Date(ms).toISOString().slice(11, 16);
+    const axis = (): Promise<string[]> => page.locator(".axis span").allInnerTexts();
+    const redShare = (): Promise<number> =>
+      page.evaluate("document.querySelector('.days path.bad').getBBox().width / 288");
+    expect(await redShare()).toBeLessThan(0.02);
+    await page.getByRole("tab", { name: "Faults 1" }).click();
+    expect(await page.locator(".faults li").innerText()).toContain("41 ms (usually 0.5 ms)");
+    await page.getByRole("button", { name: "node-3 was slow for 8 min." }).click();
+    await page.getByRole("heading", { name: `Around ${time(NIGHT.sinceMs)}` }).waitFor();
+    expect((await axis())[0]).toBe(time(NIGHT.sinceMs - 300_000));
+    expect(await redShare()).toBeCloseTo(8 / 18, 1);
+    expect(await barriers(page)).toEqual([]);
+    await page.getByText("1 h", { exact: true }).click();
+    await page.getByRole("heading", { name: "Last hour" }).waitFor();
+    expect(await axis()).toEqual([...[60, 45, 30, 15].map((min) => time(NOW_MS - min * 60_000)), "now"]);
+    expect(await redShare()).toBe(0);
   });
 }, 120_000);
 

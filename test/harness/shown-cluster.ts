@@ -110,6 +110,7 @@ function halfOf(
     reordered: 0,
     longestBurst: 0,
     faults: fault === undefined ? [] : [fault],
+    scanned: { paths: 32, packetBytes: 1_500, tcp: true },
     ...(received === 0
       ? {}
       : { rtt: { minUs: usualUs / 2, p50Us: rttUs, p95Us: rttUs * 1.5, p99Us: rttUs * 2 }, jitterUs: 100 }),

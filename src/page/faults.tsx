@@ -1,0 +1,37 @@
+/** The last day's faults, as `hypercore cluster faults` lists them. A click on one shows its time in the charts. */
+import { computed } from "@preact/signals";
+import { faultListOf, type ListedFault } from "../cli/views/nodes/fault-list.js";
+import { chosen, cluster, period } from "./state.js";
+import { clockText } from "./words.js";
+
+export const faults = computed(() => (cluster.value === undefined ? [] : faultListOf(cluster.value.verdict)));
+
+function show(fault: ListedFault): void {
+  chosen.value = undefined;
+  period.value = fault;
+  // The charts may be hidden until the page is drawn again. The focus scrolls to them.
+  setTimeout(() => document.getElementById("days")?.focus());
+}
+
+export function Faults() {
+  const { atMs = 0 } = cluster.value ?? {};
+  if (faults.value.length === 0) return <p class="none">No fault in the last 24 hours.</p>;
+  return (
+    <ul class="faults">
+      {faults.value.map((fault) => {
+        const { kind, nodes, level, sinceMs, untilMs, text, worst } = fault;
+        return (
+          <li key={`${kind} ${nodes.join()} ${sinceMs}`} class={untilMs === null ? `lasts-${level}` : ""}>
+            <span class="when">
+              {sinceMs === null ? "unknown" : clockText(sinceMs, atMs)} to{" "}
+              {untilMs === null ? "now" : `${clockText(untilMs, atMs)} UTC`}
+            </span>
+            <span class="level">{level}</span>
+            <button onClick={() => show(fault)}>{text}</button>
+            <span class="quiet">{worst}</span>
+          </li>
+        );
+      })}
+    </ul>
+  );
+}
