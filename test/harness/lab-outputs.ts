@@ -25,6 +25,22 @@ export async function pageOf(host: { sidecar: Pick<Host["sidecar"], "request"> }
   }
 }
 
+/** Each state that an open page gets, until the signal aborts. Throws if the stream breaks. */
+export async function* pagesOf(host: Host, signal: AbortSignal): AsyncGenerator<LiveState> {
+  try {
+    const response = await host.sidecar.request("/page/live", { signal });
+    let rest = "";
+    for await (const text of response.body!.pipeThrough(new TextDecoderStream())) {
+      const events = (rest + text).split("\n\n");
+      rest = events.pop() ?? "";
+      for (const event of events) if (event.startsWith("data: ")) yield JSON.parse(event.slice(6)) as LiveState;
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  }
+  if (!signal.aborted) throw new Error(`${host.name} has closed the stream of its page`);
+}
+
 export async function pageSays(host: Host): Promise<string> {
   const { verdict, atMs } = await pageOf(host);
   return sentenceOf(verdict, atMs).suspect;

@@ -12,8 +12,8 @@
  * Labs do not see each other. What a killed run leaves is removed by the next one, as with any other test cluster.
  */
 import { spawn } from "node:child_process";
-import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { chownSync, existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
@@ -28,6 +28,8 @@ import { missing, notRoot } from "./needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "./netns.js";
 
 const DEFAULT_PORTS = nodeEndpoints(1, "addresses")[0]!.ports;
+/** The user and the group of a sidecar that is not root. */
+export const NOBODY = 65_534;
 
 /** For `testUnless`: null if hosts in miniature can be had here. */
 export const whyNoLab: string | null =
@@ -115,6 +117,8 @@ export class Host {
   /** Further flags and variables of its sidecar, from the next start on. */
   flags: string[] = [];
   readonly env: NodeJS.ProcessEnv;
+  /** Put before its sidecar's command, from the next start on. It must end in exec, such as `setpriv …`. */
+  launcher: string[] = [];
   /** Whose program it runs: the folder of another version, built. */
   project = builtProject();
   readonly #folder: string;
@@ -125,8 +129,8 @@ export class Host {
 
   constructor(
     readonly number: number,
-    private readonly space: Namespace,
-    private readonly router: Namespace,
+    readonly space: Namespace,
+    readonly router: Namespace,
     run: RunFolder,
     binary: Program,
     { servers, consul }: { servers: readonly string[]; consul: Readonly<Record<string, unknown>> },
@@ -185,6 +189,17 @@ export class Host {
     this.flags.push("--enable-placement", "--job-drivers=raw_exec");
   }
 
+  /** Its sidecar runs as `nobody`, without any right over the network. Before its start. */
+  dropRoot(): void {
+    const home = dirname(this.sidecar.stateFolder);
+    mkdirSync(this.sidecar.stateFolder, { recursive: true, mode: 0o700 });
+    for (const folder of [home, this.sidecar.stateFolder]) chownSync(folder, NOBODY, NOBODY);
+    const user = [`--reuid=${String(NOBODY)}`, `--regid=${String(NOBODY)}`, "--clear-groups"];
+    // The project and the run's folder can be in places that only root can read.
+    const reading = ["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search", "--securebits=+no_setuid_fixup"];
+    this.launcher = ["env", `HOME=${home}`, "setpriv", ...user, ...reading];
+  }
+
   /** Its agents, then the sidecar; resolves when all are ready. */
   async start(): Promise<void> {
     for (const service of [this.agent, ...(this.nomad === undefined ? [] : [this.nomad]), this.sidecar]) {
@@ -231,11 +246,16 @@ export class Host {
   }
 
   /** What it sends to these hosts takes so much longer, and so does each round trip, whoever began it. 0 ends it. */
-  async delay(ms: number, ...to: Host[]): Promise<void> {
+  delay(ms: number, ...to: Host[]): Promise<void> {
+    return this.delaySome(1, ms, ...to);
+  }
+
+  /** The same for this share (0..1) of the packets. */
+  async delaySome(share: number, ms: number, ...to: Host[]): Promise<void> {
     await this.#late?.stop();
     this.#late = undefined;
     if (ms === 0) return;
-    this.#late = await this.space.delay(this.router, ms);
+    this.#late = await this.space.delay(this.router, ms, share);
     await this.router.exec("sysctl", "-q", "-w", "net.ipv4.ip_forward=1");
     for (const { address } of to)
       await this.space.exec(
@@ -295,12 +315,14 @@ export class Host {
 class Sidecar extends ManagedService {
   readonly httpAddr = "127.0.0.1:8001";
 
-  constructor(host: Pick<Host, "name" | "project" | "flags">, folder: string, nodeHost: NodeHost) {
+  constructor(host: Pick<Host, "name" | "project" | "flags" | "launcher">, folder: string, nodeHost: NodeHost) {
     super({
       name: `sidecar ${host.name}`,
       folder,
       host: nodeHost,
       command: () => [
+        "env",
+        ...host.launcher,
         process.execPath,
         join(host.project, "bin/run.js"),
         "sidecar",

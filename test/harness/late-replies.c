@@ -1,9 +1,10 @@
 /*
  * Holds up the packets of one direction, for kernels without netem. A round trip then takes DELAY_MS longer, and the other direction costs nothing:
  *
- *   late-replies FROM_PID TO_PID DEVICE DELAY_MS
+ *   late-replies FROM_PID TO_PID DEVICE DELAY_MS [SHARE]
  *
  * Makes DEVICE in the network namespaces of both processes. What is routed into it in the first one comes out in the second one, in order.
+ * With SHARE (0..1), only that share of the packets is late, and the others overtake them.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -54,8 +55,8 @@ static int tun(const char *pid, const char *name) {
 }
 
 int main(int argc, char **argv) {
-  if (argc != 5) return 2;
-  double delay_ms = atof(argv[4]);
+  if (argc != 5 && argc != 6) return 2;
+  double delay_ms = atof(argv[4]), share = argc == 6 ? atof(argv[5]) : 1;
   int from = tun(argv[1], argv[3]), to = tun(argv[2], argv[3]);
   struct packet *waiting = malloc(MAX_WAITING * sizeof *waiting);
   unsigned first = 0, next = 0;
@@ -76,6 +77,12 @@ int main(int argc, char **argv) {
     while (next - first < MAX_WAITING) {
       struct packet *read_into = &waiting[next % MAX_WAITING];
       if ((read_into->size = read(from, read_into->bytes, PACKET_BYTES)) <= 0) break;
+      if (drand48() >= share) {
+        if (write(to, read_into->bytes, (size_t)read_into->size) < 0) {
+          /* It is lost, as above. */
+        }
+        continue;
+      }
       read_into->due_ms = now_ms() + delay_ms;
       next++;
     }

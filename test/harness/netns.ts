@@ -100,6 +100,12 @@ export class Namespace {
     await execIn(this.hub, ["ip", "link", "set", this.port, "up"], this.folder);
   }
 
+  /** Sets the MTU of its interface and of its port in the hub. */
+  async setMtu(bytes: number): Promise<void> {
+    await execIn(this.hub, ["ip", "link", "set", this.port, "mtu", String(bytes)], this.folder);
+    await this.exec("ip", "link", "set", "eth0", "mtu", String(bytes));
+  }
+
   /** Drops this share (0..1) of the packets that arrive, at random; 0 ends it. Needs iptables. */
   async loseIncoming(lossRatio: number): Promise<void> {
     await this.exec("iptables", "-F", "INPUT");
@@ -192,10 +198,10 @@ export class Namespace {
   }
 
   /**
-   * What it sends to `other` arrives `delayMs` later, until the program is stopped. Needs a C compiler and
-   * /dev/net/tun.
+   * What it sends to `other` arrives `delayMs` later, until the program is stopped. `share` (0..1) of the
+   * packets are late. Needs a C compiler and /dev/net/tun.
    */
-  async delay(other: Namespace, delayMs: number): Promise<ManagedProcess> {
+  async delay(other: Namespace, delayMs: number, share = 1): Promise<ManagedProcess> {
     const { folder, hub, lateDevice } = this;
     const program = join(folder.path, lateDevice);
     await run("cc", ["-O2", "-Wall", "-Werror", "-o", program, join(process.cwd(), "test/harness/late-replies.c")]);
@@ -206,6 +212,7 @@ export class Namespace {
       String(other.pid),
       lateDevice,
       String(delayMs),
+      String(share),
     ];
     const late = new ManagedProcess({
       name: "late replies",
