@@ -1,0 +1,116 @@
+/**
+ * What the scans cost at rest: two labs with default settings run side by side, one with this build and one with
+ * release 0.2, which does not scan. The kernel counts the bytes and the entries of the connection table.
+ */
+import { readFile } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { builtProject } from "../test/harness/built-cli.js";
+import { testRunFolder } from "../test/harness/cluster.js";
+import { type Host, Lab, NOBODY, whyNoLab } from "../test/harness/lab.js";
+import { PROBE_PORT } from "../test/harness/lab-faults.js";
+import { missing } from "../test/harness/needs.js";
+import { builtRelease, RELEASE_0_2, whyNoRelease } from "../test/harness/released.js";
+import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
+import { median, type Report, runBench } from "./report.js";
+
+const SAMPLE_MS = 5_000;
+/** Each link is scanned once in this time. */
+const SCAN_S = 120;
+const PORT = String(PROBE_PORT);
+/** The sidecar's handshakes get a mark by their user, because Consul uses the same port. */
+const COUNTING = [
+  "add table ip cost",
+  "add counter ip cost probes",
+  "add chain ip cost out { type filter hook output priority 0; }",
+  "add chain ip cost in { type filter hook input priority 0; }",
+  `add rule ip cost out oif eth0 meta skuid ${String(NOBODY)} tcp dport 8301 ct mark set 1`,
+  `add rule ip cost out oif eth0 udp dport ${PORT} counter name probes`,
+  `add rule ip cost out oif eth0 udp sport ${PORT} counter name probes`,
+  "add rule ip cost out ct mark 1 counter name probes",
+  "add rule ip cost in ct mark 1 counter name probes",
+].join("; ");
+
+const FIGURES = [
+  { key: "bytes", what: "probe bytes per second", limit: 1.5 },
+  { key: "packets", what: "probe packets per second", limit: null },
+  { key: "cpuPercent", what: "CPU, % of a core", limit: 1.25 },
+  { key: "rssMb", what: "RSS, MB", limit: null },
+  { key: "entries", what: "connection table entries, mean", limit: null },
+  { key: "mostEntries", what: "connection table entries, most", limit: null },
+] as const;
+type Figures = Record<(typeof FIGURES)[number]["key"], number>;
+
+// V8 compiles for some minutes, and only after that does a sidecar use the processor time that it keeps.
+const DEFAULTS = { hosts: 9, "warm-up": 600, scans: 5 };
+
+async function measure({ hosts, "warm-up": warmUpS, scans }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
+  const why = whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_2);
+  if (why !== null) throw new Error(why);
+  if (hosts < 2 || scans < 1) throw new RangeError("--hosts must be at least 2, and --scans at least 1.");
+  const projects = [builtProject(), await builtRelease(testRunFolder(), RELEASE_0_2)];
+  const labs = await Promise.all(projects.map((project) => startLab(project, hosts)));
+  try {
+    await sleep(warmUpS * 1_000, undefined, { signal });
+    const seconds = scans * SCAN_S;
+    const observed = labs.map((lab) => Promise.all(lab.hosts.map((host) => observe(host, seconds, signal))));
+    const [today = [], released = []] = await Promise.all(observed);
+    return {
+      title: `A sidecar at rest, ${String(hosts)} hosts`,
+      method:
+        `Method: two labs side by side, idle for ${String(warmUpS)} s, then watched for ${String(seconds)} s. Each figure is the median of a lab's hosts.\n` +
+        "Bytes are those of the IP packets that a host sends: probes, replies and TCP handshakes. The entries are those of the same\n" +
+        "flows in the host's own table, in both directions, with the kernel's default timeouts.",
+      columns: [
+        { key: "what", heading: "Per host" },
+        { key: "today", heading: "This build", digits: 2 },
+        { key: "released", heading: "Release 0.2", digits: 2 },
+        { key: "ratio", heading: "Ratio", digits: 2 },
+        { key: "limit", heading: "Limit", digits: 2 },
+      ],
+      rows: FIGURES.map(({ key, what, limit }) => {
+        const of = (figures: readonly Figures[]) => median(figures.map((each) => each[key]));
+        return { what, today: of(today), released: of(released), ratio: of(today) / of(released), limit };
+      }),
+    };
+  } finally {
+    await Promise.all(labs.map((lab) => lab.end()));
+  }
+}
+
+async function startLab(project: string, hosts: number): Promise<Lab> {
+  const lab = await Lab.start(0, { spare: hosts });
+  const start = async (host: Host): Promise<void> => {
+    host.project = project;
+    host.dropRoot();
+    await host.space.exec("nft", COUNTING);
+    await host.start();
+  };
+  await Promise.all(lab.hosts.map(start));
+  return lab;
+}
+
+async function observe(host: Host, seconds: number, signal: AbortSignal): Promise<Figures> {
+  const pid = host.sidecar.pid as number;
+  const isOurs = new RegExp(`port=${PORT} | mark=1 `);
+  await host.space.exec("nft", "reset counter ip cost probes");
+  const [fromMs, ticks] = [performance.now(), cpuTicks(pid)];
+  const entries: number[] = [];
+  for (let atMs = SAMPLE_MS; atMs <= seconds * 1_000; atMs += SAMPLE_MS) {
+    await sleep(Math.max(0, fromMs + atMs - performance.now()), undefined, { signal });
+    const table = await readFile(`/proc/${String(pid)}/net/nf_conntrack`, "utf8");
+    entries.push(table.split("\n").filter((line) => isOurs.test(line)).length);
+  }
+  const counter = await host.space.exec("nft", "list counter ip cost probes");
+  const elapsedS = (performance.now() - fromMs) / 1_000;
+  const [, packets, bytes] = /packets (\d+) bytes (\d+)/.exec(counter) ?? [];
+  return {
+    bytes: Number(bytes) / elapsedS,
+    packets: Number(packets) / elapsedS,
+    cpuPercent: (100 * (cpuTicks(pid) - ticks)) / clockTicksPerSecond() / elapsedS,
+    rssMb: memory(pid).rssMb,
+    entries: entries.reduce((sum, count) => sum + count, 0) / entries.length,
+    mostEntries: Math.max(...entries),
+  };
+}
+
+await runBench(DEFAULTS, measure);
