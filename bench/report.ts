@@ -44,10 +44,10 @@ export function range(values: readonly number[], digits: number): string {
 }
 
 /**
- * Runs one program: `defaults` names its own flags, all of them positive whole numbers. Ctrl-C and SIGTERM abort the
+ * Runs one program: `defaults` names its own flags, each a whole number or a text. Ctrl-C and SIGTERM abort the
  * signal, so that whatever the program started is taken down before it ends (130). Bad flags end with 2.
  */
-export async function runBench<F extends Record<string, number>>(
+export async function runBench<F extends Record<string, number | string>>(
   defaults: F,
   measure: (flags: F, signal: AbortSignal) => Promise<Report> | Report,
 ): Promise<void> {
@@ -68,7 +68,7 @@ export async function runBench<F extends Record<string, number>>(
   process.exit(); // the signal listeners are no reason to stay
 }
 
-function readArguments<F extends Record<string, number>>(defaults: F) {
+function readArguments<F extends Record<string, number | string>>(defaults: F) {
   const own = Object.keys(defaults);
   try {
     const { values } = parseArgs({
@@ -79,7 +79,9 @@ function readArguments<F extends Record<string, number>>(defaults: F) {
       },
     });
     const given = values as Record<string, string | boolean | undefined>;
-    const flags = Object.fromEntries(own.map((name) => [name, wholeNumber(name, given[name] ?? defaults[name])]));
+    const valueOf = (name: string, value = given[name] ?? defaults[name]) =>
+      typeof defaults[name] === "string" ? value : wholeNumber(name, value);
+    const flags = Object.fromEntries(own.map((name) => [name, valueOf(name)]));
     return { flags: flags as F, json: values.json, write: values.write };
   } catch (error) {
     const usage = own.map((name) => ` [--${name} ${String(defaults[name])}]`).join("");

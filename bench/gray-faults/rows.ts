@@ -1,0 +1,204 @@
+/** The gray faults and the quiet cases, as they are made on hosts in miniature. */
+import { spawn } from "node:child_process";
+import { availableParallelism } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Finding } from "../../src/beacon/diagnosis/findings.js";
+import type { FindingKind } from "../../src/beacon/diagnosis/kinds.js";
+import type { Verdict } from "../../src/beacon/diagnosis/verdict.js";
+import { type Expected, GRAY_FAULTS } from "../../test/harness/gray-faults.js";
+import type { Host } from "../../test/harness/lab.js";
+import * as faults from "../../test/harness/lab-faults.js";
+
+/** Where a fault is made. */
+export interface Site {
+  hosts: readonly Host[];
+  /** The host at fault. A faulty link is one of its own. */
+  host: Host;
+  /** Its peers across the fault are the second group. */
+  crossing: faults.Crossing;
+  /** Nothing runs on it yet. */
+  spare: Host;
+  /** Aborts at the end of the run. */
+  signal: AbortSignal;
+}
+
+export interface Row {
+  /** The row of the table, with a letter for each of its cases. */
+  id: string;
+  name: string;
+  /** Absent if there must be no finding. */
+  expected?: Expected;
+  /** It is made before the agents start, or between their start and that of the sidecars. Default: after a warm-up. */
+  before?: "agents" | "sidecars";
+  /** Makes the fault. Its seconds count from when this resolves, or from the start of the sidecars. */
+  make?: (site: Site) => Promise<unknown>;
+  /** Goes on until the site's signal aborts. */
+  keep?: (site: Site) => Promise<unknown>;
+  /** This kind is true for a while, at the same place. */
+  meanwhile?: FindingKind;
+  /** What the finding must say besides its kind and place. */
+  hasFigures?: (finding: Finding) => boolean;
+  /** What a verdict without a finding must say at the end. */
+  endsWith?: (verdict: Verdict, site: Site) => boolean;
+}
+
+/** A row whose name and expectation are those of the simulation. */
+function row(id: string, name: string, make: Row["make"], more: Partial<Row> = {}): Row {
+  const expected = GRAY_FAULTS.find((fault) => fault.name === name);
+  if (expected === undefined) throw new Error(`The simulation has no fault "${name}".`);
+  return { id, name, expected, ...(make && { make }), ...more };
+}
+
+const pass = (seconds: number, signal: AbortSignal) => sleep(seconds * 1_000, undefined, { signal });
+const silent = ({ crossing }: Site) => faults.drop(crossing);
+const lossy = (percent: number) => (site: Site) => faults.drop(site.crossing, faults.roundTripLoss(percent));
+const delayed =
+  (ms: number, share = 1) =>
+  ({ host, crossing }: Site) =>
+    host.delaySome(share, ms, ...crossing[1]);
+const onePath = (percent: number) => (site: Site) => faults.breakOnePath(site.crossing, 8, percent);
+/** The path of each direction is drawn by itself, so 23 % of the round trips meet a given one of 8. */
+const hasShare = ({ shareRatio = 0 }: Finding): boolean => shareRatio > 0.08 && shareRatio < 0.45;
+
+/** Resolves when the second interruption is over. */
+const flapping = (deadS: number, everyS: number) => async (site: Site) => {
+  for (const pauseS of [everyS - deadS, 0]) {
+    await silent(site);
+    await pass(deadS, site.signal);
+    await faults.repair(site.crossing.flat());
+    await pass(pauseS, site.signal);
+  }
+};
+
+async function freeze({ host, signal }: Site): Promise<void> {
+  for (const program of [host.agent, host.sidecar]) program.pause();
+  await pass(20, signal);
+  for (const program of [host.agent, host.sidecar]) program.resume();
+}
+
+/** Signals imitate a CPU quota. */
+async function starve({ host: { sidecar }, signal }: Site): Promise<never> {
+  for (;;) {
+    sidecar.pause();
+    await sleep(60);
+    sidecar.resume();
+    await pass(0.04, signal);
+  }
+}
+
+async function keepCoresBusy({ signal }: Site): Promise<void> {
+  const loops = Array.from({ length: availableParallelism() }, () => spawn(process.execPath, ["-e", "for (;;);"]));
+  await pass(86_400, signal).finally(() => loops.forEach((loop) => loop.kill()));
+}
+
+/** The sidecars of the first and the last host are asked, so they stay. */
+async function restartSidecars({ hosts, signal }: Site): Promise<never> {
+  for (;;)
+    for (const { sidecar } of hosts.slice(1, -1)) {
+      await sidecar.restart({ signal });
+      await pass(25, signal);
+    }
+}
+
+async function comeAndGo({ spare, signal }: Site): Promise<never> {
+  for (;;) {
+    await spare.start();
+    await pass(45, signal);
+    await spare.sidecar.stop();
+    await spare.agent.stop();
+    await pass(30, signal);
+  }
+}
+
+/** A round trip crosses the wires of its two hosts twice. */
+async function roughen({ hosts }: Site): Promise<void> {
+  for (const { space } of hosts) (await space.lossyWire({ lossRatio: 0.003 / 4, jitterMs: 2.5 })).bad();
+}
+
+const probePort = (scope: Expected["scope"]): Expected => ({ kind: "probe-port", scope, level: "bad", withinS: 60 });
+const PORT = String(faults.PROBE_PORT);
+
+export const ROWS: readonly Row[] = [
+  row("1a", "a host is silent", silent),
+  row("1b", "a link is silent", silent),
+  row("1c", "a host loses 10 %", lossy(10)),
+  row("1d", "a link loses 10 %", lossy(10)),
+  row("1e", "a host takes 30 ms more", delayed(30)),
+  row("1f", "a link takes 30 ms more", delayed(30)),
+  row("2", "a host loses 1 %", lossy(1)),
+  row("3a", "a host loses 0.5 %", lossy(0.5)),
+  row("3b", "a host loses 0.1 %", lossy(0.1)),
+  row("4a", "a link is dead for 8 s every 150 s", flapping(8, 150), { meanwhile: "no-answer" }),
+  row("4b", "a link is dead for 8 s every 10 min", flapping(8, 600), { meanwhile: "no-answer" }),
+  row("5", "a host's 0.3 ms become 4 ms", delayed(3.7)),
+  row("6", "one reply in five of a host is 100 ms late", delayed(100, 0.2)),
+  row("7", "a host drops packets above 1,400 bytes", ({ crossing }) => faults.dropAbove(crossing, 1_400), {
+    hasFigures: ({ worst }) => worst?.packetBytes === 1_400,
+  }),
+  row("8", "one of a host's 8 paths is dead", onePath(100), { hasFigures: hasShare }),
+  row("9", "one of a host's 8 paths loses 20 %", onePath(20)),
+  row("10", "a host takes no new flows", ({ host }) => faults.refuseNewFlows(host)),
+  row("11", "a link drops TCP", ({ crossing }) => faults.dropTcp(crossing)),
+  row("12", "a host's gossip port is blocked", ({ crossing }) => faults.blockGossip(crossing), { meanwhile: "tcp" }),
+  row("13", "the line between two halves loses 15 %", lossy(15)),
+  row("14", "the whole switch loses 15 %", lossy(15)),
+  row("15a", "the probe port is closed everywhere", ({ crossing }) => faults.drop(crossing, `udp dport ${PORT}`), {
+    before: "sidecars",
+    hasFigures: ({ hint }) => hint === undefined,
+  }),
+  {
+    id: "15b",
+    name: "only the replies are dropped, everywhere",
+    expected: probePort("cluster"),
+    before: "sidecars",
+    make: ({ crossing }) => faults.drop(crossing, `udp sport ${PORT}`),
+    hasFigures: ({ hint }) => hint?.type === "replies-blocked",
+  },
+  {
+    id: "15c",
+    name: "a host's gateway rewrites source addresses",
+    expected: probePort("host"),
+    before: "agents",
+    make: ({ host }) => faults.rewriteSources(host),
+    hasFigures: ({ hint }) => hint?.type === "unknown-sender",
+  },
+  row("16a", "a host freezes for 20 s", freeze, { meanwhile: "no-answer" }),
+  row("16b", "a sidecar gets 40 % of each 100 ms", undefined, { keep: starve }),
+  {
+    id: "17",
+    name: "a host is 150 ms away from the start",
+    before: "agents",
+    make: delayed(150),
+    endsWith: ({ level, tested: { slowest } = {} }, { host }) =>
+      level === "good" &&
+      slowest !== undefined &&
+      slowest.rttUs >= 150_000 &&
+      [slowest.from, slowest.to].includes(host.name),
+  },
+  { id: "quiet-a", name: "all cores are busy", keep: keepCoresBusy },
+  { id: "quiet-b", name: "sidecars restart", keep: restartSidecars },
+  { id: "quiet-c", name: "a host comes and goes", keep: comeAndGo },
+  {
+    id: "quiet-d",
+    name: "half of the hosts have jumbo frames",
+    before: "agents",
+    make: ({ hosts }) => Promise.all(hosts.slice(hosts.length / 2).map((host) => faults.setMtu(host, 9_000))),
+  },
+  {
+    id: "quiet-e",
+    name: "ICMP reports an MTU of 1,400 bytes",
+    before: "agents",
+    make: ({ crossing }) => faults.routeWithMtu(crossing, 1_400),
+  },
+  { id: "quiet-f", name: "0.3 % loss and 5 ms of jitter everywhere", before: "agents", make: roughen },
+];
+
+/** `1,4b,quiet`: a number, or `quiet`, means all of its cases. The rows come in that order. */
+export function rowsOf(list: string): Row[] {
+  if (list === "all") return [...ROWS];
+  return list.split(",").flatMap((wanted) => {
+    const found = ROWS.filter(({ id }) => id === wanted || id.replace(/-?[a-z]$/, "") === wanted);
+    if (found.length > 0) return found;
+    throw new RangeError(`--rows: there is no row "${wanted}". The rows are ${ROWS.map(({ id }) => id).join(", ")}.`);
+  });
+}

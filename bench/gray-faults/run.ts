@@ -1,0 +1,236 @@
+/** One run of one row. Each run has a new lab, because sidecars remember a link's faults and its usual loss. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Finding } from "../../src/beacon/diagnosis/findings.js";
+import type { Verdict } from "../../src/beacon/diagnosis/verdict.js";
+import { troubleText } from "../../src/beacon/diagnosis/wording.js";
+import { waitFor } from "../../src/dev/agents/readiness.js";
+import { childOf } from "../../src/runtime/child-signal.js";
+import { isExpected } from "../../test/harness/gray-faults.js";
+import { type Host, Lab } from "../../test/harness/lab.js";
+import type { Crossing } from "../../test/harness/lab-faults.js";
+import { pagesOf } from "../../test/harness/lab-outputs.js";
+import { clockTicksPerSecond, cpuTicks, memory } from "../proc.js";
+import type { Row, Site } from "./rows.js";
+import { pingsOf, shownBetween, startSmokeping } from "./smokeping.js";
+
+export interface RunOptions {
+  hosts: number;
+  warmUpS: number;
+  /** How long a case is watched that must have no finding. */
+  quietS: number;
+  /** The path of the program. */
+  smokeping: string;
+  /** Gets each change of a verdict. */
+  trace: (line: string) => void;
+}
+
+export interface Cost {
+  rssMb: number;
+  cpuPercent: number;
+}
+
+export interface Outcome {
+  isRight: boolean;
+  /** When the expected finding became the only one on each sidecar that is asked, and then stayed. */
+  seconds?: number;
+  /** Other findings on the way. A link that is part of the fault's place and has its kind is not wrong. */
+  wrong: string[];
+  /** What smokeping's counters show. Absent if they show nothing. */
+  pings: string | undefined;
+  /** Measured on the second host, which has no fault of its own and is not asked. Absent if its sidecar restarted. */
+  costs: { sidecar: Cost; smokeping: Cost } | undefined;
+}
+
+/** A finding counts if it stays so long. */
+const STEADY_S = 20;
+/** A quiet case can be degraded in this share of the looks. */
+const DEGRADED_LOOKS = 0.01;
+const LOOK_MS = 500;
+
+export async function runRow(row: Row, options: RunOptions, outer: AbortSignal): Promise<Outcome> {
+  const lab = await Lab.start(0, { spare: options.hosts + 1 });
+  const ending = childOf(outer);
+  const { signal } = ending;
+  const site = siteOf(row, lab, signal);
+  const { hosts } = site;
+  const background: Promise<unknown>[] = [];
+  const inBackground = (task: Promise<unknown>) => background.push(task.catch((error) => ending.abort(error)));
+  try {
+    if (row.before === "agents") await row.make?.(site);
+    await Promise.all(hosts.map(({ agent }) => agent.start().then(() => agent.waitReady({ signal }))));
+    if (row.before === "sidecars") await row.make?.(site);
+    const probers = await Promise.all(hosts.map((host) => startSmokeping(options.smokeping, host, hosts)));
+    const looks = new Looks(row, site, options.trace);
+    await Promise.all(hosts.map(({ sidecar }) => sidecar.start().then(() => sidecar.waitReady({ signal }))));
+    for (const host of looks.asked) inBackground(looks.follow(host));
+    // smokeping_prober counts about one lost ping for each target at its start.
+    let pings = { sent: 0, lost: (await pingsOf(hosts)).lost, late: 0 };
+    if (row.before === undefined) {
+      await sleep(options.warmUpS * 1_000, undefined, { signal });
+      await waitFor("a good verdict before the fault", () => looks.areGood || undefined, {
+        timeoutMs: 300_000,
+        signal,
+      });
+      pings = await pingsOf(hosts);
+      looks.reset();
+      await row.make?.(site);
+      looks.fromMs = performance.now();
+    }
+    if (row.keep !== undefined) inBackground(row.keep(site));
+    const [sidecarCost, proberCost] = [costFromNow(hosts[1]!.sidecar), costFromNow(probers[1]!)];
+    const seconds = await (row.expected === undefined
+      ? sleep(options.quietS * 1_000, undefined, { signal })
+      : looks.named(row.expected.withinS * (hosts.length === 8 ? 1 : 2)));
+    const [sidecar, smokeping] = [sidecarCost(), proberCost()];
+    return {
+      isRight: row.expected === undefined ? looks.wereQuiet : seconds !== undefined,
+      ...(seconds === undefined ? {} : { seconds }),
+      wrong: [...looks.wrong],
+      pings: shownBetween(pings, await pingsOf(hosts)),
+      costs: sidecar && smokeping && { sidecar, smokeping },
+    };
+  } catch (error) {
+    throw signal.aborted ? signal.reason : error;
+  } finally {
+    ending.abort();
+    await Promise.all(background);
+    await lab.end();
+  }
+}
+
+function siteOf({ expected }: Row, lab: Lab, signal: AbortSignal): Site {
+  const hosts = lab.hosts.slice(0, -1);
+  const [, peer, host] = hosts as [Host, Host, Host];
+  const half = Math.floor(hosts.length / 2);
+  const crossings: Record<Finding["scope"], Crossing> = {
+    host: [[host], hosts.filter((other) => other !== host)],
+    link: [[host], [peer]],
+    boundary: [hosts.slice(0, half), hosts.slice(half)],
+    cluster: [hosts, hosts],
+  };
+  return { hosts, host, crossing: crossings[expected?.scope ?? "host"], spare: lab.hosts.at(-1) as Host, signal };
+}
+
+/** The result is undefined if the program is another process by then. */
+function costFromNow(program: { pid: number | undefined; running: boolean }): () => Cost | undefined {
+  const { pid } = program;
+  if (pid === undefined || !program.running) return () => undefined;
+  const [fromMs, ticks] = [performance.now(), cpuTicks(pid)];
+  return () => {
+    if (program.pid !== pid || !program.running) return undefined;
+    const cpuS = (cpuTicks(pid) - ticks) / clockTicksPerSecond();
+    return { rssMb: memory(pid).rssMb, cpuPercent: (100_000 * cpuS) / (performance.now() - fromMs) };
+  };
+}
+
+/** The verdicts that the open pages of the first and the last host get. */
+class Looks {
+  readonly asked: readonly Host[];
+  readonly wrong = new Set<string>();
+  /** The seconds count from this time. */
+  fromMs = performance.now();
+  readonly #latest = new Map<Host, Verdict>();
+  #counts = { all: 0, bad: 0, degraded: 0 };
+
+  constructor(
+    private readonly row: Row,
+    private readonly site: Site,
+    private readonly trace: RunOptions["trace"],
+  ) {
+    this.asked = [site.hosts[0] as Host, site.hosts.at(-1) as Host];
+  }
+
+  get areGood(): boolean {
+    return this.#each(({ level }) => level === "good");
+  }
+
+  get wereQuiet(): boolean {
+    const { all, bad, degraded } = this.#counts;
+    const endsWell = this.#each((verdict) => this.row.endsWith?.(verdict, this.site) ?? true);
+    return bad === 0 && degraded <= DEGRADED_LOOKS * all && endsWell;
+  }
+
+  /** Findings of the warm-up stay in the list of wrong names, with a mark. */
+  reset(): void {
+    const early = [...this.wrong];
+    this.wrong.clear();
+    for (const name of early) this.wrong.add(`${name} (before the fault)`);
+    this.trace("the fault begins");
+  }
+
+  async follow(host: Host): Promise<void> {
+    let last = "";
+    for await (const { verdict } of pagesOf(host, this.site.signal)) {
+      this.#latest.set(host, verdict);
+      const { findings } = verdict;
+      this.#counts.all += 1;
+      if (findings.some(({ level }) => level === "bad")) this.#counts.bad += 1;
+      else if (findings.some(({ kind }) => kind !== "host-stalled")) this.#counts.degraded += 1;
+      for (const finding of findings) if (!this.#isTrue(finding)) this.wrong.add(nameOf(finding));
+      const troubles = [...verdict.bad, ...verdict.degraded];
+      const said = `${verdict.state}, ${verdict.level}: ${findings.map(nameOf).join("; ")}`;
+      const signers = troubles.map((trouble) => trouble.signers.map(({ node }) => node).join(" and "));
+      const links = troubles.map(
+        (one, at) =>
+          `\n    ${one.from.name} → ${one.to.name} ${one.kind}, ${troubleText(one)}, signed by ${signers[at]}`,
+      );
+      if (said + signers.join() !== last)
+        this.trace(`${this.#seconds.toFixed(0)} s, ${host.name}: ${said}${links.join("")}`);
+      last = said + signers.join();
+    }
+  }
+
+  /** Resolves with the seconds after which the finding was there and stayed, or with undefined after the limit. */
+  async named(withinS: number): Promise<number | undefined> {
+    let sinceS: number | undefined;
+    while (sinceS !== undefined || this.#seconds <= withinS) {
+      const isNamed = this.#each(({ findings }) => findings.length === 1 && this.#isRight(findings[0] as Finding));
+      if (!isNamed && sinceS !== undefined) this.wrong.add("the finding was not steady");
+      sinceS = isNamed ? (sinceS ?? this.#seconds) : undefined;
+      if (sinceS !== undefined && this.#seconds >= sinceS + STEADY_S) return sinceS;
+      await sleep(LOOK_MS, undefined, { signal: this.site.signal });
+    }
+    return undefined;
+  }
+
+  get #seconds(): number {
+    return (performance.now() - this.fromMs) / 1_000;
+  }
+
+  #each(test: (verdict: Verdict) => boolean): boolean {
+    return this.#latest.size === this.asked.length && [...this.#latest.values()].every(test);
+  }
+
+  #isRight(finding: Finding): boolean {
+    const { expected, hasFigures = () => true } = this.row;
+    return expected !== undefined && isExpected(finding, expected) && this.#isAtSite(finding) && hasFigures(finding);
+  }
+
+  #isTrue(finding: Finding): boolean {
+    const { expected, meanwhile } = this.row;
+    const { kind, scope } = finding;
+    const hasScope = scope === expected?.scope || scope === "link";
+    return (kind === expected?.kind || kind === meanwhile) && hasScope && this.#isAtSite(finding);
+  }
+
+  #isAtSite({ scope, nodes, sides }: Finding): boolean {
+    const groups = this.site.crossing.map((group) => group.map(({ name }) => name));
+    const [left = [], right = []] = groups;
+    const [a = "", b = ""] = nodes;
+    const sorted = (lists: readonly (readonly string[])[]) =>
+      lists
+        .map((list) => list.toSorted().join())
+        .sort((one, other) => one.localeCompare(other))
+        .join(" ");
+    return {
+      host: a === this.site.host.name,
+      link: (left.includes(a) && right.includes(b)) || (left.includes(b) && right.includes(a)),
+      boundary: sorted(sides?.map((side) => side.nodes) ?? []) === sorted(groups),
+      cluster: true,
+    }[scope];
+  }
+}
+
+function nameOf({ kind, scope, level, nodes, hint }: Finding): string {
+  return `${level} ${kind} of ${[scope, ...(scope === "boundary" ? [] : nodes)].join(" ")}${hint ? ` (${hint.type})` : ""}`;
+}

@@ -1,0 +1,66 @@
+/** Debian's prometheus-smokeping-prober on each host of a lab, pinging all other hosts. */
+import { execFile } from "node:child_process";
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import type { Host } from "../../test/harness/lab.js";
+
+const PACKAGE = "prometheus-smokeping-prober";
+const PORT = 9374;
+/** In two minutes, a sidecar sends each peer 120 steady probes and about 37 packets of a scan. */
+const INTERVAL_MS = Math.round(120_000 / 157);
+/** A ping is late above this bound of the default histogram. */
+const LATE_BUCKET = "0.0032";
+const run = promisify(execFile);
+
+export interface Pings {
+  sent: number;
+  lost: number;
+  late: number;
+}
+
+/** The installed program, or that of the package, unpacked into the folder: installing it would start a service. */
+export async function smokepingProgram({ path }: RunFolder): Promise<string> {
+  const installed = join("/usr/bin", PACKAGE);
+  if (existsSync(installed)) return installed;
+  await run("apt-get", ["download", PACKAGE], { cwd: path });
+  const archive = readdirSync(path).find((name) => name.endsWith(".deb")) ?? "";
+  await run("dpkg-deb", ["--extract", archive, "."], { cwd: path });
+  return join(path, installed);
+}
+
+export function startSmokeping(program: string, host: Host, hosts: readonly Host[]): Promise<ManagedProcess> {
+  const targets = hosts.filter((other) => other !== host).map(({ address }) => address);
+  const flags = ["--privileged", "--config.file=", `--ping.interval=${String(INTERVAL_MS)}ms`];
+  const listener = `--web.listen-address=127.0.0.1:${String(PORT)}`;
+  return host.space.start(`smokeping-${host.name}`, program, ...flags, listener, ...targets);
+}
+
+/** The counters of these hosts' probers, added up. */
+export async function pingsOf(hosts: readonly Host[]): Promise<Pings> {
+  const texts = hosts.map(async ({ space }) => {
+    const response = await fetch(`http://${await space.forward(PORT, "127.0.0.1")}/metrics`);
+    return response.text();
+  });
+  const lines = (await Promise.all(texts)).flatMap((text) => text.split("\n"));
+  const sum = (name: string, label = ""): number =>
+    lines
+      .filter((line) => line.startsWith(`smokeping_${name}{`) && line.includes(label))
+      .reduce((total, line) => total + Number(line.split(" ").at(-1)), 0);
+  const [sent, answered] = [sum("requests_total"), sum("response_duration_seconds_count")];
+  const late = answered - sum("response_duration_seconds_bucket", `le="${LATE_BUCKET}"`);
+  return { sent, lost: sent - answered, late };
+}
+
+/**
+ * What the counters gained between two readings, if it shows a fault at all: two lost pings, or a share of late ones
+ * that is 3 percentage points above the earlier one and twice as high. This is far less than an alert would need.
+ */
+export function shownBetween(before: Pings, after: Pings): string | undefined {
+  const [sent, lost, late] = [after.sent - before.sent, after.lost - before.lost, after.late - before.late];
+  if (lost >= 2) return `${String(lost)} of ${String(sent)} lost`;
+  const usual = before.late / Math.max(1, before.sent);
+  return late / sent > Math.max(2 * usual, usual + 0.03) ? `${String(late)} of ${String(sent)} late` : undefined;
+}
