@@ -1,0 +1,133 @@
+/**
+ * The gray faults that need a kernel, with default settings and sidecars that are not root. The unit tests have all
+ * kinds in virtual time. Most faults are there before the sidecars start, because the first scan comes at once.
+ */
+import { readFileSync } from "node:fs";
+import type { Finding } from "../../src/beacon/diagnosis/findings.js";
+import { eventually } from "../harness/cluster.js";
+import { type Host, Lab, NOBODY, whyNoLab } from "../harness/lab.js";
+import * as faults from "../harness/lab-faults.js";
+import { pageOf } from "../harness/lab-outputs.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { metric } from "../harness/observe.js";
+
+const test = testUnless(whyNoLab ?? missing("nft"));
+const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
+const TEST_MS = WITHIN.timeoutMs + 30_000;
+
+/** Each faulty link has two hosts of its own, so that no host is to blame. */
+let links: Lab;
+/** Only a routine scan finds that a host takes no new flows. This lab waits for it while the other tests run. */
+let flows: Lab;
+
+const host = (number: number, lab = links): Host => lab.hosts[number - 1] as Host;
+const link = (a: number, b: number): faults.Crossing => [[host(a)], [host(b)]];
+
+async function startLinks(): Promise<void> {
+  links = await Lab.start(0, { spare: 7, before: (each) => each.dropRoot() });
+  await faults.routeWithMtu(link(1, 2), 1_400);
+  await faults.dropAbove(link(2, 3), 1_372);
+  await faults.dropTcp(link(4, 5));
+  await faults.breakOnePath(link(6, 7), 8, 100);
+  await Promise.all(links.hosts.map((each) => each.start()));
+}
+
+async function startFlows(): Promise<void> {
+  flows = await Lab.start(3, { before: (each) => each.dropRoot() });
+  await eventually(async () => {
+    for (const { sidecar } of flows.hosts)
+      expect(await metric(sidecar, "hypercore_ibrl_probe_peers_answering")).toBe(2);
+  }, WITHIN);
+  await faults.refuseNewFlows(host(3, flows));
+}
+
+beforeAll(async () => {
+  // Both labs must exist when `afterAll` ends them.
+  for (const result of await Promise.allSettled([startLinks(), startFlows()]))
+    if (result.status === "rejected") throw result.reason;
+}, TEST_MS);
+afterAll(() => Promise.all([links?.end(), flows?.end()]), 60_000);
+
+/** A busy machine can make a link degraded, so only bad findings count. */
+async function alarms(lab = links): Promise<Finding[]> {
+  const { verdict } = await pageOf(host(1, lab));
+  return verdict.findings
+    .filter(({ level }) => level === "bad")
+    .map((finding) => ({ ...finding, nodes: finding.nodes.toSorted() }));
+}
+
+function named(expected: Pick<Finding, "kind" | "scope" | "nodes">, lab = links): Promise<Finding> {
+  return eventually(async () => {
+    const found = (await alarms(lab)).filter(({ nodes }) => nodes.some((node) => expected.nodes.includes(node)));
+    expect(found).toMatchObject([expected]);
+    return found[0] as Finding;
+  }, WITHIN);
+}
+
+test(
+  "a link that drops large packets is named with the largest size that passes",
+  async () => {
+    const { worst } = await named({ kind: "large-packets", scope: "link", nodes: ["host-2", "host-3"] });
+    expect(worst?.packetBytes).toBe(1_372);
+  },
+  TEST_MS,
+);
+
+test(
+  "a link that drops TCP is named",
+  async () => {
+    const { worst } = await named({ kind: "tcp", scope: "link", nodes: ["host-4", "host-5"] });
+    expect(worst?.level).toBe("bad");
+  },
+  TEST_MS,
+);
+
+test(
+  "a link with one dead path of eight is named with the share of the flows",
+  async () => {
+    const { shareRatio } = await named({ kind: "some-paths", scope: "link", nodes: ["host-6", "host-7"] });
+    // A flow meets the dead path in either direction, which is 23 % on average.
+    expect(shareRatio).toBeGreaterThan(0);
+    expect(shareRatio).toBeLessThan(0.6);
+  },
+  TEST_MS,
+);
+
+test(
+  "a smaller MTU that ICMP reports is no fault",
+  async () => {
+    await eventually(async () => {
+      const { verdict } = await pageOf(host(1));
+      expect(verdict).toMatchObject({ measured: 21, tested: { unscanned: 0 } });
+      expect((await alarms()).map(({ kind }) => kind).sort()).toEqual(["large-packets", "some-paths", "tcp"]);
+    }, WITHIN);
+    expect(await host(2).space.exec("ip", "route", "get", host(1).address)).toContain("mtu 1400");
+  },
+  TEST_MS,
+);
+
+test("the scans need no root, and Consul logs nothing for their handshakes", () => {
+  const status = readFileSync(`/proc/${String(host(2).sidecar.pid)}/status`, "utf8");
+  expect(status).toMatch(new RegExp(`^Uid:\\s+${String(NOBODY)}\\s+${String(NOBODY)}\\s`, "m"));
+  // No host is cut off from this agent, and Consul names the sender of a stream that it cannot read.
+  expect(readFileSync(host(1).agent.logFile, "utf8").match(/^.*memberlist.*from=.*$/gm)).toBeNull();
+});
+
+test(
+  "a host whose gossip port is blocked is named, although Consul calls it failed",
+  async () => {
+    await faults.blockGossip([[host(5)], links.hosts.filter((other) => other !== host(5))]);
+    await named({ kind: "consul-port", scope: "host", nodes: ["host-5"] });
+    expect(host(5).agent.running).toBe(true);
+  },
+  TEST_MS,
+);
+
+test(
+  "a host that takes no new flows is named",
+  async () => {
+    await named({ kind: "new-flows", scope: "host", nodes: ["host-3"] }, flows);
+    expect(await alarms(flows)).toHaveLength(1);
+  },
+  TEST_MS,
+);
