@@ -12,6 +12,7 @@ import { disturbNode } from "../../src/dev/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { type Ledger, ledgerKey } from "../../src/sidecar/placement/eligibility/ledger.js";
+import { runCli } from "../harness/built-cli.js";
 import {
   eventually,
   runsSecured,
@@ -190,6 +191,13 @@ describe("--nomad-eligibility on", () => {
     });
     expect(await actions()).toContainEqual(expect.stringMatching(/moved: Allocation \w{8} of job moving, group web/));
     expect(await hostsOf("plain")).toContain(victim.name);
+    const env = cluster.environment();
+    const { stdout } = await runCli(["cluster", "faults", victim.name], env);
+    expect(stdout).toMatch(
+      new RegExp(`${victim.name} +moved off +Allocation.*\\n.* +made ineligible +${victim.name} `),
+    );
+    const json = await runCli(["cluster", "faults", "--consul", "--json"], env);
+    expect(JSON.parse(json.stdout)).toMatchObject({ actions: [{ what: "moved" }, { what: "ineligible" }] });
     await runJob("later");
     expect(await hostsOf("later")).not.toContain(victim.name);
     await nomad("job", "stop", "-detach", "later");

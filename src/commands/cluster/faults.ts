@@ -9,6 +9,7 @@ import { printable } from "../../cli/terminal/printable.js";
 import { iso } from "../../cli/terminal/wording.js";
 import { concerns, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHead } from "../../cli/views/nodes/silence.js";
+import { ActionList, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { clockText } from "../../policy/wording.js";
 import { timeGiven } from "./usage.js";
 
@@ -17,6 +18,7 @@ export default class ClusterFaults extends ReadingCommand {
   static override description =
     "Faults that last come first, then those that are over, the newest first. Each has its place, its times in UTC, and the figures of its worst link.\n\n" +
     "LEVEL is bad (an alarm), degraded (worth a look) or info (a single interruption of a few seconds).\n\n" +
+    "If --nomad-eligibility has acted on a host, a second table lists its actions.\n\n" +
     "The list is made from what the hosts signed, so every sidecar has it. A host's faults stay in it after that host has died or left the cluster.";
   static override examples = this.usedWith("", "node-3", "--since 2h", "--watch", "--json");
   static override args = {
@@ -52,17 +54,31 @@ export default class ClusterFaults extends ReadingCommand {
         ? "in the last 24 hours."
         : `since ${clockText(sinceMs, Date.now())} UTC.`,
     ];
+    const actions = new ActionList();
+    const acted = (nodes: readonly NodeView[]) => {
+      const all = actions.since(sinceMs ?? Date.now() - DAY_MS);
+      if (args.node === undefined || all === null) return all;
+      const name = nameOf(args.node, nodes, faultListOf(verdictOf({ nodes, silent: [], nowMs: Date.now() })));
+      return all.filter(({ node }) => node === name);
+    };
     return this.present(
       { ...flags, sort: "name" },
       {
+        also: (source) => actions.read(source.stored),
         check: (nodes) => args.node !== undefined && listed(nodes, verdictOf({ nodes, silent: [], nowMs: Date.now() })),
         text: (nodes, options) => {
           const faults = listed(nodes, options.verdict);
-          return faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
+          const first = faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
+          const done = acted(nodes) ?? [];
+          // If Consul is silent, the first lines say so already.
+          const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
+          const second = done.length === 0 ? problem : actionTable(done, timeTextFor(options), options);
+          return second === undefined ? first : `${first}\n\n${second}`;
         },
         document: (nodes, silent) => ({
           ...documentHead(silent),
           faults: listed(nodes, verdictOf({ nodes, silent, nowMs: Date.now() })),
+          actions: acted(nodes),
         }),
       },
     );
@@ -77,8 +93,12 @@ function nameOf(given: string, nodes: readonly NodeView[], faults: readonly List
 }
 
 /** In a pipe the times have their date, for tickets and for searches in logs. */
+function timeTextFor({ columns }: TableOptions): (ms: number) => string {
+  return (ms) => (columns === Infinity ? iso(ms) : clockText(ms, Date.now()));
+}
+
 function faultTable(faults: readonly ListedFault[], options: TableOptions): string {
-  const timeText = (ms: number): string => (options.columns === Infinity ? iso(ms) : clockText(ms, Date.now()));
+  const timeText = timeTextFor(options);
   const columns: Columns<ListedFault> = {
     since: {
       heading: "SINCE (UTC)",
