@@ -28,6 +28,7 @@ import {
   slownessIn,
 } from "./detectors.js";
 import { MEANINGS } from "./kinds.js";
+import { cutShort } from "./signed-faults.js";
 
 export type { CountedProbe };
 
@@ -291,11 +292,6 @@ function endOf({ untilMs }: LinkFault): number {
 
 function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
   return isPast(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS;
-}
-
-/** Ends the fault at that time if it lasts, because the link is not probed any more. */
-export function cutShort(fault: LinkFault, untilMs: number): LinkFault {
-  return isLasting(fault) ? { ...fault, untilMs: Math.max(untilMs, fault.sinceMs), isCutShort: true } : fault;
 }
 
 /** Sorts the faults that are worth most first: lasting, bad, degraded, interruptions. Of equals, the newest is first. */

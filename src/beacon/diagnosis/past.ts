@@ -5,7 +5,6 @@
  * present faults (places.ts). A signed fault that no host, boundary or the cluster explains is a fault of its link.
  */
 import { withoutUnknown } from "../without-unknown.js";
-import { PAUSE_MS } from "./fault-log.js";
 import { compareKinds } from "./kinds.js";
 import { type Ends, endsOf, type Place, placesOf } from "./places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
@@ -38,6 +37,8 @@ interface Episode extends Span {
 
 /** Faults of one place that follow each other within this time are one. Its links begin and end about so far apart. */
 const SAME_FAULT_MS = 60_000;
+/** One link of a place can notice the beginning or the end so much later than the others. */
+const LATE_MS = 120_000;
 /** The hosts' clocks and probes are up to this time apart. */
 const SAME_MOMENT_MS = 5_000;
 /** The list has at most so many faults of each level. */
@@ -118,7 +119,7 @@ function placed(faults: readonly SignedFault[], signed: SignedFaults): { wide: E
   return { wide: joined(wide), left: faults.filter((fault) => unexplained(fault, wide).length > 0) };
 }
 
-/** The parts of the fault's time that the episodes do not explain. One link can notice a change later than the others. */
+/** The parts of the fault's time that the episodes do not explain. */
 function unexplained(fault: SignedFault, episodes: readonly Episode[]): Span[] {
   return episodes
     .filter((episode) => isAt(fault, episode) && overlapMs(fault, episode) >= -SAME_MOMENT_MS)
@@ -126,8 +127,8 @@ function unexplained(fault: SignedFault, episodes: readonly Episode[]): Span[] {
       (spans, { sinceMs, untilMs }) =>
         spans
           .flatMap((span) => [
-            { sinceMs: span.sinceMs, untilMs: Math.min(span.untilMs, sinceMs - PAUSE_MS) },
-            { sinceMs: Math.max(span.sinceMs, untilMs + PAUSE_MS), untilMs: span.untilMs },
+            { sinceMs: span.sinceMs, untilMs: Math.min(span.untilMs, sinceMs - LATE_MS) },
+            { sinceMs: Math.max(span.sinceMs, untilMs + LATE_MS), untilMs: span.untilMs },
           ])
           .filter((span) => span.sinceMs < span.untilMs),
       [fault],
@@ -147,7 +148,12 @@ function wideEpisodes(faults: readonly SignedFault[], atMs: number, { links, lab
     ]),
   );
   const pairs = new Set(faults.map(({ pair }) => pair));
-  const others = [...links].flatMap(([pair, link]) => (pairs.has(pair) ? [] : [link]));
+  // Two hosts that were down together signed nothing of the link between them, which does not make it a good one.
+  const silent = new Set(faults.flatMap(({ kind, to }) => (kind === "no-answer" ? [to.name] : [])));
+  for (const { from } of faults) silent.delete(from.name);
+  const others = [...links].flatMap(([pair, link]) =>
+    pairs.has(pair) || link.ends.every((end) => silent.has(end)) ? [] : [link],
+  );
   const place = (faulty: readonly Trouble[], good: readonly { ends: Ends }[]): Place[] =>
     placesOf({ faulty, good: good.map(({ ends }) => ends), undecided: [], labelsOf });
   const first = place([...byLink.keys()], others);
@@ -171,8 +177,10 @@ function episodeOf(place: Episode["place"], all: readonly SignedFault[]): Episod
   const sinceMs = beginningOf(all.map((fault) => fault.sinceMs));
   // A fault that was cut short says only that it lasted until then.
   const seen = all.filter(({ isCutShort }) => isCutShort !== true);
-  const ends = (seen.length * 3 >= all.length ? seen : all).map((fault) => -fault.untilMs);
-  const untilMs = -beginningOf(ends);
+  const untilMs =
+    seen.length * 3 >= all.length
+      ? -beginningOf(seen.map((fault) => -fault.untilMs))
+      : all.reduce((last, fault) => Math.max(last, fault.untilMs), 0);
   const within = all.filter((fault) => fault.sinceMs >= sinceMs && fault.untilMs <= untilMs);
   const faults = within.length > 0 ? within : all;
   return { place, faults, pairs: new Set(all.map(({ pair }) => pair)), sinceMs, untilMs };

@@ -4,7 +4,6 @@
  */
 import type { LinkFault, NodeState } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
-import { cutShort } from "./fault-log.js";
 import type { Ends, HostLabels } from "./places.js";
 import { pairOf, type Trouble, troubleSigned, withoutExplained } from "./trouble.js";
 
@@ -107,6 +106,13 @@ function withTrueEnds(faults: readonly LinkFault[]): LinkFault[] {
     );
     return [silence === undefined ? fault : cutShort(withoutEnd(fault), silence.sinceMs)];
   });
+}
+
+/** Ends the fault at that time if it lasts, because the link is not probed any more. */
+export function cutShort(fault: LinkFault, untilMs: number): LinkFault {
+  return fault.untilMs === undefined
+    ? { ...fault, untilMs: Math.max(untilMs, fault.sinceMs), isCutShort: true }
+    : fault;
 }
 
 function isSilence({ what }: LinkFault): boolean {

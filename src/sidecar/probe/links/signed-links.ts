@@ -1,6 +1,7 @@
 /** What this node says of its own network and of its links, from what the prober measured: most of it is signed. */
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
-import { cutShort, FaultLog } from "../../../beacon/diagnosis/fault-log.js";
+import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
+import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
 import { type Headline, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
 import {
