@@ -38,3 +38,9 @@ export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOption
     };
   }
 }
+
+/** The policy if neither the cluster nor the request has one: any trusted node, ranked by equal weights. */
+export const NO_POLICY = openPolicy(
+  Buffer.from(JSON.stringify({ version: 2, name: "default", mode: "permissive" })),
+  "default",
+);

@@ -19,15 +19,14 @@ export interface RoutedInstance extends Instance {
 }
 
 export interface Route {
-  /** Best first. Instances on excluded nodes are left out. */
+  /** Best first. Instances on excluded nodes are left out, and those on bad hosts unless no other is left. */
   instances: RoutedInstance[];
   decision: Decision;
 }
 
 /** `nodes`: all nodes of the cluster, because link rules can name nodes that do not run the service. */
 export async function route(instances: readonly Instance[], input: Omit<DecideInput, "among">): Promise<Route> {
-  // An instance on a host with bad links is still better than none if the others fail: the policy puts it last.
-  const decision = await decide({ ...input, among: new Set(instances.map(({ node }) => node)), warned: new Map() });
+  const decision = await decide({ ...input, among: new Set(instances.map(({ node }) => node)) });
   const chosen = decision.able().flatMap(({ node, status, scorePpm }) =>
     instances
       .filter((instance) => instance.node === node)

@@ -5,6 +5,7 @@ import type { LinkFault } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { sentenceOf } from "../../src/cli/views/nodes/verdict.js";
 import { decide, type DecideInput } from "../../src/policy/decide.js";
+import { route } from "../../src/policy/route.js";
 import { warnedHosts } from "../../src/policy/warned.js";
 import { evaluator } from "../harness/candidates.js";
 import { halfAbout, linkedView } from "../harness/links.js";
@@ -74,6 +75,23 @@ test("if no other host can run it, it may go there all the same", async () => {
   const near = evaluator({ rules: { links: [{ node: "node-3", max_latency_ms: 1 }] } });
   expect((await first(nodes, { policies: { spawn: near } })).order).toContain("node-3");
 });
+
+test.each<LinkFault["what"]>(["loss", "slow"])(
+  "route leaves out a host with %s, unless it has the only instance",
+  async (what) => {
+    const routed = async (...hosts: string[]): Promise<string[]> => {
+      const instances = hosts.map((node) => ({ node, id: "web", address: "192.0.2.1", port: 80 }));
+      const found = await route(instances, {
+        nodes: cluster(3, what),
+        policies: { spawn: evaluator() },
+        nowMs: NOW_MS,
+      });
+      return found.instances.map(({ node }) => node);
+    };
+    expect(await routed("node-3", "node-1")).toEqual(["node-1"]);
+    expect(await routed("node-3")).toEqual(["node-3"]);
+  },
+);
 
 test("a policy judges a host by its links, not by its own word", async () => {
   const strict = evaluator({ rules: { max_packet_loss: 0.5 } });

@@ -6,7 +6,7 @@ import { Flags } from "@oclif/core";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
-import { openPolicy } from "../../policy/open-policy.js";
+import { NO_POLICY, openPolicy } from "../../policy/open-policy.js";
 import { servicesIn } from "../../sidecar/placement/choose/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
@@ -44,11 +44,11 @@ export interface LiveCluster {
 }
 
 /**
- * Opens source and policies for `use`, and closes them. Rejects with WasmPolicyError, UsageError, ApiError or
- * ConsulError.
+ * Opens source and policies for `use`, and closes them. Without any policy, the default of a spawn applies. Rejects
+ * with WasmPolicyError, UsageError, ApiError or ConsulError.
  */
 export function withLiveCluster<T>(
-  policy: string,
+  policy: string | undefined,
   options: LiveOptions,
   use: (live: LiveCluster) => Promise<T>,
 ): Promise<T> {
@@ -56,8 +56,9 @@ export function withLiveCluster<T>(
     const policies: Policies = {};
     let warned = false;
     try {
-      policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
+      if (policy !== undefined) policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
       policies.cluster = await clusterPolicy(options["cluster-policy"], source);
+      if (policies.cluster === undefined && NO_POLICY.ok) policies.spawn ??= NO_POLICY.evaluator;
       const names = servicesIn(policies);
       return await use({
         policies,

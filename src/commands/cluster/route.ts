@@ -15,9 +15,11 @@ export default class ClusterRoute extends PlainCommand {
   static override summary = "Print the addresses of a Consul service, best node first.";
   static override description =
     "Prints one line with HOST:PORT of each live instance. Instances on nodes that the policy excludes are left out. " +
+    "So are those on hosts that are bad, or were in the last 2 minutes, unless no other instance is left. " +
     "With --watch, prints a new line when the order changes. The line is empty if no instance is left.\n\n" +
     "The instances are always read from Consul (CONSUL_HTTP_ADDR and other CONSUL_* variables). The token needs service:read for SERVICE.";
   static override examples = this.usedWith(
+    "web",
     "web --policy nomad/policies/low-latency.json",
     "web --policy policy.json --watch --interval 2s --json",
   );
@@ -26,7 +28,10 @@ export default class ClusterRoute extends PlainCommand {
   };
   static override flags = {
     ...sourceFlags,
-    policy: Flags.string({ ...policyFlag, required: true }),
+    policy: Flags.string({
+      ...policyFlag,
+      summary: `${policyFlag.summary} Default: as for spawn, the cluster's policy or equal weights.`,
+    }),
     "cluster-policy": clusterPolicyFlag,
     ...watchFlags,
   };

@@ -70,6 +70,8 @@ export function routeDocument(service: string, { instances, decision }: Route): 
       node,
       failures: failures.map(({ policy, result }) => ({ policy, rule: result.rule.name, said: failureText(result) })),
     })),
+    /** The bad hosts that have an instance, each with the reason. */
+    leftOut: decision.request.leftOut ?? [],
   };
 }
 

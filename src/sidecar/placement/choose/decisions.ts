@@ -9,7 +9,7 @@
 import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { kindOf } from "../../../policy/evaluate/rules.js";
-import { openPolicy } from "../../../policy/open-policy.js";
+import { NO_POLICY } from "../../../policy/open-policy.js";
 import { decisionKey, signDecision, type SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "../../disk/decision-list.js";
@@ -27,12 +27,6 @@ export const KEPT_DECISIONS = 100;
  * So many older ones are checked with each new one. With more than one, their number goes down if they can be deleted.
  */
 const CHECKED = 2;
-
-/** If neither the cluster nor the request has a policy: any trusted node, ranked by equal weights. */
-const NO_POLICY = openPolicy(
-  Buffer.from(JSON.stringify({ version: 2, name: "default", mode: "permissive" })),
-  "default",
-);
 
 export class Decisions {
   constructor(
