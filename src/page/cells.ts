@@ -36,6 +36,7 @@ interface Gathered {
   /** Each with the value that makes it bad. */
   bad: { text: string; said: string; level: Level }[];
   was: number;
+  unanswered: number;
   isOld: boolean;
   isSettled: boolean;
 }
@@ -44,7 +45,15 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
   const { verdict, atMs } = state;
   const silentMs = verdict.silent[0]?.sinceMs ?? -Infinity;
   const gathered = rows.map(() =>
-    columns.map((): Gathered => ({ links: 0, values: [], bad: [], was: 0, isOld: false, isSettled: false })),
+    columns.map((): Gathered => ({
+      links: 0,
+      values: [],
+      bad: [],
+      was: 0,
+      unanswered: 0,
+      isOld: false,
+      isSettled: false,
+    })),
   );
   const [rowOf, columnOf] = [rows, columns].map(
     (bands) => new Map(bands.flatMap(({ members }, band) => members.map((place) => [place, band] as const))),
@@ -57,6 +66,7 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
     cell.links += 1;
     cell.isSettled ||= link.ends.some(({ sent }) => sent >= SETTLED_PROBES);
     cell.isOld ||= link.ends.every(({ ageMs = Infinity }) => atMs - ageMs < silentMs);
+    if (link.isUnanswered) cell.unanswered += 1;
     const bad = troubleBetween(a, b);
     const lossRatio = valueOf(link, "loss", isBack) ?? 0;
     // Loss can be in one direction only.
@@ -66,7 +76,7 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
         text: cellText(bad, bad.from.name === a || bad.level !== "bad" ? bad.lossRatio : lossRatio),
         said: `${troubleText(bad)}${bad.sinceMs === undefined ? "" : ` ${sinceText(bad.sinceMs, atMs)}`}`,
       });
-    else if (value !== undefined) cell.values.push(value);
+    else if (value !== undefined && !link.isUnanswered) cell.values.push(value);
     if (justOver.value.some((fault) => isOf(fault, a, b))) cell.was += 1;
   };
   for (const link of state.links) {
@@ -89,7 +99,7 @@ function cellText({ kind, rttUs = 0, packetBytes }: Trouble, lossRatio: number):
 function cellOf(
   row: Band,
   column: Band,
-  { links, values, bad, was, isOld, isSettled }: Gathered,
+  { links, values, bad, was, unanswered, isOld, isSettled }: Gathered,
   measure: Measure,
 ): Cell {
   const isCross = row.isSuspect || column.isSuspect;
@@ -97,6 +107,8 @@ function cellOf(
   if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", said: "the host itself" };
   const lost = [row, column].find(({ members }) => members.every((place) => missed.value.has(nameAt(place))));
   if (lost !== undefined) return { look: "bad", isOld: false, text: "×", said: lostText(lost) };
+  // An operator knows that the host is down, so the cell has no colour.
+  if (unanswered > 0 && unanswered === links) return { look: "none", isOld: false, text: "×", said: "no answer" };
   values.sort((a, b) => a - b);
   const median = values[Math.floor((values.length - 1) / 2)];
   const worst = bad.find(({ level }) => level === "bad") ?? bad[0];

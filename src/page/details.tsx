@@ -1,6 +1,7 @@
 /** A link or a host in detail. It covers the last 24 hours and never the map. Escape closes it. */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { UNDATED } from "../cli/views/nodes/silence.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
 import { Day, highestUs, useDays } from "./days.js";
 import { choose, chosen, closeDetails, cluster, linkBetween, nameAt, nowMs, troubleBetween } from "./state.js";
@@ -70,10 +71,12 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
     const { sent = 0, received = 0, p50Us } = ends[i] ?? {};
     return sent === 0
       ? "no measurement known"
-      : `${received} of ${sent} probes answered${p50Us === undefined ? "" : `, ${milliseconds(p50Us / 1_000)}`}`;
+      : `${received} of ${sent} probes answered in 5 minutes${p50Us === undefined ? "" : `, ${milliseconds(p50Us / 1_000)}`}`;
   };
   const text = (measure: "latency" | "jitter" | "loss" | "bandwidth", back: boolean): string =>
-    valueText(valueOf(link, measure, back), measure);
+    link?.lossRatio === 1 && (measure === "latency" || measure === "jitter")
+      ? "no answer"
+      : valueText(valueOf(link, measure, back), measure);
   return (
     <>
       <h2 id="details" tabIndex={-1}>
@@ -132,6 +135,7 @@ function HostDetails({ name }: { name: string }) {
       <Facts
         all={[
           ["State", stateOf(node, verdict)[0]],
+          ["Warning", node.hasUndatedKey && UNDATED],
           ["Trust", `${node.trust}${node.detail === undefined ? "" : `: ${node.detail}`}`],
           [
             "Evidence",
@@ -164,7 +168,9 @@ function HostDetails({ name }: { name: string }) {
               <button onClick={() => choose({ from: name, to: other })}>{other}</button>
               <span class={bad === undefined ? "" : "bad"}>
                 {bad === undefined
-                  ? `${valueText(valueOf(link, "latency", false), "latency")}, ${percent(link.lossRatio ?? 0)} loss`
+                  ? link.isUnanswered
+                    ? "no answer"
+                    : `${valueText(valueOf(link, "latency", false), "latency")}, ${percent(link.lossRatio ?? 0)} loss`
                   : troubleText(bad)}
               </span>
             </li>

@@ -39,7 +39,7 @@ const COLUMNS: readonly Column[] = [
   {
     name: "state",
     value: (node) => `${stateText(node)[1] ? 0 : 1} ${node.name}`,
-    text: (node) => stateText(node)[0],
+    text: (node) => `${stateText(node)[0]}${node.hasUndatedKey ? `, "known" has no date` : ""}`,
     rem: 17,
   },
   numbers({

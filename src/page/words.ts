@@ -46,8 +46,6 @@ export function stateOf({ name, alive, fault, latencyUs }: LiveNode, verdict: Ve
   if (missed?.cause !== undefined) return [KIND_WORDS[missed.cause.kind].short, true];
   if (missed !== undefined) return [missed.isDown ? "down" : "no answer", true];
   const suspect = verdict.suspects.find(({ node }) => node === name);
-  // The averages of five minutes show it later.
-  if (suspect?.kind === "slow") return [`slow: ${troubleText(suspect.worst)}`, true];
   if (suspect !== undefined) return [KIND_WORDS[suspect.kind].short, true];
   const degraded = verdict.findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === name);
   if (degraded !== undefined) return [`degraded: ${KIND_WORDS[degraded.kind].short}`, false];

@@ -66,13 +66,14 @@ const block = (key: number, jitter: string): string => `Node: 5f3a2b1c-0000-4000
   Reputation:      unknown (declared 1.0)
   Capabilities:    [container vm]
   Workloads:       2
+  State:           node-${String(key)}: measuring
 
 `;
 
 test("the default is the ancestor's listing on stdout, and nothing on stderr", async () => {
   expect(await run("cluster", "metrics")).toEqual({
     code: 0,
-    stdout: `IBRL Cluster Metrics:\n====================\n\n${block(1, "1.00 ms")}${block(2, "unmeasured")}Node: 9e8d7c6b-0000-4000-8000-000000000000\n  Beacon: Not available\n  Workloads:       unknown\n\n`,
+    stdout: `IBRL Cluster Metrics:\n====================\n\n${block(1, "1.00 ms")}${block(2, "unmeasured")}Node: 9e8d7c6b-0000-4000-8000-000000000000\n  Beacon: Not available\n  Workloads:       unknown\n  State:           node-3: no-sidecar\n\n`,
     stderr: "",
   });
 });
@@ -93,6 +94,19 @@ test("a silent source comes first in a listing, on stderr where something else i
   });
   expect(strict.code).toBe(3);
   expect(one.stderr).toMatch(cause);
+});
+
+test("in a pipe a fault is on stderr, and --fail-on is exit code 3 for each command, whatever is selected", async () => {
+  const commands = [["metrics", "node-1"], ["list"], ["links"], ["top"]];
+  const all = () => Promise.all(commands.map((args) => run("cluster", ...args, "--fail-on", "degraded")));
+  expect((await all()).map(({ code, stderr }) => [code, stderr])).toEqual(commands.map(() => [0, ""]));
+  nodes = nodes.map((view) => (view.name === "node-2" ? { ...view, alive: false } : view));
+  const failed = await all();
+  expect(failed.map(({ code }) => code)).toEqual([3, 3, 3, 3]);
+  expect(failed[0]?.stderr).toMatch(/^node-2 is down\..*\n--fail-on: the cluster is bad\n$/);
+  const plain = await run("cluster", "metrics");
+  expect(plain).toMatchObject({ code: 0, stderr: expect.stringMatching(/^node-2 is down\./) });
+  expect(plain.stdout).toContain("  State:           node-2: down\n");
 });
 
 test("all say the same of the cluster, whatever is selected; top --strict is 3 if somebody should look", async () => {
@@ -154,7 +168,7 @@ test("a record that fails verification: a warning, and 3 under --strict alone", 
   nodes.push(forged());
   const lenient = await run("cluster", "metrics");
   expect(lenient.code).toBe(0);
-  expect(lenient.stderr).toMatch(/^warning: node-4: unverified: wrong-node: /);
+  expect(lenient.stderr).toMatch(/^warning: node-4: unverified: wrong-node: /m);
   const strict = await run("cluster", "list", "--strict");
   expect(strict.code).toBe(3);
   expect(strict.stderr).toContain("--strict: verification failed for node-4\n");

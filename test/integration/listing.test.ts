@@ -114,7 +114,8 @@ test("every sidecar lists the same nodes by the same keys, over HTTP as over gRP
 /** What stands in the listing for a node, by the record that it signed. */
 function expectedLines(view: NodeView): string[] {
   const record = view.beacon?.record;
-  if (record === undefined) return ["Beacon: Not available", "Workloads:       unknown"];
+  const state = expect.stringMatching(new RegExp(`^State: +${view.name}: \\w`)) as string;
+  if (record === undefined) return ["Beacon: Not available", "Workloads:       unknown", state];
   const { latency, jitterUs, lossRatio } = record;
   const ms = (us: number): string => `${(us / 1_000).toFixed(2)} ms`;
   return [
@@ -127,6 +128,7 @@ function expectedLines(view: NodeView): string[] {
     "Reputation:      unknown (declared 1.0)",
     `Capabilities:    [${record.capabilities.join(" ")}]`,
     "Workloads:       unknown", // no Nomad to ask, which is not none
+    state,
   ];
 }
 

@@ -20,7 +20,7 @@ import { NOW_MS } from "../harness/records.js";
 const clean = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
 const [outgoing, incoming] = [recordOf(clean.sender, 64), recordOf(clean.reflector, 64)];
 const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
-/** 1-2 agreed, 1-3 disputed, 1-4 without an answer, 2-3 estimated, all others unknown. */
+/** 1-2 agreed, 1-3 with round trips that are apart, 1-4 without an answer, 2-3 estimated, all others unknown. */
 const views: NodeView[] = [
   linkedView(1, [
     halfAbout(2, { outgoing, sent: 100, received: 98, direction: { forwardLost: 2, backwardLost: 0 } }),
@@ -43,13 +43,13 @@ const DROP_ORDER = Object.entries(LINK_COLUMNS)
 test("the list has a line for each pair, and never a 0 for what is not measured", () => {
   expect(linkList(links, pipe)).toBe(
     [
-      "NODE    PEER           P50       P95   JITTER      LOSS  LOSS →  LOSS ←  PROBED BY    STATE                 AGE",
-      "node-1  node-2    10.00 ms  12.00 ms  0.50 ms    !2.00%   2.00%   0.00%  node-1 only  agreed                1 s",
-      "node-1  node-3    30.00 ms  40.00 ms  0.50 ms     0.00%   0.00%   0.00%  both         disputed: rtt-apart  12 s",
-      "node-1  node-4  unmeasured         -        -  !100.00%       -       -  node-1 only  unconfirmed           1 s",
-      "node-2  node-3    ~2.50 ms         -        -         -       -       -  none         estimated             0 s",
-      "node-2  node-4  unmeasured         -        -         -       -       -  none         unknown                 -",
-      "node-3  node-4  unmeasured         -        -         -       -       -  none         unknown                 -",
+      "NODE    PEER           P50       P95   JITTER      LOSS  LOSS →  LOSS ←  PROBED BY    STATE         AGE",
+      "node-1  node-2    10.00 ms  12.00 ms  0.50 ms    !2.00%   2.00%   0.00%  node-1 only  agreed        1 s",
+      "node-1  node-3    30.00 ms  40.00 ms  0.50 ms     0.00%   0.00%   0.00%  both         unconfirmed  12 s",
+      "node-1  node-4   no answer         -        -  !100.00%       -       -  node-1 only  unconfirmed   1 s",
+      "node-2  node-3    ~2.50 ms         -        -         -       -       -  none         estimated     0 s",
+      "node-2  node-4  unmeasured         -        -         -       -       -  none         unknown         -",
+      "node-3  node-4  unmeasured         -        -         -       -       -  none         unknown         -",
       "! much slower than usual, or too much loss",
       "~ estimated from Consul's coordinates, not probed",
       "- unmeasured",
@@ -139,19 +139,31 @@ test("colour adds nothing but colour", () => {
   const colored = linkList(links, { columns: 90, color: true, verdict });
   // oxlint-disable-next-line no-control-regex -- escape sequences are what is looked for
   expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(linkList(links, { columns: 90, color: false, verdict }));
-  expect(colored).toContain("\u001b[31mdisputed: rtt-apart");
+  expect(colored).toContain("\u001b[32magreed");
+});
+
+test("list and matrix say disputed only if one end signed packets that the other did not see", () => {
+  const shifted = clean.sender.map((item) => ({ ...item, answered: item.answered + 1n }));
+  const of = (half: Parameters<typeof halfAbout>[1]) =>
+    linksOf([linkedView(1, [halfAbout(2, half)]), linkedView(2, [halfAbout(1, { incoming })])], NOW_MS);
+  const [forged, apart] = [of({ outgoing: recordOf(shifted, 64) }), of({ outgoing, rtt: slow })];
+  expect(linkList(forged, { ...pipe, color: true })).toContain("\u001b[31mdisputed: hash-mismatch");
+  expect(linkMatrix(forged, pipe)).toContain("10.00!");
+  expect(apart[0]?.reason).toBe("rtt-apart");
+  expect(linkList(apart, pipe)).toMatch(/both +agreed /);
+  expect(linkMatrix(apart, pipe)).not.toContain("30.00!");
 });
 
 const LEGEND =
   "median latency in ms, the worse of both hosts' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
 
-test("the matrix marks what is estimated, disputed, unanswered and unmeasured", () => {
+test("the matrix marks what is estimated, unanswered and unmeasured", () => {
   expect(linkMatrix(links, pipe)).toBe(
     [
       "        node-1  node-2  node-3  node-4",
-      "node-1           10.00  30.00!       x",
+      "node-1           10.00   30.00       x",
       "node-2   10.00           ~2.50       ?",
-      "node-3  30.00!   ~2.50               ?",
+      "node-3   30.00   ~2.50               ?",
       "node-4       x       ?       ?",
       "",
       LEGEND,
@@ -181,7 +193,7 @@ test("one node's matrix is one column, of that node", () => {
   const own = linksOfNode(views[2] as NodeView, views, NOW_MS);
   expect(linkMatrix(own, pipe, views[2]).split("\n").slice(0, 4)).toEqual([
     "        node-3",
-    "node-1  30.00!",
+    "node-1   30.00",
     "node-2   ~2.50",
     "node-4       ?",
   ]);

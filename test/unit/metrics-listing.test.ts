@@ -25,10 +25,23 @@ Node: 5f3a2b1c-0000-4000-8000-000000000001
 
 `;
 
-/** As it arrives on stdout: the command ends the text with a newline. */
+/** As it arrives on stdout, where the command ends it with a newline, but without the lines that IBRL adds. */
 function printed(...nodes: NodeView[]): string {
-  return `${listing(nodes)}\n`;
+  return `${listing(nodes)}\n`.replaceAll(/^ {2}State: .*\n/gm, "");
 }
+
+test("in a pipe, each block ends with the node's name and state", () => {
+  const down = fullView({ name: "node-2", key: 2, view: { alive: false } });
+  const blocks = listing([fullView(), down, bareView("node-9")])
+    .trimEnd()
+    .split("\n\n")
+    .slice(1);
+  expect(blocks.map((block) => block.split("\n").at(-1))).toEqual([
+    "  State:           node-1: not measured",
+    "  State:           node-2: down",
+    "  State:           node-9: no-sidecar",
+  ]);
+});
 
 test("a fully measured node is printed exactly as the ancestor did", () => {
   expect(printed(fullView())).toBe(ANCESTOR);

@@ -163,7 +163,7 @@ test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: s
     { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
     "node-2 and node-3 are down.",
     "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
-    "Start them. If they run, look at the network there. 5 workloads ran there.",
+    "Start node-2 and node-3. If they run, look at the network there. 5 workloads ran there.",
   ],
   [
     "the same, and Consul is silent",
@@ -186,7 +186,7 @@ test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: s
     "over",
     { faults: all({ ...slow, sinceMs: at("02:41:07"), untilMs: at("03:12:02") }, "1-3", "2-3", "3-4", "3-5") },
     "node-3 is good again.",
-    "It was slow for 30 min, 02:41:07 to 03:12:02 UTC. The averages over 5 minutes still show it until 03:17:02 UTC.",
+    "It was slow for 30 min, 02:41:07 to 03:12:02 UTC.",
     "Nothing to do now.",
   ],
 ])("%s", (_state, of, suspect, proof, advice) => {

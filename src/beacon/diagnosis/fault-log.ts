@@ -37,6 +37,8 @@ export interface ScanResult {
   faults: readonly LinkFault[];
   /** Absent until a scan has got through. */
   coverage?: ScanCoverage;
+  /** All probes since the link's loss last changed, and the lost ones of them that count (link-loss.ts). */
+  counts?: { sent: number; events: number };
   /** A TCP handshake succeeded while no probe got a reply. */
   tcpPasses: boolean;
   /** Another link of this host has a fault, and this one is being scanned for it. */

@@ -161,7 +161,7 @@ export function verdictOf({
   const hasRunSince = (node: string, sinceMs: number): boolean => hasRun(present.get(node), sinceMs, nowMs);
   const signed = counted
     .filter(isSettled)
-    .flatMap((link) => troubleOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }) ?? [])
+    .flatMap((link) => withPresent(troubleOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
     .sort(compareTrouble);
   const troubles = signed.filter((trouble) => {
     const ends = endsOf(trouble).flatMap((node) => {
@@ -225,6 +225,15 @@ export function verdictOf({
     known: [...known.values()],
     aside,
   };
+}
+
+/** A signed fault keeps its worst value. While it lasts, the sentence has the same figure as the tables. */
+function withPresent(trouble: Trouble | undefined, { rtt, lossRatio = 1 }: LinkView): Trouble[] {
+  if (trouble === undefined) return [];
+  if (trouble.untilMs !== undefined || lossRatio === 1) return [trouble];
+  if (trouble.kind === "slow" && rtt !== undefined && rtt.p50Us > (trouble.usualUs ?? 0))
+    return [{ ...trouble, rttUs: rtt.p50Us }];
+  return [trouble.kind === "loss" && lossRatio > 0 ? { ...trouble, lossRatio } : trouble];
 }
 
 /** What is wrong with a link by the verdict, of either level. */

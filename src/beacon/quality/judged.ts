@@ -1,9 +1,9 @@
 /**
- * What a reader computes of each node from the others' signed records. A host's latency, jitter and loss by what others
+ * What a reader computes of each node from the others' signed records. A host's present latency, jitter and loss by what others
  * say of it too: of each link the worse of its two ends, then the lower median over the links, so that one bad host
  * does not make its neighbours bad. Of two hosts the one link counts for both. Pure.
  */
-import { isTrusted, type NetworkValues, type NodeView } from "../trust/node-view.js";
+import { isCurrent, isTrusted, type NetworkValues, type NodeView } from "../trust/node-view.js";
 import { withCapacities } from "./capacity.js";
 import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
@@ -59,7 +59,10 @@ export function judged(views: readonly NodeView[], nowMs: number): NodeView[] {
 export function withNetworks(views: readonly NodeView[], nowMs: number): NodeView[] {
   const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
   const links = joinedLinks(views, nowMs);
+  const gone = new Set(views.filter((view) => !isCurrent(view)).map(({ name }) => name));
   for (const link of links.filter(isSettled)) {
+    // The silence of a dead host says nothing about its peers, and the host itself keeps its last values.
+    if (link.lossRatio === 1 && (gone.has(link.a.name) || gone.has(link.b.name))) continue;
     byNode.get(link.a.name)?.push(link);
     byNode.get(link.b.name)?.push(link);
   }

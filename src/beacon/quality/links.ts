@@ -16,7 +16,7 @@ import { signedDistanceUs } from "./coordinate.js";
 import { type DisputeReason, isAccusation, type JoinedLink, type JoinedLoss, joinHalves } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { withoutUnknown } from "../without-unknown.js";
-import { type Coordinate, DEFAULT_SKEW_MS, type SignedLinkHalf } from "../records/record.js";
+import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;
 export type LinkState = (typeof LINK_STATES)[number];
@@ -37,7 +37,20 @@ export interface LinkEnd {
   joined?: JoinedLoss;
 }
 
-export interface LinkView {
+/** Each value is the worse of the two ends'. */
+export interface LinkValues {
+  /** Absent while no probe is answered in time to be read, and where nobody probes. */
+  rtt?: { p50Us: number; p95Us: number };
+  jitterUs?: number;
+  /** Of round trips. 1 when nothing came back. */
+  lossRatio?: number;
+  /** The loss of packets from a to b, and from b to a. Absent if the direction of the loss is not known. */
+  aToBLossRatio?: number;
+  bToALossRatio?: number;
+}
+
+/** Its own values are the present ones (present.ts). */
+export interface LinkView extends LinkValues {
   a: LinkNode;
   b: LinkNode;
   state: LinkState;
@@ -47,17 +60,10 @@ export interface LinkView {
   probedBy?: "both" | "a" | "b";
   fromA?: LinkEnd;
   fromB?: LinkEnd;
-  /** Absent while no probe is answered in time to be read, and where nobody probes. */
-  rtt?: { p50Us: number; p95Us: number };
-  jitterUs?: number;
-  /** Of round trips. 1 when nothing came back. */
-  lossRatio?: number;
-  /**
-   * Of packets from a to b and from b to a; probes and answers of both ends speak for it. Absent where they do not
-   * explain `lossRatio`.
-   */
-  aToBLossRatio?: number;
-  bToALossRatio?: number;
+  /** The values over the whole windows of the two halves. Absent if nobody probes. */
+  fiveMinutes?: LinkValues;
+  /** One of its hosts does not answer (diagnosis/unanswered.ts). */
+  isUnanswered?: true;
   /** From the two signed coordinates, also beside a measurement. It never stands in for one that got no answer. */
   estimateUs?: number;
   /** What a can send to b, and b to a, by the last tests. */
@@ -212,7 +218,65 @@ function linkOf(a: Speaker, b: Speaker): LinkView {
   link.probedBy = aProbes && bProbes ? "both" : aProbes ? "a" : "b";
   link.state = joined.state;
   if (joined.reason !== undefined) link.reason = joined.reason;
-  return Object.assign(link, worseOf(link.fromA, link.fromB));
+  link.fiveMinutes = worseOf(link.fromA, link.fromB);
+  link.ageMs = Math.max(link.fromA?.ageMs ?? -Infinity, link.fromB?.ageMs ?? -Infinity);
+  return Object.assign(link, presentValues(link.fromA, link.fromB, link.fiveMinutes));
+}
+
+/** The state for people and policies. Round trips that are apart are no dispute: the ends looked at other moments. */
+export function plainState({ state, reason, fromA, fromB }: LinkView): Pick<LinkView, "state" | "reason"> {
+  if (reason === undefined) return { state };
+  if (isAccusation(reason)) return { state, reason };
+  return { state: (fromA?.joined?.compared ?? 0) + (fromB?.joined?.compared ?? 0) > 0 ? "agreed" : "unconfirmed" };
+}
+
+function presentValues(fromA: LinkEnd | undefined, fromB: LinkEnd | undefined, fiveMinutes: LinkValues): LinkValues {
+  const [a, b] = [presentOfEnd(fromA, fromB), presentOfEnd(fromB, fromA)];
+  const lossRatio = larger(a?.lossRatio, b?.lossRatio) ?? 0;
+  const p50Us = larger(a?.rtt?.p50Us, b?.rtt?.p50Us);
+  const p95Us = larger(a?.rtt?.p95Us, b?.rtt?.p95Us);
+  // The other end's round trips can be from before the silence.
+  const isTimed = lossRatio < 1 && p50Us !== undefined && p95Us !== undefined;
+  const aToB = (a?.direction?.forwardLost ?? 0) + (b?.direction?.backwardLost ?? 0);
+  const bToA = (a?.direction?.backwardLost ?? 0) + (b?.direction?.forwardLost ?? 0);
+  const ways =
+    aToB + bToA > 0
+      ? divided(lossRatio, aToB, bToA)
+      : lossRatio === fiveMinutes.lossRatio
+        ? fiveMinutes
+        : divided(lossRatio, fiveMinutes.aToBLossRatio ?? 0, fiveMinutes.bToALossRatio ?? 0);
+  return withoutUnknown({
+    rtt: isTimed ? { p50Us, p95Us } : undefined,
+    jitterUs: lossRatio < 1 ? larger(a?.jitterUs, b?.jitterUs) : undefined,
+    lossRatio,
+    aToBLossRatio: ways.aToBLossRatio,
+    bToALossRatio: ways.bToALossRatio,
+  });
+}
+
+/** Divides the loss of round trips between the two directions, in the proportion of `aToB` to `bToA`. */
+function divided(lossRatio: number, aToB: number, bToA: number): LinkValues {
+  if (lossRatio === 0) return { aToBLossRatio: 0, bToALossRatio: 0 };
+  if (lossRatio === 1 || aToB + bToA === 0) return {};
+  const way = (part: number): number => 1 - (1 - lossRatio) ** (part / (aToB + bToA));
+  return { aToBLossRatio: way(aToB), bToALossRatio: way(bToA) };
+}
+
+/** An end of release 0.2 signs no present values. Its lasting faults stand in, and else its five minutes. */
+function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
+  if (end?.loss === undefined) return undefined;
+  const { present, faults = [], startMs, rtt, jitterUs } = end.half;
+  if (present !== undefined) return present;
+  const lasting = faults.filter(({ untilMs }) => untilMs === undefined);
+  const isOutdated = lasting.length === 0 && faults.some(({ untilMs = 0 }) => untilMs > startMs);
+  if (isOutdated && other?.half.present !== undefined) return undefined;
+  if (lasting.some(({ what }) => what === "no-answer")) return { lossRatio: 1 };
+  const slowUs = lasting.find(({ what }) => what === "slow")?.rttUs;
+  return withoutUnknown({
+    lossRatio: lasting.find(({ what }) => what === "loss")?.lossRatio ?? end.loss.ratio,
+    rtt: slowUs === undefined ? rtt : { p50Us: slowUs, p95Us: Math.max(slowUs, rtt?.p95Us ?? 0) },
+    jitterUs,
+  });
 }
 
 /** A half with its key and another name is about a copy of its state folder. */
@@ -225,7 +289,7 @@ function withLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): Lin
   return withoutUnknown({ half, ageMs, loss: probeLoss(half, joined), joined });
 }
 
-function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): Partial<LinkView> {
+function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   const a = fromA?.half;
   const b = fromB?.half;
   const p50Us = larger(a?.rtt?.p50Us, b?.rtt?.p50Us);
@@ -241,7 +305,6 @@ function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): Partial<LinkView> {
     lossRatio,
     aToBLossRatio: isExplained ? aToB : undefined,
     bToALossRatio: isExplained ? bToA : undefined,
-    ageMs: larger(fromA?.ageMs, fromB?.ageMs),
   });
 }
 

@@ -122,6 +122,17 @@ const coverage = {
 /** What the last scan of a link found in order. */
 export interface ScanCoverage extends Of<typeof coverage> {}
 
+const present = {
+  lossRatio: ratio("loss_ppm"),
+  /** Absent without a reply. */
+  rtt: together({ p50Us: us, p95Us: us }, "rtt_"),
+  jitterUs: optional(us),
+  /** How many of the steady probes were lost each way, while a loss lasts. */
+  direction: together({ forwardLost: count, backwardLost: count }),
+};
+/** How a link is now, by one of its ends (quality/present.ts). */
+export interface LinkPresent extends Of<typeof present> {}
+
 const half = {
   /** Lower-case hex of the peer's whole key, and its node name for people. */
   peerKey: hex(KEY_BYTES),
@@ -155,6 +166,8 @@ const half = {
   /** The peer's probes arrive at this end. */
   isReceiving: { ...mark, wire: "receiving" },
   scanned: optional(message(coverage)),
+  /** Absent if this end does not probe, or is of release 0.2. */
+  present: optional(message(present)),
 };
 /** One host's measurements of a link, over a time window. statistics.ts explains each value. */
 export interface SignedLinkHalf extends Of<typeof half> {}

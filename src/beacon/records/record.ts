@@ -5,7 +5,15 @@
 import type { Beacon, RecordHeader } from "./beacon-codec.js";
 
 export type { Beacon, RecordHeader };
-export type { Coordinate, LinkFault, PeerFault, ProbeContact, ScanCoverage, SignedLinkHalf } from "./link-codec.js";
+export type {
+  Coordinate,
+  LinkFault,
+  LinkPresent,
+  PeerFault,
+  ProbeContact,
+  ScanCoverage,
+  SignedLinkHalf,
+} from "./link-codec.js";
 export type {
   BandwidthTest,
   NodeState,

@@ -1,9 +1,10 @@
 /**
- * What the commands that list nodes share: read, select, show, watch, and exit code 3 under --strict. A subclass brings
- * the views. The verdict is of the whole cluster, whatever is selected. People see it first; in a pipe the text is as
- * it always was.
+ * What the commands that list nodes share: read, select, show, watch, and exit code 3 under --strict or --fail-on. A
+ * subclass brings the views. The verdict is of the whole cluster, whatever is selected. A terminal shows it first. With
+ * a pipe it goes to stderr, if something is wrong or stderr is a terminal.
  */
 import { isCurrent, isRejected, isTrusted, type NodeView, type SilentSource } from "../../beacon/trust/node-view.js";
+import type { Level } from "../../beacon/diagnosis/kinds.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { type TableOptions, textOptions } from "../terminal/columns.js";
 import { printable, safeJson } from "../terminal/printable.js";
@@ -28,7 +29,7 @@ interface Presentation<D> {
   /** Without the last newline. */
   text: (nodes: readonly NodeView[], options: TableOptions & { verdict: Verdict }) => string;
   /** `silent`: what does not answer the sidecar. */
-  document: (nodes: readonly NodeView[], silent: readonly SilentSource[]) => D;
+  document: (nodes: readonly NodeView[], silent: readonly SilentSource[], verdict: Verdict) => D;
 }
 
 /** What was read at one time. */
@@ -56,7 +57,7 @@ export abstract class ReadingCommand extends PlainCommand {
         return { all, nodes, silent, verdict: verdictOf({ nodes: all, silent, nowMs: Date.now() }) };
       };
       const documentOf = ({ nodes, silent, verdict }: Snapshot) => ({
-        ...document(nodes, silent),
+        ...document(nodes, silent, verdict),
         verdict: verdictJson(verdict, Date.now()),
       });
       const textOf = (snapshot: Snapshot): string => {
@@ -71,12 +72,16 @@ export abstract class ReadingCommand extends PlainCommand {
       const print = (snapshot: Snapshot): void => {
         const { nodes, verdict } = snapshot;
         // Programs read the other output.
-        if (!process.stdout.isTTY && process.stderr.isTTY) this.logToStderr(verdictText(verdict, Date.now()));
+        if (!process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
+          this.logToStderr(verdictText(verdict, Date.now()));
         this.log(textOf(snapshot));
         for (const line of warnings(nodes)) this.logToStderr(line);
         if (nodes.length === 0) this.logToStderr("No nodes to show.");
       };
-      const faultsOf = (snapshot: Snapshot): string[] => (flags.strict ? strictFaults(snapshot) : []);
+      const faultsOf = (snapshot: Snapshot): string[] => [
+        ...(flags.strict ? strictFaults(snapshot).map((fault) => `--strict: ${fault}`) : []),
+        ...(failsOn(flags["fail-on"], snapshot.verdict) ? [`--fail-on: the cluster is ${snapshot.verdict.level}`] : []),
+      ];
 
       let last: Snapshot | undefined;
       if (!flags.watch) {
@@ -109,12 +114,17 @@ export abstract class ReadingCommand extends PlainCommand {
       }
       if (last === undefined) return undefined;
       for (const fault of faultsOf(last)) {
-        this.logToStderr(`--strict: ${fault}`);
+        this.logToStderr(fault);
         process.exitCode = EXIT.verification;
       }
       return flags.watch ? undefined : documentOf(last);
     });
   }
+}
+
+/** Whether the verdict is of that level, or worse. */
+export function failsOn(level: Level | undefined, verdict: Pick<Verdict, "level">): boolean {
+  return level !== undefined && (verdict.level === "bad" || verdict.level === level);
 }
 
 async function readWithProgress(source: Source, signal: AbortSignal): ReturnType<Source["read"]> {

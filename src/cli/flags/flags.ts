@@ -1,5 +1,6 @@
 /** Flags of all commands that read the cluster: the source, the nodes, how often. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
+import { LEVELS } from "../../beacon/diagnosis/kinds.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_MODES } from "../../beacon/trust/trust-policy.js";
 import { durationOf } from "../../runtime/setting-values.js";
@@ -54,12 +55,23 @@ export const watchFlags = {
 
 const choice = { helpGroup: "SELECTION" };
 
+/** The same for each command that has the verdict. */
+export const failOnFlag = {
+  "fail-on": Flags.option({
+    summary:
+      "Exit with code 3 if the first sentence is bad, or with `degraded` also if it is degraded. It is about the whole cluster, whatever is selected.",
+    options: LEVELS,
+  })(),
+};
+
 export const readingFlags = {
   ...sourceFlags,
   ...watchFlags,
   strict: Flags.boolean({
-    summary: "Exit with code 3 if a record fails verification, or if the values may be out of date.",
+    summary:
+      "Exit with code 3 if a record fails verification, or if the values may be out of date. A slow or lossy host does not count: see --fail-on.",
   }),
+  ...failOnFlag,
   node: Flags.string({
     summary: "Show only this node: name, node ID or key ID (at least 4 characters of an ID). Repeatable.",
     helpValue: "NAME|ID",

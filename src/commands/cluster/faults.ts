@@ -3,7 +3,7 @@ import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
-import { type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
+import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
 import { type Columns, layOut, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { iso } from "../../cli/terminal/wording.js";
@@ -27,7 +27,7 @@ export default class ClusterFaults extends ReadingCommand {
     }),
   };
   // The flags that select and sort nodes mean nothing here.
-  static override baseFlags = { ...sourceFlags, ...watchFlags } as typeof readingFlags;
+  static override baseFlags = { ...sourceFlags, ...watchFlags, ...failOnFlag } as typeof readingFlags;
   static override flags = {
     since: Flags.string({
       summary: "Only faults that lasted at or after this time: 2026-11-29T03:00Z, or how long ago (90m, 6h).",
@@ -75,9 +75,9 @@ export default class ClusterFaults extends ReadingCommand {
           const second = done.length === 0 ? problem : actionTable(done, timeTextFor(options), options);
           return second === undefined ? first : `${first}\n\n${second}`;
         },
-        document: (nodes, silent) => ({
+        document: (nodes, silent, verdict) => ({
           ...documentHead(silent),
-          faults: listed(nodes, verdictOf({ nodes, silent, nowMs: Date.now() })),
+          faults: listed(nodes, verdict),
           actions: acted(nodes),
         }),
       },

@@ -1,5 +1,6 @@
 import { Args, Flags } from "@oclif/core";
-import { joinedLinks } from "../../beacon/quality/judged.js";
+import { listedLinks, withUnanswered } from "../../beacon/diagnosis/unanswered.js";
+import type { Verdict } from "../../beacon/diagnosis/verdict.js";
 import { countPairs, linksOf, linksOfNode, type LinkView } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
@@ -15,7 +16,8 @@ export default class ClusterLinks extends ReadingCommand {
   static override summary = "Show latency and packet loss between nodes.";
   static override description =
     "Each value is the worse of what both hosts measured. LOSS counts round trips, LOSS → packets from NODE to PEER, LOSS ← packets from PEER to NODE.\n\n" +
-    "STATE is agreed (both hosts counted the same packets), unconfirmed (measured by one host, or nothing to compare yet), disputed (their measurements contradict each other) or estimated (not probed, calculated from Consul's coordinates).\n\n" +
+    "Latency and jitter are of the last 24 s, and loss is of the probes since its last change. In JSON these values are in `present`, and the other fields are of the last 5 minutes.\n\n" +
+    "STATE is agreed (both hosts counted the same packets), unconfirmed (measured by one host, or nothing to compare yet), disputed (one host signed packets that the other did not see) or estimated (not probed, calculated from Consul's coordinates).\n\n" +
     "A terminal shows the links that are measured, the worst first. In a pipe and with --json, links that are not " +
     `probed are there too, in clusters of up to ${FEW_NODES} nodes.\n\n` +
     "--node and --filter select nodes. Links between these nodes are shown.";
@@ -35,27 +37,29 @@ export default class ClusterLinks extends ReadingCommand {
     const isSorted = metadata.flags["sort"]?.setFromDefault !== true;
     const named = (nodes: readonly NodeView[]): NodeView | undefined =>
       args.node === undefined ? undefined : selectNodes(nodes, [args.node])[0];
-    const linksAmong = (nodes: readonly NodeView[], withUnprobed: boolean) => {
+    const linksAmong = (nodes: readonly NodeView[], verdict: Verdict, withUnprobed: boolean) => {
       const [node, nowMs, isAll] = [named(nodes), Date.now(), withUnprobed || flags.all];
       const links: readonly LinkView[] =
         node !== undefined
-          ? linksOfNode(node, nodes, nowMs).filter(({ probedBy }) => isAll || probedBy !== undefined)
+          ? withUnanswered(linksOfNode(node, nodes, nowMs), nodes, verdict).filter(
+              ({ probedBy, isUnanswered }) => isAll || probedBy !== undefined || isUnanswered,
+            )
           : isAll
-            ? linksOf(nodes, nowMs)
-            : joinedLinks(nodes, nowMs);
+            ? withUnanswered(linksOf(nodes, nowMs), nodes, verdict)
+            : listedLinks(nodes, verdict, nowMs);
       return { links, unprobed: isAll ? 0 : countPairs(nodes, node) - links.length };
     };
     return this.present(flags, {
       check: (nodes) => void named(nodes),
       text: (nodes, options) => {
-        if (flags.matrix) return linkMatrix(linksAmong(nodes, true).links, options, named(nodes));
+        if (flags.matrix) return linkMatrix(linksAmong(nodes, options.verdict, true).links, options, named(nodes));
         const isTerminal = options.columns !== Infinity;
-        const { links, unprobed } = linksAmong(nodes, !isTerminal && nodes.length <= FEW_NODES);
+        const { links, unprobed } = linksAmong(nodes, options.verdict, !isTerminal && nodes.length <= FEW_NODES);
         const shown = isTerminal && !isSorted ? worstFirst(links, options.verdict) : links;
         return linkList(shown, { ...options, unprobed }, named(nodes));
       },
-      document: (nodes, silent) => {
-        const { links, unprobed } = linksAmong(nodes, nodes.length <= FEW_NODES);
+      document: (nodes, silent, verdict) => {
+        const { links, unprobed } = linksAmong(nodes, verdict, nodes.length <= FEW_NODES);
         return linksDocument(links, silent, unprobed);
       },
     });

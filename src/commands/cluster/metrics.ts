@@ -8,6 +8,7 @@ import { table } from "../../cli/terminal/table.js";
 export default class ClusterMetrics extends ReadingCommand {
   static override summary = "Show latency, jitter, packet loss and price of each node.";
   static override description =
+    "The values are the present ones, each the median of the node's links: latency and jitter of the last 24 s, loss since its last change.\n\n" +
     "In the table, ~ is an estimate, * is declared by the node, and - is unknown. " +
     "Columns that do not fit the terminal are left out: --format wide has them.\n\n" +
     `${FILTER_HELP} A node with an unknown value is shown only for FIELD=unknown.`;

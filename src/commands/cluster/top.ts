@@ -4,10 +4,12 @@ import { verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { untilEnded, watch } from "../../cli/command/daemon.js";
 import { EXIT, failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { intervalMs, sourceFlags } from "../../cli/flags/flags.js";
+import { failsOn } from "../../cli/command/reading-command.js";
+import { failOnFlag, intervalMs, sourceFlags } from "../../cli/flags/flags.js";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { type Source, withSource } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
+import { undatedWarnings } from "../../cli/views/nodes/silence.js";
 import { type Cluster, FIRST, press, topDocument, topFrame, topText } from "../../cli/views/nodes/top.js";
 import { explanationText } from "../../cli/views/work/kept-decision.js";
 
@@ -15,7 +17,7 @@ export default class ClusterTop extends PlainCommand {
   static override summary = "Watch the cluster on the whole terminal: is it the network?";
   static override description =
     "The first line says what is wrong, with which host or link, and since when. Below are the nodes, the links, the workloads, or the faults of the last day.\n\n" +
-    "Arrow keys select, and Enter shows a node's links or why a workload is on its node. If the output is not a terminal, the command prints everything once.";
+    "Arrow keys select, and Enter shows a node's links or why a workload is on its node. With --fail-on, or if the output is not a terminal, the command prints everything once.";
   static override examples = this.usedWith("", "--interval 2s", "| head -1", "--strict --json");
   static override flags = {
     ...sourceFlags,
@@ -25,21 +27,25 @@ export default class ClusterTop extends PlainCommand {
       default: "5s",
     }),
     strict: Flags.boolean({
-      summary: "Print everything once. Exit with code 3 if Consul is silent, or if a host or link is bad.",
+      summary:
+        "Print everything once. Exit with code 3 if Consul is silent, or if a host or link is bad. The same as --fail-on bad.",
     }),
+    ...failOnFlag,
   };
 
   async run() {
     const { flags } = await this.parse(ClusterTop);
     const everyMs = intervalMs(flags.interval);
+    const failOn = flags["fail-on"] ?? (flags.strict ? "bad" : undefined);
     return withSource(flags, async (source) => {
-      if (process.stdin.isTTY && process.stdout.isTTY && !flags.strict && !this.jsonEnabled()) {
+      if (process.stdin.isTTY && process.stdout.isTTY && failOn === undefined && !this.jsonEnabled()) {
         await untilEnded((signal) => this.#show(everyMs, source, signal));
         return undefined;
       }
       const cluster = await readWithVerdict(source, new AbortController().signal);
-      if (flags.strict && cluster.verdict.isBad) process.exitCode = EXIT.verification;
+      if (failsOn(failOn, cluster.verdict)) process.exitCode = EXIT.verification;
       this.log(topText(cluster));
+      for (const line of undatedWarnings(cluster.nodes)) this.logToStderr(line);
       return topDocument(cluster);
     });
   }

@@ -2,7 +2,7 @@
  * Makes candidates of NodeViews: values of verified records, a host's network by its links, and what the policies need
  * beyond them (PolicyInputs).
  */
-import { disputedLinks, type LinkView, linksOfNode } from "../../beacon/quality/links.js";
+import { disputedLinks, type LinkView, linksOfNode, plainState } from "../../beacon/quality/links.js";
 import { OBSERVERS } from "../../beacon/quality/draw.js";
 import { bandwidthOf, isTrusted, isInService, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Destination, destinationOf, type Location, priceTo } from "../../beacon/records/prices.js";
@@ -193,7 +193,9 @@ function linksTo(
 }
 
 /** An estimate is used only if the link is not probed. If probes get no answer, there is no latency. */
-function factOf({ state, rtt, estimateUs, lossRatio }: LinkView): LinkFact {
+function factOf(link: LinkView): LinkFact {
+  const { rtt, estimateUs, lossRatio } = link;
+  const { state } = plainState(link);
   const latencyUs = state === "estimated" ? estimateUs : rtt?.p50Us;
   return { state, latencyUs: latencyUs === undefined ? undefined : Math.round(latencyUs), lossPpm: ppm(lossRatio) };
 }

@@ -3,6 +3,7 @@
  * threshold for a while, so that noise and flapping links cause no Raft writes. Other changes (capabilities, workloads,
  * the probe address) count at once.
  */
+import { hasPresentMoved } from "../../beacon/quality/present.js";
 import type {
   Beacon,
   LinkFault,
@@ -105,7 +106,7 @@ function differ<R>(before: R, now: R, facts: readonly (keyof R)[]): boolean {
 }
 
 /**
- * A link that turns bad or good again counts. Otherwise links count only if one begins or gets its first measurement:
+ * A link that turns bad, much worse, much better or good again counts. Otherwise links count only if one begins or gets its first measurement:
  * at once until the node has eight of them, so that a new node's links are published within its first minute, and then
  * a minute after the last record. So a host with a new address is measured by both ends within two minutes. A link that
  * ends causes no write. A test of bandwidth counts, because there are few in a day. The values of links and the coordinate
@@ -116,6 +117,7 @@ export const stateMoved: Moved<NodeState> = (before, now) =>
   ((!hasItsLinks(before) || now.issuedAtMs - before.issuedAtMs >= LINKS_WAIT_MS) && hasNewLink(before, now)) ||
   hasTurnedLink(before, now) ||
   hasOtherNews(before, now) ||
+  hasPresentMoved(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
   differ(before, now, STATE_FACTS) ||
   workloadsIn(before) !== workloadsIn(now);

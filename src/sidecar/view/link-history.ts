@@ -134,7 +134,8 @@ export function keepHistory(
   return every(clock, 2_000, turn, { ended: onKept })(signal);
 }
 
-export function momentOf({ rtt, lossRatio = 0, aToBLossRatio, bToALossRatio }: LinkView): LinkMoment {
+export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
+  const { rtt, lossRatio = 0, aToBLossRatio, bToALossRatio } = fiveMinutes;
   return withoutUnknown({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,

@@ -3,13 +3,15 @@
  * all that are open.
  */
 import { joinedLinks } from "../../beacon/quality/judged.js";
-import type { LinkView } from "../../beacon/quality/links.js";
+import { type LinkView, plainState } from "../../beacon/quality/links.js";
+import { listedLinks } from "../../beacon/diagnosis/unanswered.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import {
   bandwidthOf,
   isCurrent,
   isShown,
   networkOf,
+  NO_DATE,
   type NodeFault,
   type NodeView,
   type SilentSource,
@@ -33,6 +35,8 @@ export interface LiveNode {
   detail?: string;
   alive?: boolean;
   fault?: NodeFault;
+  /** The value of its `known` key is not a date. */
+  hasUndatedKey?: true;
   /** Otherwise its values are its last. */
   isCurrent: boolean;
   publicKey?: string;
@@ -54,10 +58,10 @@ export interface LiveNode {
 }
 
 /** `a` and `b` are places in the list of nodes. */
-export interface LiveLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs"> {
+export interface LiveLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
   a: number;
   b: number;
-  /** What each end counted. */
+  /** What each end counted in five minutes. */
   ends: { sent: number; received: number; p50Us?: number; ageMs?: number }[];
 }
 
@@ -130,7 +134,7 @@ export class LiveView {
           contradictions.filter(({ node }) => node === view.name),
         ),
       ),
-      links: measured.map((link) => liveLink(link, places)),
+      links: listedLinks(views, verdict, nowMs).map((link) => liveLink(link, places)),
     };
   }
 }
@@ -142,6 +146,9 @@ function liveLink(link: LinkView, places: ReadonlyMap<string, number>): LiveLink
       return withoutUnknown({ sent, received, ageMs: end?.ageMs, p50Us: rtt?.p50Us });
     }),
     ...link,
+    reason: undefined,
+    ...plainState(link),
+    fiveMinutes: undefined,
     a: places.get(link.a.name) ?? -1,
     b: places.get(link.b.name) ?? -1,
     fromA: undefined,
@@ -166,6 +173,7 @@ function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
     detail,
     alive,
     fault,
+    hasUndatedKey: view.knownUntilMs === NO_DATE || undefined,
     zone: state?.zone,
     isCurrent: isCurrent(view),
     publicKey: beacon?.key.hex,

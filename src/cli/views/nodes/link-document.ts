@@ -1,9 +1,10 @@
 /** The JSON of `cluster links`: schemas/cluster-links.schema.json. Unknown is null, never 0. As documents.ts. */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
-import type { LinkEnd, LinkNode, LinkView } from "../../../beacon/quality/links.js";
+import type { LinkEnd, LinkNode, LinkValues, LinkView } from "../../../beacon/quality/links.js";
 import type { SilentSource } from "../../../beacon/trust/node-view.js";
+import { withoutUnknown } from "../../../beacon/without-unknown.js";
 import { known } from "../../terminal/printable.js";
-import { linkLatency } from "./link-list.js";
+import { hasNoAnswer, linkLatency } from "./link-list.js";
 import { documentHead } from "./silence.js";
 
 export function linksDocument(links: readonly LinkView[], silent: readonly SilentSource[] = [], unprobed = 0) {
@@ -16,14 +17,28 @@ export function linksDocument(links: readonly LinkView[], silent: readonly Silen
 }
 
 function linkJson(link: LinkView) {
-  const latency = linkLatency(link);
+  const { state, estimateUs, fiveMinutes = {} } = link;
   return known({
     a: nodeJson(link.a),
     b: nodeJson(link.b),
-    state: link.state,
+    state,
     reason: link.reason,
     probedBy: link.probedBy,
     ageMs: link.ageMs,
+    ...valuesJson(withoutUnknown({ state, estimateUs, ...fiveMinutes })),
+    /** What tables show and policies use. The three fields above are of five minutes. */
+    present: { noAnswer: hasNoAnswer(link), ...valuesJson(link) },
+    estimate: timeJson(estimateUs),
+    /** What one node can send to the other one, by the last test. */
+    bandwidth: { aToB: testJson(link.aToBTest), bToA: testJson(link.bToATest) },
+    fromA: link.fromA && endJson(link.fromA),
+    fromB: link.fromB && endJson(link.fromB),
+  });
+}
+
+function valuesJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
+  const latency = linkLatency(link);
+  return {
     latency: latency && { ms: latency.ms, p95Ms: msOf(link.rtt?.p95Us), source: latency.source },
     jitter: timeJson(link.jitterUs),
     loss:
@@ -34,12 +49,7 @@ function linkJson(link: LinkView) {
             aToBRatio: ratioOf(link.aToBLossRatio),
             bToARatio: ratioOf(link.bToALossRatio),
           },
-    estimate: timeJson(link.estimateUs),
-    /** What one node can send to the other one, by the last test. */
-    bandwidth: { aToB: testJson(link.aToBTest), bToA: testJson(link.bToATest) },
-    fromA: link.fromA && endJson(link.fromA),
-    fromB: link.fromB && endJson(link.fromB),
-  });
+  };
 }
 
 function testJson(test: TestedLink | undefined) {

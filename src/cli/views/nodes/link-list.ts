@@ -1,9 +1,9 @@
 /**
- * `cluster links` by default: a line for each pair of nodes. Each value is the worse of both hosts' measurements
+ * `cluster links` by default: a line for each pair of nodes. Each value is the worse of both hosts' present ones
  * (beacon/quality/links.ts). The arrows are loss from the first node to the second, and from the second to the first.
  */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
-import type { LinkState, LinkView } from "../../../beacon/quality/links.js";
+import { type LinkState, type LinkView, plainState } from "../../../beacon/quality/links.js";
 import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
 import { troubledLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
@@ -17,14 +17,16 @@ const STATE_COLORS: Partial<Record<LinkState, number>> = { agreed: 32, disputed:
 const MARKED_KINDS: ReadonlySet<string | undefined> = new Set([undefined, "no-answer", "loss", "slow", "disputed"]);
 const time = (us: number | undefined): string => shown(us, (known) => milliseconds(known / 1_000));
 
-/** Of a link, and what is wrong with it. */
-export const LINK_COLUMNS: Columns<LinkView & { trouble: Trouble["kind"] | undefined }> = {
+/** A link, and what is wrong with it. */
+type LinkRow = LinkView & { trouble: Trouble["kind"] | undefined };
+
+export const LINK_COLUMNS: Columns<LinkRow> = {
   node: { cell: ({ a }) => a.name, isLeft: true, shrink: 1 },
   peer: { cell: ({ b }) => b.name, isLeft: true, shrink: 2 },
   p50: {
     cell: ({ trouble, ...link }) => {
       const latency = linkLatency(link);
-      if (latency === undefined) return "unmeasured";
+      if (latency === undefined) return hasNoAnswer(link) ? KIND_WORDS["no-answer"].short : "unmeasured";
       return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${milliseconds(latency.ms)}`;
     },
     color: signColor,
@@ -32,11 +34,11 @@ export const LINK_COLUMNS: Columns<LinkView & { trouble: Trouble["kind"] | undef
   p95: { cell: ({ rtt }) => time(rtt?.p95Us), drop: 2 },
   jitter: { cell: ({ jitterUs }) => time(jitterUs), drop: 3 },
   loss: {
-    cell: ({ trouble, lossRatio }) =>
+    cell: ({ trouble, lossRatio, isUnanswered }) =>
       shown(
         lossRatio,
         (ratio) =>
-          `${trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${percent(ratio)}`,
+          `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${percent(ratio)}`,
       ),
     drop: 8,
     color: signColor,
@@ -99,7 +101,10 @@ export function linkList(
   const needsFaultColumn = options.columns !== Infinity && links.some(isUnmarked);
   const laidOut = layOut(
     LINK_COLUMNS,
-    links.map((link) => ({ trouble: troubleOf(link)?.kind, ...link })),
+    links.map((link): LinkRow => {
+      const { reason: _, ...rest } = link;
+      return { trouble: troubleOf(link)?.kind, ...rest, ...plainState(link) };
+    }),
     options,
     [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],
   );
@@ -113,15 +118,25 @@ export function linkList(
   );
 }
 
-/** The bad links as the verdict has them, then the slowest. */
+/** The links of dead hosts, the bad links as the verdict has them, then the slowest. */
 export function worstFirst(links: readonly LinkView[], verdict: Pick<Verdict, "bad" | "degraded">): LinkView[] {
   const troubleOf = troubledLinks(verdict);
   const found = links.map((link) => ({ link, trouble: troubleOf(link) }));
   const worse = (x: Trouble | undefined, y: Trouble | undefined): number =>
     x === undefined || y === undefined ? Number(x === undefined) - Number(y === undefined) : compareTrouble(x, y);
+  const silence = ({ isUnanswered }: LinkView): number => Number(isUnanswered === true);
   return found
-    .sort((x, y) => worse(x.trouble, y.trouble) || (y.link.rtt?.p50Us ?? 0) - (x.link.rtt?.p50Us ?? 0))
+    .sort(
+      (x, y) =>
+        silence(y.link) - silence(x.link) ||
+        worse(x.trouble, y.trouble) ||
+        (y.link.rtt?.p50Us ?? 0) - (x.link.rtt?.p50Us ?? 0),
+    )
     .map(({ link }) => link);
+}
+
+export function hasNoAnswer({ rtt, lossRatio }: LinkView): boolean {
+  return rtt === undefined && lossRatio === 1;
 }
 
 /** The latency of a link: measured, otherwise estimated; undefined if there is neither. */
@@ -129,7 +144,7 @@ export function linkLatency({
   rtt,
   state,
   estimateUs,
-}: LinkView): { ms: number; source: "measured" | "estimated" } | undefined {
+}: Pick<LinkView, "rtt" | "state" | "estimateUs">): { ms: number; source: "measured" | "estimated" } | undefined {
   if (rtt !== undefined) return { ms: rtt.p50Us / 1_000, source: "measured" };
   return state === "estimated" && estimateUs !== undefined
     ? { ms: estimateUs / 1_000, source: "estimated" }

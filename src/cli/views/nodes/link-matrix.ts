@@ -2,7 +2,7 @@
  * `cluster links --matrix`: median latency in milliseconds. A matrix wider than the terminal is printed in blocks of
  * columns, because a missing column would be a missing node. Long names get numbers.
  */
-import type { LinkView } from "../../../beacon/quality/links.js";
+import { type LinkView, plainState } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { linkLatency, noLinks } from "./link-list.js";
 import { printable } from "../../terminal/printable.js";
@@ -47,7 +47,7 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
 
 function cellOf(link: LinkView): string {
   const latency = linkLatency(link);
-  const mark = link.state === "disputed" ? "!" : "";
+  const mark = plainState(link).state === "disputed" ? "!" : "";
   // Answers that were too late to measure are answers.
   if (latency === undefined) return `${link.lossRatio === 1 ? "x" : "?"}${mark}`;
   return `${latency.source === "estimated" ? "~" : ""}${latency.ms.toFixed(2)}${mark}`;

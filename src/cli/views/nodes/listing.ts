@@ -1,26 +1,29 @@
 /**
- * `cluster metrics` in a pipe: the text of Vistara Hypercore, line for line, for programs that read it. A value that is
- * not fully measured differs in the value only. A node that is not trusted has no beacon here. The reason is on stderr
+ * `cluster metrics` in a pipe: the text of Vistara Hypercore, line for line, for programs that read it. Each block
+ * ends with one more line, which has the node's name and state. A value that is not fully measured differs in the value only. A node that is not trusted has no beacon here. The reason is on stderr
  * (silence.ts). A terminal also shows the node's name, its version, and which values are only declared. There, a
  * price and a reputation that nobody set are unknown.
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { keyIdLabel, type TableOptions } from "../../terminal/columns.js";
+import { keyIdLabel } from "../../terminal/columns.js";
 import { facts, lines } from "../../terminal/printable.js";
 import { dollars, lastLabel, milliseconds, percent, score } from "../../terminal/wording.js";
+import { type NodeTableOptions, nodeStates } from "./node-state.js";
 
 /** Without the last line's newline. */
 export function listing(
   nodes: readonly NodeView[],
-  { columns }: Pick<TableOptions, "columns"> = { columns: Infinity },
+  { columns, verdict }: Pick<NodeTableOptions, "columns" | "verdict"> = { columns: Infinity },
+  nowMs = Date.now(),
 ): string {
   const isForPeople = columns !== Infinity;
+  const states = isForPeople ? [] : nodeStates(nodes, nowMs, verdict);
   return lines(
     "IBRL Cluster Metrics:",
     "====================",
     "",
-    nodes.flatMap((view) => block(view, isForPeople)),
+    nodes.flatMap((view, i) => block(view, isForPeople, states[i]?.text)),
   );
 }
 
@@ -31,7 +34,7 @@ export function beaconLine({ trust }: NodeView, beaconId: string | undefined): s
     : `${`  ${keyIdLabel()}:`.padEnd(19)}${beaconId}${isTrusted(trust) ? "" : ` (${trust})`}`;
 }
 
-function block(view: NodeView, isForPeople: boolean): string[] {
+function block(view: NodeView, isForPeople: boolean, state: string | undefined): string[] {
   const figures = figuresOf(view);
   const { beaconId, latencySource, declaredReputation: declared } = figures;
   const last = lastLabel(view);
@@ -60,6 +63,7 @@ function block(view: NodeView, isForPeople: boolean): string[] {
     ...facts(19, {
       "  Workloads:": text(figures.workloads?.length, String, last, "unknown"),
       "  Version:": isForPeople && figures.version,
+      "  State:": state !== undefined && `${view.name}: ${state}`,
     }),
     "",
   ];

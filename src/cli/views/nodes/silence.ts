@@ -77,11 +77,6 @@ export function awayLines(nodes: readonly NodeView[], nowMs: number): string[] {
  * sidecar. It also names each key for a known trouble whose value is not a date.
  */
 export function warnings(nodes: readonly NodeView[]): string[] {
-  const undated = nodes
-    .filter(({ knownUntilMs }) => knownUntilMs === NO_DATE)
-    .map(({ name }) =>
-      printable(`warning: ${name}: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`),
-    );
   const untrusted = nodes.flatMap(({ name, trust, detail }) => {
     if (trust === "no-sidecar" || trust === "federated") return [];
     // awayLines has the detail of a conflict.
@@ -90,7 +85,15 @@ export function warnings(nodes: readonly NodeView[]): string[] {
     );
     return why.length === 0 ? [] : [printable(`warning: ${name}: ${why.join(": ")}`)];
   });
-  return [...untrusted, ...undated];
+  return [...untrusted, ...undatedWarnings(nodes)];
+}
+
+export const UNDATED = `its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`;
+
+export function undatedWarnings(nodes: readonly NodeView[]): string[] {
+  return nodes
+    .filter(({ knownUntilMs }) => knownUntilMs === NO_DATE)
+    .map(({ name }) => printable(`warning: ${name}: ${UNDATED}`));
 }
 
 function sentence({ source, reason, detail = "" }: SilentSource, when: string): string {

@@ -3,7 +3,7 @@
  * keyboard.
  */
 import { stripVTControlCharacters } from "node:util";
-import { joinedLinks } from "../../../beacon/quality/judged.js";
+import { listedLinks, withUnanswered } from "../../../beacon/diagnosis/unanswered.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, SilentSource } from "../../../beacon/trust/node-view.js";
@@ -16,7 +16,7 @@ import { faultLines, faultsOf, FAULTS_HEADING, verdictJson } from "./faults.js";
 import { linkList, worstFirst } from "./link-list.js";
 import { listing } from "./listing.js";
 import type { NodeTableOptions } from "./node-state.js";
-import { documentHead } from "./silence.js";
+import { documentHead, undatedWarnings } from "./silence.js";
 import { headLines } from "./verdict.js";
 import { listedWorkloads, workloadTable } from "./node-list.js";
 
@@ -134,6 +134,7 @@ export function topFrame(
   const inverted = (text: string): string => (color ? `\u001b[7m${text}\u001b[0m` : text);
   const head = [
     ...headLines(cluster, { columns, color }),
+    ...undatedWarnings(cluster.nodes),
     "",
     TAB_NAMES.map((tab) => (tab === top.tab ? inverted(` ${tab} `) : ` ${tab} `)).join(" "),
     top.isTyping || top.filter !== "" ? `Filter: ${top.filter}${top.isTyping ? "▏" : ""}` : "",
@@ -174,7 +175,7 @@ function contentOf({ tab, sort, filter }: Top, cluster: Cluster, columns = UNLIM
 }
 
 function linksByTrouble({ nodes, verdict, nowMs }: Cluster): LinkView[] {
-  return worstFirst(joinedLinks(nodes, nowMs), verdict);
+  return worstFirst(listedLinks(nodes, verdict, nowMs), verdict);
 }
 
 function detailOf(
@@ -184,7 +185,10 @@ function detailOf(
 ): string[] {
   const node = nodes.find(({ name }) => name === of);
   const options = { columns, color: false, verdict };
-  const known = node && [listing([node], options), linkList(linksOfNode(node, nodes, nowMs), options, node)];
+  const known = node && [
+    listing([node], options),
+    linkList(withUnanswered(linksOfNode(node, nodes, nowMs), nodes, verdict), options, node),
+  ];
   return (text ?? known?.join("\n") ?? "Asking why …").split("\n").map((line) => fitted(line, columns));
 }
 

@@ -215,19 +215,19 @@ const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => P
         [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
         "Nothing to do if that change was meant.",
       ];
-    const [since, until, forgotten] = [sinceMs, untilMs, untilMs + 300_000].map((ms) => clockText(ms, nowMs));
+    const [since, until] = [sinceMs, untilMs].map((ms) => clockText(ms, nowMs));
     return [
       `${placeText(last)} is good again.`,
-      [
-        `It ${KIND_WORDS[kind].past} for ${age(untilMs - sinceMs)}, ${since} to ${until} UTC.`,
-        `The averages over 5 minutes still show it until ${forgotten} UTC.`,
-      ],
+      [`It ${KIND_WORDS[kind].past} for ${age(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
       "Nothing to do now.",
     ];
   },
-  good: ({ measured, hosts, past, tested }, nowMs) => [
+  good: ({ measured, hosts, known, past, tested }, nowMs) => [
     measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
-    [`${hosts} hosts reach each other as usual.`, lastText(past, nowMs)],
+    [
+      hosts - known.length < 2 ? undefined : `${hosts - known.length} hosts reach each other as usual.`,
+      lastText(past, nowMs),
+    ],
     tested && goodAdvice(tested),
   ],
   "nothing-measured": ({ hosts, aside }) => {
@@ -292,7 +292,9 @@ const SILENT = {
 /** What is wrong with hosts that do not answer, and what to do. */
 function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: string] {
   const names = namesOf(missed);
-  const [s, is, does, them] = missed.length === 1 ? ["", "is", "does", "it"] : ["s", "are", "do", "them"];
+  const [s, is, does, runs] = missed.length === 1 ? ["", "is", "does", "it runs"] : ["s", "are", "do", "they run"];
+  // The proof can name other hosts between the suspect and the advice.
+  const which = missed.length > 2 ? `the ${names}` : names;
   const [kind, ...others] = new Set(
     missed.map(({ what, isDown }) =>
       what === "agent-down" || what === "sidecar-down" ? what : isDown ? "down" : "silent",
@@ -300,19 +302,19 @@ function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: s
   );
   switch (others.length === 0 ? kind : "silent") {
     case "agent-down":
-      return [`The Consul agent${s} on ${names} ${is} down.`, "Start the agent there. The host itself answers."];
+      return [
+        `The Consul agent${s} on ${names} ${is} down.`,
+        `Start the agent${s} on ${which}. The host itself answers.`,
+      ];
     case "sidecar-down":
       return [
         `The sidecar${s} on ${names} ${is} down.`,
-        `Start ${them}: without a sidecar nobody knows the network there.`,
+        `Start the sidecar${s} on ${which}: without a sidecar nobody knows the network there.`,
       ];
     case "down":
-      return [
-        `${names} ${is} down.`,
-        `Start ${them}. If ${them === "it" ? "it runs" : "they run"}, look at the network there.`,
-      ];
+      return [`${names} ${is} down.`, `Start ${which}. If ${runs}, look at the network there.`];
     default:
-      return [`${names} ${does} not answer.`, `Look at ${them}, and at the way there.`];
+      return [`${names} ${does} not answer.`, `Look at ${which}, and at the way there.`];
   }
 }
 

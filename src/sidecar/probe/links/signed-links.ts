@@ -3,6 +3,7 @@ import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
 import { type Headline, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
+import { presentOf } from "../../../beacon/quality/present.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
 import {
   type LinkFault,
@@ -159,6 +160,7 @@ export class SignedLinks {
         watchedSinceMs: this.#faults.watchedSinceMs(name),
         isReceiving: report.receiving?.includes(key) || undefined,
         scanned: measured.scan?.coverage,
+        present: presentOf(this.deps.prober.reach.probes(key), this.#faults.of(name), measured.scan),
       }),
     );
     // Only answered, not probed: what it saw of the peer's probes is all it has to say, and what confirms them.

@@ -65,6 +65,7 @@ export class LinkScan {
     return withoutUnknown({
       faults: faults.filter((fault) => fault !== undefined),
       coverage: this.#coverage,
+      counts: this.loss.counts,
       tcpPasses: this.#tcpPasses,
     });
   }
