@@ -1,9 +1,10 @@
 /**
  * One cluster through all states, with the losses and delays made in its network. Whoever is asked, and in whichever
- * output, each says the same sentence, and it is true.
+ * output, each says the same sentence and the same numbers, and they are true.
  */
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
+import { type Figures, type Look, lookAt, putToConsul, registerService } from "../harness/lab-figures.js";
 import { countedIn, pageOf, pageSays, suspectIn } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
@@ -16,6 +17,7 @@ const early = new Set<string>();
 beforeAll(async () => {
   lab = await Lab.start(5, { servers: 3 });
   hosts = [...lab.hosts] as typeof hosts;
+  await Promise.all(hosts.map(registerService));
 }, 120_000);
 afterAll(() => lab?.end(), 60_000);
 
@@ -30,6 +32,31 @@ async function allSay(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<
       WITHIN,
     );
   }
+}
+
+/**
+ * All outputs of host-1 have the same numbers, and these pass `check`. The time is shorter than that between two routine
+ * records, and much shorter than five minutes.
+ */
+function numbersAre(filter: string, check: (look: Look) => void): Promise<void> {
+  return eventually(async () => check(await lookAt(hosts[0], filter)), { timeoutMs: 80_000, everyMs: 3_000 });
+}
+
+const linksOf = ({ links }: Look, host: string) =>
+  Object.entries(links).flatMap(([pair, figures]) => (pair.includes(host) ? [figures] : []));
+
+function expectBetween(value: number | null | undefined, min: number, max: number): void {
+  expect(value).toBeGreaterThanOrEqual(min);
+  expect(value).toBeLessThan(max);
+}
+
+/** The bounds leave room for a busy machine, and are far from the delay and the loss that the tests make. */
+function expectHealthy(look: Look, host: string): void {
+  for (const { latencyMs, lossRatio } of [look.hosts[host] ?? {}, ...linksOf(look, host)] as Partial<Figures>[]) {
+    expectBetween(latencyMs, 0, 10);
+    expectBetween(lossRatio, 0, 0.02);
+  }
+  expect(look.hosts[host]?.state).toBe("good");
 }
 
 async function since(host: Host, what: string): Promise<number> {
@@ -65,18 +92,51 @@ test("a slow host, then one that loses packets: it is named, since when, and nob
   await slow.delay(30, ...hosts.slice(0, 4));
   await allSay("host-5 is slow.");
   expect(await since(hosts[0], "host-5")).toBeGreaterThan(slowFrom - 1_000);
+  await numbersAre("latency>20", (look) => {
+    const ofLinks = linksOf(look, "host-5").map(({ latencyMs }) => latencyMs ?? 0);
+    for (const ms of [look.hosts["host-5"]?.latencyMs, ...ofLinks]) expectBetween(ms, 30, 60);
+    expect(ofLinks).toContain(look.verdict.findings[0]?.figures.latencyMs);
+    expect(look.hosts["host-5"]?.state).toMatch(/^slow/);
+    expect(look.filtered).toEqual(["host-5"]);
+    expect(look.routed).toEqual(expect.arrayContaining(["host-1"]));
+    expect(look.routed).not.toContain("host-5");
+  });
   const lossyFrom = Date.now();
   await Promise.all([slow.delay(0), lossy.lose(0.15)]);
   await allSay("host-4 loses packets.");
   expect(await since(hosts[1], "host-4")).toBeGreaterThan(lossyFrom - 1_000);
+  await numbersAre("loss>5%", (look) => {
+    const ofLinks = linksOf(look, "host-4").map(({ lossRatio }) => lossRatio ?? 0);
+    for (const ratio of [look.hosts["host-4"]?.lossRatio, ...ofLinks]) expectBetween(ratio, 0.08, 0.3);
+    expect(look.verdict.findings[0]?.figures.lossPercent).toBeCloseTo(100 * Math.max(...ofLinks), 3);
+    expectBetween(look.hosts["host-5"]?.latencyMs, 0, 10);
+    expect(look.filtered).toEqual(["host-4"]);
+    expect(look.routed).toEqual(expect.arrayContaining(["host-1"]));
+    expect(look.routed).not.toContain("host-4");
+  });
 }, 480_000);
+
+test("both are repaired: the numbers are good as soon as the sentence is", async () => {
+  await hosts[3].lose(0);
+  await eventually(async () => expect((await pageOf(hosts[0])).verdict.state).toBe("over"), WITHIN);
+  await numbersAre("loss>2%", (look) => {
+    for (const { name } of hosts) expectHealthy(look, name);
+    expect(look).toMatchObject({ filtered: [], verdict: { bad: false } });
+  });
+}, 300_000);
 
 test("a host is dead, then two, then Consul has no leader: never green, and the dead are named", async () => {
   const [one, two, three, four, five] = hosts;
-  await four.lose(0);
   four.sidecar.kill();
   four.agent.kill();
   await allSay("host-4 is down.");
+  await numbersAre("loss>2%", (look) => {
+    expect(linksOf(look, "host-4")).toEqual(Array(4).fill({ latencyMs: undefined, lossRatio: 1 }));
+    expect(look.hosts["host-4"]?.state).toMatch(/^down/);
+    expectBetween(look.hosts["host-1"]?.lossRatio, 0, 0.02);
+    expect(look.verdict.advice).toMatch(/^Start host-4\./);
+    expect(look.routed).not.toContain("host-4");
+  });
   five.sidecar.kill();
   five.agent.kill();
   await allSay("host-4 and host-5 are down.");
@@ -101,5 +161,14 @@ test("a host that is cut off says so, and the others miss it", async () => {
   await five.cut();
   await allSay("host-5 is down.", [one, two]);
   await allSay("Four hosts and Consul do not answer.", [five]);
-  await five.heal();
+}, 300_000);
+
+test("after its force-leave it is not missed, counted or routed to", async () => {
+  await putToConsul(hosts[0], "agent/force-leave/host-5");
+  await numbersAre("loss>2%", (look) => {
+    expect(look.verdict).toMatchObject({ bad: false, links: { measured: 6 } });
+    expect(Object.keys(look.links)).toHaveLength(6);
+    for (const { name } of hosts.slice(0, 4)) expectHealthy(look, name);
+    expect(look.routed).not.toContain("host-5");
+  });
 }, 300_000);

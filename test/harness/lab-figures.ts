@@ -1,0 +1,132 @@
+/** The numbers of each output of a host in miniature, read at one moment and compared with each other. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
+import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
+import type { linksDocument } from "../../src/cli/views/nodes/link-document.js";
+import type { metricsDocument } from "../../src/cli/views/nodes/documents.js";
+import { milliseconds, percent } from "../../src/cli/terminal/wording.js";
+import type { LiveState } from "../../src/sidecar/view/live-state.js";
+import type { Host } from "./lab.js";
+import { pageOf } from "./lab-outputs.js";
+
+/** A service that `registerService` puts on a host. */
+const SERVICE = "web";
+/** The page has a new state this often. */
+const PAGE_MS = 2_000;
+
+export interface Figures {
+  latencyMs: number | undefined;
+  lossRatio: number | undefined;
+}
+
+/** What all outputs agree on. */
+export interface Look {
+  verdict: VerdictJson;
+  hosts: Record<string, Figures & { state: string }>;
+  /** By both names in their order, such as "host-1 host-2". */
+  links: Record<string, Figures>;
+  /** The hosts that `cluster route` sends requests to. */
+  routed: string[];
+  /** The hosts that pass the filter. */
+  filtered: string[];
+}
+
+export function registerService(host: Host): Promise<void> {
+  return putToConsul(host, "agent/service/register", JSON.stringify({ Name: SERVICE, Port: 8080 }));
+}
+
+export async function putToConsul(host: Host, path: string, body = ""): Promise<void> {
+  const put = await host.exec("curl", "-sSf", "-X", "PUT", "-d", body, `http://127.0.0.1:8500/v1/${path}`);
+  expect(put).toMatchObject({ code: 0 });
+}
+
+/**
+ * Rejects if an output has a figure that the page did not have. Hosts publish while the commands run, so each state of
+ * the page in that time counts.
+ */
+export async function lookAt(host: Host, filter: string): Promise<Look> {
+  type Document<F extends (...args: never[]) => object> = ReturnType<F> & { verdict: VerdictJson };
+  const pages = [await pageOf(host)];
+  const reading = Promise.all([
+    host.json<Document<typeof metricsDocument>>("cluster", "metrics", "--filter", filter),
+    host.json<Document<typeof linksDocument>>("cluster", "links"),
+    host.run("cluster", "metrics", "--fail-on", "bad"),
+    host.run("cluster", "links"),
+    host.json<{ instances: { node: string }[] }>("cluster", "route", SERVICE),
+    host.json<{ faults: ListedFault[] }>("cluster", "faults"),
+  ]);
+  const ended = reading.then(() => true);
+  while (!(await Promise.race([ended, sleep(PAGE_MS, false)]))) pages.push(await pageOf(host));
+  const [filtered, { links, verdict }, listing, table, route, { faults }] = await reading;
+  const last = await pageOf(host);
+  pages.push(last);
+  expect(listing.code).toBe(verdict.bad ? 3 : 0);
+  if (verdict.bad) expect(listing.stderr).toContain(verdict.suspect);
+  for (const { kind, nodes } of verdict.findings)
+    expect(faults).toContainEqual(expect.objectContaining({ kind, nodes, untilMs: null }));
+
+  const look: Look = {
+    verdict,
+    hosts: {},
+    links: {},
+    routed: route.instances.map(({ node }) => node).sort(),
+    filtered: filtered.nodes.map(({ node }) => node),
+  };
+  for (const { node, latency, loss } of filtered.nodes)
+    expect(pages.map((page) => hostOnPage(page, node))).toContainEqual(figuresOf(latency?.ms, loss?.ratio));
+  for (const { name } of last.nodes) {
+    const block = listing.stdout.split("\n\n").find((text) => text.includes(`State:           ${name}: `)) ?? "";
+    const figures = printedIn(
+      block,
+      pages.map((page) => hostOnPage(page, name)),
+    );
+    look.hosts[name] = { ...figures, state: block.trimEnd().split(`${name}: `).at(-1) ?? "" };
+  }
+  const pageLinks = pages.map(linksOnPage);
+  for (const { a, b, present } of links) {
+    const [pair, figures] = [`${a.node} ${b.node}`, figuresOf(present.latency?.ms, present.loss?.ratio ?? undefined)];
+    const onPages = pageLinks.flatMap((all) => all.get(pair) ?? []);
+    expect(onPages).toContainEqual(figures);
+    const row = table.stdout.split("\n").find((line) => line.replace(/ +/, " ").startsWith(`${pair} `)) ?? "";
+    printedIn(row, onPages);
+    expect([pair, row.includes("no answer")]).toEqual([pair, present.noAnswer]);
+    look.links[pair] = figures;
+  }
+  return look;
+}
+
+/** The first of the figures that the text has. Throws if it has none of them. */
+function printedIn(text: string, candidates: readonly Figures[]): Figures {
+  const found = candidates.find((figures) => textsOf(figures).every((figure) => text.includes(figure)));
+  if (text === "" || found === undefined) throw new Error(`the page had ${JSON.stringify(candidates)}, not: ${text}`);
+  return found;
+}
+
+function hostOnPage({ nodes }: LiveState, host: string): Figures {
+  const node = nodes.find(({ name }) => name === host);
+  return figuresOf(msOf(node?.latencyUs), node?.lossRatio);
+}
+
+function linksOnPage({ nodes, links }: LiveState): Map<string, Figures> {
+  return new Map(
+    links.map(({ a, b, rtt, lossRatio }) => [
+      [nodes[a]?.name ?? "", nodes[b]?.name ?? ""].sort().join(" "),
+      figuresOf(msOf(rtt?.p50Us), lossRatio),
+    ]),
+  );
+}
+
+function figuresOf(latencyMs: number | undefined, lossRatio: number | undefined): Figures {
+  return { latencyMs, lossRatio: lossRatio === undefined ? undefined : Number(lossRatio.toFixed(6)) };
+}
+
+function textsOf({ latencyMs, lossRatio }: Figures): string[] {
+  return [
+    ...(latencyMs === undefined ? [] : [milliseconds(latencyMs)]),
+    ...(lossRatio === undefined ? [] : [percent(lossRatio)]),
+  ];
+}
+
+function msOf(us: number | undefined): number | undefined {
+  return us === undefined ? undefined : us / 1_000;
+}
