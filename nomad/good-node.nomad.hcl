@@ -1,10 +1,11 @@
-# An example of a Nomad job that runs only on hosts with a good network. The sidecars must run with --nomad-metadata
-# (docs/how-to/use-in-nomad-jobs.md):
+# An example of a Nomad job that stays off hosts with a bad network. The sidecars must run with --nomad-metadata
+# (docs/how-to/keep-work-off-bad-hosts.md):
 #
 #   nomad job run nomad/good-node.nomad.hcl
+#   nomad job run -var max_latency_ms=50 nomad/good-node.nomad.hcl
 #
-# If a value is unknown, or no sidecar runs on a node, the constraint rejects that node. If no node is left, the job waits, and Nomad
-# tries again when a node's metadata changes.
+# The max_ variables are further limits, and -1 is none. A limit also rejects a host whose value is unknown. If no host
+# is left, the job waits, and Nomad tries again when a host's metadata changes.
 
 variable "driver" {
   type    = string
@@ -13,19 +14,19 @@ variable "driver" {
 
 variable "max_latency_ms" {
   type    = number
-  default = 50
+  default = -1
 }
 
 variable "max_packet_loss" {
   description = "Percent."
   type        = number
-  default     = 1
+  default     = -1
 }
 
 variable "max_price_per_gb" {
   description = "US dollars for 10^9 bytes."
   type        = number
-  default     = 0.02
+  default     = -1
 }
 
 variable "cheap_price_per_gb" {
@@ -33,23 +34,30 @@ variable "cheap_price_per_gb" {
   default = 0.005
 }
 
+locals {
+  limits = [
+    { attribute = "$${meta.unique.ibrl.latency_ms}", value = var.max_latency_ms },
+    { attribute = "$${meta.unique.ibrl.packet_loss}", value = var.max_packet_loss },
+    { attribute = "$${meta.unique.ibrl.price_per_gb}", value = var.max_price_per_gb },
+  ]
+}
+
 job "good-node" {
+  # A host without this key passes, so the job also runs if the sidecars do not.
   constraint {
-    attribute = "${meta.unique.ibrl.latency_ms}"
-    operator  = "<="
-    value     = var.max_latency_ms
+    attribute = "${meta.unique.ibrl.state}"
+    operator  = "!="
+    value     = "bad"
   }
 
-  constraint {
-    attribute = "${meta.unique.ibrl.packet_loss}"
-    operator  = "<="
-    value     = var.max_packet_loss
-  }
+  dynamic "constraint" {
+    for_each = [for limit in local.limits : limit if limit.value >= 0]
 
-  constraint {
-    attribute = "${meta.unique.ibrl.price_per_gb}"
-    operator  = "<="
-    value     = var.max_price_per_gb
+    content {
+      attribute = constraint.value.attribute
+      operator  = "<="
+      value     = constraint.value.value
+    }
   }
 
   # An affinity is one score among others. It does not decide.

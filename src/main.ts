@@ -57,7 +57,7 @@ export async function runSidecar(
   const watch = createWatch({ ...shared, telemetry, signal });
   const network = createMembership({ ...shared, url, attestor });
   const probe = createProbe({ ...shared, watch });
-  const { view, live, history, ...viewing } = createView({ ...shared, watch, probe, network, signal });
+  const { view, live, history, diagnosis, ...viewing } = createView({ ...shared, watch, probe, network, signal });
   const policies = createPolicies({ ...shared, view });
   const answers = tls === undefined ? undefined : peerCall({ tls: () => tls.client, clock: base.clock });
   const placement = createPlacement({ ...shared, watch, view, policies, answers });
@@ -69,6 +69,7 @@ export async function runSidecar(
     telemetry,
     watch,
     probe,
+    diagnosis,
     policies,
     placement,
     proofs,

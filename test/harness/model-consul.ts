@@ -149,6 +149,7 @@ export class ModelConsul {
         const instance = this.#instances.get(agent.name);
         if (instance === undefined) throw new ConsulError("not-found", "agent.check.pass", "unknown check");
       },
+      updateTtl: async () => {},
 
       localService: async () => this.#instances.get(agent.name)?.meta ?? null,
 

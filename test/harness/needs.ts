@@ -15,6 +15,8 @@ const PACKAGES = {
   sysctl: "procps",
   dig: "bind9-dnsutils",
   curl: "curl",
+  jq: "jq",
+  haproxy: "haproxy",
   openssl: "openssl",
   "/usr/bin/chromium": "chromium",
   tmux: "tmux",

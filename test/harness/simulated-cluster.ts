@@ -331,6 +331,7 @@ export class SimulatedCluster {
       self,
       registry,
       pins,
+      diagnosis: { current: undefined },
       peerRecords: weight > 0 ? peerRecords : { nodes: undefined },
       duplicates: new DuplicateKeyGuard({ consul, random, self, copied, keep: nothing, found: nothing }, clock),
       pin: new OwnPin({ consul, self, trust: pins }),

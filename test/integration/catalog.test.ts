@@ -151,6 +151,8 @@ test("the meta is the sealed beacon and its headline numbers, and says nothing t
   expect(sealed.length).toBeLessThanOrEqual(180);
   expect(Service.Meta["ibrl-beacon"]?.length).toBeLessThanOrEqual(512);
   expect(record).toMatchObject({ node: "node-2", datacenter: "dc1", priceMicroUsdPerGb: 250_000 });
+  const state = Service.Meta["ibrl-network"];
+  const limitsMs = [1, 5, 20, 50, 100, 200].filter((ms) => (record.latency?.us ?? Infinity) <= ms * 1_000);
   expect(Service.Tags).toEqual([
     "signed",
     Service.Meta["ibrl-class"],
@@ -158,6 +160,8 @@ test("the meta is the sealed beacon and its headline numbers, and says nothing t
     "free-100mbit",
     "free-1gbit",
     ...record.capabilities,
+    ...(state === undefined ? [] : [`network-${state}`]),
+    ...limitsMs.map((ms) => `under-${ms}ms`),
   ]);
   expect(Service.Meta["ibrl-latency-us"]).toBe(record.latency === undefined ? undefined : String(record.latency.us));
   expect(Service.Meta["ibrl-queue"]).toBe(String(record.queueDepth));

@@ -1,13 +1,17 @@
 /**
  * What sidecars write into Nomad's node metadata places jobs that know nothing of this project:
- * nomad/good-node.nomad.hcl, by Nomad's own command.
+ * nomad/good-node.nomad.hcl, by Nomad's own command. The same cluster shows a lossy host in Consul, Nomad and HAProxy.
  */
 import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { Haproxy, serveName } from "../harness/haproxy.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { disturb, networkOf } from "../harness/network-check.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 
 const START_MS = 600_000; // the programs may have to be built first
@@ -21,6 +25,7 @@ let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await startTestCluster({
     nomad: true,
+    packetFaults: true,
     sidecarArgs: (index) => [
       "--measure-interval=500ms",
       "--nomad-metadata",
@@ -95,6 +100,7 @@ test(
             "packet_loss",
             "price_per_gb",
             "queue_depth",
+            "state",
           ].map((name) => `unique.ibrl.${name}`),
         );
         expect(found.Meta?.[PRICE]).toBe(price);
@@ -135,6 +141,59 @@ test(
   TEST_MS,
 );
 
+/** The nodes that a plan of the example, without any limit, rejects by its constraints. */
+async function rejectedByExample(): Promise<unknown> {
+  const JobHCL = readFileSync(join(projectRoot(), "nomad/good-node.nomad.hcl"), "utf8");
+  const post = async <T>(path: string, body: object): Promise<T> =>
+    (await node(0).nomad?.request(path, { method: "POST", body: JSON.stringify(body) }))?.json() as Promise<T>;
+  const job = await post<object>("/v1/jobs/parse", { JobHCL, Variables: 'driver = "raw_exec"' });
+  // More copies than hosts, so that the plan says why hosts were left out.
+  const [group] = (job as { TaskGroups: object[] }).TaskGroups;
+  const TaskGroups = [{ ...group, Count: 4, Constraints: [{ Operand: "distinct_hosts", RTarget: "true" }] }];
+  const plan = await post<{ FailedTGAllocs: { work: { ConstraintFiltered: object } } }>("/v1/job/planned/plan", {
+    Job: { ...job, ID: "planned", TaskGroups },
+  });
+  return plan.FailedTGAllocs.work.ConstraintFiltered;
+}
+
+testUnless(missing("haproxy", "jq", "curl"))(
+  "a lossy host warns in Consul, is bad in Nomad and gets no requests, until it is repaired",
+  async () => {
+    const [first, second, lossy] = [node(0), node(1), node(2)];
+    const shown = (of: LocalNode) => networkOf(first.consul, of.name);
+    const stops = await Promise.all(cluster.nodes.map(serveName));
+    const proxy = await Haproxy.start(cluster.environment());
+    const answering = (...names: string[]) =>
+      eventually(async () => expect(await proxy.answering()).toEqual(names), WITHIN);
+    try {
+      await answering("node-1", "node-2", "node-3");
+      const repair = disturb(cluster, lossy, "lossy");
+      await eventually(async () => {
+        expect(await shown(lossy)).toMatchObject({ status: "warning", state: "bad", tags: ["network-bad"] });
+        expect((await shown(lossy)).output).toMatch(/^node-3 loses packets\. Worst link at .* % loss\. Look at /);
+        // Only the output of this check changes, which Consul alone would hold back for minutes.
+        expect(await shown(second)).toMatchObject({ status: "passing", state: "good", tags: ["network-good"] });
+        expect((await shown(second)).output).toMatch(/^Bad link at .*node-3.* % loss\.$/);
+        expect((await scheduled(2)).Meta?.["unique.ibrl.state"]).toBe("bad");
+      }, WITHIN);
+      const labels = { kind: "loss", scope: "host", level: "bad", node: "node-3" };
+      expect(await metric(sidecarOf(lossy), "hypercore_ibrl_finding", labels)).toBe(1);
+      expect(await rejectedByExample()).toEqual({ "${meta.unique.ibrl.state} != bad": 1, distinct_hosts: 2 });
+      await answering("node-1", "node-2");
+      await Promise.all(stops.splice(0, 2).map((stop) => stop()));
+      await answering("node-3");
+      repair();
+      await eventually(async () => {
+        expect(await shown(lossy)).toMatchObject({ status: "passing", state: "good", tags: ["network-good"] });
+        expect((await shown(lossy)).output).toMatch(/^No link is bad\./);
+      }, WITHIN);
+    } finally {
+      await Promise.all([proxy.stop(), ...stops.map((stop) => stop())]);
+    }
+  },
+  3 * TEST_MS,
+);
+
 test(
   "a sidecar that leaves takes its values away, a job that needs them waits, and runs when they are back; the node's class stays",
   async () => {
@@ -142,6 +201,8 @@ test(
     await sidecarOf(node(0)).stop();
     await eventually(async () => expect(published(await scheduled(0))).toEqual([]), WITHIN);
     expect((await scheduled(0)).ComputedClass).toBe(before.ComputedClass);
+    // Without a limit, the example lets a host without the key pass.
+    expect(await rejectedByExample()).toEqual({ distinct_hosts: 3 });
     // Only node-1 was ever so cheap.
     await runExample({ max: 0.001, cheap: 0.001 });
     await eventually(async () => {

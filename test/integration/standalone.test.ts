@@ -154,7 +154,7 @@ describe("without Consul", () => {
       async () => {
         const found = await instances(agent);
         expect(found.map(({ Node }) => Node.Node)).toEqual(["late-agent"]);
-        expect(found[0]?.Checks.map(({ Status }) => Status)).toEqual(["passing", "passing"]);
+        expect(found[0]?.Checks.map(({ Status }) => Status)).toEqual(["passing", "passing", "passing"]);
         expect(await sidecar.getJson("/readyz")).toEqual({ ready: true, consul: "connected", standalone: false });
         const states = await listed(sidecar);
         expect(states).toMatchObject([

@@ -132,6 +132,7 @@ describe("can", () => {
         expect(instance?.Service.Meta).toEqual(own.Meta);
         expect(instance?.Service.Meta["ibrl-beacon"]).toBeDefined();
         expect(instance?.Checks.map(({ CheckID, Status }) => `${CheckID} ${Status}`).sort()).toEqual([
+          "ibrl-network passing",
           "serfHealth passing",
           "service:ibrl-beacon passing",
         ]);

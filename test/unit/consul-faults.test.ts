@@ -24,6 +24,7 @@ const CALLS: [keyof ConsulApi | keyof ConsulSessions, (api: ConsulApi & ConsulSe
   ["deregisterService", (api) => api.deregisterService("s")],
   ["localService", (api) => api.localService("s")],
   ["passTtl", (api) => api.passTtl("c")],
+  ["updateTtl", (api) => api.updateTtl("c", { status: "warning", output: "a → b" })],
   ["serviceInstances", (api) => api.serviceInstances("s")],
   ["nodes", (api) => api.nodes()],
   ["coordinate", (api) => api.coordinate("n")],
@@ -140,7 +141,7 @@ describe("a Consul that misbehaves", () => {
     '[{"Node":{"Node":null}}]',
   ];
   it.each(WRONG_SHAPES)("does not accept %p where Consul sends something else", async (body) => {
-    const mayBeEmpty: (typeof CALLS)[number][0][] = ["registerService", "deregisterService", "passTtl"];
+    const mayBeEmpty: (typeof CALLS)[number][0][] = ["registerService", "deregisterService", "passTtl", "updateTtl"];
     for (const [name, call] of CALLS) {
       if (mayBeEmpty.includes(name) && (body === "" || body === "null")) continue;
       expect([name, (await failure(answerJson(body), call)).code]).toEqual([name, "protocol"]);

@@ -1,5 +1,7 @@
 import type { Beacon } from "../../src/beacon/records/record.js";
 import { Backoff } from "../../src/runtime/backoff.js";
+import type { NetworkState } from "../../src/beacon/records/consul-documents.js";
+import type { OwnNetwork } from "../../src/sidecar/view/own-diagnosis.js";
 import { metaOf, NodeMetadata } from "../../src/sidecar/publish/node-metadata.js";
 import type { SignedRecords } from "../../src/sidecar/self.js";
 import type { NodeMeta } from "../../src/agents/nomad/api.js";
@@ -22,6 +24,7 @@ const BEACON: Beacon = {
 };
 const ALL_GONE = Object.fromEntries(
   [
+    "state",
     "latency_ms",
     "jitter_ms",
     "packet_loss",
@@ -35,7 +38,7 @@ const ALL_GONE = Object.fromEntries(
 /** Runs it over the beacons, one each period; answers with what was written after each. */
 async function over(
   beacons: readonly (Beacon | undefined)[],
-  { absent = false, broken = false, everyMs = 1_000 } = {},
+  { absent = false, broken = false, everyMs = 1_000, states = [] as (NetworkState | undefined)[] } = {},
 ) {
   const written: [number, string, NodeMeta][] = [];
   const told: string[] = [];
@@ -55,6 +58,11 @@ async function over(
       },
       cadence: { publishIntervalMs: 100_000, writesPerS: 1, writeBurst: 2 },
     },
+    diagnosis: {
+      get current() {
+        return { state: states[at] } as OwnNetwork;
+      },
+    },
     clock: { monoMs: () => at * everyMs },
     random: () => 0,
     backoff: new Backoff(() => 0.5),
@@ -66,6 +74,7 @@ async function over(
 
 test("values as listings have them; what is unknown is taken away, and an estimate is not published", async () => {
   const values = {
+    "unique.ibrl.state": null,
     "unique.ibrl.latency_ms": "1.234",
     "unique.ibrl.jitter_ms": null,
     "unique.ibrl.packet_loss": "2.3",
@@ -119,4 +128,18 @@ test("a failed write is told, tried again by its backoff, and may have arrived: 
   const { metadata, told } = await over([BEACON, BEACON, BEACON], { broken: true });
   await metadata.remove();
   expect(told).toEqual(["failed", "failed", "failed", "failed"]);
+});
+
+test("NodeMetadata writes a new state at once, although no value changed", async () => {
+  const states = [undefined, "good", "good", "bad", "bad", "good"] as const;
+  const { written } = await over(
+    states.map(() => BEACON),
+    { states: [...states] },
+  );
+  expect(written.map(([at, , meta]) => [at, meta["unique.ibrl.state"]])).toEqual([
+    [0, null],
+    [1, "good"],
+    [3, "bad"],
+    [5, "good"],
+  ]);
 });

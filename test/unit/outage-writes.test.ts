@@ -63,6 +63,7 @@ class WritingNode {
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing, verified });
     const { measureIntervalMs } = DEFAULT_LIMITS;
     const publisher = new Publisher({
+      diagnosis: { current: undefined },
       consul,
       clock,
       random,

@@ -66,6 +66,15 @@ test("one that can be reached over mTLS is asked, by where Consul says it is; on
   expect(asked).toEqual([{ host: healthy.address, port: 8000, node: "node-1" }]);
 });
 
+test("Recheck accepts a node whose check Network warns, and refuses one with another warning", async () => {
+  const warning = (id: string): ServiceInstance => ({
+    ...healthy,
+    checks: [...healthy.checks, { id, status: "warning" }],
+  });
+  expect(await problem([warning("ibrl-network")], stateOf("node-1"))).toBeUndefined();
+  expect(await problem([warning("disk")], stateOf("node-1"))).toBe("Consul's check disk is warning");
+});
+
 test.each<[string, ServiceInstance[], string | null, RegExp, number?]>([
   ["gone from the catalog", [], stateOf("node-1"), /no longer in Consul's catalog/],
   [

@@ -18,7 +18,15 @@ import { type ConsulAnswer, LIST_ANSWER_BYTES, type Transport } from "./transpor
 
 type AgentCalls = Pick<
   ConsulApi,
-  "self" | "members" | "registerService" | "deregisterService" | "localService" | "passTtl" | "fireEvent" | "events"
+  | "self"
+  | "members"
+  | "registerService"
+  | "deregisterService"
+  | "localService"
+  | "passTtl"
+  | "updateTtl"
+  | "fireEvent"
+  | "events"
 > &
   Omit<ConsulSessions, "acquireLock">;
 
@@ -51,18 +59,18 @@ export function agentCalls(transport: Transport): AgentCalls {
         },
         options,
       ),
-    registerService: ({ check, ...service }, options) => {
-      // It begins as passing. As critical, it would be written twice, and the service would seem down in between.
-      const ttl = {
+    registerService: ({ check: first, otherChecks = [], ...service }, options) => {
+      // Each begins as passing. As critical, it would be written twice, and the service would seem down in between.
+      const checks = [first, ...otherChecks].map((check) => ({
         checkid: check.id,
         name: check.name,
         notes: check.notes,
         status: "passing",
         ttl: `${check.ttlMs}ms`,
-        deregistercriticalserviceafter: `${check.deregisterAfterMs}ms`,
+        ...(check.deregisterAfterMs && { deregistercriticalserviceafter: `${check.deregisterAfterMs}ms` }),
         timeout: "",
-      };
-      const request = requests.agent.service.register({ ...service, tags: [...service.tags], check: ttl });
+      }));
+      const request = requests.agent.service.register({ ...service, tags: [...service.tags], checks });
       return transport.call(
         { operation: "agent.service.register", needs: `service:write on "${service.name}"`, request, decode: nothing },
         options,
@@ -98,6 +106,16 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "agent.check.pass",
           needs: `service:write of check ID "${id}"`,
           request: requests.agent.check.pass(id),
+          decode: nothing,
+        },
+        options,
+      ),
+    updateTtl: (id, { status, output: note }, options) =>
+      transport.call(
+        {
+          operation: "agent.check.update",
+          needs: `service:write of check ID "${id}"`,
+          request: requests.agent.check[status === "passing" ? "pass" : "warn"]({ id, note }),
           decode: nothing,
         },
         options,

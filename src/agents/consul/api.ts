@@ -68,7 +68,21 @@ export interface Member {
   serverId?: string;
 }
 
-/** A service with one TTL check, registered at the local agent. */
+export interface TtlCheck {
+  id: string;
+  name: string;
+  notes: string;
+  ttlMs: number;
+  /** The agent removes the service after the check has been critical for so long. */
+  deregisterAfterMs?: number;
+}
+
+export interface TtlUpdate {
+  status: "passing" | "warning";
+  output: string;
+}
+
+/** A service with its TTL checks, registered at the local agent. */
 export interface ServiceRegistration {
   id: string;
   name: string;
@@ -76,7 +90,8 @@ export interface ServiceRegistration {
   port: number;
   tags: readonly string[];
   meta: Readonly<Record<string, string>>;
-  check: { id: string; name: string; notes: string; ttlMs: number; deregisterAfterMs: number };
+  check: TtlCheck;
+  otherChecks?: readonly TtlCheck[];
 }
 
 export type CheckStatus = "passing" | "warning" | "critical" | "maintenance";
@@ -141,6 +156,8 @@ export interface ConsulApi {
   deregisterService(serviceId: string, options?: CallOptions): Promise<void>;
   /** Rejects with code `not-found` if the agent does not know the check. */
   passTtl(checkId: string, options?: CallOptions): Promise<void>;
+  /** Like passTtl(), with a status and an output. */
+  updateTtl(checkId: string, update: TtlUpdate, options?: CallOptions): Promise<void>;
   /** The metadata of a service that is registered at this agent; null if none is. No server is asked. */
   localService(serviceId: string, options?: CallOptions): Promise<Readonly<Record<string, string>> | null>;
 

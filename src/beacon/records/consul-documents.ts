@@ -22,6 +22,8 @@ import { BATCH_SIZE, batchHash, readBatches } from "./workload-codec.js";
 export const SERVICE_NAME = "ibrl-beacon";
 /** The TTL check, which the sidecar renews at each measurement. */
 export const CHECK_ID = `service:${SERVICE_NAME}`;
+/** The check "Network". It warns while a bad finding names the host, and says nothing of whether the sidecar runs. */
+export const NETWORK_CHECK_ID = "ibrl-network";
 export const EVENT_NAME = "ibrl";
 const KV_ROOT = "ibrl/v1";
 export const NODES_PREFIX = `${KV_ROOT}/nodes/`;
@@ -90,6 +92,9 @@ export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): s
 export const META_SEALED = "ibrl-beacon";
 const META_VERSION = "1";
 
+/** How a host's network is, by the host's own diagnosis. */
+export type NetworkState = "good" | "degraded" | "bad";
+
 /** Upper limits in µs. Consul's filters only know equality, so ranges need a class. */
 const LATENCY_CLASSES: readonly (readonly [string, number])[] = [
   ["latency-1ms", 1_000],
@@ -107,6 +112,13 @@ export function latencyClass(beacon: Beacon): string {
   return LATENCY_CLASSES.find(([, boundUs]) => latency.us <= boundUs)?.[0] ?? "latency-over";
 }
 
+/** Every limit that the host's latency is within: `under-5ms`, `under-20ms`, … */
+function cumulativeClasses({ latency }: Beacon): string[] {
+  return LATENCY_CLASSES.flatMap(([, boundUs]) =>
+    latency !== undefined && latency.us <= boundUs ? [`under-${boundUs / 1_000}ms`] : [],
+  );
+}
+
 /** Outgoing bandwidth that is free, in kbit/s. A node has the tag of each that it reaches. */
 const FREE_CLASSES: readonly (readonly [string, number])[] = [
   ["free-10mbit", 10_000],
@@ -120,6 +132,20 @@ export function serviceMeta(verified: Verified<Beacon>): Record<string, string> 
   return Object.fromEntries(
     Object.entries(readableMeta(verified)).flatMap(([key, value]) => (value === undefined ? [] : [[key, value]])),
   );
+}
+
+/**
+ * Further tags and metadata by which DNS and catalog filters find good hosts. Readers do not compare them with the
+ * beacon: the state is not signed, and sidecars of release 0.2 write none of them.
+ */
+export function networkLabels(
+  beacon: Beacon,
+  state: NetworkState | undefined,
+): { tags: string[]; meta: Record<string, string> } {
+  const classes = cumulativeClasses(beacon);
+  const meta = Object.fromEntries(classes.map((name) => [`ibrl-${name}`, "true"]));
+  if (state === undefined) return { tags: classes, meta };
+  return { tags: [`network-${state}`, ...classes], meta: { "ibrl-network": state, ...meta } };
 }
 
 function readableMeta({ record, sealed }: Verified<Beacon>): Record<string, string | undefined> {

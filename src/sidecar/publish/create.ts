@@ -17,6 +17,7 @@ import type { Placement } from "../placement/create.js";
 import type { Probe } from "../probe/create.js";
 import type { Proofs } from "../proofs/create.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
+import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { Watch } from "../watch/create.js";
 import { KeyRotator } from "./own-key/key-rotator.js";
 import { NodeMetadata } from "./node-metadata.js";
@@ -30,6 +31,7 @@ const LEAVE_MS = 4_000;
 export interface PublishDeps extends Shared {
   watch: Watch;
   probe: Probe;
+  diagnosis: Pick<OwnDiagnosis, "current">;
   telemetry: PublishTelemetry;
   policies: Pick<Policies, "context">;
   placement: Pick<Placement, "outcomes" | "capabilities">;
@@ -64,6 +66,7 @@ export function createPublish({
   self,
   watch,
   probe,
+  diagnosis,
   telemetry,
   policies,
   placement,
@@ -118,6 +121,7 @@ export function createPublish({
     self,
     pin,
     reader,
+    diagnosis,
     grpcPort: ports.grpcPort,
     signer: new RecordSigner(self, clock, settings.beaconReputation, proofs.proofOf),
     links: async () => ({
@@ -147,6 +151,7 @@ export function createPublish({
         ...base,
         set: nomad.setNodeMeta,
         self,
+        diagnosis,
         backoff: backoff(),
         observer: telemetry.nodeMetadata,
       })

@@ -1,18 +1,18 @@
-/** Keeps this node's digest key as its record in KV is (beacon/records/record-digest.ts). Both are written together. */
+/** Keeps this node's digest keys as its record in KV is (beacon/records/record-digest.ts). All are written together. */
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { digestKey, digestPrefix } from "../../beacon/records/record-digest.js";
+import { digestKey, digestPrefix, faultsKey } from "../../beacon/records/record-digest.js";
 import type { CallOptions, ConsulApi, KvOperation } from "../../agents/consul/api.js";
 
 export class DigestWriter {
   constructor(private readonly consul: Pick<ConsulApi, "kvKeys" | "kvTxn">) {}
 
-  /** What to write with the record: nothing if its key is there, and no other. Rejects with ConsulError. */
+  /** What to write with the record: nothing if its keys are there, and no other. Rejects with ConsulError. */
   async due(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
-    const key = digestKey(state);
+    const keys = [digestKey(state), faultsKey(state.record)].filter((key) => key !== undefined);
     const there = await this.#keysOf(state.record.node, options);
-    if (there.length === 1 && there[0] === key) return [];
-    return [{ set: key, value: "" }, ...deletions(there.filter((old) => old !== key))];
+    const added = keys.filter((key) => !there.includes(key)).map((key) => ({ set: key, value: "" }));
+    return [...added, ...deletions(there.filter((old) => !keys.includes(old)))];
   }
 
   async remove(node: string, options: CallOptions = {}): Promise<void> {

@@ -1,14 +1,16 @@
 /**
- * Writes this node's measured values to the dynamic metadata of its Nomad client, so that any Nomad job can use them in
+ * Writes this node's state and measured values to the dynamic metadata of its Nomad client, so that any Nomad job can use them in
  * a constraint or an affinity. Not signed. The keys begin with `unique.`: otherwise each value would make a computed
  * node class of its own, for which Nomad's schedulers keep state. Units as in listings: milliseconds, percent, US
  * dollars for 10^9 bytes. An unknown value has no key.
  */
+import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Backoff } from "../../runtime/backoff.js";
 import type { Cadence } from "./cadence.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self.js";
+import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { NodeMeta, NomadCallOptions } from "../../agents/nomad/api.js";
 import { beaconMovement } from "./significance.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
@@ -27,6 +29,8 @@ export class NodeMetadata {
   readonly #budget: TokenBucket;
   /** The client that may have metadata of ours. */
   #nodeId: string | undefined;
+  /** As it was written last. */
+  #state: NetworkState | undefined;
 
   constructor(
     private readonly deps: {
@@ -35,6 +39,7 @@ export class NodeMetadata {
       self: Pick<Self, "records" | "nomadNode"> & {
         cadence: Pick<Cadence, "publishIntervalMs" | "writesPerS" | "writeBurst">;
       };
+      diagnosis: Pick<OwnDiagnosis, "current">;
       clock: Pick<Clock, "monoMs">;
       random: () => number;
       backoff: Backoff;
@@ -44,8 +49,9 @@ export class NodeMetadata {
     const { writesPerS, writeBurst } = deps.self.cadence;
     // The same limit as for Consul, counted apart: these writes go to the Raft log of Nomad's servers.
     this.#budget = new TokenBucket(writesPerS, writeBurst);
+    const beaconMoved = beaconMovement();
     this.#writer = new ThrottledWriter({
-      moved: beaconMovement(),
+      moved: (before, now, monoMs) => beaconMoved(before, now, monoMs) || deps.diagnosis.current?.state !== this.#state,
       budget: this.#budget,
       backoff: deps.backoff,
       random: deps.random,
@@ -65,7 +71,7 @@ export class NodeMetadata {
 
   /** Writes the newest values if a write is due. Never rejects. */
   async offer(signal: AbortSignal): Promise<void> {
-    const { set, self, observer } = this.deps;
+    const { set, self, diagnosis, observer } = this.deps;
     const { records } = self;
     if (records === undefined) return;
     const beacon = measuredOnly(records.beacon.record);
@@ -77,8 +83,10 @@ export class NodeMetadata {
           const nodeId = self.nomadNode;
           if (nodeId === undefined) throw new NoNomadNodeError(`no Nomad client of ${beacon.node} answers`);
           this.#nodeId = nodeId;
+          const state = diagnosis.current?.state;
           // Not cut off by the signal: a write that arrives after the removal would stay.
-          await set(nodeId, metaOf(beacon), { timeoutMs: WRITE_MS });
+          await set(nodeId, metaOf(beacon, state), { timeoutMs: WRITE_MS });
+          this.#state = state;
         }),
       );
     } catch (error) {
@@ -95,9 +103,10 @@ function measuredOnly(beacon: Beacon): Beacon {
 }
 
 /** Every key that there is. */
-export function metaOf(beacon: Partial<Beacon> | undefined): NodeMeta {
+export function metaOf(beacon: Partial<Beacon> | undefined, state?: NetworkState): NodeMeta {
   const { latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb } = beacon ?? {};
   return {
+    "unique.ibrl.state": state ?? null,
     "unique.ibrl.latency_ms": decimal(latency?.us, 3),
     "unique.ibrl.jitter_ms": decimal(jitterUs, 3),
     "unique.ibrl.packet_loss": decimal(lossRatio === undefined ? undefined : lossRatio * 1e6, 4),

@@ -12,6 +12,7 @@ import type { Base } from "../../runtime/base.js";
 import type { WriteTarget } from "../../runtime/metrics.js";
 import type { Self, SignedRecords } from "../self.js";
 import type { PublishTelemetry } from "../telemetry/publish-telemetry.js";
+import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import { type CadenceLimits, TYPICAL_BEACON_BYTES } from "./cadence.js";
 import { DigestWriter } from "./digest-writer.js";
 import { FIRST_WRITES, firstWriteDelayMs } from "./first-write.js";
@@ -26,6 +27,7 @@ export interface RecordWritesDeps extends Pick<Base, "clock" | "random" | "backo
   self: Self;
   pin: Pick<OwnPin, "publish">;
   pins: Pick<PinStore, "learn">;
+  diagnosis: Pick<OwnDiagnosis, "current">;
   limits: CadenceLimits;
   observer: Pick<PublishTelemetry, "waits" | "wrote" | "eventTooLarge">;
   /** The service's port in the catalog: gRPC's if peers reach it over mTLS at `address`, else 0. */
@@ -58,11 +60,14 @@ export class RecordWrites {
   readonly #underWay = new Map<WriteTarget, Promise<void>>();
 
   constructor(private readonly deps: RecordWritesDeps) {
-    const { consul, self, clock, random, backoff, limits } = deps;
+    const { consul, self, clock, random, backoff, limits, diagnosis } = deps;
     const writer = <R>(moved: Moved<R>) =>
       new ThrottledWriter({ moved, budget: self.writes, backoff: backoff(), random, monoMs: () => clock.monoMs() });
     this.#registration = new Registration(consul, limits.measureIntervalMs, deps.grpcPort);
-    this.#service = writer(beaconMovement());
+    const beaconMoved = beaconMovement();
+    this.#service = writer<Beacon>(
+      (before, now, monoMs) => beaconMoved(before, now, monoMs) || this.#registration.isBehind(diagnosis.current, now),
+    );
     this.#kv = writer(stateMoved);
     this.#states = new StateWriter(consul);
     this.#digests = new DigestWriter(consul);
@@ -135,7 +140,7 @@ export class RecordWrites {
 
   /** What is due is written. `records`: the newest ones; newer ones take their place while they wait. */
   offer(records: SignedRecords, signal: AbortSignal): void {
-    const { self } = this.deps;
+    const { self, diagnosis } = this.deps;
     const mayWrite = (this.#firstWrite ??= this.#awaitFirstWrite(signal));
     const newest = () => mayWrite.then(() => self.newest ?? records);
     // The pin first, so that a peer reads the key in KV before it sees a record by it. Then the state: readers follow
@@ -144,9 +149,10 @@ export class RecordWrites {
       this.#start("service", async () => {
         if (this.#service.last === undefined) await this.#underWay.get("kv");
         const { beacon } = await newest();
-        await this.#write("service", this.#service, beacon, BEACON_LATER, signal, () =>
-          this.#registration.register(beacon, self.node?.address ?? "", signal),
-        );
+        await this.#write("service", this.#service, beacon, BEACON_LATER, signal, async () => {
+          const address = self.node?.address ?? "";
+          if (await this.#registration.register(beacon, diagnosis.current, address, signal)) self.writes.owe(1);
+        });
       });
     this.#start("kv", async () => {
       const { state } = await newest();

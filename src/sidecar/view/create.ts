@@ -2,7 +2,7 @@
 import { judged } from "../../beacon/quality/judged.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import type { Loops } from "../../runtime/loops.js";
+import { type Loops, onBeat } from "../../runtime/loops.js";
 import { writeHistory } from "../disk/history-file.js";
 import type { Shared } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
@@ -10,6 +10,7 @@ import type { Watch } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
 import { type HistoryKeeperDeps, keepHistory, type LinkHistory } from "./link-history.js";
 import { LiveView } from "./live-state.js";
+import { OwnDiagnosis } from "./own-diagnosis.js";
 
 /** How long the metrics keep their counts. A scrape each 15 s would be too much for a large cluster. */
 const COUNTED_PER_NODE_MS = 30;
@@ -28,6 +29,7 @@ export interface View {
   /** For the page. */
   live: LiveView;
   history: LinkHistory;
+  diagnosis: OwnDiagnosis;
   loops: Loops;
 }
 
@@ -80,6 +82,8 @@ export function createView({ settings, base, agents, self, watch, probe, network
     keep: (all) => writeHistory(stateDir, all),
     onKept: sources.health("link history on disk").ended,
   };
+  const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords });
+  const ownFindings = () => (diagnosis.current?.isKnown === false ? diagnosis.current.findings : []);
   let scraped: { untilMs: number; verdict: Verdict } | undefined;
   /** Undefined while this sidecar does not read the whole cluster. */
   const verdictForMetrics = async (): Promise<Verdict | undefined> => {
@@ -108,11 +112,12 @@ export function createView({ settings, base, agents, self, watch, probe, network
         "links-bad": verdict.bad.length,
       };
     },
-    findings: async () => (await verdictForMetrics())?.findings ?? [],
+    findings: async () => (await verdictForMetrics())?.findings ?? ownFindings(),
   });
   return {
     view,
     history,
+    diagnosis,
     live: new LiveView({
       nodes: () => view.list(),
       silent: () => view.silent(),
@@ -124,6 +129,9 @@ export function createView({ settings, base, agents, self, watch, probe, network
     }),
     loops: {
       "cluster view": (until) => audience.serve(forget, until),
+      "own diagnosis": onBeat(clock, settings.measureIntervalMs, (until) => diagnosis.update(until), {
+        ended: sources.health("consul records for the diagnosis").ended,
+      }),
       "link history": (until) => keepHistory(keeping, until),
     },
   };

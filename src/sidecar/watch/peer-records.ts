@@ -9,7 +9,7 @@
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { DIGEST_FOLDER, digestsIn, type RecordDigest } from "../../beacon/records/record-digest.js";
+import { DIGEST_FOLDER, digestsIn, peerId, type RecordDigest } from "../../beacon/records/record-digest.js";
 import { isShown } from "../../beacon/trust/node-view.js";
 import { trustAfter, type TrustState } from "../../beacon/trust/registry.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
@@ -138,6 +138,35 @@ export class PeerRecords {
     });
     await forEachOf(due, READS_AT_ONCE, (node) => this.#read(node, signal));
     return hasNews || due.length > 0;
+  }
+
+  /** The living peers that sign a fault of their link with this node, by the last list. */
+  accusers(): string[] {
+    const own = peerId(this.deps.self.place?.node ?? "");
+    return [...this.#held.keys()].filter(
+      (node) => this.#digests?.get(node)?.faults?.includes(own) && this.isAlive(node),
+    );
+  }
+
+  /**
+   * Reads the records of these peers whatever their digests say, and returns the trusted ones. `knownUntilMs` is the
+   * operator's note on this node. Rejects with ConsulError.
+   */
+  async readAgain(
+    nodes: Iterable<string>,
+    signal: AbortSignal,
+  ): Promise<{ records: Verified<NodeState>[]; knownUntilMs: number | undefined }> {
+    const { self, states } = this.deps;
+    const { place } = self;
+    if (place === undefined) return { records: [], knownUntilMs: undefined };
+    const read = (node: string) => states.readNode(node, place.datacenter, { consistency: "stale", signal });
+    const peers = [...new Set(nodes)].filter((node) => this.#usable(node) !== undefined);
+    await forEachOf(peers, READS_AT_ONCE, read);
+    await read(place.node);
+    return {
+      records: peers.flatMap((node) => (states.get(node)?.ok === true ? (this.#usable(node) ?? []) : [])),
+      knownUntilMs: states.get(place.node)?.knownUntilMs,
+    };
   }
 
   /** A record that could not be used before may be good now. */

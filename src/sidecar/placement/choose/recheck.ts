@@ -3,7 +3,7 @@
  * catalog and the signed node record are read again with `consistent`. If this sidecar has a certificate, the node's
  * own sidecar must answer too.
  */
-import { parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
+import { NETWORK_CHECK_ID, parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { verifyRecord, STATE, type Verified } from "../../../beacon/records/envelope.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
@@ -73,7 +73,8 @@ export class Recheck {
     const instance = instances.find(({ node }) => node === view.name);
     if (instance === undefined) return "its sidecar is no longer in Consul's catalog";
     if (instance.excessive === true) return "it has more entries in Consul's catalog than are read of one node";
-    const failing = instance.checks.find(({ status }) => status !== "passing");
+    // The selection has judged the node's network by signed records, and takes a bad host if no other is left.
+    const failing = instance.checks.find(({ id, status }) => status !== "passing" && id !== NETWORK_CHECK_ID);
     if (failing !== undefined) return `Consul's check ${failing.id} is ${failing.status}`;
     const document = entry === null ? null : parseSignedDocument(entry.value);
     if (document === null) return "it has no signed node record in Consul KV";

@@ -1,0 +1,71 @@
+/** What the check "Network" of this host's service says. Pure. */
+import { isWide } from "../../beacon/diagnosis/own-host.js";
+import type { Trouble } from "../../beacon/diagnosis/trouble.js";
+import { adviceText, findingText, percentText, timeText, troubleText } from "../../beacon/diagnosis/wording.js";
+import type { NetworkState } from "../../beacon/records/consul-documents.js";
+import type { Beacon } from "../../beacon/records/record.js";
+import type { TtlUpdate } from "../../agents/consul/api.js";
+import type { OwnNetwork } from "../view/own-diagnosis.js";
+
+export interface NetworkCheck extends TtlUpdate {
+  state: NetworkState | undefined;
+  /** Identifies what the output is about, without its figures and times. */
+  subject: string;
+  /** The host's figures, if the output shows them. */
+  figures?: { latencyUs: number; lossRatio: number };
+}
+
+const MAX_LINKS_SHOWN = 4;
+
+/** `shown` is what Consul has. It is returned while it is still true, because each new output is a Raft write. */
+export function networkCheck(network: OwnNetwork | undefined, beacon: Beacon, shown?: NetworkCheck): NetworkCheck {
+  const check = checkOf(network, beacon);
+  return shown?.subject === check.subject && !haveMoved(shown.figures, check.figures) ? shown : check;
+}
+
+function checkOf(network: OwnNetwork | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
+  if (network?.state === undefined)
+    return { status: "passing", state: undefined, subject: "", output: "No link of this host is measured yet." };
+  const { node, state, findings, troubles, isKnown, atMs } = network;
+  const at = `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
+  const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isWide);
+  if (finding?.worst !== undefined) {
+    const { kind, scope, worst } = finding;
+    return {
+      status: state === "bad" && !isKnown ? "warning" : "passing",
+      state,
+      subject: [state, scope, kind, isKnown].join(),
+      output: [
+        findingText(finding),
+        `Worst link at ${at}: ${linkText(worst)}.`,
+        isKnown ? "An operator has marked this as known." : adviceText(finding),
+      ].join(" "),
+    };
+  }
+  const bad = troubles.filter(({ level }) => level === "bad");
+  if (bad.length > 0) {
+    const peers = bad.map(({ from, to, kind }) => `${from.name === node ? to.name : from.name} ${kind}`);
+    const more = bad.length > MAX_LINKS_SHOWN ? [`and ${bad.length - MAX_LINKS_SHOWN} more`] : [];
+    const list = [...bad.slice(0, MAX_LINKS_SHOWN).map(linkText), ...more].join("; ");
+    const output = `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}.`;
+    return { status: "passing", state, subject: [state, ...peers.sort()].join(), output };
+  }
+  const passing = { status: "passing", state, subject: state } as const;
+  if (latency?.source !== "measured" || lossRatio === undefined) return { ...passing, output: "No link is bad." };
+  const output = `No link is bad. Latency ${timeText(latency.us)}, packet loss ${percentText(lossRatio)}.`;
+  return { ...passing, output, figures: { latencyUs: latency.us, lossRatio } };
+}
+
+function linkText(trouble: Trouble): string {
+  return `${trouble.from.name} → ${trouble.to.name}, ${troubleText(trouble)}`;
+}
+
+/** The deadband of the figures. A loss that has ended always counts. */
+function haveMoved(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
+  if (before === undefined || now === undefined) return before !== now;
+  return (
+    Math.abs(now.latencyUs - before.latencyUs) > Math.max(500, before.latencyUs * 0.2) ||
+    Math.abs(now.lossRatio - before.lossRatio) > Math.max(0.005, before.lossRatio * 0.25) ||
+    (now.lossRatio === 0 && before.lossRatio > 0)
+  );
+}
