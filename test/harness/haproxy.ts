@@ -33,16 +33,19 @@ export class Haproxy {
   readonly #run = testRunFolder();
   /** The frontend is a Unix socket, which callers in every network namespace reach. */
   readonly #socketPath = join(this.#run.path, "front.sock");
+  #script: ManagedProcess | undefined;
   readonly backendFile = join(this.#run.path, "web.cfg");
 
   /** `env`: how the script reaches Consul. `prefix`: the command that enters a host's namespace. */
   static async start(env: Readonly<Record<string, string>>, prefix: readonly string[] = []): Promise<Haproxy> {
     const proxy = new Haproxy();
     const { path: cwd } = proxy.#run;
-    const start = (name: string, ...line: string[]) => {
+    const start = async (name: string, ...line: string[]) => {
       const [command = "", ...args] = [...prefix, ...line];
       const options = { cwd, logFile: join(cwd, `${name}.log`), run: proxy.#run };
-      return new ManagedProcess({ name, command, args, env: { PATH: toolPath(), ...env }, ...options }).start();
+      const started = new ManagedProcess({ name, command, args, env: { PATH: toolPath(), ...env }, ...options });
+      await started.start();
+      return started;
     };
     const config = [
       "defaults\n  mode http\n  timeout connect 5s\n  timeout client 30s\n  timeout server 30s",
@@ -52,7 +55,7 @@ export class Haproxy {
     // As in Debian's unit, SIGUSR2 reloads the master process.
     const reload = ["sh", "-c", 'kill -USR2 "$(cat haproxy.pid)"'];
     try {
-      await start(
+      proxy.#script = await start(
         "backend",
         "sh",
         join(projectRoot(), "nomad/routing/haproxy-backend.sh"),
@@ -79,6 +82,11 @@ export class Haproxy {
   /** The different answers to a dozen requests, sorted. */
   async answering(): Promise<string[]> {
     return [...new Set(await Promise.all(Array.from({ length: 12 }, () => this.ask())))].sort();
+  }
+
+  /** HAProxy keeps the backend that it has. */
+  async stopFeeding(): Promise<void> {
+    await this.#script?.stop();
   }
 
   stop(): Promise<void> {

@@ -1,0 +1,120 @@
+/** The check "Network" on four hosts with the default timings, a Consul with ACLs and TLS, and the shipped policy. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseSignedDocument, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
+import { signRecord, STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
+import { faultsKey } from "../../src/beacon/records/record-digest.js";
+import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import { type Identity, readIdentity } from "../../src/sidecar/disk/identity.js";
+import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { disturb, networkOf } from "../harness/network-check.js";
+import { sidecarCheck, sidecarOf } from "../harness/observe.js";
+import { kvText, putByHand } from "../harness/tampering.js";
+
+const WITHIN = { timeoutMs: 180_000, everyMs: 1_000 };
+const TEST_MS = 400_000;
+
+let cluster: LocalCluster;
+beforeAll(async () => {
+  cluster = await startTestCluster({ nodes: 4, secured: SHIPPED_RULES, packetFaults: true });
+  await allGood();
+}, 600_000);
+afterAll(() => stopTestCluster(cluster), 60_000);
+
+const node = (number: number): LocalNode => cluster.nodes[number - 1] as LocalNode;
+const shown = (number: number) => networkOf(node(1).consul, node(number).name);
+/** Each node whose check did not pass at one of the looks, with that status. */
+const coloured = new Set<string>();
+beforeEach(() => coloured.clear());
+
+async function look() {
+  const all = await Promise.all([1, 2, 3, 4].map(shown));
+  for (const [index, { status }] of all.entries())
+    if (status !== "passing") coloured.add(`node-${index + 1} ${status}`);
+  return all;
+}
+async function lookFor(seconds: number): Promise<void> {
+  for (let i = 0; i < seconds; i += 1, await sleep(1_000)) await look();
+}
+/** A busy machine can make a host degraded, because its sidecar stalls. */
+function allGood(): Promise<void> {
+  const good = { status: "passing", state: expect.stringMatching(/good|degraded/) as string };
+  return eventually(async () => expect(await look()).toMatchObject([good, good, good, good]), WITHIN);
+}
+
+test(
+  "a lossy host turns yellow and green again, and no other does",
+  async () => {
+    const repair = disturb(cluster, node(3), "lossy");
+    await eventually(async () => expect((await look())[2]).toMatchObject({ status: "warning", state: "bad" }), WITHIN);
+    expect((await shown(3)).output).toMatch(/^node-3 loses packets\./);
+    repair();
+    await allGood();
+    expect([...coloured]).toEqual(["node-3 warning"]);
+  },
+  TEST_MS,
+);
+
+test(
+  "if all hosts lose packets, none turns yellow",
+  async () => {
+    const repairs = cluster.nodes.map((each) => disturb(cluster, each, "lossy"));
+    await eventually(async () => {
+      for (const { state, output } of await look())
+        expect([state, output]).toEqual(["degraded", expect.stringMatching(/^The whole network loses packets\./)]);
+    }, WITHIN);
+    await lookFor(10);
+    for (const repair of repairs) repair();
+    await eventually(async () => {
+      for (const { output } of await look()) expect(output).not.toMatch(/loss\./);
+    }, WITHIN);
+    expect([...coloured]).toEqual([]);
+  },
+  TEST_MS,
+);
+
+test(
+  "a host that signs a loss on all its links turns no host yellow",
+  async () => {
+    const liar = node(4);
+    const identity = readIdentity(sidecarOf(liar).stateFolder) as Identity;
+    const open = (sealed: Uint8Array) => {
+      const result = verifyRecord(STATE, sealed, { nowMs: Date.now(), datacenter: "dc1", node: liar.name });
+      if (!result.ok) throw new Error(result.detail);
+      return result.verified;
+    };
+    const stored = parseSignedDocument(Buffer.from(await kvText(liar.consul, stateKey(liar.name))));
+    const { record } = open(stored?.sealed ?? new Uint8Array());
+    const faults = [{ what: "loss", sinceMs: record.issuedAtMs - 1_000, lossRatio: 0.5 } as const];
+    const links = (record.links ?? []).map((half) => ({ ...half, faults }));
+    const lies = open(signRecord(STATE, { ...record, sequence: record.sequence + 1_000, links }, identity));
+    // Each host shows the link when it has read the lie.
+    await eventually(async () => {
+      await putByHand(liar.consul, stateKey(liar.name), stateDocument(lies));
+      await putByHand(liar.consul, faultsKey(lies.record) ?? "", "");
+      for (const { output } of (await look()).slice(0, 3)) expect(output).toMatch(/^Bad link .*node-4.*50 % loss/);
+    }, WITHIN);
+    await lookFor(10);
+    expect([...coloured]).toEqual([]);
+  },
+  TEST_MS,
+);
+
+test(
+  "the check does not turn critical after its sidecar is killed, nor when the agent restarts then",
+  async () => {
+    const victim = node(2);
+    sidecarOf(victim).kill("SIGKILL");
+    await eventually(async () => expect(await sidecarCheck(node(1).consul, victim.name)).toBe("critical"), WITHIN);
+    await lookFor(15);
+    expect([...coloured]).toEqual([]);
+    victim.consul.kill("SIGKILL");
+    await eventually(() => !victim.consul.running);
+    await victim.consul.start();
+    await victim.consul.waitReady();
+    expect(await victim.consul.getJson("/v1/agent/checks")).toMatchObject({
+      "service:ibrl-beacon": { Status: "critical" },
+      "ibrl-network": { Status: "passing" },
+    });
+  },
+  TEST_MS,
+);
