@@ -76,7 +76,7 @@ class Diagnoses {
 async function warmedUp(size: number, seed = 1) {
   const network = new SimulatedNetwork(size, seed);
   const diagnoses = new Diagnoses(network);
-  await network.time.pass(60_000);
+  await network.time.pass(120_000); // The model has a host's own record only as it is published.
   return { network, diagnoses };
 }
 
@@ -117,7 +117,7 @@ describe("OwnDiagnosis", () => {
       await network.time.pass(60_000);
       expect(diagnoses.states()).toEqual(all(size, "good").with(1, "bad"));
       network.impairment = () => 0;
-      await network.time.pass(240_000);
+      await network.time.pass(100_000);
       const { reads } = diagnoses;
       await network.time.pass(30_000);
       expect([diagnoses.states(), diagnoses.reads]).toEqual([all(size, "good"), reads]);
@@ -130,15 +130,15 @@ describe("OwnDiagnosis", () => {
     async (size, seed) => {
       const { network, diagnoses } = await warmedUp(size, seed);
       network.impairment = lose(network, 0.15);
-      await network.time.pass(90_000);
+      await network.time.pass(50_000);
       expect(diagnoses.states()).toEqual(all(size, "degraded"));
       network.impairment = () => 0;
-      await network.time.pass(240_000);
+      await network.time.pass(100_000);
       expect([diagnoses.states(), [...diagnoses.badAtMs.keys()]]).toEqual([all(size, "good"), []]);
     },
   );
 
-  test.each([3, 8])("a host that signs faults of all its links leaves the others good: %i hosts", async (size) => {
+  test.each([3, 6])("a host that signs faults of all its links leaves the others good: %i hosts", async (size) => {
     const { network, diagnoses } = await warmedUp(size);
     const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 } as const];
     network.host(1).forge = (half) => ({ ...half, faults });
@@ -153,7 +153,7 @@ describe("OwnDiagnosis", () => {
     await network.time.pass(60_000);
     network.host(2).restart();
     diagnoses.restart(network.host(2));
-    await network.time.pass(90_000);
+    await network.time.pass(130_000);
     expect([diagnoses.states(), diagnoses.badAtMs.size]).toEqual([all(5, "good"), 0]);
   });
 

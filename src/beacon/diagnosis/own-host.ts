@@ -8,6 +8,7 @@ import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
 import { withoutUnknown } from "../without-unknown.js";
 import type { Finding } from "./findings.js";
+import type { FindingKind } from "./kinds.js";
 import { endsOf } from "./places.js";
 import type { Trouble } from "./trouble.js";
 import { verdictOf } from "./verdict.js";
@@ -27,15 +28,12 @@ export interface HostInputs {
   peers: readonly NodeView[];
   /** Whether a node of this name runs a sidecar. Links with other names are no evidence. */
   isMember: (node: string) => boolean;
-  /** Unix milliseconds since which the host's sidecar has answered probes. */
-  runsSinceMs: number;
+  /** Whether a fault of this kind has just ended, so that what is left of it in the records must not name the host. */
+  isEnding: (kind: FindingKind) => boolean;
   nowMs: number;
 }
 
-/** For so long after a restart or a stall, the peers' records can still say that the host does not answer. */
-const RETURN_MS = 30_000;
-
-export function diagnoseHost({ own, peers, isMember, runsSinceMs, nowMs }: HostInputs): HostDiagnosis {
+export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInputs): HostDiagnosis {
   const read = [own, ...peers];
   const names = new Set(read.map(({ name }) => name));
   const outer = read.flatMap((view) => outerLinks(view, (node) => !names.has(node) && isMember(node), nowMs));
@@ -50,16 +48,17 @@ export function diagnoseHost({ own, peers, isMember, runsSinceMs, nowMs }: HostI
   const verdict = verdictOf({ nodes: [...read, ...unread], links, silent: [], nowMs });
   const troubles = [...verdict.bad, ...verdict.degraded].filter((trouble) => endsOf(trouble).includes(own.name));
   const signed = troubles.filter(({ signers }) => signers.some(({ node }) => node === own.name));
-  const findings = verdict.findings.filter(({ scope, nodes }) =>
-    scope === "cluster" ? signed.length > 0 : nodes.includes(own.name),
+  const findings = verdict.findings.filter(({ kind, scope, nodes }) =>
+    scope === "cluster" ? signed.length > 0 : nodes.includes(own.name) && !(scope === "host" && isEnding(kind)),
   );
   const ofHost = findings.find(({ scope }) => scope === "host");
-  if (ofHost?.kind === "no-answer" && nowMs - runsSinceMs < RETURN_MS) return { findings: [], troubles };
   if (ofHost !== undefined) return { state: ofHost.level, findings, troubles };
 
   // Only faults that the host signs itself count from here on, so that one lying peer changes nothing.
   const blamed = new Set(verdict.findings.flatMap(({ scope, nodes }) => (scope === "host" ? nodes : [])));
-  const unexplained = signed.filter((trouble) => !endsOf(trouble).some((node) => blamed.has(node)));
+  const unexplained = signed.filter(
+    (trouble) => !endsOf(trouble).some((node) => node !== own.name && blamed.has(node)),
+  );
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);
   if (!probed.some(isSettled)) return { findings, troubles };
   const isAffected = unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isWide));

@@ -4,6 +4,7 @@
  *
  *   at rest ──this host signs a fault, or a peer's digest names this host──▶ reading ──no link has a fault──▶ at rest
  */
+import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { diagnoseHost, type HostDiagnosis, isWide } from "../../beacon/diagnosis/own-host.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -33,6 +34,10 @@ const SUSPECT_READ_MS = 4_500;
 /** Otherwise the pause grows with the cluster, because a fault of the whole network makes all hosts read. */
 const READ_MIN_MS = 9_500;
 const READ_PER_NODE_MS = 250;
+/** For so long after a restart or a stall, the peers' records can still say that this host does not answer. */
+const RETURN_MS = 30_000;
+/** After a fault of many hosts, the links recover one by one. The last ones can have one host in common by chance. */
+const RECOVERY_MS = 60_000;
 
 export class OwnDiagnosis {
   /** Undefined while this sidecar publishes nothing. */
@@ -40,6 +45,8 @@ export class OwnDiagnosis {
   #read: Awaited<ReturnType<PeerRecords["readAgain"]>> | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
   #startedMs: number | undefined;
+  /** When a finding about many hosts last had each kind, on the monotonic clock. */
+  readonly #wideAtMs = new Map<FindingKind, number>();
 
   constructor(private readonly deps: OwnDiagnosisDeps) {}
 
@@ -79,13 +86,18 @@ export class OwnDiagnosis {
     if (state === undefined) return undefined;
     const nowMs = clock.nowMs();
     const { records = [], knownUntilMs = 0 } = this.#read ?? {};
+    const runsSinceMs = Math.max((this.#startedMs ??= nowMs), state.record.stalledAtMs ?? 0);
+    const hasReturned = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RETURN_MS;
     const diagnosis = diagnoseHost({
       own: viewOf(state),
       peers: records.filter(({ record }) => peerRecords.isAlive(record.node)).map(viewOf),
       isMember: (node) => peerRecords.nodes?.has(node) === true,
-      runsSinceMs: Math.max((this.#startedMs ??= nowMs), state.record.stalledAtMs ?? 0),
+      isEnding: (kind) =>
+        (hasReturned && (kind === "no-answer" || kind === "probe-port")) ||
+        clock.monoMs() - (this.#wideAtMs.get(kind) ?? Number.NEGATIVE_INFINITY) < RECOVERY_MS,
       nowMs,
     });
+    for (const { kind } of diagnosis.findings.filter(isWide)) this.#wideAtMs.set(kind, clock.monoMs());
     return { node: state.record.node, atMs: nowMs, isKnown: knownUntilMs > nowMs, ...diagnosis };
   }
 }
