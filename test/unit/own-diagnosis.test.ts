@@ -76,7 +76,7 @@ class Diagnoses {
 async function warmedUp(size: number, seed = 1) {
   const network = new SimulatedNetwork(size, seed);
   const diagnoses = new Diagnoses(network);
-  await network.time.pass(120_000); // The model has a host's own record only as it is published.
+  await network.time.pass(140_000); // The model has a host's own record only as it is published.
   return { network, diagnoses };
 }
 
