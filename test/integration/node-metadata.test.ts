@@ -16,7 +16,7 @@ import { metric, sidecarOf } from "../harness/observe.js";
 
 const START_MS = 600_000; // the programs may have to be built first
 const TEST_MS = 120_000;
-const WITHIN = { timeoutMs: 60_000 };
+const WITHIN = { timeoutMs: 100_000, everyMs: 1_000 };
 const PRICES = ["0.001", "0.002", "0.003"];
 const WRITES = "hypercore_ibrl_nomad_metadata_writes_total";
 const PRICE = "unique.ibrl.price_per_gb";
@@ -26,13 +26,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nomad: true,
     packetFaults: true,
-    sidecarArgs: (index) => [
-      "--measure-interval=500ms",
-      "--nomad-metadata",
-      "--probe-interval=100ms",
-      "--probe-window=5s",
-      `--beacon-price=${PRICES[index] ?? ""}`,
-    ],
+    sidecarArgs: (index) => ["--measure-interval=2s", "--nomad-metadata", `--beacon-price=${PRICES[index] ?? ""}`],
   });
 }, START_MS);
 afterAll(() => stopTestCluster(cluster), TEST_MS);

@@ -74,7 +74,8 @@ export class Registration {
         ttlMs: 3 * this.measureIntervalMs, // one lost beat and one slow one do not flap the check
         deregisterAfterMs: DEREGISTER_AFTER_MS,
       },
-      otherChecks: [NETWORK_CHECK],
+      // The UI of Consul 1.7 shows the notes of a TTL check, and not its output.
+      otherChecks: [shown.status === "warning" ? { ...NETWORK_CHECK, notes: shown.output } : NETWORK_CHECK],
     };
     const show = () => this.consul.updateTtl(NETWORK_CHECK_ID, shown, { signal });
     // The agent holds back a new output for minutes if the status stays the same. A registration takes it along.
