@@ -5,7 +5,9 @@ import { faultyPeers } from "../../src/beacon/records/record-digest.js";
 import type { SignedRecords } from "../../src/sidecar/self.js";
 import { OwnDiagnosis, type OwnDiagnosisDeps } from "../../src/sidecar/view/own-diagnosis.js";
 import { GRAY_FAULTS, runGrayFault } from "../harness/gray-faults.js";
-import { type Packet, type SimulatedHost, SimulatedNetwork } from "../harness/simulated-network.js";
+import { type Packet, SimulatedNetwork } from "../harness/simulated-network.js";
+
+type SimulatedHost = ReturnType<SimulatedNetwork["host"]>;
 
 const SEEDS = Number(process.env["HYPERCORE_TEST_SEEDS"] ?? 1);
 const BEAT_MS = 5_000;
