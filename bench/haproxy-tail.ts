@@ -27,7 +27,7 @@ await runBench({ requests: 600, "loss-percent": 10 }, async ({ requests, "loss-p
       await registerWeb(host.agent, { Port: PORT });
     }
     const started = async (isFed: boolean): Promise<Haproxy> => {
-      const proxy = await Haproxy.start({}, front["space"].prefix);
+      const proxy = await Haproxy.start({}, front.space.prefix);
       proxies.push(proxy);
       await eventually(async () => (await proxy.answering()).join() === "host-2,host-3,host-4", WITHIN);
       if (!isFed) await proxy.stopFeeding();
