@@ -53,7 +53,8 @@ const GROUPS = [
     ...ON_AGENTS,
     name: "tests on agents",
     takes: (file) => !isAlone(file),
-    flags: ["--maxWorkers=2", "--testTimeout=180000"],
+    // These mostly wait, so two cores carry four of them.
+    flags: ["--maxWorkers=4", "--testTimeout=180000"],
   },
   { ...ON_AGENTS, name: "those that run alone", takes: isAlone, flags: ["--runInBand", "--testTimeout=180000"] },
   // Runs of `npm run test:long`: a run of everything has none of them.
