@@ -228,7 +228,9 @@ class SimulatedHost implements ScanNetwork {
     const { network } = this;
     const nowMs = network.time.nowMs();
     const peers = this.peers.map((number) => network.host(number));
-    this.#scanner.setTargets(peers.flatMap((peer) => this.#targetOf(peer) ?? []));
+    const callers = network.hosts.filter((host) => host.peers.includes(this.number) && !peers.includes(host));
+    const targetsOf = (hosts: readonly SimulatedHost[]) => hosts.flatMap((host) => this.#targetOf(host) ?? []);
+    this.#scanner.setTargets(targetsOf(peers), targetsOf(callers));
     const scans = this.#scanner.results();
     const links = peers.map(({ name: peer }) => ({ peer, probes: this.#reach.probes(peer), scan: scans.get(peer) }));
     this.#faults.judge(

@@ -114,6 +114,18 @@ describe("findingsOf: who is blamed", () => {
     expect(json(nodes)).toMatchObject({ state: "links-bad", links: { measured: 3, bad: 3, waiting: 3 } });
   });
 
+  test("a host does not escape by signing that its links are undecided", () => {
+    const halfOf = (from: number, to: number): Half =>
+      from === 1 ? { isUndecided: true } : to === 1 && from <= 3 ? LOSS : undefined;
+    expect(found(cluster(6, halfOf))).toEqual(["bad host: h1 loses packets."]);
+  });
+
+  test("the host whose links recover last from a fault of the whole cluster is not blamed", () => {
+    const ended = signs("loss", { untilMs: NOW_MS - 20_000 });
+    const { findings } = json(cluster(6, (from, to) => ofHost(2, LOSS)(from, to) ?? ended));
+    expect(findings.filter(({ scope }) => scope !== "link")).toEqual([]);
+  });
+
   test("a fault of the whole cluster does not hide another one of a host", () => {
     const nodes = cluster(6, (from, to) => ofHost(2, LOSS)(from, to) ?? signs("large-packets", { packetBytes: 1_400 }));
     expect(found(nodes)).toEqual([

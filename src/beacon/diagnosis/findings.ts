@@ -7,7 +7,7 @@ import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { withoutUnknown } from "../without-unknown.js";
-import { compareKinds, type FindingKind, type Level } from "./kinds.js";
+import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
 import { beginningOf } from "./past.js";
 import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
 import { compareTrouble, pairOf, type Trouble } from "./trouble.js";
@@ -44,6 +44,8 @@ export interface DiagnosisInputs {
 
 /** A half must be so much newer than a silence to say whether the probes still arrive. */
 const RECEIVING_MS = 10_000;
+/** All links of one fault recover within this time. */
+const RECOVERY_MS = 90_000;
 /** A sidecar that goes on stalling signs that again within this time. */
 const STALL_MS = 120_000;
 
@@ -120,11 +122,28 @@ function evidenceFor(
         (!isDelay || (half.watchedSinceMs ?? 0) < sinceMs) &&
         (!isScanned || half.scanned !== undefined),
     );
+  // After a repair the links recover one by one. The first ones must not clear all but the hosts of the last ones.
+  const kinds = new Set(faulty.map(({ kind }) => kind));
+  const hasJustRecovered = ({ fromA, fromB }: LinkView): boolean =>
+    [fromA?.half, fromB?.half].some((half) =>
+      half?.faults?.some(
+        ({ what, untilMs = 0 }) =>
+          kinds.has(MEANINGS[what].kind) && untilMs > Math.max(sinceMs, half.endMs - RECOVERY_MS),
+      ),
+    );
+  const isGood = (link: LinkView): boolean => isDecided(link) && !hasJustRecovered(link);
   const ends = ({ a, b }: LinkView): Ends => [a.name, b.name];
+  // These are the directions in which nothing is probed.
+  const unprobed = new Set(
+    others.flatMap(({ a, b, probedBy }) =>
+      probedBy === "a" ? [`${b.name} ${a.name}`] : probedBy === "b" ? [`${a.name} ${b.name}`] : [],
+    ),
+  );
   return {
     faulty,
-    good: others.filter((link) => isDecided(link) && couldShow(link)).map(ends),
-    undecided: others.filter((link) => isSettled(link) && !isDecided(link)).map(ends),
+    probes: (node, peer) => !unprobed.has(`${node} ${peer}`),
+    good: others.filter((link) => isGood(link) && couldShow(link)).map(ends),
+    undecided: others.filter((link) => isSettled(link) && !isGood(link)).map(ends),
     labelsOf: (node) => nodes.get(node)?.state?.record ?? {},
   };
 }

@@ -44,6 +44,8 @@ export interface LinkEvidence {
   good: readonly Ends[];
   undecided: readonly Ends[];
   labelsOf(node: string): HostLabels;
+  /** Whether `node` probes its good link with `peer`. If this is absent, both ends of each link do. */
+  probes?(node: string, peer: string): boolean;
 }
 
 /** A single host can lie, and a single faulty link can be the fault of either end. */
@@ -89,14 +91,17 @@ function without(evidence: LinkEvidence, { troubles }: Place): LinkEvidence {
 }
 
 /** Hosts are taken one by one, the one with the most faulty links first. */
-function hostsIn({ faulty, good, undecided }: LinkEvidence): Place[] {
+function hostsIn({ faulty, good, undecided, probes = () => true }: LinkEvidence): Place[] {
   const peers = { faulty: peersIn(faulty.map(endsOf)), good: peersIn(good), undecided: peersIn(undecided) };
   const suspects = new Set<string>();
   // A link with a suspect says nothing of its other end.
   const count = (kind: keyof typeof peers, node: string): number =>
     peers[kind].get(node)?.filter((peer) => !suspects.has(peer)).length ?? 0;
+  // A host cannot clear itself with links that it alone probes.
+  const clearing = (node: string): number =>
+    peers.good.get(node)?.filter((peer) => !suspects.has(peer) && probes(peer, node)).length ?? 0;
   const isSuspect = (node: string): boolean =>
-    count("faulty", node) >= MIN_WITNESSES && count("faulty", node) > count("good", node) + count("undecided", node);
+    count("faulty", node) >= MIN_WITNESSES && count("faulty", node) > clearing(node);
   for (;;) {
     const [next] = [...peers.faulty.keys()]
       .filter((node) => !suspects.has(node) && isSuspect(node))

@@ -112,7 +112,7 @@ export class ProbeEngine {
   }
 
   /** A target whose address family this host does not have is left out, and named in the reports. */
-  async setPeers({ targets, senders, scans = [] }: ProbePeers): Promise<void> {
+  async setPeers({ targets, senders, scans = [], callers }: ProbePeers): Promise<void> {
     this.reflector.setSenders(senders);
     await this.openSources(targets);
     const isSkipped = ({ address }: ProbeEndpoint): boolean => {
@@ -123,7 +123,10 @@ export class ProbeEngine {
     this.skipped = targets.filter(isSkipped).map(({ id }) => id);
     this.keepWindows(usable);
     this.sender.setTargets(usable);
-    this.scanner.setTargets(scans.filter((target) => !isSkipped(target)));
+    this.scanner.setTargets(
+      scans.filter((target) => !isSkipped(target)),
+      callers,
+    );
   }
 
   /** Scans a peer now, which need not be a target. Rejects with the system's error if a socket cannot be opened. */

@@ -14,6 +14,8 @@ export interface ProbePeers {
   senders: KnownSender[];
   /** Those of the targets whose links are scanned. */
   scans?: ScanTarget[];
+  /** Other peers that take scans and probe this host. */
+  callers?: ScanTarget[];
 }
 
 /** Starts a worker; the first thing it is given. */

@@ -124,6 +124,9 @@ export class Probing {
         // A new peer that may not know this host yet would look like one behind a firewall.
         .filter(({ key }) => !peers.areSlowToLearn || prober.reach.of(key).answeredAtMs !== undefined)
         .flatMap((peer) => this.scanTargetOf(peer) ?? []),
+      callers: known
+        .filter(({ key }) => !peers.linked.has(key) && prober.report?.receiving?.includes(key) === true)
+        .flatMap((peer) => this.scanTargetOf(peer) ?? []),
     });
     if ([...before].sort().join() !== [...peers.linked].sort().join())
       logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");

@@ -9,7 +9,7 @@ import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { LinkScan } from "./link-scan.js";
 import { ROUND_PROBES, Rounds, type RoundsDeps } from "./rounds.js";
-import { MAX_ASKED_ROUNDS, type ScanTarget } from "./scan-network.js";
+import { MAX_ASKED_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScannerDeps extends RoundsDeps {
   /** Between two steady probes to one peer. */
@@ -45,6 +45,8 @@ const SWEEP_INTERVAL_MS = 30_000;
 /** A sweep would show so many lost probes on a link with the suspected loss, and so many on all links together. */
 const SWEEP_LOSSES_PER_LINK = 5;
 const SWEEP_LOSSES = 30;
+/** The request to scan back is sent three times, since the link may lose packets. */
+const ASKING_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
 /** After so many lost steady probes in a row, the next reply is the end of an interruption. */
 const INTERRUPTION_PROBES = 3;
 
@@ -53,6 +55,7 @@ export class Scanner {
   readonly rounds: Rounds;
   readonly #links = new Map<string, Link>();
   readonly #checkIntervalMs: number;
+  #callers: readonly ScanTarget[] = [];
   #routineMs: number;
   #sweptAtMs = -Infinity;
 
@@ -62,8 +65,12 @@ export class Scanner {
     this.#routineMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
   }
 
-  /** The scans of targets that are still at the same address go on. */
-  setTargets(targets: readonly ScanTarget[]): void {
+  /**
+   * The scans of targets that are still at the same address go on. `callers`: peers that probe this host and are no
+   * targets, as in a large cluster. A sweep asks them to scan back too.
+   */
+  setTargets(targets: readonly ScanTarget[], callers: readonly ScanTarget[] = []): void {
+    this.#callers = callers;
     for (const [id, { scan, ending }] of this.#links) {
       const { address, port } = scan.target;
       if (targets.some((target) => target.id === id && target.address === address && target.port === port)) continue;
@@ -153,11 +160,13 @@ export class Scanner {
     if (nowMs - this.#sweptAtMs < SWEEP_INTERVAL_MS) return;
     this.#sweptAtMs = nowMs;
     const losses = Math.max(SWEEP_LOSSES_PER_LINK, SWEEP_LOSSES / Math.max(1, this.#links.size - 1));
-    const rounds = lossRatio === undefined ? 1 : Math.max(2, Math.ceil(losses / lossRatio / ROUND_PROBES));
+    const needed = lossRatio === undefined ? 1 : Math.max(2, Math.ceil(losses / lossRatio / ROUND_PROBES));
+    const rounds = Math.min(needed, MAX_ASKED_ROUNDS);
     for (const link of this.#links.values()) {
       link.isSwept = true;
-      this.#examine(link, Math.min(rounds, MAX_ASKED_ROUNDS), Math.min(rounds, MAX_ASKED_ROUNDS));
+      this.#examine(link, rounds, rounds);
     }
+    for (const caller of this.#callers) this.deps.network.exchange(caller, ASKING_PROBES, rounds);
   }
 
   #examine(link: Link, rounds: number, askRounds: number): void {
