@@ -242,3 +242,10 @@ test.each([
   log.judge([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
   expect(log.of("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(expected);
 });
+
+test("FaultLog: a node that stood still signs what a scan found", () => {
+  const log = new FaultLog();
+  const faults = [{ what: "loss", sinceMs: START_MS, lossRatio: 0.01 }] as const;
+  log.judge([{ peer: "b", probes: [], usualUs: MS, scan: { faults, tcpPasses: false } }], START_MS + MS, false);
+  expect(log.of("b")).toEqual(faults);
+});

@@ -41,6 +41,8 @@ export interface ScanResult {
   counts?: { sent: number; events: number };
   /** A TCP handshake succeeded while no probe got a reply. */
   tcpPasses: boolean;
+  /** A burst is finding out how much the link loses, and on which paths. */
+  isBursting?: boolean;
   /** Another link of this host has a fault, and this one is being scanned for it. */
   isUndecided?: true;
 }
@@ -126,7 +128,7 @@ export class FaultLog {
     return this.of(peer).some((fault) => isLasting(fault) && MEANINGS[fault.what].kind === "slow");
   }
 
-  /** `canJudge`: otherwise no fault begins. */
+  /** `canJudge`: otherwise only the faults begin that a scan found, since a stall does not affect scans. */
   judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
     const judged = links.map((link) => this.#judgeOne(link, nowMs));
     const isAlarm = ({ what, untilMs }: LinkFault): boolean => untilMs === undefined && MEANINGS[what].level === "bad";
@@ -134,8 +136,8 @@ export class FaultLog {
     const isCommon = bad > 1 && bad * 2 > links.length;
     for (const { link, memory, followed, begun, badAtMs, interruption } of judged) {
       const isHeld = (fault: LinkFault): boolean =>
-        isCommon && !isConfirmed(fault, link.scan) && badAtMs - fault.sinceMs < HOLD_MS;
-      const named = begun.filter((fault) => canJudge && !isHeld(fault));
+        isCommon && !isConfirmed(fault) && badAtMs - fault.sinceMs < HOLD_MS;
+      const named = begun.filter((fault) => link.scan?.faults.includes(fault) === true || (canJudge && !isHeld(fault)));
       const all = named.reduce(withFault, followed);
       if (canJudge && interruption !== undefined && !all.some((fault) => explains(fault, interruption)))
         all.push({ what: "interruption", sinceMs: interruption.sinceMs, untilMs: interruption.untilMs });
@@ -239,9 +241,11 @@ function faultsIn(
   // The replies of a slow time that is over are no late tail.
   const slowUntilMs = known.find(({ what }) => what === "slow")?.untilMs ?? 0;
   const sinceSlow = probes.filter(({ sentAtMs }) => sentAtMs >= slowUntilMs);
+  const isLossLeftToScan =
+    scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && !isOpen("loss"));
   const steady = [
     blocked[0] ?? silence,
-    scanned.some(({ what }) => what === "loss") ? undefined : lossIn(probes, scan !== undefined),
+    isLossLeftToScan ? undefined : lossIn(probes, scan !== undefined),
     slow,
     isSlow ? undefined : slightDelayIn(probes, usualUs, isOpen("slight-delay")),
     isSlow ? undefined : lateTailIn(sinceSlow, usualUs, isOpen("late-tail")),
@@ -275,9 +279,9 @@ function stallIn(series: readonly Interruption[], nowMs: number): LinkFault | un
 }
 
 /** Whether more than one look at the steady probes is behind the fault. */
-function isConfirmed(fault: LinkFault, scan: ScanResult | undefined): boolean {
+function isConfirmed(fault: LinkFault): boolean {
   const isSimple = fault.what === "no-answer" || fault.what === "loss" || fault.what === "slow";
-  return !isSimple || fault.tcpPasses === true || scan?.faults.includes(fault) === true;
+  return !isSimple || fault.tcpPasses === true;
 }
 
 function hasOpen(faults: readonly LinkFault[], what: FaultCode): boolean {

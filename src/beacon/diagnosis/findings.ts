@@ -62,10 +62,12 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const placesFor = (faulty: readonly Trouble[]): Place[] => {
     const [mildest] = faulty.toSorted(compareKinds).slice(-1);
     if (mildest === undefined) return [];
-    // A link names its worst fault only, so a worse one can hide this kind, and a milder one cannot.
+    // A link names its worst fault only, so a worse one can hide this kind, and a milder one cannot. A silent
+    // link shows nothing.
     const others = links.filter(({ a, b }) => {
       const trouble = byPair.get(pairOf({ from: a, to: b }));
-      return trouble === undefined || (trouble.kind !== mildest.kind && compareKinds(trouble, mildest) > 0);
+      if (trouble === undefined) return true;
+      return trouble.kind !== mildest.kind && trouble.kind !== "no-answer" && compareKinds(trouble, mildest) > 0;
     });
     return placesOf(evidenceFor(faulty, others, nodes));
   };

@@ -27,7 +27,8 @@ export async function largestPacket(
   const passes = async (size: number, attempts: readonly number[]): Promise<boolean | undefined> => {
     for (const copies of attempts) {
       const large = Array.from({ length: copies }, () => ({ flow, bytes: size }));
-      const replies = await network.exchange(target, [...large, { flow }, { flow }]).replies;
+      const controls = Array.from({ length: copies }, () => ({ flow }));
+      const replies = await network.exchange(target, [...large, ...controls]).replies;
       if (replies?.includes(true) !== true) return undefined;
       if (replies.slice(0, copies).includes(true)) return true;
     }

@@ -123,7 +123,8 @@ export class Scanner {
 
   /** By the ID of the target. */
   results(): Map<string, ScanResult> {
-    const results = new Map([...this.#links].map(([id, { scan }]) => [id, scan.result()]));
+    const results = new Map<string, ScanResult>();
+    for (const [id, { scan, isBursting }] of this.#links) results.set(id, { isBursting, ...scan.result() });
     // A sweep that finds nothing must not take a good verdict back.
     if (![...results.values()].some(({ faults }) => faults.length > 0)) return results;
     for (const [id, result] of results) if (this.#links.get(id)?.isSwept === true) result.isUndecided = true;
