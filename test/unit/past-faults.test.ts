@@ -148,7 +148,7 @@ describe("past faults", () => {
   test("two hosts that were down together are two outages, each until its last witness stopped probing", () => {
     const faults = (host: number, peer: number): LinkFault[] => {
       if (host % 2 === 0 || peer % 2 === 1) return [];
-      const outage = peer === 2 ? during(90, 140) : { ...during(0, host * 100), isCutShort: true as const };
+      const outage = peer === 2 ? during(90, 140) : { ...during(0, 150 + host * 50), isCutShort: true as const };
       return [{ what: "no-answer", ...outage }];
     };
     expect(listOf({ hosts: [1, 2, 3, 4], faults })).toMatchObject([

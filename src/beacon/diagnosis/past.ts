@@ -148,15 +148,21 @@ function wideEpisodes(faults: readonly SignedFault[], atMs: number, { links, lab
     ]),
   );
   const pairs = new Set(faults.map(({ pair }) => pair));
-  // Two hosts that were down together signed nothing of the link between them, which does not make it a good one.
-  const silent = new Set(faults.flatMap(({ kind, to }) => (kind === "no-answer" ? [to.name] : [])));
-  for (const { from } of faults) silent.delete(from.name);
+  const down = downHostsIn(faults);
   const others = [...links].flatMap(([pair, link]) =>
-    pairs.has(pair) || link.ends.every((end) => silent.has(end)) ? [] : [link],
+    pairs.has(pair) || link.ends.some((end) => down.includes(end)) ? [] : [link],
   );
   const place = (faulty: readonly Trouble[], good: readonly { ends: Ends }[]): Place[] =>
     placesOf({ faulty, good: good.map(({ ends }) => ends), undecided: [], labelsOf });
-  const first = place([...byLink.keys()], others);
+  const all = [...byLink.keys()];
+  const outages = down.map((node): Place => {
+    return { scope: "host", nodes: [node], troubles: all.filter((trouble) => endsOf(trouble).includes(node)) };
+  });
+  const rest = all.filter((trouble) => !endsOf(trouble).some((end) => down.includes(end)));
+  const whole = down.length > 1 ? place(all, others) : [];
+  // A rack or a zone that was down is one fault.
+  const isLabelled = whole.some(({ sides }) => sides?.[0].label !== undefined);
+  const first = isLabelled ? whole : [...outages, ...place(rest, others)];
   // Links that began later do not clear a host that had several faulty ones. They still vouch for its witnesses.
   const single = first.flatMap(({ scope, troubles }) => (scope === "link" ? troubles : []));
   const accused = new Set(groupsOf(single.flatMap(endsOf), String).flatMap((names) => names.slice(1)));
@@ -170,6 +176,20 @@ function wideEpisodes(faults: readonly SignedFault[], atMs: number, { links, lab
         troubles.flatMap((trouble) => byLink.get(trouble) ?? []),
       ),
     );
+}
+
+/**
+ * The hosts that two others got no answer from, and that missed no running host themselves. They were down, however many
+ * they are: a host that is only cut off signs the silence too.
+ */
+function downHostsIn(faults: readonly SignedFault[]): string[] {
+  const silences = faults.filter(({ kind, level }) => kind === "no-answer" && level === "bad");
+  const signers = new Set(silences.map(({ from }) => from.name));
+  const running = new Set(silences.flatMap(({ from, to }) => (signers.has(to.name) ? [from.name] : [])));
+  return groupsOf(silences, ({ to }) => to.name).flatMap((own) => {
+    const { name } = (own[0] as SignedFault).to;
+    return !running.has(name) && new Set(own.map(({ from }) => from.name)).size >= 2 ? [name] : [];
+  });
 }
 
 /** A link whose fault began much earlier or ended much later than the others' gives neither times nor figures. */
