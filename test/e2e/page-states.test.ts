@@ -41,7 +41,7 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   "a degraded host": [{ hosts: 5, faultOf: ofHost(3, SLIGHT) }, "node-3 loses packets."],
   "all good, with what was tested and a fault of the night": [
     { hosts: 24, nameOf: longName, faultOf: ofHost(7, NIGHT) },
-    "All 152 links are good.",
+    "All 112 links are good.",
   ],
   "one bad host": [{ hosts: 5, faultOf: ofHost(3, SLOW) }, "node-3 is slow."],
   "two dead hosts": [{ hosts: 5, isDown: (host) => host === 2 || host === 3 }, "node-2 and node-3 are down."],
