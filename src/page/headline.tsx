@@ -42,7 +42,7 @@ function said(): Omit<Sentence, "look"> & { mark: Mark; isBand: boolean; title: 
 }
 
 /** More letters than this are written smaller, so that all fits into the same height. */
-const [LONG_NAME, LONG_PROOF] = [36, 170];
+const [LONG_NAME, LONG_PROOF, LONG_ADVICE] = [36, 170, 80];
 /** So long a suspect has two lines, and leaves one for a proof of normal size. */
 const [TWO_LINES, SHORT_PROOF] = [52, 80];
 
@@ -71,7 +71,7 @@ export function Headline() {
           )}
           <path class="sign" d={SHAPES[mark]} />
         </svg>
-        <div class="said">
+        <div class={`said${advice.length > LONG_ADVICE ? " wordy" : ""}`}>
           <h1>
             <span class={`who${suspect.length > LONG_NAME ? " long" : ""}`}>{whole(suspect)}</span>{" "}
             <span class={`proof${isLong ? " long" : ""}`}>{whole(proof)}</span>
