@@ -13,7 +13,7 @@ import type { Agents } from "./agents.js";
 import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
 import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
-import { checkAllowList, checkNamedFiles } from "./named-files.js";
+import { checkAllowList, checkNamedFiles } from "./disk/named-files.js";
 import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "./placement/choose/cluster-policy.js";
 import type { Self } from "./self.js";
 import { wasmObserver } from "./telemetry/policy-telemetry.js";

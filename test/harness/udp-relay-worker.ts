@@ -8,7 +8,7 @@ import { once } from "node:events";
 import { parentPort, workerData } from "node:worker_threads";
 import { timestampDifferenceNs } from "../../src/sidecar/probe/stamp/ntp-time.js";
 import { seededRandom } from "./seeded-random.js";
-import { raiseThreadPriority } from "../../src/sidecar/probe/thread-priority.js";
+import { raiseThreadPriority } from "../../src/sidecar/probe/stamp/thread-priority.js";
 import { DirectionFates } from "./network-model.js";
 import type { RelayedPacket, RelayMessage, RelaySettings } from "./udp-relay.js";
 

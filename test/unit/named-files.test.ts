@@ -7,7 +7,7 @@ import { signRecord, verifyStatement } from "../../src/beacon/records/envelope.j
 import { ALLOW_LIST, allowListDocument } from "../../src/beacon/trust/allow-list.js";
 import { runSidecar } from "../../src/main.js";
 import { resolveSettings, SETTINGS, SettingsError } from "../../src/runtime/settings.js";
-import { checkAllowList, checkNamedFiles } from "../../src/sidecar/named-files.js";
+import { checkAllowList, checkNamedFiles } from "../../src/sidecar/disk/named-files.js";
 import { TestCa } from "../harness/certificates.js";
 import { identity, NOW_MS } from "../harness/records.js";
 import { keyHex } from "../harness/rotations.js";

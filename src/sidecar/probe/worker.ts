@@ -7,7 +7,7 @@ import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { ping } from "./ping.js";
 import { ProbeEngine } from "./probe-engine.js";
 import type { FromWorker, TargetSample, ToWorker, WorkerStart } from "./prober-messages.js";
-import { raiseThreadPriority } from "./thread-priority.js";
+import { raiseThreadPriority } from "./stamp/thread-priority.js";
 
 const port = parentPort;
 if (port === null) throw new Error("this module runs as a worker");

@@ -4,13 +4,13 @@
  */
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
-import { consulSettingsFrom } from "../agents/consul/settings.js";
-import { nomadSettingsFrom } from "../agents/nomad/settings.js";
-import { pemAt } from "../agents/pem.js";
-import { readUpTo, SMALL_FILE_BYTES, tokenAt } from "../agents/read-file.js";
-import { tlsOptions } from "../agents/tls.js";
-import { verifyAllowList } from "../beacon/trust/allow-list.js";
-import { SettingsError, type SidecarSettings } from "../runtime/settings.js";
+import { consulSettingsFrom } from "../../agents/consul/settings.js";
+import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
+import { pemAt } from "../../agents/pem.js";
+import { readUpTo, SMALL_FILE_BYTES, tokenAt } from "../../agents/read-file.js";
+import { tlsOptions } from "../../agents/tls.js";
+import { verifyAllowList } from "../../beacon/trust/allow-list.js";
+import { SettingsError, type SidecarSettings } from "../../runtime/settings.js";
 
 /** `searchPath`: the value of PATH. Throws SettingsError, which names the setting and the file. */
 export function checkNamedFiles(settings: SidecarSettings, searchPath: string): void {
