@@ -38,6 +38,8 @@ const { windowMs, linkWindowMs } = DEFAULT_PROBE_SETTINGS;
 export class ProbingNode {
   /** Peers whose network is gone: addresses of `peerAddress`. */
   readonly unreachable = new Set<string>();
+  /** Peers whose round trip takes 40 ms more: addresses of `peerAddress`. */
+  readonly slow = new Set<string>();
   /** Probes that get lost besides, 0..1. */
   lossRatio = 0;
   /** Every read fails, as without a Consul agent. */
@@ -167,6 +169,15 @@ export class ProbingNode {
     }));
   }
 
+  /** This node and these peers are Consul's servers. */
+  serversAre(...peers: number[]): void {
+    const names = peers.map((n) => `node-${n}`);
+    this.#members = [
+      { name: "node-0", address: OWN, status: "alive", serverId: "node-0" },
+      ...this.#members.map((member) => (names.includes(member.name) ? { ...member, serverId: member.name } : member)),
+    ];
+  }
+
   async #ask<T>(answer: () => Promise<T>): Promise<T> {
     if (this.consulAway) throw new ConsulError("unreachable", "kv.keys", "no Consul agent answers");
     return answer();
@@ -219,7 +230,10 @@ export class ProbingNode {
       send: (packet, to) => {
         if (this.unreachable.has(to.address) || random() < this.lossRatio) return true;
         const answer = reflector.reflect(packet, { address: OWN, port: 5_000 }, time.monotonicNs());
-        if (answer.ok) time.after(RTT_MS, () => sender.receive(answer.reply, to, time.monotonicNs()));
+        if (answer.ok)
+          time.after(RTT_MS + (this.slow.has(to.address) ? 40 : 0), () =>
+            sender.receive(answer.reply, to, time.monotonicNs()),
+          );
         return true;
       },
       onSample: ({ id }, sample) => {

@@ -17,7 +17,7 @@ import type { Watch } from "../watch/create.js";
 import { AskedProbes } from "./asked-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
-import { DEFAULT_PROBE_SETTINGS } from "./probe-settings.js";
+import { DEFAULT_PROBE_SETTINGS, windowsFor } from "./probe-settings.js";
 import { Prober } from "./prober.js";
 import { Probing } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
@@ -44,9 +44,6 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
 }
 
 const GREETING_PROBES = 17;
-/** With a long interval, the windows grow, so that they hold enough probes for a value and for a verdict. */
-const MIN_WINDOW_PROBES = 4;
-const MIN_LINK_WINDOW_PROBES = 30;
 
 /** Throws StateError. */
 export function createProbe({
@@ -71,8 +68,7 @@ export function createProbe({
     {
       ...DEFAULT_PROBE_SETTINGS,
       intervalMs,
-      windowMs: Math.max(settings.probeWindowMs, MIN_WINDOW_PROBES * intervalMs),
-      linkWindowMs: Math.max(DEFAULT_PROBE_SETTINGS.linkWindowMs, MIN_LINK_WINDOW_PROBES * intervalMs),
+      ...windowsFor(intervalMs, settings.probeWindowMs),
       ...(sourcePorts && { sourcePorts }),
       greetingProbes: GREETING_PROBES,
       reflector: reflectorSettings(settings),

@@ -103,3 +103,14 @@ export const DEFAULT_PROBE_SETTINGS: ProbeSettings = {
   reportMs: 5000,
   reflector: { answersPerSecond: 20, burst: 40, sessionsPerPeer: 4, openAnswersPerSecond: 0 },
 };
+
+const MIN_WINDOW_PROBES = 4;
+const MIN_LINK_WINDOW_PROBES = 30;
+
+/** With a long interval the windows grow, so that they hold enough probes for a value and for a verdict. */
+export function windowsFor(intervalMs: number, windowMs: number): Pick<ProbeSettings, "windowMs" | "linkWindowMs"> {
+  return {
+    windowMs: Math.max(windowMs, MIN_WINDOW_PROBES * intervalMs),
+    linkWindowMs: Math.max(DEFAULT_PROBE_SETTINGS.linkWindowMs, MIN_LINK_WINDOW_PROBES * intervalMs),
+  };
+}
