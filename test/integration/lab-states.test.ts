@@ -2,6 +2,7 @@
  * One cluster through all states, with the losses and delays made in its network. Whoever is asked, and in whichever
  * output, each says the same sentence and the same numbers, and they are true.
  */
+import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { type Figures, type Look, lookAt, putToConsul, registerService } from "../harness/lab-figures.js";
@@ -13,6 +14,8 @@ let lab: Lab;
 let hosts: [Host, Host, Host, Host, Host];
 /** What the page of host-1 said before anything was wrong. */
 const early = new Set<string>();
+/** What host-1 listed of the slow host and of the lossy one, once both were repaired. */
+let repaired: ListedFault[] = [];
 
 beforeAll(async () => {
   lab = await Lab.start(5, { servers: 3 });
@@ -57,6 +60,11 @@ function expectHealthy(look: Look, host: string): void {
     expectBetween(lossRatio, 0, 0.02);
   }
   expect(look.hosts[host]?.state).toBe("good");
+}
+
+async function endedFaultsOfHosts(): Promise<ListedFault[]> {
+  const { faults } = await hosts[0].json<{ faults: ListedFault[] }>("cluster", "faults");
+  return faults.filter(({ scope, level, untilMs }) => scope === "host" && level === "bad" && untilMs !== null);
 }
 
 async function since(host: Host, what: string): Promise<number> {
@@ -123,6 +131,11 @@ test("both are repaired: the numbers are good as soon as the sentence is", async
     for (const { name } of hosts) expectHealthy(look, name);
     expect(look).toMatchObject({ filtered: [], verdict: { bad: false } });
   });
+  repaired = await endedFaultsOfHosts();
+  expect(repaired).toMatchObject([
+    { kind: "loss", nodes: ["host-4"] },
+    { kind: "slow", nodes: ["host-5"] },
+  ]);
 }, 300_000);
 
 test("a host is dead, then two, then Consul has no leader: never green, and the dead are named", async () => {
@@ -172,3 +185,9 @@ test("after its force-leave it is not missed, counted or routed to", async () =>
     expect(look.routed).not.toContain("host-5");
   });
 }, 300_000);
+
+test("the faults of both hosts are still listed, after their deaths, a restart and the force-leave", async () => {
+  const listed = (await endedFaultsOfHosts()).filter(({ kind }) => kind === "loss" || kind === "slow");
+  const essence = ({ kind, nodes, sinceMs, untilMs, worst }: ListedFault) => ({ kind, nodes, sinceMs, untilMs, worst });
+  expect(listed.map(essence)).toEqual(repaired.map(essence));
+});
