@@ -43,7 +43,7 @@ const NEGLIGIBLE_RATIO = 0.0002;
 const TRIGGER_CHANCE = 0.02;
 /** A slight loss must be so many times that of the host's other links, with this significance. */
 const SLIGHT_FACTOR = 2;
-const SLIGHT_SIGNIFICANCE = 0.001;
+const SLIGHT_SIGNIFICANCE = 0.005;
 /** The CUSUM's log-likelihood ratio for a quarter of the loss: from the first value on a burst checks it. */
 const RECOVERY_SUSPECTED = 1.5;
 const RECOVERY_PROVEN = 10;
@@ -80,7 +80,9 @@ export class LinkLoss {
     if (trial.events >= ENOUGH_SLIGHT_EVENTS && ratioOf(trial) < BAD_LOSS_RATIO / 2) return false;
     // A link that loses no more than usually runs out of this allowance.
     const perEvent = Math.min(PROBES_PER_EVENT, 0.5 / this.#usualRatio());
-    return trial.sent < Math.min(MAX_TRIAL_PROBES, trial.minProbes + perEvent * trial.events);
+    // A link without loss is the yardstick for the others, so it gets all the probes that a sweep asks for.
+    const maxProbes = trial.events === 0 ? Infinity : MAX_TRIAL_PROBES;
+    return trial.sent < Math.min(maxProbes, trial.minProbes + perEvent * trial.events);
   }
 
   /** The trial's loss, once it is unlikely to be the usual one. */
@@ -110,6 +112,7 @@ export class LinkLoss {
 
   beginTrial(minProbes: number, atMs: number): void {
     this.#trial ??= { sinceMs: atMs, minProbes, ...noCounts() };
+    this.#trial.minProbes = Math.max(this.#trial.minProbes, minProbes);
   }
 
   /** Ends a trial that has shown a bad link. It needs no other link to compare with. */
