@@ -61,6 +61,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(await api.members()).toContainEqual({
         name: self.nodeName,
         address: self.address,
+        port: expect.any(Number),
         status: "alive",
         ...(self.isServer ? { serverId: self.nodeId } : {}),
       });
