@@ -42,6 +42,7 @@ test("topics, commands and flags are offered", async () => {
   ]);
   expect(await offered("cluster", "")).toEqual([
     "explain",
+    "faults",
     "links",
     "list",
     "logs",
@@ -55,7 +56,7 @@ test("topics, commands and flags are offered", async () => {
     "usage",
     "why-not",
   ]);
-  expect(await offered("cluster", "metrics", "--f")).toEqual(["--filter", "--format"]);
+  expect(await offered("cluster", "metrics", "--f")).toEqual(["--fail-on", "--filter", "--format"]);
   expect(await offered("cluster", "links", "--form")).toEqual([]);
 });
 
