@@ -27,7 +27,6 @@ const MAIN_PATHS = ["integration/listing", "integration/reasons", "e2e/cluster-l
  */
 const ALONE = [
   "integration/distribution",
-  "integration/lab-states",
   "integration/limited-link",
   "integration/measured-bandwidth",
   "integration/measuring",

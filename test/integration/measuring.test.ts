@@ -146,7 +146,7 @@ test("on a clean network everything is measured, nothing is lost, and no value i
   );
 }, 120_000);
 
-/** Near the third node, but last where more than 21 % is lost. */
+/** Near the third node. The route leaves that node out once it is bad. */
 const NEAR_THIRD = {
   version: 2,
   name: "near",
@@ -201,7 +201,7 @@ test("loss towards one node: seen by the others as lost on the way there, by its
     // A lost probe never enters a round trip: half of the peers answer, and their latency is what it was.
     expect((await own(nodes[2])).latency_ms).toBeLessThan(50);
     if (!runsSecured) {
-      await eventually(() => expect(web.upstreams()).toEqual(order(first, nodes[2])), WITHIN);
+      await eventually(() => expect(web.upstreams()).toEqual(order(first)), WITHIN);
       await eventually(async () => expect(await web.ask()).toBe("node-1"));
     }
   } finally {
