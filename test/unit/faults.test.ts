@@ -249,3 +249,16 @@ test("FaultLog: a node that stood still signs what a scan found", () => {
   log.judge([{ peer: "b", probes: [], usualUs: MS, scan: { faults, tcpPasses: false } }], START_MS + MS, false);
   expect(log.of("b")).toEqual(faults);
 });
+
+test("FaultLog: one lost probe does not reopen the loss of a scanned link that has just ended", () => {
+  const log = new FaultLog();
+  const probes: CountedProbe[] = [];
+  for (let sequence = 0; sequence <= 140; sequence += 1) {
+    const head = { sequence, sentAtMs: START_MS + sequence * MS };
+    const isLost = (sequence >= 40 && sequence <= 100 && sequence % 4 === 0) || sequence === 140;
+    const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
+    probes.push(isLost ? { outcome: "lost", ...head } : { ...reply, ...head });
+    log.judge([{ peer: "b", probes, usualUs: MS, scan: { faults: [], tcpPasses: false } }], head.sentAtMs, true);
+  }
+  expect(log.of("b")).toMatchObject([{ what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS }]);
+});

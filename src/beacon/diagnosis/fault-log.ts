@@ -238,17 +238,19 @@ function faultsIn(
   if (interruptions.length === 0 && !known.some(isLasting) && isCalm(probes, usualUs)) return [...scanned];
   const slow = slownessIn(probes, usualUs);
   const isSlow = slow !== undefined || isOpen("slow");
-  // The replies of a slow time that is over are no late tail.
-  const slowUntilMs = known.find(({ what }) => what === "slow")?.untilMs ?? 0;
-  const sinceSlow = probes.filter(({ sentAtMs }) => sentAtMs >= slowUntilMs);
+  // The probes of a fault that is over are no evidence for the next one.
+  const since = (what: FaultCode): CountedProbe[] => {
+    const fromMs = known.find((fault) => fault.what === what)?.untilMs ?? 0;
+    return probes.filter(({ sentAtMs }) => sentAtMs >= fromMs);
+  };
   const isLossLeftToScan =
     scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && !isOpen("loss"));
   const steady = [
     blocked[0] ?? silence,
-    isLossLeftToScan ? undefined : lossIn(probes, scan !== undefined),
+    isLossLeftToScan ? undefined : scan === undefined ? lossIn(probes, false) : lossIn(since("loss"), true),
     slow,
     isSlow ? undefined : slightDelayIn(probes, usualUs, isOpen("slight-delay")),
-    isSlow ? undefined : lateTailIn(sinceSlow, usualUs, isOpen("late-tail")),
+    isSlow ? undefined : lateTailIn(since("slow"), usualUs, isOpen("late-tail")),
     isOpen("loss") && !isOpen("flapping") ? undefined : flappingIn(interruptions, nowMs),
     stallIn(interruptions, nowMs),
   ];
