@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
+import type { Beacon } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -111,12 +112,19 @@ test("every sidecar lists the same nodes by the same keys, over HTTP as over gRP
   for (const other of others) expect(other).toEqual(first);
 });
 
-/** What stands in the listing for a node, by the record that it signed. */
+/** A node's values come from its own beacon until its links have enough probes, which a slow machine gives them time for. */
+function valuesOf({ beacon, network }: NodeView): Pick<Beacon, "latency" | "jitterUs" | "lossRatio"> {
+  if (network === undefined) return beacon?.record ?? {};
+  const { latencyUs: us, ...others } = network;
+  return { ...others, ...(us !== undefined && { latency: { us, source: "measured" } }) };
+}
+
+/** What stands in the listing for a node, by the records that were signed. */
 function expectedLines(view: NodeView): string[] {
   const record = view.beacon?.record;
   const state = expect.stringMatching(new RegExp(`^State: +${view.name}: \\w`)) as string;
   if (record === undefined) return ["Beacon: Not available", "Workloads:       unknown", state];
-  const { latency, jitterUs, lossRatio } = record;
+  const { latency, jitterUs, lossRatio } = valuesOf(view);
   const ms = (us: number): string => `${(us / 1_000).toFixed(2)} ms`;
   return [
     `Beacon ID:       ${view.beacon?.beaconId ?? ""}`,
@@ -135,7 +143,8 @@ function expectedLines(view: NodeView): string[] {
 /** The figures of one moment: nothing new was sealed between two reads of the records. */
 async function atOneMoment<T>(read: () => Promise<T>): Promise<{ views: NodeView[]; read: T }> {
   const views = (): Promise<NodeView[]> => listNodes({ address: sidecarOf(cluster.nodes[0]).grpcAddr });
-  const hashes = (all: readonly NodeView[]): (string | undefined)[] => all.map(({ beacon }) => beacon?.hash);
+  const hashes = (all: readonly NodeView[]): (string | undefined)[] =>
+    all.flatMap(({ beacon, state }) => [beacon?.hash, state?.hash]);
   const attempt = async (): Promise<{ views: NodeView[]; read: T }> => {
     const before = await views();
     const found = await read();
@@ -258,7 +267,7 @@ test("latencies fill in, on every line and in both ways of reading, each labelle
   expect([...blocks(read.listing.stdout)]).toEqual(views.map((view) => [view.id, expectedLines(view)]));
   const rows = read.table.stdout.split("\n");
   for (const [i, view] of views.slice(0, 3).entries()) {
-    const latency = view.beacon?.record.latency;
+    const { latency } = valuesOf(view);
     const tilde = latency?.source === "estimated" ? "~" : "";
     expect(read.json[i]?.latency).toEqual({ ms: (latency?.us ?? 0) / 1_000, source: latency?.source });
     expect(latency?.us).toBeGreaterThan(0);
@@ -269,7 +278,7 @@ test("latencies fill in, on every line and in both ways of reading, each labelle
   }
   expect(rows[4]).toMatch(/^node-4 +- +- +- +- /);
   expect(read.table.stdout.includes("~ estimated from Consul's coordinates")).toBe(
-    views.some(({ beacon }) => beacon?.record.latency?.source === "estimated"),
+    views.some((view) => valuesOf(view).latency?.source === "estimated"),
   );
 }, 240_000);
 

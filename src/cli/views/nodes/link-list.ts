@@ -67,7 +67,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
     color: (_, { state }) => STATE_COLORS[state],
   },
   fault: {
-    cell: ({ trouble }) => trouble && KIND_WORDS[trouble].short,
+    cell: ({ trouble }) => (trouble === undefined ? "" : KIND_WORDS[trouble].short),
     isLeft: true,
     color: () => 31,
   },
