@@ -83,7 +83,7 @@ const DELAYS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-ta
 
 /** The last day's faults of one node's links. */
 export class FaultLog {
-  /** By peer. First what lasts, then what ended last. */
+  /** Maps each peer to its faults. Active faults come first, then the most recently ended ones. */
   readonly #faults: Map<string, readonly LinkFault[]>;
   readonly #links = new Map<string, LinkMemory>();
 

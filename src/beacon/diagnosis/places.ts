@@ -123,7 +123,7 @@ function hostsIn({ faulty, good, undecided, probes = () => true }: LinkEvidence)
   });
 }
 
-/** Of the candidates that fit, the one that explains most. Zones and racks come before groups without a name. */
+/** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */
 function boundaryIn(evidence: LinkEvidence): Place | undefined {
   if (evidence.faulty.length < 2 * MIN_SIDE_HOSTS - 1) return undefined;
   const hosts = [...peersIn([...evidence.faulty.map(endsOf), ...evidence.good]).keys()];

@@ -24,7 +24,7 @@ export interface ProbedPair {
 
 export interface SignedFaults {
   faults: readonly SignedFault[];
-  /** By `pair`. Empty if there is no fault. */
+  /** The probed links are keyed by `pair`. The map is empty if there is no fault. */
   links: ReadonlyMap<string, ProbedPair>;
   labelsOf: (node: string) => HostLabels;
 }

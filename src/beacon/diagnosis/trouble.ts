@@ -45,7 +45,7 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
   return rttUs >= SLOW_FACTOR * usualUs && rttUs - usualUs >= SLOW_US;
 }
 
-/** By the faults that its ends sign. If both are of the first release, by the values of five minutes. */
+/** Judges a link by the faults that its ends sign, or by its five-minute values if neither end reports faults. */
 export function troubleOf(link: LinkView, options: TroubleOptions = {}): Trouble | undefined {
   const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return undefined;

@@ -47,7 +47,7 @@ export function placeText({ scope, nodes, sides }: Pick<Place, "scope" | "nodes"
 export function findingText(finding: Finding): string {
   const { kind, scope, hint, worst } = finding;
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
-  // Of a link that stalls, one end does.
+  // A stall is a fault of a host, so the text names the stalled end instead of the link.
   const stalled =
     kind === "host-stalled" && scope === "link" ? (hint?.type === "stalled" ? hint.node : worst?.to.name) : undefined;
   return `${stalled ?? placeText(finding)} ${KIND_WORDS[kind].verbs[0]}.`;

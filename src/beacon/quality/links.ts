@@ -42,7 +42,7 @@ export interface LinkValues {
   /** Absent while no probe is answered in time to be read, and where nobody probes. */
   rtt?: { p50Us: number; p95Us: number };
   jitterUs?: number;
-  /** Of round trips. 1 when nothing came back. */
+  /** The round-trip loss ratio is 1 when no probe was answered. */
   lossRatio?: number;
   /** The loss of packets from a to b, and from b to a. Absent if the direction of the loss is not known. */
   aToBLossRatio?: number;
