@@ -310,7 +310,11 @@ describe("our client", () => {
   });
 
   test("a server that is no gRPC is unreachable too", async () => {
-    const other = createServer((socket) => void socket.on("error", () => {}).end("HTTP/1.1 400 Bad Request\r\n\r\n"));
+    const other = createServer((socket) => {
+      // A socket that is never read does not notice that the client has closed, and would keep jest's worker alive.
+      socket.on("error", () => {}).resume();
+      socket.end("HTTP/1.1 400 Bad Request\r\n\r\n");
+    });
     await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
     ending.push(() => other.close());
     const address = `127.0.0.1:${String((other.address() as { port: number }).port)}`;
