@@ -10,6 +10,7 @@ import { join, relative, resolve } from "node:path";
 import { createProgress, formatElapsed } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
 import { capture, passThrough, root, tool } from "./children.mjs";
+import { prepareCoverage, printCoverage } from "./coverage.mjs";
 import { installNeeds } from "./needs.mjs";
 import { setup } from "./setup.mjs";
 
@@ -45,6 +46,7 @@ const isAlone = isOneOf(ALONE);
 const SKIPPED = "not run: ";
 const AGAIN = "--again";
 const ALL = "--all";
+const COVERAGE = "--coverage";
 const ON_AGENTS = { folders: ["contract", "integration", "e2e"], onAgents: true };
 const GROUPS = [
   { name: "unit tests", folders: ["unit"], takes: () => true, flags: ["--maxWorkers=2", "--testTimeout=180000"] },
@@ -83,12 +85,14 @@ process.exitCode = interrupted ? 130 : counts.failed > 0 ? 1 : 0;
 async function main(args) {
   // A file that is not there must not become a flag of jest, which would then run everything.
   const named = args.filter((arg) => !arg.startsWith("-") && (/\/|\.ts$/.test(arg) || existsSync(resolve(arg))));
-  const flags = args.filter((arg) => !named.includes(arg) && arg !== AGAIN && arg !== ALL);
+  const flags = args.filter((arg) => !named.includes(arg) && ![AGAIN, ALL, COVERAGE].includes(arg));
+  const coverage = args.includes(COVERAGE);
   const again = named.length === 0 || args.includes(AGAIN);
   const wanted = named.length > 0 ? named.map((name) => resolve(name)) : [join(root, "test")];
   const isMain = named.length > 0 || args.includes(ALL) ? () => true : isOneOf(MAIN_PATHS);
   const isWanted = (file) => wanted.some((path) => file === path || file.startsWith(`${path}/`));
   const groups = GROUPS.filter(({ onlyNamed }) => !onlyNamed || named.length > 0)
+    .filter(({ onAgents }) => !onAgents || !coverage)
     .map((group) => {
       const files = group.folders.flatMap((folder) => testsIn(join(root, "test", folder)));
       return {
@@ -105,7 +109,8 @@ async function main(args) {
     if (!(await timed("Consul and Nomad", () => findAgents(args.includes(ALL)))))
       return fail("set-up of Consul and Nomad");
   }
-  if (named.length === 0) await timed("guards", runGuards);
+  if (coverage) flags.push(...prepareCoverage(wanted));
+  else if (named.length === 0) await timed("guards", runGuards);
   for (const { name, files, flags: own, onAgents } of groups) {
     if (interrupted) return;
     console.error(`\n${name}: ${files.length} ${files.length === 1 ? "file" : "files"}`);
@@ -113,6 +118,7 @@ async function main(args) {
     await timed(name, () => runJest(files, [...own, ...flags], onAgents && again));
     if (onAgents) for (const folder of await endStaleClusters()) fail(`a test left a cluster behind: ${folder}`);
   }
+  if (coverage) printCoverage();
 }
 
 async function timed(name, run) {
@@ -183,9 +189,11 @@ async function runJest(files, flags, again) {
   const folder = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
   const resultFile = join(folder, "result.json");
   const built = files.map((file) => join(root, "build", relative(root, file).replace(/\.ts$/, ".js")));
+  // With --runTestsByPath, jest would repeat every path in its summary.
+  const patterns = built.map((file) => `--testMatch=<rootDir>/${relative(join(root, "build"), file)}`);
   let hung = false;
   let watch;
-  const code = await passThrough([...JEST, `--outputFile=${resultFile}`, ...flags, "--runTestsByPath", ...built], {
+  const code = await passThrough([...JEST, `--outputFile=${resultFile}`, ...patterns, ...flags], {
     onSpawn(child) {
       let writtenAt;
       watch = setInterval(() => {
