@@ -10,7 +10,7 @@ import { type LocalCluster, type LocalNode, startLocalCluster } from "../src/dev
 import { waitFor } from "../src/dev/agents/readiness.js";
 import { createProgress } from "../src/dev/progress.js";
 import { RunFolder } from "../src/dev/run-folder.js";
-import { type SpawnAnswer, WorkloadClient } from "../src/api/client/workload-client.js";
+import { type SpawnAnswer, WorkloadClient } from "../src/features/placement/api/workload-client.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../test/harness/netns.js";
 import { median, type Report, runBench } from "./report.js";
 

@@ -12,7 +12,7 @@ import { type LocalCluster, startLocalCluster } from "../src/dev/local-cluster.j
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import { RunFolder } from "../src/dev/run-folder.js";
-import { type SpawnAnswer, type SpawnRequest, WorkloadClient } from "../src/api/client/workload-client.js";
+import { type SpawnAnswer, type SpawnRequest, WorkloadClient } from "../src/features/placement/api/workload-client.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../test/harness/netns.js";
 import { median, type Report, runBench } from "./report.js";
 

@@ -13,7 +13,7 @@ import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import type { SidecarProcess } from "../src/dev/agents/sidecar-process.js";
-import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../src/sidecar/disk/signed-series.js";
+import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../src/features/run-records/signed-series.js";
 import { clockTicksPerSecond, cpuTicks } from "./proc.js";
 import { type Report, runBench } from "./report.js";
 

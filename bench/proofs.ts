@@ -8,9 +8,9 @@ import { inclusionProof, isIncluded, merkleRoot } from "../src/beacon/merkle.js"
 import { type ProofFile, proofFileText, verifyProofFile } from "../src/beacon/proofs/proof-file.js";
 import { leafOf, mergedFileText, verifyMerged } from "../src/beacon/proofs/proof-merge.js";
 import { openDecision } from "../src/policy/decision/decision-document.js";
-import type { RunLog } from "../src/sidecar/disk/signed-series.js";
-import type { AllocationRun } from "../src/sidecar/proofs/allocation-run.js";
-import { AllocationChain, type Signing } from "../src/sidecar/proofs/allocation-chain.js";
+import type { RunLog } from "../src/features/run-records/signed-series.js";
+import type { AllocationRun } from "../src/features/run-records/allocation-run.js";
+import { AllocationChain, type Signing } from "../src/features/run-records/allocation-chain.js";
 import { identity, NOW_MS } from "../test/harness/records.js";
 import { median, range, type Report, runBench } from "./report.js";
 

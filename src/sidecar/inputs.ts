@@ -14,9 +14,9 @@ import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
 import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
 import { checkAllowList, checkNamedFiles } from "./disk/named-files.js";
-import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "./placement/choose/cluster-policy.js";
+import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "../features/placement/choose/cluster-policy.js";
 import type { Self } from "./self.js";
-import { wasmObserver } from "./telemetry/policy-telemetry.js";
+import { wasmObserver } from "../features/placement/choose/policy-telemetry.js";
 
 export interface Inputs {
   clusterPolicy: ClusterPolicy | undefined;

@@ -8,8 +8,8 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { receive } from "../../src/sidecar/bandwidth/receive.js";
-import { BandwidthSender } from "../../src/sidecar/bandwidth/sender.js";
+import { receive } from "../../src/features/bandwidth/receive.js";
+import { BandwidthSender } from "../../src/features/bandwidth/sender.js";
 
 const KEY = Buffer.alloc(32, 7);
 const TESTER = "ab".repeat(32);

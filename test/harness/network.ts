@@ -5,10 +5,10 @@
 import { ATTESTATION } from "../../src/beacon/trust/attestation.js";
 import type { AllowList } from "../../src/beacon/trust/allow-list.js";
 import { BEACON, signRecord } from "../../src/beacon/records/envelope.js";
-import type { Statement } from "../../src/network/record.js";
+import type { Statement } from "../../src/features/federation/record.js";
 import type { Beacon } from "../../src/beacon/records/record.js";
-import { MemberStore } from "../../src/network/member-store.js";
-import { Nonces } from "../../src/network/nonces.js";
+import { MemberStore } from "../../src/features/federation/member-store.js";
+import { Nonces } from "../../src/features/federation/nonces.js";
 import { beacon, identity, NOW_MS, type TestIdentity } from "./records.js";
 
 export const NETWORK_IDENTITY = identity(99);

@@ -2,12 +2,12 @@
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { HealthLog } from "../../src/runtime/health-log.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
-import { Decisions } from "../../src/sidecar/placement/choose/decisions.js";
-import { NodeSelection, type SelectionRequest } from "../../src/sidecar/placement/choose/node-selection.js";
-import { ReservationStore } from "../../src/sidecar/placement/choose/reservations.js";
+import { Decisions } from "../../src/features/placement/choose/decisions.js";
+import { NodeSelection, type SelectionRequest } from "../../src/features/placement/choose/node-selection.js";
+import { ReservationStore } from "../../src/features/placement/choose/reservations.js";
 import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";
-import type { Parts } from "../../src/sidecar/placement/parts.js";
+import type { Parts } from "../../src/features/placement/parts.js";
 
 /** Of each part, only what the test needs. */
 export type Some<All> = All extends (...all: never[]) => unknown ? All : { [Name in keyof All]?: Some<All[Name]> };

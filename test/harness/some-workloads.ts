@@ -1,6 +1,6 @@
 /** Workloads of a sidecar that does not place, for tests of the servers. What a test is about it brings itself. */
-import { PlacementError } from "../../src/sidecar/placement/placement-error.js";
-import type { Workloads } from "../../src/sidecar/placement/workloads.js";
+import { PlacementError } from "../../src/features/placement/placement-error.js";
+import type { Workloads } from "../../src/features/placement/workloads.js";
 
 export function someWorkloads(more: Partial<Workloads> = {}): Workloads {
   const refuse = (): Promise<never> =>

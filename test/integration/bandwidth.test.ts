@@ -3,7 +3,7 @@
  * another is promised once.
  */
 import { readFileSync } from "node:fs";
-import { WorkloadClient } from "../../src/api/client/workload-client.js";
+import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { table } from "../../src/cli/terminal/table.js";

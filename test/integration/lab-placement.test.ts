@@ -5,7 +5,7 @@ import { join } from "node:path";
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
 import { projectRoot } from "../../src/dev/project-root.js";
-import { jobIdOf } from "../../src/sidecar/placement/job/job.js";
+import { jobIdOf } from "../../src/features/placement/job/job.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { pageOf } from "../harness/lab-outputs.js";

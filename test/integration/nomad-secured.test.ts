@@ -19,7 +19,7 @@ import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { metaOf } from "../../src/sidecar/publish/node-metadata.js";
 import { nomadTls } from "../harness/nomad-tls.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import { stopClause } from "../../src/sidecar/placement/job/client-stops.js";
+import { stopClause } from "../../src/features/placement/job/client-stops.js";
 import { type LocalNomad, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
 

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { WorkloadClient } from "../../src/api/client/workload-client.js";
+import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";

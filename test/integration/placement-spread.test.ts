@@ -1,7 +1,7 @@
 /** 200 placements on five hosts, one of which loses packets: none goes there, the others share them, and nothing fails. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { WorkloadClient } from "../../src/api/client/workload-client.js";
+import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";

@@ -29,14 +29,14 @@ import {
   type SpawnAnswer,
   type SpawnRequest,
   WorkloadClient,
-} from "../../src/api/client/workload-client.js";
+} from "../../src/features/placement/api/workload-client.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
-import { stopClause } from "../../src/sidecar/placement/job/client-stops.js";
-import { jobOf } from "../../src/sidecar/placement/job/job.js";
-import { type JsonObject, loadTemplates } from "../../src/sidecar/placement/job/job-template.js";
-import { readReference } from "../../src/sidecar/placement/job/reference.js";
-import { readSpawn } from "../../src/sidecar/placement/spawn-order.js";
+import { stopClause } from "../../src/features/placement/job/client-stops.js";
+import { jobOf } from "../../src/features/placement/job/job.js";
+import { type JsonObject, loadTemplates } from "../../src/features/placement/job/job-template.js";
+import { readReference } from "../../src/features/placement/job/reference.js";
+import { readSpawn } from "../../src/features/placement/spawn-order.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { notRoot, testUnless } from "../harness/needs.js";

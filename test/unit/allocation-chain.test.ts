@@ -10,9 +10,9 @@ import fc from "fast-check";
 import { BEACON, verifyStatement, signRecord } from "../../src/beacon/records/envelope.js";
 import { checkChain } from "../../src/beacon/proofs/proof-chain.js";
 import { PROOF } from "../../src/beacon/proofs/proof-record.js";
-import type { AllocationRun } from "../../src/sidecar/proofs/allocation-run.js";
-import { AllocationChain, KEPT_SEGMENTS, type Signing } from "../../src/sidecar/proofs/allocation-chain.js";
-import { RUN_LOGS, type RunLog, SeriesFolder } from "../../src/sidecar/disk/signed-series.js";
+import type { AllocationRun } from "../../src/features/run-records/allocation-run.js";
+import { AllocationChain, KEPT_SEGMENTS, type Signing } from "../../src/features/run-records/allocation-chain.js";
+import { RUN_LOGS, type RunLog, SeriesFolder } from "../../src/features/run-records/signed-series.js";
 import { STARTED_MS, SUBJECT } from "../harness/proofs.js";
 import { beacon, identity } from "../harness/records.js";
 

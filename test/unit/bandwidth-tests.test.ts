@@ -5,12 +5,12 @@ import { type AddressInfo, connect, createServer, Socket } from "node:net";
 import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../src/beacon/records/record.js";
-import { receive, type TestOrder, type TestResult } from "../../src/sidecar/bandwidth/receive.js";
-import { BandwidthSender, type SenderDeps, type SentTest } from "../../src/sidecar/bandwidth/sender.js";
+import { receive, type TestOrder, type TestResult } from "../../src/features/bandwidth/receive.js";
+import { BandwidthSender, type SenderDeps, type SentTest } from "../../src/features/bandwidth/sender.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
-import { BandwidthTesting, type TestingDeps } from "../../src/sidecar/bandwidth/testing.js";
-import { QuietHours } from "../../src/sidecar/bandwidth/quiet-hours.js";
-import { line, LINE_MS, macOf, WHOLE_MS } from "../../src/sidecar/bandwidth/wire.js";
+import { BandwidthTesting, type TestingDeps } from "../../src/features/bandwidth/testing.js";
+import { QuietHours } from "../../src/features/bandwidth/quiet-hours.js";
+import { line, LINE_MS, macOf, WHOLE_MS } from "../../src/features/bandwidth/wire.js";
 import { NOW_MS } from "../harness/records.js";
 import { VirtualTime } from "../harness/virtual-time.js";
 

@@ -1,7 +1,7 @@
 /** What a node can send, from others' signed tests; and what nodes that cooperate can do to it. */
 import { capacityOf, ownCapacityOf, testOf, TESTS_KEPT_MS, withCapacities } from "../../src/beacon/quality/capacity.js";
 import type { BandwidthTest, NodeState } from "../../src/beacon/records/record.js";
-import { TestSchedule } from "../../src/sidecar/bandwidth/schedule.js";
+import { TestSchedule } from "../../src/features/bandwidth/schedule.js";
 import { seededRandom } from "../harness/seeded-random.js";
 import { linkedView } from "../harness/links.js";
 import { NOW_MS } from "../harness/records.js";

@@ -2,7 +2,7 @@
 import { systemClock } from "../../src/runtime/clock.js";
 import { decodeStopsOnClient } from "../../src/agents/nomad/decode.js";
 import { type BlockingCallOptions, NomadError, type NomadNode } from "../../src/agents/nomad/api.js";
-import { ClientDisconnects } from "../../src/sidecar/placement/move/client-disconnects.js";
+import { ClientDisconnects } from "../../src/features/placement/move/client-disconnects.js";
 import { someParts } from "../harness/selection.js";
 
 const DOWN_AT_MS = 1_795_000_000_000;

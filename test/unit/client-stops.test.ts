@@ -4,7 +4,7 @@
  */
 import { decodeServerVersions } from "../../src/agents/nomad/decode.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import { type CopyStop, copyStopOn, stopClause, stopsWithinMs } from "../../src/sidecar/placement/job/client-stops.js";
+import { type CopyStop, copyStopOn, stopClause, stopsWithinMs } from "../../src/features/placement/job/client-stops.js";
 
 const OLD = { StopAfterClientDisconnect: 30e9 };
 const NEW = { Disconnect: { StopOnClientAfter: 30e9, Replace: false } };

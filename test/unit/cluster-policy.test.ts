@@ -10,7 +10,7 @@ import { policyHash } from "../../src/policy/stored-policy.js";
 import { ibrl } from "../../src/proto/messages.js";
 import { messageOf, type NodeStateMessage } from "../../src/api/messages/contract.js";
 import { viewOf } from "../../src/api/client/view-of.js";
-import { readClusterPolicy, storeUsed, wasUsedIn } from "../../src/sidecar/placement/choose/cluster-policy.js";
+import { readClusterPolicy, storeUsed, wasUsedIn } from "../../src/features/placement/choose/cluster-policy.js";
 import { SettingsError } from "../../src/runtime/settings.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { bareView, fullView } from "../harness/node-views.js";

@@ -5,7 +5,7 @@ import { decodeState, encodeState } from "../../src/beacon/records/state-codec.j
 import { ibrl } from "../../src/proto/messages.js";
 import { ALLOW_LIST } from "../../src/beacon/trust/allow-list.js";
 import { BEACON, STATE } from "../../src/beacon/records/envelope.js";
-import { NETWORK_ROOT } from "../../src/network/record.js";
+import { NETWORK_ROOT } from "../../src/features/federation/record.js";
 import { PROOF_AGGREGATE } from "../../src/beacon/proofs/proof-record.js";
 import { ROTATION } from "../../src/beacon/records/rotation.js";
 import { USAGE } from "../../src/beacon/proofs/usage-record.js";

@@ -1,6 +1,6 @@
 /** Where a workload's traffic went, for its next node. */
 import { usageDocument } from "../../src/beacon/proofs/usage-record.js";
-import { countedTraffic } from "../../src/sidecar/placement/choose/counted-traffic.js";
+import { countedTraffic } from "../../src/features/placement/choose/counted-traffic.js";
 import { identity } from "../harness/records.js";
 import { keyOf, row, START_MS, statement } from "../harness/usage.js";
 

@@ -1,6 +1,6 @@
 /** The actions of --nomad-eligibility in `cluster faults`. */
 import { ActionList, actionTable } from "../../src/cli/views/work/eligibility-actions.js";
-import { storedIn } from "../../src/sidecar/placement/choose/stored-records.js";
+import { storedIn } from "../../src/features/placement/choose/stored-records.js";
 import { textOptions } from "../../src/cli/terminal/columns.js";
 import { EligibilityModel } from "../harness/eligibility-model.js";
 

@@ -1,9 +1,9 @@
 /** --nomad-eligibility in virtual time. */
 import { verdictOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { NodeView, SilentSource } from "../../src/beacon/trust/node-view.js";
-import { limitOf } from "../../src/sidecar/placement/eligibility/eligibility-rules.js";
-import { conditionsOf } from "../../src/sidecar/placement/eligibility/host-conditions.js";
-import { ledgerKey } from "../../src/sidecar/placement/eligibility/ledger.js";
+import { limitOf } from "../../src/features/placement/eligibility/eligibility-rules.js";
+import { conditionsOf } from "../../src/features/placement/eligibility/host-conditions.js";
+import { ledgerKey } from "../../src/features/placement/eligibility/ledger.js";
 import { EligibilityModel } from "../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../harness/simulated-network.js";
 

@@ -12,8 +12,8 @@ import { beaconAttestEvent, policyQueryEvent, proofVerifyEvent } from "../../src
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
 import { EventsDefinition } from "../../src/api/messages/service-definition.js";
 import { Attestor } from "../../src/sidecar/view/attestor.js";
-import { ProofChecks } from "../../src/sidecar/view/proof-checks.js";
-import { PolicyQueries } from "../../src/sidecar/placement/choose/policy-queries.js";
+import { ProofChecks } from "../../src/features/run-records/proof-checks.js";
+import { PolicyQueries } from "../../src/features/placement/choose/policy-queries.js";
 import { evaluator } from "../harness/candidates.js";
 import { bareView, fullView } from "../harness/node-views.js";
 import { context, identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "../harness/records.js";

@@ -1,6 +1,6 @@
-/** Lists that are read once and then followed (src/sidecar/watch/followed.ts). */
+/** Lists that are read once and then followed (src/runtime/followed.ts). */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { FollowedList } from "../../src/sidecar/watch/followed.js";
+import { FollowedList } from "../../src/runtime/followed.js";
 
 test("after two first reads at once, one query follows the list, and none after it is forgotten", async () => {
   let waiting = 0;

@@ -5,9 +5,9 @@
 import type { Logger } from "pino";
 import { type JobDocument, NomadError, type NomadJob, type NomadJobs } from "../../src/agents/nomad/api.js";
 import type { PassedOver } from "../../src/agents/nomad/job-meta.js";
-import type { Choice } from "../../src/sidecar/placement/choose/node-selection.js";
-import type { JobLocks } from "../../src/sidecar/placement/job/job-locks.js";
-import { JobPlacement, type JobToPlace } from "../../src/sidecar/placement/job-placement.js";
+import type { Choice } from "../../src/features/placement/choose/node-selection.js";
+import type { JobLocks } from "../../src/features/placement/job/job-locks.js";
+import { JobPlacement, type JobToPlace } from "../../src/features/placement/job-placement.js";
 import { someParts } from "../harness/selection.js";
 
 const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };

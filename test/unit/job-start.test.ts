@@ -5,8 +5,8 @@
 import type { JobAllocation, NomadJobs } from "../../src/agents/nomad/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { systemClock } from "../../src/runtime/clock.js";
-import { followLogs, merged } from "../../src/sidecar/placement/log-reading.js";
-import { startOf, waitForStart } from "../../src/sidecar/placement/job/job-start.js";
+import { followLogs, merged } from "../../src/features/placement/log-reading.js";
+import { startOf, waitForStart } from "../../src/features/placement/job/job-start.js";
 
 type Event = [type: string, message?: string, exitCode?: number];
 const allocation = (clientStatus: string, events: Event[], desiredStatus = "run"): JobAllocation => ({

@@ -2,7 +2,7 @@
 import type { ConsulApi } from "../../src/agents/consul/api.js";
 import type { JobDocument, NomadJob, NomadJobs } from "../../src/agents/nomad/api.js";
 import { policyBytesKey, policyHash } from "../../src/policy/stored-policy.js";
-import { withLargePolicies } from "../../src/sidecar/placement/job/large-policies.js";
+import { withLargePolicies } from "../../src/features/placement/job/large-policies.js";
 
 const kv = new Map<string, Uint8Array>();
 const registered: JobDocument[] = [];

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type AllowList, ALLOW_LIST, allowListDocument } from "../../src/beacon/trust/allow-list.js";
 import { verifyStatement, signRecord } from "../../src/beacon/records/envelope.js";
-import { MemberLists } from "../../src/network/member-lists.js";
+import { MemberLists } from "../../src/features/federation/member-lists.js";
 import { identity, NOW_MS } from "../harness/records.js";
 import { keyOf } from "../harness/usage.js";
 

@@ -9,7 +9,7 @@ import {
   MAX_MOVES,
   type Situation,
   verdictOf,
-} from "../../src/sidecar/placement/move/move-rules.js";
+} from "../../src/features/placement/move/move-rules.js";
 
 const NOW_MS = 1_000_000_000;
 const placed: Placed = {

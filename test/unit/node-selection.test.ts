@@ -2,14 +2,14 @@
  * Three sidecars place at the same moment, and Nomad does not show any of it yet: each selection still counts all
  * others.
  */
-import type { NodeSelection, SelectionRequest } from "../../src/sidecar/placement/choose/node-selection.js";
-import type { ReservationStore } from "../../src/sidecar/placement/choose/reservations.js";
+import type { NodeSelection, SelectionRequest } from "../../src/features/placement/choose/node-selection.js";
+import type { ReservationStore } from "../../src/features/placement/choose/reservations.js";
 import { evaluator } from "../harness/candidates.js";
 import { KvStore } from "../harness/kv-store.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
 import { CAPACITY, reservationsIn, selectionIn, selectionOf as request, type Some } from "../harness/selection.js";
-import type { Parts } from "../../src/sidecar/placement/parts.js";
+import type { Parts } from "../../src/features/placement/parts.js";
 
 const NODES = Array.from({ length: 5 }, (_, i) => {
   const [name, key] = [`node-${String(i + 1)}`, i + 1];

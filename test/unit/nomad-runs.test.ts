@@ -1,6 +1,6 @@
 /** Nomad's allocations and their usage as run records need them: shapes seen on 1.10.5. */
 import { decodeNodeAllocations, decodeUsage } from "../../src/agents/nomad/decode.js";
-import { runOf } from "../../src/sidecar/proofs/allocation-run.js";
+import { runOf } from "../../src/features/run-records/allocation-run.js";
 
 const job = {
   ID: "web",

@@ -14,14 +14,14 @@ import {
   type NomadNode,
   type TaskEvent,
 } from "../../src/agents/nomad/api.js";
-import type { Choice, SelectionRequest } from "../../src/sidecar/placement/choose/node-selection.js";
-import { JobPlacement } from "../../src/sidecar/placement/job-placement.js";
+import type { Choice, SelectionRequest } from "../../src/features/placement/choose/node-selection.js";
+import { JobPlacement } from "../../src/features/placement/job-placement.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
-import type { JobLocks } from "../../src/sidecar/placement/job/job-locks.js";
-import type { LeaderDeps } from "../../src/sidecar/placement/move/job-check.js";
-import { PlacementLeader } from "../../src/sidecar/placement/move/placement-leader.js";
-import type { LeaderLock } from "../../src/sidecar/placement/move/leader-lock.js";
-import type { PolicyWatch } from "../../src/sidecar/placement/move/policy-watch.js";
+import type { JobLocks } from "../../src/features/placement/job/job-locks.js";
+import type { LeaderDeps } from "../../src/features/placement/move/job-check.js";
+import { PlacementLeader } from "../../src/features/placement/move/placement-leader.js";
+import type { LeaderLock } from "../../src/features/placement/move/leader-lock.js";
+import type { PolicyWatch } from "../../src/features/placement/move/policy-watch.js";
 import { eventually } from "../harness/cluster.js";
 import { heldBytes } from "../harness/heap.js";
 import { type Some, someParts } from "../harness/selection.js";

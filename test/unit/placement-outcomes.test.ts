@@ -1,10 +1,10 @@
 /** What a sidecar signs about the nodes that it placed work on, and which moves count. */
 import { decodeState, encodeState } from "../../src/beacon/records/state-codec.js";
 import type { JobAllocation } from "../../src/agents/nomad/api.js";
-import type { PlacedJob } from "../../src/sidecar/placement/move/job-check.js";
-import { LASTING_MS } from "../../src/sidecar/placement/move/move-rules.js";
+import type { PlacedJob } from "../../src/features/placement/move/job-check.js";
+import { LASTING_MS } from "../../src/features/placement/move/move-rules.js";
 import type { MoveCause } from "../../src/runtime/metrics.js";
-import { MoveOutcomes, PlacementOutcomes } from "../../src/sidecar/placement/move/placement-outcomes.js";
+import { MoveOutcomes, PlacementOutcomes } from "../../src/features/placement/move/placement-outcomes.js";
 import { keyOf } from "../harness/links.js";
 import { state } from "../harness/records.js";
 

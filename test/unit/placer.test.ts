@@ -5,12 +5,12 @@
 import type { Logger } from "pino";
 import { readMeta } from "../../src/agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJobs, TaskEvent } from "../../src/agents/nomad/api.js";
-import { JobPlacement } from "../../src/sidecar/placement/job-placement.js";
-import { jobIdOf } from "../../src/sidecar/placement/job/job.js";
-import type { JobLocks } from "../../src/sidecar/placement/job/job-locks.js";
-import type { Budget } from "../../src/sidecar/placement/parts.js";
-import { Placer } from "../../src/sidecar/placement/placer.js";
-import { type RawSpawn, readSpawn } from "../../src/sidecar/placement/spawn-order.js";
+import { JobPlacement } from "../../src/features/placement/job-placement.js";
+import { jobIdOf } from "../../src/features/placement/job/job.js";
+import type { JobLocks } from "../../src/features/placement/job/job-locks.js";
+import type { Budget } from "../../src/features/placement/parts.js";
+import { Placer } from "../../src/features/placement/placer.js";
+import { type RawSpawn, readSpawn } from "../../src/features/placement/spawn-order.js";
 import { KvStore } from "../harness/kv-store.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";

@@ -1,7 +1,7 @@
 /** When another node counts as better for what runs: by score and cost, held without a break, by what is known. */
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { decide } from "../../src/policy/decide.js";
-import { PolicyGains } from "../../src/sidecar/placement/move/policy-gains.js";
+import { PolicyGains } from "../../src/features/placement/move/policy-gains.js";
 import { evaluator, policyFile } from "../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../harness/node-views.js";
 import { NOW_MS } from "../harness/records.js";

@@ -1,9 +1,9 @@
 /** What a sidecar logs of peers and of the traffic meter: once for each thing that an operator can use. */
 import type { Logger } from "pino";
-import { NftError } from "../../src/sidecar/proofs/nft-table.js";
+import { NftError } from "../../src/features/run-records/nft-table.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
 import { ProbeTelemetry } from "../../src/sidecar/telemetry/probe-telemetry.js";
-import { trafficHealth } from "../../src/sidecar/telemetry/traffic-telemetry.js";
+import { trafficHealth } from "../../src/features/run-records/traffic-telemetry.js";
 
 function log() {
   const lines: [string, object, string][] = [];

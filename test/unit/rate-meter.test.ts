@@ -1,5 +1,5 @@
 /** The rate of a transfer, from what has arrived at which time. */
-import { RateMeter, type Span } from "../../src/sidecar/bandwidth/rate-meter.js";
+import { RateMeter, type Span } from "../../src/features/bandwidth/rate-meter.js";
 import { seededRandom } from "../harness/seeded-random.js";
 
 /** Feeds what arrives at `mbit(ms)` of IP packets until the meter has a result. */

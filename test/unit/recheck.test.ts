@@ -1,7 +1,7 @@
 /** The last look at a chosen node: what Consul and the node's signed state say now, whatever a listing said. */
 import { SERVICE_NAME, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import type { KvEntry, ReadOptions, ServiceInstance } from "../../src/agents/consul/api.js";
-import { type PeerAnswers, Recheck } from "../../src/sidecar/placement/choose/recheck.js";
+import { type PeerAnswers, Recheck } from "../../src/features/placement/choose/recheck.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";
 import { someParts } from "../harness/selection.js";

@@ -7,7 +7,7 @@ import { BEACON, type Purpose, STATE } from "../../src/beacon/records/envelope.j
 import { ROTATION } from "../../src/beacon/records/rotation.js";
 import { ALLOW_LIST } from "../../src/beacon/trust/allow-list.js";
 import { ATTESTATION } from "../../src/beacon/trust/attestation.js";
-import { NETWORK_ROOT } from "../../src/network/record.js";
+import { NETWORK_ROOT } from "../../src/features/federation/record.js";
 import { DECISION } from "../../src/policy/decision/decision-codec.js";
 import { POLICY } from "../../src/policy/stored-policy.js";
 

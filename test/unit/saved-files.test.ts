@@ -26,7 +26,7 @@ import { openDecision, signDecision } from "../../src/policy/decision/decision-d
 import { readPolicy } from "../../src/policy/file/policy-file.js";
 import { readJsonFile } from "../../src/agents/read-file.js";
 import { type RawSettings, resolveSettings } from "../../src/runtime/settings.js";
-import { loadTemplates } from "../../src/sidecar/placement/job/job-template.js";
+import { loadTemplates } from "../../src/features/placement/job/job-template.js";
 import { candidate, decideOver, evaluator } from "../harness/candidates.js";
 import { mesh } from "../harness/observers.js";
 import { chainOf, fileOf } from "../harness/proofs.js";

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { parseBeaconEndpoint } from "../../src/network/endpoint.js";
+import { parseBeaconEndpoint } from "../../src/features/federation/endpoint.js";
 import { parseDuration } from "../../src/runtime/setting-values.js";
 import {
   resolveSettings,

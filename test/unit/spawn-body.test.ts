@@ -1,6 +1,6 @@
 /** The body of HTTP POST /spawn, as programs send it, and what the answer says of its policy. */
 import { answerChange } from "../../src/api/server/http-routes.js";
-import type { SpawnOrder } from "../../src/sidecar/placement/spawn-order.js";
+import type { SpawnOrder } from "../../src/features/placement/spawn-order.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 
 const ORDER = { image_ref: "nginx", cores: 1, memory: 64 };

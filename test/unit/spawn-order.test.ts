@@ -1,8 +1,8 @@
 /** A spawn request from outside: each field's range, whatever carried it; and what makes two requests the same one. */
 import fc from "fast-check";
 import { cluster } from "../../src/proto/messages.js";
-import { PlacementError } from "../../src/sidecar/placement/placement-error.js";
-import { checkFields, orderHash, type RawSpawn, readSpawn } from "../../src/sidecar/placement/spawn-order.js";
+import { PlacementError } from "../../src/features/placement/placement-error.js";
+import { checkFields, orderHash, type RawSpawn, readSpawn } from "../../src/features/placement/spawn-order.js";
 
 const GOOD: RawSpawn = { image_ref: "nginx", cores: 1, memory: 64 };
 const read = (raw: RawSpawn) => readSpawn(raw, () => "made");

@@ -2,7 +2,7 @@
  * Lists of KV that anybody can ask a sidecar for: sixteen calls cost what one does, and what is not asked for is not
  * decoded.
  */
-import { storedIn } from "../../src/sidecar/placement/choose/stored-records.js";
+import { storedIn } from "../../src/features/placement/choose/stored-records.js";
 import { answerJson, MisbehavingServer } from "./misbehaving-server.js";
 
 const server = new MisbehavingServer();

@@ -1,8 +1,8 @@
 /** What the kernel is asked to count, what it says, and what becomes of that: totals that only grow. */
 import fc from "fast-check";
-import { TrafficAccounts } from "../../src/sidecar/proofs/accounts.js";
-import { addressesOf, type Counter, counterId, countersFor } from "../../src/sidecar/proofs/counters.js";
-import { countsIn } from "../../src/sidecar/proofs/nft-table.js";
+import { TrafficAccounts } from "../../src/features/run-records/accounts.js";
+import { addressesOf, type Counter, counterId, countersFor } from "../../src/features/run-records/counters.js";
+import { countsIn } from "../../src/features/run-records/nft-table.js";
 
 const allocation = (id: string, port: number, ownAddress?: string) => ({
   id,

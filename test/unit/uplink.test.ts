@@ -2,7 +2,7 @@
 import { networkInterfaces } from "node:os";
 import type { Traffic } from "../../src/beacon/records/record.js";
 import { measured } from "../../src/sidecar/measure/reading.js";
-import { Uplink } from "../../src/sidecar/measure/uplink.js";
+import { Uplink } from "../../src/features/bandwidth/uplink.js";
 
 /** Of this machine, since the address is looked up there. */
 const [[NAME, [{ address: ADDRESS } = { address: "" }] = []] = ["", []]] = Object.entries(networkInterfaces()).filter(

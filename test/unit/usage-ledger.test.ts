@@ -4,8 +4,8 @@
  */
 import type { Signed } from "../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../src/beacon/proofs/usage-record.js";
-import type { Added } from "../../src/sidecar/proofs/accounts.js";
-import { UsageLedger } from "../../src/sidecar/proofs/usage-ledger.js";
+import type { Added } from "../../src/features/run-records/accounts.js";
+import { UsageLedger } from "../../src/features/run-records/usage-ledger.js";
 import { identity } from "../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../harness/usage.js";
 

@@ -1,7 +1,7 @@
 /** A node's statements in KV: what stands there is a chain at every moment. */
 import { usagePrefix } from "../../src/beacon/records/consul-documents.js";
 import { statementName, usageDocument } from "../../src/beacon/proofs/usage-record.js";
-import { UsagePublisher } from "../../src/sidecar/proofs/usage-publisher.js";
+import { UsagePublisher } from "../../src/features/run-records/usage-publisher.js";
 import { KvStore } from "../harness/kv-store.js";
 import { PERIOD_MS, START_MS, statement } from "../harness/usage.js";
 

@@ -9,11 +9,11 @@ import fc from "fast-check";
 import { decodeState, encodeState } from "../../src/beacon/records/state-codec.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { type JobMeta, metaOf, type Placed, promisedKbit, readMeta } from "../../src/agents/nomad/job-meta.js";
-import { fill, type JsonObject, loadTemplates, type Values } from "../../src/sidecar/placement/job/job-template.js";
-import { jobIdOf, jobOf, killMsOf, movedJob } from "../../src/sidecar/placement/job/job.js";
-import { DRIVERS, readReference } from "../../src/sidecar/placement/job/reference.js";
+import { fill, type JsonObject, loadTemplates, type Values } from "../../src/features/placement/job/job-template.js";
+import { jobIdOf, jobOf, killMsOf, movedJob } from "../../src/features/placement/job/job.js";
+import { DRIVERS, readReference } from "../../src/features/placement/job/reference.js";
 import { SettingsError } from "../../src/runtime/setting-values.js";
-import { readSpawn } from "../../src/sidecar/placement/spawn-order.js";
+import { readSpawn } from "../../src/features/placement/spawn-order.js";
 import { state, workload } from "../harness/records.js";
 
 const NOMAD_NODE = "0a1b2c3d-0000-4000-8000-000000000001";

@@ -7,7 +7,7 @@ import {
   type NomadJobs,
   type TaskEvent,
 } from "../../src/agents/nomad/api.js";
-import { notRunning, statusOf } from "../../src/sidecar/placement/workload-status.js";
+import { notRunning, statusOf } from "../../src/features/placement/workload-status.js";
 
 const DECISION = "3f".repeat(16);
 const source = {

@@ -7,7 +7,7 @@ import { EventsDefinition } from "../messages/service-definition.js";
 import { randomBytes } from "node:crypto";
 import { verifyRecord } from "../../beacon/records/envelope.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { PeerAnswers } from "../../sidecar/placement/choose/recheck.js";
+import type { PeerAnswers } from "../../features/placement/choose/recheck.js";
 import { formatHostPort } from "../guard/bind-address.js";
 import { certificateHash } from "../guard/certificate-identity.js";
 import type { ClientTls } from "./client-tls.js";

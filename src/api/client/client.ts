@@ -10,7 +10,7 @@ import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
 import { STATUSES } from "../messages/tables.js";
-import type { WorkloadStatus } from "../../sidecar/placement/workload-status.js";
+import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import { askBare } from "./bare-call.js";
 import type { ClientTls } from "./client-tls.js";

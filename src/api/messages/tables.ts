@@ -2,7 +2,7 @@
 import { type Field, type Fields, filled, flag, list, message, optional } from "../../beacon/records/fields.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import type { cluster, ibrl } from "../../proto/messages.js";
-import { WORKLOAD_STATES, type WorkloadStatus } from "../../sidecar/placement/workload-status.js";
+import { WORKLOAD_STATES, type WorkloadStatus } from "../../features/placement/workload-status.js";
 import type { AskedHost, ProbeOrder } from "../../sidecar/probe/asked-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 

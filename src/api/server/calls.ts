@@ -3,14 +3,14 @@ import { Metadata, status, type StatusObject } from "@grpc/grpc-js";
 import { AgentError } from "../../agents/agent-error.js";
 import { ConsulError } from "../../agents/consul/api.js";
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
-import { PolicyQueryError } from "../../sidecar/placement/choose/policy-queries.js";
-import { PlacementError } from "../../sidecar/placement/placement-error.js";
-import type { WorkloadCall } from "../../sidecar/placement/workloads.js";
+import { PolicyQueryError } from "../../features/placement/choose/policy-queries.js";
+import { PlacementError } from "../../features/placement/placement-error.js";
+import type { WorkloadCall } from "../../features/placement/workloads.js";
 import { AttestError } from "../../sidecar/view/attestor.js";
-import { ProofCheckError } from "../../sidecar/view/proof-checks.js";
+import { ProofCheckError } from "../../features/run-records/proof-checks.js";
 import { type Caller, CallerError } from "../guard/caller.js";
 import type { Method } from "../messages/service-definition.js";
-import { PLACEMENT_STATUS, REFUSAL } from "../messages/placement-status.js";
+import { PLACEMENT_STATUS, REFUSAL } from "../../features/placement/api/placement-status.js";
 
 /** Who calls is known if the call is only for `callers`. */
 export interface Call extends WorkloadCall, Partial<Caller> {

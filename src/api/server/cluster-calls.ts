@@ -1,9 +1,9 @@
 /** The service ClusterService. Also over HTTP, where a request can have any JSON: each field is checked here. */
 import { randomUUID } from "node:crypto";
 import type { cluster } from "../../proto/messages.js";
-import { invalid, PlacementError } from "../../sidecar/placement/placement-error.js";
-import { readSpawn } from "../../sidecar/placement/spawn-order.js";
-import type { LogPart, LogQuery, Spawned, Workloads } from "../../sidecar/placement/workloads.js";
+import { invalid, PlacementError } from "../../features/placement/placement-error.js";
+import { readSpawn } from "../../features/placement/spawn-order.js";
+import type { LogPart, LogQuery, Spawned, Workloads } from "../../features/placement/workloads.js";
 import { encodedListOf } from "../messages/contract.js";
 import { AS_BYTES, ClusterServiceDefinition } from "../messages/service-definition.js";
 import { STATUSES } from "../messages/tables.js";

@@ -8,10 +8,10 @@ import { cluster, ibrl } from "../../proto/messages.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import { ConsulError } from "../../agents/consul/api.js";
 import { certificateHash } from "../guard/certificate-identity.js";
-import type { ProofChecks } from "../../sidecar/view/proof-checks.js";
+import type { ProofChecks } from "../../features/run-records/proof-checks.js";
 import type { EventsDefinition } from "../messages/service-definition.js";
 import { CallError, type Handlers } from "./calls.js";
-import type { PolicyQueries, PolicyQuestion } from "../../sidecar/placement/choose/policy-queries.js";
+import type { PolicyQueries, PolicyQuestion } from "../../features/placement/choose/policy-queries.js";
 
 const api = cluster.services.api;
 

@@ -3,7 +3,7 @@
  * reflection.
  */
 import type { AskedProbes } from "../../sidecar/probe/asked-probes.js";
-import type { Workloads } from "../../sidecar/placement/workloads.js";
+import type { Workloads } from "../../features/placement/workloads.js";
 import {
   EventsDefinition,
   PoliciesDefinition,
@@ -15,7 +15,7 @@ import type { ClusterReader } from "./cluster-reader.js";
 import { eventCalls, type EventHandlers } from "./event-calls.js";
 import { GrpcPort, type GrpcPortOptions } from "./grpc-port.js";
 import { addLater, REFLECTION } from "./late-service.js";
-import { policyCalls, type PolicyService } from "./policy-calls.js";
+import { policyCalls, type PolicyService } from "../../features/placement/api/policy-calls.js";
 import { probeCalls } from "./probe-calls.js";
 import { reflectionService } from "./reflection.js";
 

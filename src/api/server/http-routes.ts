@@ -9,12 +9,12 @@ import { legacyJson } from "../messages/legacy-json.js";
 import type { ClusterReader, Readiness } from "./cluster-reader.js";
 import { listMessageOf } from "../messages/contract.js";
 import { clusterCalls, ClusterCallsDefinition } from "./cluster-calls.js";
-import { PlacementError } from "../../sidecar/placement/placement-error.js";
-import { checkFields } from "../../sidecar/placement/spawn-order.js";
+import { PlacementError } from "../../features/placement/placement-error.js";
+import { checkFields } from "../../features/placement/spawn-order.js";
 import type { Caller } from "../guard/caller.js";
-import { PLACEMENT_STATUS } from "../messages/placement-status.js";
+import { PLACEMENT_STATUS } from "../../features/placement/api/placement-status.js";
 import { type Answer, errorAnswer, jsonAnswer } from "./http-answer.js";
-import type { Workloads } from "../../sidecar/placement/workloads.js";
+import type { Workloads } from "../../features/placement/workloads.js";
 import { day, live, type PageSource, pageFile, rank, why } from "./http-page.js";
 
 export interface RouteContext {

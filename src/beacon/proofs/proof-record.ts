@@ -63,7 +63,7 @@ const subject = {
   namespace: text,
   taskGroup: text,
   jobVersion: int(),
-  /** Lower-case hex SHA-256 of the job (src/sidecar/proofs/allocation-run.ts says of what in it). */
+  /** Lower-case hex SHA-256 of the job (src/features/run-records/allocation-run.ts says of what in it). */
   jobHash: hash,
   driver: text,
   /** Of the decision that placed the job; absent where none of ours did. */

@@ -1,6 +1,6 @@
 /** What the commands share that ask a sidecar about a workload: spawn, stop and logs. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
-import type { WorkloadClient } from "../../api/client/workload-client.js";
+import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { callerFlags, callerTokens, sidecarAt, sidecarFlags } from "../flags/sidecar-flags.js";
 import { UsageError } from "./failure.js";
@@ -41,7 +41,7 @@ export abstract class WorkloadCommand extends PlainCommand {
     const { address, tls } = sidecarAt(flags);
     const tokens = callerTokens(flags);
     const [{ WorkloadClient }, { silenceGrpcLog }] = await Promise.all([
-      import("../../api/client/workload-client.js"),
+      import("../../features/placement/api/workload-client.js"),
       import("../../api/client/grpc-log.js"),
     ]);
     silenceGrpcLog();

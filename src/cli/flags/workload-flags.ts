@@ -1,13 +1,13 @@
 /** Flags of the commands that start a workload, and the request that they make. */
 import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
-import type { SpawnRequest } from "../../api/client/workload-client.js";
+import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
 import { typed } from "../../agents/typed-text.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
-import { PlacementError } from "../../sidecar/placement/placement-error.js";
-import { readReference } from "../../sidecar/placement/job/reference.js";
-import { MHZ_PER_CORE, readSpawn } from "../../sidecar/placement/spawn-order.js";
+import { PlacementError } from "../../features/placement/placement-error.js";
+import { readReference } from "../../features/placement/job/reference.js";
+import { MHZ_PER_CORE, readSpawn } from "../../features/placement/spawn-order.js";
 import { UsageError } from "../command/failure.js";
 import { policyFlag } from "../sources/live-decision.js";
 import { loadPolicy } from "../sources/policy-source.js";

@@ -5,7 +5,7 @@ import { withoutUnknown } from "../../beacon/without-unknown.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootPlace } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
-import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../../sidecar/disk/signed-series.js";
+import { readRoot, RUN_LOGS, type RunLog, SeriesFolder } from "../../features/run-records/signed-series.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";

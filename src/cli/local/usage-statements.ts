@@ -20,7 +20,7 @@ import {
 } from "../../beacon/proofs/usage-record.js";
 import { readOnce, type Source } from "../sources/source.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { SeriesFolder, TRAFFIC_REPORTS } from "../../sidecar/disk/signed-series.js";
+import { SeriesFolder, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { asOwnerOf } from "./host-users.js";
 import { readOwnIdentity } from "./state-folder.js";
 import { UsageError } from "../command/failure.js";

@@ -11,10 +11,10 @@ import { policyHash } from "../../policy/stored-policy.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../policy/open-policy.js";
 import { replay, type Replay } from "../../policy/decision/replay.js";
-import type { SpawnAnswer } from "../../api/client/workload-client.js";
+import type { SpawnAnswer } from "../../features/placement/api/workload-client.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
-import type { StoredRecords } from "../../sidecar/placement/choose/stored-records.js";
-import type { WorkloadStatus } from "../../sidecar/placement/workload-status.js";
+import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
+import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import { callerAt, type CallerFlags } from "../flags/sidecar-flags.js";
@@ -40,7 +40,7 @@ export async function recordDecision(
   what: string,
   options: LiveOptions & CallerFlags,
 ): Promise<{ kept: KeptDecision; policy: FoundPolicy }> {
-  const { askToDecide } = await import("../../api/client/policy-client.js");
+  const { askToDecide } = await import("../../features/placement/api/policy-client.js");
   const call = { ...callerAt(options), quiet: true };
   const policy = await withSource(options, ({ stored }) => loadPolicy(what, stored));
   const order = withoutUnknown({ policy: policy.bytes, name: policy.name, job: await jobIdOf(options) });

@@ -22,7 +22,7 @@ import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { problemText } from "../../policy/wording.js";
 import { readUpTo } from "../../agents/read-file.js";
 import { pathOf } from "../../agents/typed-text.js";
-import type { StoredRecords } from "../../sidecar/placement/choose/stored-records.js";
+import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
 import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";
 

@@ -6,8 +6,8 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Listing } from "../../api/client/client.js";
 import type { NodeRoom, ServiceNodes } from "../../policy/evaluate/candidates.js";
-import type { StoredDocument, StoredRecords } from "../../sidecar/placement/choose/stored-records.js";
-import type { WorkloadStatus } from "../../sidecar/placement/workload-status.js";
+import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";
+import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import type { ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { silenceLines } from "../views/nodes/silence.js";
@@ -73,7 +73,7 @@ export async function withSource<T>(flags: SourceFlags, use: (source: Source) =>
 
 async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> {
   const [{ listCluster, nodeRooms, workloadStatuses }, { askForClusterPolicy, findServices, storedAt }] =
-    await Promise.all([import("../../api/client/client.js"), import("../../api/client/policy-client.js")]);
+    await Promise.all([import("../../api/client/client.js"), import("../../features/placement/api/policy-client.js")]);
   const sidecar = { address, tls, quiet: true };
   return {
     name: `the sidecar at ${address}`,
@@ -90,8 +90,8 @@ async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> 
 async function consulSource(flags: SourceFlags): Promise<Source> {
   const [{ readCluster }, { storedIn }, { serviceNodes }, trust, { consul, datacenter }] = await Promise.all([
     import("./consul-reader.js"),
-    import("../../sidecar/placement/choose/stored-records.js"),
-    import("../../sidecar/placement/choose/service-nodes.js"),
+    import("../../features/placement/choose/stored-records.js"),
+    import("../../features/placement/choose/service-nodes.js"),
     trustFrom(flags),
     openConsul(flags.datacenter),
   ]);

@@ -1,5 +1,5 @@
 import { Flags } from "@oclif/core";
-import type { LogsRequest } from "../../api/client/workload-client.js";
+import type { LogsRequest } from "../../features/placement/api/workload-client.js";
 import { LogOutput, LogText } from "../../cli/terminal/printable.js";
 import { untilEnded } from "../../cli/command/daemon.js";
 import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.js";

@@ -1,4 +1,4 @@
-import type { WorkloadClient } from "../../api/client/workload-client.js";
+import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
 import { untilEnded } from "../../cli/command/daemon.js";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
@@ -6,7 +6,7 @@ import { whySpawned } from "../../cli/sources/kept-decision.js";
 import { known, LogOutput, pick, printable } from "../../cli/terminal/printable.js";
 import { placeText } from "../../cli/views/work/kept-decision.js";
 import { systemClock } from "../../runtime/clock.js";
-import type { WorkloadStatus } from "../../sidecar/placement/workload-status.js";
+import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 
 const POLL_MS = 500;
 /**

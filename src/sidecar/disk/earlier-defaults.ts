@@ -6,8 +6,8 @@
 import { join } from "node:path";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import { readDocument, readPrivate, writeDocument } from "./atomic-file.js";
-import { BANDWIDTH_FILE } from "./bandwidth-file.js";
-import { SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
+import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
+import { SeriesFolder, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 

@@ -17,7 +17,7 @@ import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coo
 import { type HostPaths, type HostFindings, readHost } from "./host.js";
 import { readLocalNomad, SparingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
-import type { Uplink } from "./uplink.js";
+import type { Uplink } from "../../features/bandwidth/uplink.js";
 import { promisesOf, queueDepthOf, standingQueues, sumOf, workloadsOf } from "./workloads.js";
 
 /** Consul changes coordinates at most every 15 s, and the host's devices change rarely. */

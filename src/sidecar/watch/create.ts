@@ -18,7 +18,7 @@ import type { Comparisons } from "../comparisons.js";
 import { readPrivate, removeLeftovers, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
-import { RUN_LOGS, TRAFFIC_REPORTS } from "../disk/signed-series.js";
+import { RUN_LOGS, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import type { Shared } from "../inputs.js";
 import { DuplicateKeyGuard } from "../publish/own-key/duplicate-key-guard.js";
 import { ClockTelemetry } from "../telemetry/clock-telemetry.js";

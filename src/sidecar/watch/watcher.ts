@@ -21,7 +21,7 @@ import {
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import { NO_INDEX, requireComplete } from "../../agents/consul/complete-read.js";
-import { type Ask, FollowedList } from "./followed.js";
+import { type Ask, FollowedList } from "../../runtime/followed.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { RotationReader } from "./rotation-reader.js";
 

@@ -1,6 +1,6 @@
 /** `cluster list` in a pipe: the nodes and what they run, like the metrics listing. node-list.ts is for a terminal. */
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
-import type { WorkloadStatus } from "../../../sidecar/placement/workload-status.js";
+import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { Workload } from "../../../beacon/records/record.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { facts, lines, printable } from "../../terminal/printable.js";

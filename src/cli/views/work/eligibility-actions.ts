@@ -1,6 +1,6 @@
 /** The actions of --nomad-eligibility, as `cluster faults` shows them. */
-import { type Action, isLedgerKey, type Ledger, parseLedger } from "../../../sidecar/placement/eligibility/ledger.js";
-import type { StoredRecords } from "../../../sidecar/placement/choose/stored-records.js";
+import { type Action, isLedgerKey, type Ledger, parseLedger } from "../../../features/placement/eligibility/ledger.js";
+import type { StoredRecords } from "../../../features/placement/choose/stored-records.js";
 import { type Columns, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 

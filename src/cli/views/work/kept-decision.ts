@@ -10,7 +10,7 @@ import type { RuleResult, TermResult, Verdict } from "../../../policy/evaluate/e
 import type { Replay } from "../../../policy/decision/replay.js";
 import { failureText, limitText, foundText, valueText } from "../../../policy/wording.js";
 import type { MoveCause } from "../../../runtime/metrics.js";
-import type { WorkloadStatus } from "../../../sidecar/placement/workload-status.js";
+import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { FoundDecision, KeptDecision } from "../../sources/kept-decision.js";
 import { facts, known, lines, pick } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";

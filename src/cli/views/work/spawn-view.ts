@@ -1,5 +1,5 @@
 /** Output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
-import type { SpawnAnswer } from "../../../api/client/workload-client.js";
+import type { SpawnAnswer } from "../../../features/placement/api/workload-client.js";
 import { ONLY_NODE } from "../../../policy/why.js";
 import { facts, lines } from "../../terminal/printable.js";
 

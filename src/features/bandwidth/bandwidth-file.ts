@@ -1,0 +1,50 @@
+/**
+ * This node's tests of bandwidth, and when it tests next, so that a restart neither loses results nor repeats tests.
+ */
+import { join } from "node:path";
+import { hasFields, int, type Of } from "../../beacon/records/fields.js";
+import { type BandwidthTest, NAME_RULE } from "../../beacon/records/record.js";
+import { bandwidthTest } from "../../beacon/records/state-codec.js";
+import type { Turn } from "./schedule.js";
+import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
+
+export const BANDWIDTH_FILE = "bandwidth-tests.json";
+
+const transfer = { atMs: int(), octets: int() };
+export interface Transfer extends Of<typeof transfer> {}
+
+export interface KeptTests {
+  tests: readonly BandwidthTest[];
+  /** By node name. */
+  turns: readonly (readonly [string, Turn])[];
+  /** What tests sent and received. */
+  transfers: readonly Transfer[];
+}
+
+/**
+ * Empty if the file is not such a list: the nodes are soon tested again. Throws StateError if the file cannot be read.
+ */
+export function readBandwidthTests(stateDir: string): KeptTests {
+  const read = ({ tests, turns, transfers }: Record<string, unknown>): KeptTests => ({
+    tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTest, row)),
+    turns: (turns as unknown[]).filter(isTurn),
+    transfers: (transfers as unknown[]).filter((row) => hasFields(transfer, row)),
+  });
+  return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
+}
+
+/** Throws StateError. */
+export function writeBandwidthTests(stateDir: string, kept: KeptTests): void {
+  writeDocument(join(stateDir, BANDWIDTH_FILE), kept);
+}
+
+function isTurn(entry: unknown): entry is [string, Turn] {
+  const [name, turn] = Array.isArray(entry) ? (entry as unknown[]) : [];
+  const { dueMs, triedSinceMs } = (turn ?? {}) as Record<string, unknown>;
+  return (
+    typeof name === "string" &&
+    NAME_RULE.test(name) &&
+    typeof dueMs === "number" &&
+    (triedSinceMs === undefined || typeof triedSinceMs === "number")
+  );
+}

@@ -1,0 +1,114 @@
+/**
+ * How much of this node's bandwidth is in use: the 95th percentile of the last hour's rates, as the kernel counts what
+ * leaves through the interface that has the node's address. What a workload sends within its promise is not counted,
+ * because it is in the promises.
+ */
+import { networkInterfaces } from "node:os";
+import { percentile } from "../../beacon/quality/statistics.js";
+import type { Traffic } from "../../beacon/records/record.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { InterfaceCounters } from "../../runtime/metrics.js";
+import { isLoopback } from "../../runtime/loopback.js";
+import { measured, type Reading, unmeasured } from "../../sidecar/measure/reading.js";
+
+const RATE_MS = 10_000;
+/** Of an hour. */
+const KEPT_RATES = 360;
+const SHARE = 0.95;
+/** In a minute. */
+const RECENT_RATES = 6;
+
+export interface UplinkDeps {
+  interfaces: () => Promise<Reading<InterfaceCounters[]>>;
+  /** By allocation, so far. Empty if traffic is not counted: then all of it is in use beside the promises. */
+  traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
+  clock: Pick<Clock, "monoMs">;
+}
+
+interface Count {
+  atMs: number;
+  name: string;
+  sentBytes: number;
+  receivedBytes: number;
+  traffic: ReadonlyMap<string, Traffic>;
+}
+
+export class Uplink {
+  readonly #rates: number[] = [];
+  /** Of everything, in the direction that had more. */
+  #recent: number[] = [];
+  #last: Count | undefined;
+
+  constructor(private readonly deps: UplinkDeps) {}
+
+  /** In kbit/s. `promised`: to each allocation on this node, in kbit/s. Rejects only if aborted. */
+  async used(address: string, promised: ReadonlyMap<string, number>, signal: AbortSignal): Promise<Reading<number>> {
+    if (isLoopback(address)) return measured(0); // nothing leaves the host
+    const { clock, interfaces, traffic } = this.deps;
+    if (this.#last === undefined || clock.monoMs() - this.#last.atMs >= RATE_MS) {
+      const name = interfaceWith(address);
+      if (name === undefined) return unmeasured("uplink-not-found", `no network interface has the address ${address}`);
+      const counters = await interfaces();
+      const own = counters.value?.find((each) => each.name === name);
+      if (own === undefined) return unmeasured("uplink-not-counted", counters.reason ?? `the kernel counts no ${name}`);
+      this.#count(
+        {
+          atMs: clock.monoMs(),
+          name,
+          sentBytes: own.transmitBytes,
+          receivedBytes: own.receiveBytes,
+          traffic: promised.size === 0 ? new Map() : await traffic(signal),
+        },
+        promised,
+      );
+    }
+    return this.#rates.length === 0
+      ? unmeasured("uplink-first-count")
+      : measured(
+          Math.round(
+            percentile(
+              [...this.#rates].sort((a, b) => a - b),
+              SHARE,
+            ),
+          ),
+        );
+  }
+
+  /**
+   * The highest rate of the last minute, sent or received, in kbit/s. Undefined if it is not known for a whole minute.
+   */
+  recentKbit(): number | undefined {
+    return this.#recent.length < RECENT_RATES ? undefined : Math.max(...this.#recent);
+  }
+
+  /** What was sent since the last count is not counted. */
+  restart(): void {
+    this.#last = undefined;
+  }
+
+  #count(now: Count, promised: ReadonlyMap<string, number>): void {
+    const last = this.#last;
+    this.#last = now;
+    if (last === undefined || last.name !== now.name || now.sentBytes < last.sentBytes) return; // another interface, or its counter began anew
+    const forMs = now.atMs - last.atMs;
+    const kbit = (bytes: number) => (bytes * 8) / forMs;
+    const withinPromises = [...promised].reduce((sum, [allocation, limit]) => {
+      const [before, sent] = [last.traffic.get(allocation), now.traffic.get(allocation)];
+      return before === undefined || sent === undefined
+        ? sum
+        : sum + Math.min(limit, kbit(sent.bytesOut - before.bytesOut));
+    }, 0);
+    this.#rates.push(Math.max(0, kbit(now.sentBytes - last.sentBytes) - withinPromises));
+    if (this.#rates.length > KEPT_RATES) this.#rates.shift();
+    this.#recent = [
+      ...this.#recent,
+      kbit(Math.max(now.sentBytes - last.sentBytes, now.receivedBytes - last.receivedBytes)),
+    ].slice(-RECENT_RATES);
+  }
+}
+
+function interfaceWith(address: string): string | undefined {
+  return Object.entries(networkInterfaces()).find(([, addresses = []]) =>
+    addresses.some((each) => each.address === address),
+  )?.[0];
+}

@@ -1,0 +1,133 @@
+/** One connection to a federation: a stream of statements, and the list of nodes, which federation.ts verifies. */
+import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
+import { pemAt } from "../../agents/pem.js";
+import { withoutUnknown } from "../../beacon/without-unknown.js";
+import type { ibrl } from "../../proto/messages.js";
+import type { Statement } from "./record.js";
+import type { ClientTls } from "../../api/client/client-tls.js";
+import { GrpcConnection } from "../../api/client/grpc-call.js";
+import { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
+
+type StatementMessage = ibrl.v1.NetworkStatement.$Properties;
+type AnswerMessage = ibrl.v1.NetworkAnswer.$Properties;
+
+/** 10,000 nodes with their proofs are about 10 MB. */
+const MAX_ANSWER_BYTES = 32 * 1024 * 1024;
+const ANSWER_WITHIN_MS = 10_000;
+
+/** The network refuses, and trying again does not help. */
+const REFUSALS: ReadonlySet<status> = new Set([status.PERMISSION_DENIED, status.UNAUTHENTICATED, status.UNIMPLEMENTED]);
+
+class NetworkError extends Error {
+  override readonly name = "NetworkError";
+  constructor(
+    readonly code: string,
+    readonly transient: boolean,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/**
+ * For a URL with grpc or grpcs. The files are read for each connection, so that new certificates are used. Throws if
+ * one cannot be used.
+ */
+export function connectNetwork(
+  url: URL,
+  { caFile, certFile, keyFile }: { caFile: string; certFile: string; keyFile: string },
+  signal: AbortSignal,
+): NetworkClient {
+  const file = (flag: string, path: string, kind: Parameters<typeof pemAt>[2]) =>
+    path === "" ? undefined : pemAt(flag, path, kind);
+  const ca = file("--beacon-ca-file", caFile, "certificate");
+  const cert = file("--beacon-cert-file", certFile, "certificate");
+  const key = file("--beacon-key-file", keyFile, "private key");
+  const tls = url.protocol === "grpcs:" ? withoutUnknown({ ca, cert, key }) : undefined;
+  return new NetworkClient(url.host, tls, signal);
+}
+
+export interface NetworkListing {
+  sealedRoot: Uint8Array;
+  nodes: readonly (Statement & { index: number; proof: readonly Uint8Array[] })[];
+}
+
+/** After the end of the connection every call rejects. */
+export class NetworkClient extends GrpcConnection {
+  readonly #stream: ClientDuplexStream<StatementMessage, AnswerMessage>;
+  #waiting: { resolve: (answer: AnswerMessage) => void; reject: (error: Error) => void } | undefined;
+  #ended: Error | undefined;
+
+  /** Throws OpenSSL's error if a certificate and its key do not match. */
+  constructor(
+    address: string,
+    tls: ClientTls | undefined,
+    private readonly signal: AbortSignal,
+  ) {
+    super({ address, tls }, MAX_ANSWER_BYTES);
+    const { path, requestSerialize, responseDeserialize } = BeaconNetworkDefinition.Heartbeat;
+    this.#stream = this.client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, new Metadata());
+    this.#stream.on("data", (answer: AnswerMessage) => {
+      this.#waiting?.resolve(answer);
+      this.#waiting = undefined;
+    });
+    this.#stream.on("error", (error: ServiceError) => this.#end(errorOf(error)));
+    this.#stream.on("end", () => this.#end(new NetworkError("ended", true, "the federation ended the stream")));
+  }
+
+  /** Resolves with the nonce for the next statement. An empty one only asks for it. Rejects with NetworkError. */
+  async send(statement: StatementMessage): Promise<Uint8Array> {
+    const timer = setTimeout(
+      () => this.#end(new NetworkError("timeout", true, "the federation did not answer within 10 s")),
+      ANSWER_WITHIN_MS,
+    );
+    const abort = () => this.#end(new NetworkError("aborted", true, "stopping"));
+    this.signal.addEventListener("abort", abort, { once: true });
+    try {
+      const { nonce } = await new Promise<AnswerMessage>((resolve, reject) => {
+        if (this.#ended !== undefined) return reject(this.#ended);
+        if (this.signal.aborted) return reject(new NetworkError("aborted", true, "stopping"));
+        this.#waiting = { resolve, reject };
+        this.#stream.write(statement);
+      });
+      return nonce ?? new Uint8Array();
+    } finally {
+      clearTimeout(timer);
+      this.signal.removeEventListener("abort", abort);
+    }
+  }
+
+  async list(): Promise<NetworkListing> {
+    const within = Date.now() + ANSWER_WITHIN_MS;
+    const { sealed_root, nodes } = await this.call(BeaconNetworkDefinition.ListNodes, {}, within);
+    const empty = new Uint8Array();
+    return {
+      sealedRoot: sealed_root ?? empty,
+      nodes: (nodes ?? []).map((node) => ({
+        sealedBeacon: node.sealed_beacon ?? empty,
+        sealedAttestation: node.sealed_attestation ?? empty,
+        index: node.index ?? 0,
+        proof: node.proof ?? [],
+      })),
+    };
+  }
+
+  override close(): void {
+    this.#stream.cancel();
+    super.close();
+  }
+
+  protected override async failure(error: ServiceError): Promise<Error> {
+    return errorOf(error);
+  }
+
+  #end(error: Error): void {
+    this.#ended ??= error;
+    this.#waiting?.reject(this.#ended);
+    this.#waiting = undefined;
+  }
+}
+
+function errorOf({ code, details, message }: ServiceError): NetworkError {
+  return new NetworkError(status[code] ?? String(code), !REFUSALS.has(code), details || message);
+}

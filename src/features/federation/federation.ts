@@ -1,0 +1,93 @@
+/**
+ * This node in a federation of clusters. It sends each new beacon, and reads the nodes of
+ * other clusters from the network's list. Each is verified here: signatures, age, and that the root signed by the network
+ * includes it. Only the network confirms that a key is its node's, so these nodes are `federated` and not trusted.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { expiry, type Verified, verifyStatement } from "../../beacon/records/envelope.js";
+import { isIncluded } from "../../beacon/merkle.js";
+import { connectNetwork, type NetworkListing } from "./client.js";
+import { leafOf, NETWORK_ROOT, verifyMember, viewOf } from "./record.js";
+import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
+import { type Beacon, isPast } from "../../beacon/records/record.js";
+import type { Attestor } from "../../sidecar/view/attestor.js";
+import type { Shared } from "../../sidecar/inputs.js";
+
+/** Statements between two lists. */
+const LIST_EVERY = 3;
+/** Verified between two turns of the event loop. */
+const BATCH = 8;
+
+export class Federation {
+  #nodes: readonly Verified<Beacon>[] = [];
+  #networkKey: string | undefined;
+
+  constructor(private readonly deps: Shared & { attestor: Attestor }) {}
+
+  /** Until the connection fails or the signal aborts. `connected` is called after each accepted statement. */
+  async session(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
+    const { settings, base, self, attestor } = this.deps;
+    const network = connectNetwork(url, settings.beaconTls, signal);
+    try {
+      let nonce = await network.send({});
+      let last = "";
+      for (let beat = 0; !signal.aborted; await base.clock.sleep(settings.measureIntervalMs, signal)) {
+        const own = self.records;
+        if (own === undefined || own.beacon.hash === last) continue;
+        const { sealed: attestation } = attestor.attest({ nodeId: "", type: "STATE_HASH", nonce, workload: "" });
+        nonce = await network.send({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
+        last = own.beacon.hash;
+        base.metrics.networkStatements.inc();
+        connected();
+        const listing = beat++ % LIST_EVERY === 0 ? await network.list().catch(unlessBusy) : undefined;
+        if (listing !== undefined) await this.take(listing, own.beacon.record.datacenter);
+      }
+    } finally {
+      network.close();
+    }
+  }
+
+  /** Rejects if the root is not valid: nothing of that list is used. */
+  async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
+    const { clock, metrics, logger } = this.deps.base;
+    const result = verifyStatement(NETWORK_ROOT, sealedRoot);
+    if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
+    const { record, key } = result.signed;
+    // Without --beacon-network-key, the first key that is seen is expected from then on.
+    const { networkKeys } = this.deps.inputs;
+    if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#networkKey ?? key.hex)) {
+      throw new Error(`the federation's root is signed by ${key.hex}, which is not the key that is expected`);
+    }
+    if (this.#networkKey === undefined) logger.info({ key: key.hex }, "the federation signs with this key");
+    this.#networkKey = key.hex;
+    const taken: Verified<Beacon>[] = [];
+    let refused = 0;
+    for (const [at, node] of nodes.entries()) {
+      if (at % BATCH === 0) await nextTurn();
+      const member = verifyMember(node, { nowMs: clock.nowMs(), datacenter: undefined });
+      if (!member.ok || !isIncluded(leafOf(member.member), node.index, record.count, node.proof, record.root))
+        refused += 1;
+      else if (member.member.beacon.record.datacenter !== ownDatacenter) taken.push(member.member.beacon);
+    }
+    this.#nodes = taken;
+    metrics.setFederatedNodes(taken.length);
+    metrics.networkRefused.inc(refused);
+  }
+
+  /** Without nodes whose names are taken in this cluster. */
+  views(local: readonly NodeView[]): NodeView[] {
+    const names = new Set(local.map(({ name }) => name));
+    const nowMs = this.deps.base.clock.nowMs();
+    return this.#nodes
+      .filter(
+        ({ record }) =>
+          expiry(record, nowMs) === undefined && isPast(record.issuedAtMs, nowMs) && !names.has(federatedName(record)),
+      )
+      .map((beacon) => viewOf(beacon, "federated"));
+  }
+}
+
+/** The list of before holds until the next one. */
+function unlessBusy(error: Error & { code?: string }): undefined {
+  if (error.code !== "RESOURCE_EXHAUSTED") throw error;
+}

@@ -1,0 +1,177 @@
+/**
+ * The composition root of `hypercore beacon serve`: a server of a federation of clusters, with a
+ * Consul cluster as its store.
+ * It is not a sidecar: it measures nothing, places nothing, and signs for no node.
+ */
+import { status } from "@grpc/grpc-js";
+import type { Logger } from "pino";
+import { Registry } from "prom-client";
+import { every, runAll } from "../../runtime/loops.js";
+import { formatHostPort } from "../../api/guard/bind-address.js";
+import { CallerGuard } from "../../api/guard/caller.js";
+import { networkCalls, NetworkCallsDefinition } from "./service.js";
+import { connectionTo } from "./endpoint.js";
+import { GrpcPort } from "../../api/server/grpc-port.js";
+import { HttpApi } from "../../api/server/http-server.js";
+import { NETWORK_NAME } from "../../api/messages/service-definition.js";
+import { TlsFiles } from "../../api/guard/tls-files.js";
+import { Backoff } from "../../runtime/backoff.js";
+import { systemClock } from "../../runtime/clock.js";
+import { connectConsul } from "../../agents/consul/connect.js";
+import { consulSettingsFrom } from "../../agents/consul/settings.js";
+import { HealthLog } from "../../runtime/health-log.js";
+import { metricsIn } from "../../runtime/metrics.js";
+import { MemberLists } from "./member-lists.js";
+import { MemberStore, NETWORK_REFUSALS } from "./member-store.js";
+import { NetworkStore } from "./store.js";
+import { Nonces } from "./nonces.js";
+import { readOperatorKeys } from "../../runtime/key-files.js";
+import { PlacementError } from "../placement/placement-error.js";
+import type { SidecarSettings } from "../../runtime/settings.js";
+import { loadOrCreateApiToken } from "../../sidecar/disk/api-token.js";
+import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
+import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
+import type { Workloads } from "../placement/workloads.js";
+
+/** Each member has one connection with one stream. Its other calls are short, and have the limits of every server. */
+const CONNECTIONS = { total: 4_096, perClient: 1_024 };
+const STREAMS = { open: CONNECTIONS.total, openPerClient: CONNECTIONS.perClient };
+/**
+ * Above the bounds that refuse by name and are counted: a statement's and a proof file's. gRPC refuses what is larger
+ * unread.
+ */
+const MAX_REQUEST_BYTES = 1024 * 1024;
+const DRAIN_MS = 2_000;
+
+export type NetworkSettings = SidecarSettings & {
+  /** Paths of signed allow-lists, one of each member cluster. */
+  admit: readonly string[];
+};
+
+/**
+ * Serves until the signal aborts. Rejects with SettingsError, StateError or BindError, and with
+ * LoopError if a loop failed.
+ */
+export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger, signal: AbortSignal): Promise<void> {
+  const clock = systemClock;
+  const members = new MemberLists({
+    paths: settings.admit,
+    operators: readOperatorKeys(settings.operatorKeys),
+    clock,
+    logger,
+  });
+  const consul = connectConsul(consulSettingsFrom(settings.consulEnv));
+  const tls = settings.tls === undefined ? undefined : new TlsFiles(settings.tls, logger);
+  makeStateFolder(settings.stateDir);
+  const identity = loadOrCreateIdentity(settings.stateDir);
+  const nonces = new Nonces(() => clock.monoMs());
+  const memberStore = new MemberStore({ lists: members.held, nonces, identity, clock });
+  const registry = new Registry();
+  const { counter, countBy, scraped } = metricsIn(registry);
+  const accepted = counter("hypercore_ibrl_network_statements_total", "Statements of nodes that this server took.");
+  const onRefused = countBy(
+    "hypercore_ibrl_network_refused_total",
+    "Statements that it refused, by reason.",
+    "reason",
+    NETWORK_REFUSALS,
+  );
+  scraped("hypercore_ibrl_network_nodes", "Nodes whose record is within its validity.", [], function () {
+    this.set(memberStore.list().members.length);
+  });
+  const calls = counter(
+    "hypercore_ibrl_network_calls_total",
+    "Calls by method and gRPC status; one whose message is too large to be read counts as CANCELLED.",
+    "method",
+    "code",
+  );
+  const health = new HealthLog({ dependency: "consul", logger, clock });
+  const store = new NetworkStore({ consul, memberStore, clock });
+  const guard = new CallerGuard({
+    apiToken: loadOrCreateApiToken(settings.stateDir),
+    nomadToken: async () => ({ known: false, reason: "refused" }),
+    allowed: [],
+    logger,
+  });
+  const ports = { insecureBind: settings.insecureBind, logger, limits: CONNECTIONS, guard };
+  const grpc = new GrpcPort(
+    {
+      ...ports,
+      streams: STREAMS,
+      bind: settings.grpcBind,
+      tls: settings.tls?.grpc === true ? tls : undefined,
+      maxRequestBytes: MAX_REQUEST_BYTES,
+      onAnswer: (path, code) =>
+        calls.inc({ method: path.slice(path.lastIndexOf("/") + 1), code: status[code] ?? String(code) }),
+    },
+    NETWORK_NAME,
+  );
+  grpc.serve(
+    NetworkCallsDefinition,
+    networkCalls({
+      memberStore,
+      nonces,
+      identity,
+      clock,
+      onAccepted: (member) => {
+        accepted.inc();
+        store.offer(member);
+      },
+      onRefused,
+    }),
+  );
+  const http = new HttpApi({
+    ...ports,
+    bind: settings.httpBind,
+    tls: settings.tls?.http === true ? tls : undefined,
+    registry,
+    workloads: NO_WORKLOADS,
+    reader: { list: async () => memberStore.views("federated") },
+    readiness: { status: () => ({ ready: true, consul: connectionTo(health), standalone: false }) },
+  });
+  try {
+    const addresses = { grpc: formatHostPort(await grpc.start()), http: formatHostPort(await http.start()) };
+    grpc.setServing(true);
+    logger.info(
+      {
+        ...addresses,
+        networkKey: Buffer.from(identity.publicKey).toString("hex"),
+        members: members.held.map(({ datacenter, nodes }) => `${datacenter}: ${nodes.length}`),
+        consul: consul.address,
+      },
+      "beacon network ready",
+    );
+    const admit = () => {
+      if (!members.look()) return;
+      memberStore.admit(members.held);
+      store.lookAgain();
+    };
+    await runAll(
+      {
+        store: every(clock, 1_000, (until) => store.turn(until), {
+          ended: health.ended,
+          backoff: new Backoff(Math.random),
+        }),
+        "member lists": every(clock, 2_000, admit),
+        "TLS files": (until) => tls?.run(clock, until),
+      },
+      signal,
+      logger,
+    );
+  } finally {
+    await Promise.all([grpc.close(DRAIN_MS), http.close(DRAIN_MS)]);
+    consul.close();
+  }
+}
+
+const refuse = (): Promise<never> =>
+  Promise.reject(new PlacementError("not-a-placer", "a federation runs no workloads"));
+const NO_WORKLOADS: Workloads = {
+  spawn: refuse,
+  stop: refuse,
+  logs: refuse,
+  status: async () => [],
+  // oxlint-disable-next-line require-yield -- it refuses before it has anything
+  follow: async function* () {
+    await refuse();
+  },
+};

@@ -1,0 +1,79 @@
+/**
+ * The allow-lists of a federation's member clusters, read from files at the start and again while it runs. A newer
+ * list replaces the one before. If a file cannot be used, the list before it still counts, and the log says why once.
+ */
+import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
+import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.js";
+import type { Clock } from "../../runtime/clock.js";
+import { SettingsError } from "../../runtime/settings.js";
+
+export class MemberLists {
+  /** In the order of the files. */
+  #held: AllowList[];
+  readonly #logged = new Map<string, string>();
+
+  /** Throws SettingsError that names the file. */
+  constructor(
+    private readonly deps: {
+      paths: readonly string[];
+      /** Keys whose signature counts, in hex. */
+      operators: ReadonlySet<string>;
+      clock: Pick<Clock, "nowMs">;
+      logger: { info(fields: object, message: string): void; error(fields: object, message: string): void };
+    },
+  ) {
+    this.#held = deps.paths.map((path) => this.#read(path));
+  }
+
+  get held(): readonly AllowList[] {
+    return this.#held;
+  }
+
+  /** Whether a list changed or expired. */
+  look(): boolean {
+    const { paths, logger } = this.deps;
+    const next = paths.map((path, i) => {
+      const before = this.#held[i] as AllowList;
+      try {
+        const read = this.#read(path);
+        const { datacenter, serial, issuedAtMs, nodes } = read;
+        if (datacenter !== before.datacenter)
+          throw this.#wrong(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
+        const isSame = serial === before.serial && issuedAtMs === before.issuedAtMs;
+        if (!isSame && serial <= before.serial)
+          throw this.#wrong(path, `has serial ${serial}; the list that counts has ${before.serial}`);
+        this.#logged.delete(path);
+        if (isSame) return before;
+        logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
+        return read;
+      } catch (error) {
+        const reason = error instanceof Error ? error.message : String(error);
+        if (this.#logged.get(path) !== reason)
+          logger.error({ path, reason }, "cannot use an allow-list: the one before it counts until it expires");
+        this.#logged.set(path, reason);
+        return this.#isOver(before) && before.nodes.length > 0 ? { ...before, nodes: [] } : before;
+      }
+    });
+    const changed = next.some((list, i) => list !== this.#held[i]);
+    this.#held = next;
+    return changed;
+  }
+
+  #read(path: string): AllowList {
+    const { operators } = this.deps;
+    const result = verifyAllowList(readUpTo(path, SMALL_FILE_BYTES, "--admit"), undefined);
+    if (!result.ok) throw this.#wrong(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
+    const { record, key } = result.signed;
+    if (!operators.has(key.hex)) throw this.#wrong(path, `is signed by ${key.hex}, which is not an --operator-key`);
+    if (this.#isOver(record)) throw this.#wrong(path, "has expired");
+    return record;
+  }
+
+  #isOver({ expiresAtMs }: AllowList): boolean {
+    return this.deps.clock.nowMs() >= (expiresAtMs ?? Number.POSITIVE_INFINITY);
+  }
+
+  #wrong(path: string, why: string): SettingsError {
+    return new SettingsError("--admit", `${path} ${why}`);
+  }
+}

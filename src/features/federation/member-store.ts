@@ -1,0 +1,161 @@
+/**
+ * The nodes of a federation on one of its servers. The member clusters' signed allow-lists say which key signs for
+ * which node. Statements are verified here, and the newest of each node is kept. Pure but for its memory, which those
+ * lists limit.
+ */
+import type { NodeView } from "../../beacon/trust/node-view.js";
+import { ATTESTATION } from "../../beacon/trust/attestation.js";
+import type { AllowList } from "../../beacon/trust/allow-list.js";
+import { BEACON, expiry, keyIn, orderFault, signRecord } from "../../beacon/records/envelope.js";
+import { merkleTree } from "../../beacon/merkle.js";
+import { type KeyPair, leafOf, type Member, NETWORK_ROOT, verifyMember, type Statement, viewOf } from "./record.js";
+import { compareOrder } from "../../beacon/records/record.js";
+import type { RejectReason } from "../../beacon/records/rejection.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Place } from "../../sidecar/self.js";
+import type { Nonces } from "./nonces.js";
+
+/** `flood` is found by service.ts, all others here. */
+export const NETWORK_REFUSALS = [
+  "oversized",
+  "malformed-envelope",
+  "wrong-purpose",
+  "bad-key",
+  "bad-signature",
+  "malformed-payload",
+  "wrong-node",
+  "issued-in-future",
+  "expired",
+  "superseded",
+  "equivocation",
+  "unknown-node",
+  "wrong-nonce",
+  "replay",
+  "flood",
+] as const satisfies readonly (RejectReason | "wrong-nonce" | "replay" | "flood")[];
+export type NetworkRefusal = (typeof NETWORK_REFUSALS)[number];
+
+type Accepted = { ok: true; member: Member } | { ok: false; reason: NetworkRefusal; detail: string };
+
+export interface ListedMembers {
+  sealedRoot: Uint8Array;
+  /** In the order of datacenter and node: the order of the leaves. */
+  members: readonly { member: Member; proof: readonly Uint8Array[] }[];
+}
+
+/** A list is signed once for all requests within this time. */
+const LIST_FOR_MS = 1_000;
+
+export class MemberStore {
+  /** By the whole key's hex: the node that it signs for. */
+  #places: ReadonlyMap<string, Place> = new Map();
+  readonly #members = new Map<string, Member>();
+  #listed: { atMs: number; listing: ListedMembers } | undefined;
+
+  constructor(
+    private readonly deps: {
+      lists: readonly AllowList[];
+      nonces: Nonces;
+      identity: KeyPair;
+      clock: Pick<Clock, "nowMs" | "monoMs">;
+    },
+  ) {
+    this.admit(deps.lists);
+  }
+
+  /** Replaces the allow-lists. Nodes that are on none of them are forgotten and refused. */
+  admit(lists: readonly AllowList[]): void {
+    this.#places = new Map(
+      lists.flatMap(({ datacenter, nodes }) =>
+        nodes.map(({ node, publicKey }) => [publicKey, { node, datacenter }] as const),
+      ),
+    );
+    for (const [key, { beacon }] of this.#members) {
+      const place = this.#places.get(key);
+      if (place?.node !== beacon.record.node || place.datacenter !== beacon.record.datacenter)
+        this.#members.delete(key);
+    }
+    this.#listed = undefined;
+  }
+
+  /** Every key on a list, in hex. */
+  get admitted(): ReadonlySet<string> {
+    return new Set(this.#places.keys());
+  }
+
+  /** Takes a node's statement, with a nonce of this server. Never throws. */
+  accept(statement: Statement): Accepted {
+    const result = this.#open(statement);
+    if (!result.ok) return result;
+    const { member } = result;
+    if (!this.deps.nonces.isFresh(member.attestation.record.nonce))
+      return refuse("wrong-nonce", "the attestation has no nonce of this server, or an expired one");
+    const held = this.#members.get(member.beacon.key.hex);
+    if (held !== undefined) {
+      if (member.beacon.hash === held.beacon.hash) return refuse("replay", "this record was sent before");
+      const fault = orderFault(held.beacon, member.beacon);
+      if (fault !== undefined) return refuse(fault.reason as NetworkRefusal, fault.detail);
+    }
+    this.#members.set(member.beacon.key.hex, member);
+    return result;
+  }
+
+  /** Takes a statement that another server of this network accepted, if it is newer. */
+  adopt(statement: Statement): boolean {
+    const result = this.#open(statement);
+    if (!result.ok) return false;
+    const { beacon } = result.member;
+    const held = this.#members.get(beacon.key.hex);
+    if (held !== undefined && compareOrder(beacon.record, held.beacon.record) <= 0) return false;
+    this.#members.set(beacon.key.hex, result.member);
+    return true;
+  }
+
+  /** All nodes whose beacon has not expired. */
+  list(): ListedMembers {
+    const { clock, identity } = this.deps;
+    const monoMs = clock.monoMs();
+    if (this.#listed !== undefined && monoMs - this.#listed.atMs < LIST_FOR_MS) return this.#listed.listing;
+    const nowMs = clock.nowMs();
+    const live = [...this.#members.values()]
+      .filter(({ beacon: { record } }) => expiry(record, nowMs) === undefined)
+      .sort((a, b) => (placeText(a.beacon.record) < placeText(b.beacon.record) ? -1 : 1));
+    const { root, proofs } = merkleTree(live.map(leafOf));
+    const listing = {
+      sealedRoot: signRecord(NETWORK_ROOT, { issuedAtMs: nowMs, count: live.length, root }, identity),
+      members: live.map((member, i) => ({ member, proof: proofs[i] ?? [] })),
+    };
+    this.#listed = { atMs: monoMs, listing };
+    return listing;
+  }
+
+  views(trust: "federated" | "pinned"): NodeView[] {
+    return this.list().members.map(({ member: { beacon } }) => viewOf(beacon, trust));
+  }
+
+  /** The allow-lists are checked first, so that other keys cost no verification. */
+  #open(statement: Statement): Accepted {
+    const { sealedBeacon, sealedAttestation } = statement;
+    if (sealedBeacon.length > BEACON.maxBytes || sealedAttestation.length > ATTESTATION.maxBytes) {
+      return refuse(
+        "oversized",
+        `${sealedBeacon.length} and ${sealedAttestation.length} bytes; at most ${BEACON.maxBytes} and ${ATTESTATION.maxBytes}`,
+      );
+    }
+    const key = keyIn(BEACON, sealedBeacon);
+    if (key === null) return refuse("malformed-envelope", "not a signed beacon");
+    const place = this.#places.get(Buffer.from(key).toString("hex"));
+    if (place === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");
+    const result = verifyMember(statement, { nowMs: this.deps.clock.nowMs(), ...place });
+    // Its reasons are all among NETWORK_REFUSALS.
+    return result.ok ? result : refuse(result.reason as NetworkRefusal, result.detail);
+  }
+}
+
+function refuse(reason: NetworkRefusal, detail: string): Accepted {
+  return { ok: false, reason, detail };
+}
+
+function placeText({ datacenter, node }: Place): string {
+  return `${datacenter}/${node}`;
+}

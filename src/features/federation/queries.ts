@@ -1,0 +1,106 @@
+/**
+ * What a federation answers besides its list of nodes: their order by a policy, and whether a file of run records
+ * is valid. Both use the keys on the member clusters' allow-lists. The network signs the decision, which can be
+ * replayed anywhere.
+ */
+import { once } from "node:events";
+import { Worker } from "node:worker_threads";
+import { status } from "@grpc/grpc-js";
+import type { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
+import { CallError, type Handlers } from "../../api/server/calls.js";
+import { registryHash } from "../../beacon/trust/node-view.js";
+import { Turns } from "../../runtime/turns.js";
+import type { PolicyAnswer, PolicyQuestion, ProofAnswer, ProofQuestion } from "./query-worker.js";
+import type { NetworkDeps } from "./service.js";
+
+const WASM_MAGIC = Buffer.from("\0asm");
+/** More than the longest valid policy file. */
+const MAX_POLICY_BYTES = 64 * 1024;
+/** A run log has at most 96 entries of a few hundred bytes. */
+const MAX_PROOF_BYTES = 512 * 1024;
+/** Questions that wait for each thread. */
+const MAX_WAITING = 16;
+
+export function queryCalls({
+  memberStore,
+  identity,
+  clock,
+  onRefused,
+}: NetworkDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
+  const policies = new QueryThread<PolicyQuestion, PolicyAnswer>("policies are being applied");
+  const proofs = new QueryThread<ProofQuestion, ProofAnswer>("run records are being verified");
+  // Their keys are on an allow-list, so the network itself trusts them.
+  const views = () => memberStore.views("pinned");
+  return {
+    QueryPolicy: async ({ policy: asked }) => {
+      const policy = asked ?? new Uint8Array();
+      if (policy.length > MAX_POLICY_BYTES)
+        throw new CallError(`the policy has ${policy.length} bytes; at most ${MAX_POLICY_BYTES}`);
+      if (WASM_MAGIC.equals(policy.subarray(0, WASM_MAGIC.length)))
+        throw new CallError("a federation does not run policy modules: send a policy file");
+      const answer = await policies.ask(() => ({ policy, nodes: views(), identity, nowMs: clock.nowMs() }));
+      if ("problems" in answer) throw new CallError(`not a valid policy: ${answer.problems}`);
+      return answer;
+    },
+    VerifyProof: async ({ file: sent }) => {
+      const file = sent ?? new Uint8Array();
+      if (file.length > MAX_PROOF_BYTES) {
+        onRefused("oversized");
+        throw new CallError(`oversized: ${file.length} bytes; at most ${MAX_PROOF_BYTES}`);
+      }
+      const answer = await proofs.ask(() => ({ file, trusted: memberStore.admitted }));
+      return { ...answer, beacon_registry_hash: registryHash(views()) };
+    },
+  };
+}
+
+/** A thread that answers one question after the other. It starts with the first one, and again after it ended. */
+class QueryThread<Q, A> {
+  #thread: { worker: Worker; ended: AbortSignal } | undefined;
+  readonly #turns = new Turns(1);
+  #waiting = 0;
+
+  constructor(private readonly work: string) {}
+
+  /**
+   * Each question is made when the last one is answered, because the nodes in it can have megabytes. Rejects with
+   * CallError if too many wait, and if the thread ends before its answer.
+   */
+  async ask(question: () => Q): Promise<A> {
+    if (this.#waiting >= MAX_WAITING)
+      throw new CallError(`too many ${this.work}: try again in a second`, status.RESOURCE_EXHAUSTED);
+    this.#waiting += 1;
+    try {
+      return await this.#turns.take(() => this.#exchange(question()));
+    } finally {
+      this.#waiting -= 1;
+    }
+  }
+
+  async #exchange(question: Q): Promise<A> {
+    const { worker, ended } = (this.#thread ??= this.#start());
+    worker.ref(); // keeps the process alive only while an answer is expected
+    worker.postMessage(question);
+    try {
+      const [answer] = (await once(worker, "message", { signal: ended })) as [A];
+      return answer;
+    } finally {
+      worker.unref();
+    }
+  }
+
+  #start(): { worker: Worker; ended: AbortSignal } {
+    // Most of what such work allocates is garbage at once. By itself V8 would let the thread gather 13 MB more of it.
+    const worker = new Worker(new URL("./query-worker.js", import.meta.url), {
+      resourceLimits: { maxYoungGenerationSizeMb: 4 },
+    });
+    const ending = new AbortController();
+    // It comes before the exit, and who waits for the answer hears of it. The next question needs another thread.
+    worker.on("error", () => (this.#thread = undefined));
+    worker.once("exit", () => {
+      if (this.#thread?.worker === worker) this.#thread = undefined;
+      ending.abort();
+    });
+    return { worker, ended: ending.signal };
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * The records of a federation of clusters. A node's statement is its short signed record (the
+ * beacon) with an attestation that it is fresh. The network signs the Merkle root over all statements. A leaf is the
+ * SHA-256 of two hashes: that of the signed beacon, and that of the signed attestation. Pure.
+ */
+import { createHash, type KeyObject } from "node:crypto";
+import { ibrl } from "../../proto/messages.js";
+import { ATTESTATION, type Attestation } from "../../beacon/trust/attestation.js";
+import { bytes, int, MAX_U32, message, type Of, payload, time } from "../../beacon/records/fields.js";
+import {
+  BEACON,
+  verifyRecord,
+  type VerifyContext,
+  verifyStatement,
+  type Purpose,
+  type Signed,
+  type Verified,
+} from "../../beacon/records/envelope.js";
+import { HASH_BYTES } from "../../beacon/merkle.js";
+import { type Beacon, compareOrder } from "../../beacon/records/record.js";
+import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
+import { reject, type Rejection } from "../../beacon/records/rejection.js";
+
+const wire = ibrl.v1;
+
+const root = { issuedAtMs: time, count: int(MAX_U32), root: bytes(HASH_BYTES) };
+export interface NetworkRoot extends Of<typeof root> {}
+
+export const NETWORK_ROOT: Purpose<NetworkRoot> = {
+  domain: "ibrl/v1/network-root",
+  type: wire.PayloadType.NETWORK_ROOT,
+  maxBytes: 256,
+  ...payload(() => wire.NetworkRoot, message(root)),
+};
+
+/** The network's own, with which it signs roots and decisions. */
+export interface KeyPair {
+  publicKey: Uint8Array;
+  privateKey: KeyObject;
+}
+
+export interface Statement {
+  sealedBeacon: Uint8Array;
+  sealedAttestation: Uint8Array;
+}
+
+/** A verified statement: both records have the same key, node, epoch and sequence. */
+export interface Member {
+  beacon: Verified<Beacon>;
+  attestation: Signed<Attestation>;
+}
+
+/** Checks the age of the beacon only: whoever made the attestation's nonce checks that it is fresh. Never throws. */
+export function verifyMember(
+  { sealedBeacon, sealedAttestation }: Statement,
+  context: VerifyContext,
+): { ok: true; member: Member } | Rejection {
+  const beacon = verifyRecord(BEACON, sealedBeacon, context);
+  if (!beacon.ok) return beacon;
+  const attestation = verifyStatement(ATTESTATION, sealedAttestation);
+  if (!attestation.ok) return reject(attestation.reason, `attestation: ${attestation.detail}`);
+  const [own, signed] = [beacon.verified, attestation.signed];
+  if (own.key.hex !== signed.key.hex)
+    return reject("wrong-node", `the attestation is signed by ${signed.key.hex}, the beacon by ${own.key.hex}`);
+  const { node, datacenter } = signed.record;
+  if (node !== own.record.node || datacenter !== own.record.datacenter)
+    return reject("wrong-node", `the attestation is for ${node} in ${datacenter}`);
+  if (compareOrder(signed.record, own.record) !== 0)
+    return reject("wrong-node", "the attestation has another sequence than the beacon");
+  return { ok: true, member: { beacon: own, attestation: signed } };
+}
+
+export function leafOf({ beacon, attestation }: Member): Uint8Array {
+  return createHash("sha256")
+    .update(Buffer.from(beacon.hash, "hex"))
+    .update(Buffer.from(attestation.hash, "hex"))
+    .digest();
+}
+
+/** Of a node that is known by its beacon alone. */
+export function viewOf(beacon: Verified<Beacon>, trust: "federated" | "pinned"): NodeView {
+  const { datacenter } = beacon.record;
+  return { name: federatedName(beacon.record), id: "", address: "", datacenter, trust, beacon };
+}

@@ -1,0 +1,85 @@
+/**
+ * The calls of a federation's server. A refused statement ends its call and is counted, and so is a stream that
+ * sends too many. The port limits connections and calls.
+ */
+import { status } from "@grpc/grpc-js";
+import { AS_BYTES, BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
+import { CallError, type Handlers } from "../../api/server/calls.js";
+import type { ibrl } from "../../proto/messages.js";
+import type { Clock } from "../../runtime/clock.js";
+import { TokenBucket } from "../../runtime/token-bucket.js";
+import type { ListedMembers, MemberStore, NetworkRefusal } from "./member-store.js";
+import type { Nonces } from "./nonces.js";
+import { queryCalls } from "./queries.js";
+import type { KeyPair, Member } from "./record.js";
+
+/** A node sends one every measurement interval: 5 s by default, at least 200 ms. */
+const STATEMENTS_PER_S = 5;
+const BURST = 10;
+
+export const NetworkCallsDefinition = {
+  ...BeaconNetworkDefinition,
+  ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...AS_BYTES },
+};
+
+export interface NetworkDeps {
+  memberStore: MemberStore;
+  identity: KeyPair;
+  nonces: Nonces;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  onAccepted: (member: Member) => void;
+  onRefused: (reason: NetworkRefusal) => void;
+}
+
+export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDefinition> {
+  const { memberStore, nonces, clock, onAccepted, onRefused } = deps;
+  /** For all who ask while the list stays the same. */
+  let listed: { listing: ListedMembers; bytes: Buffer } | undefined;
+
+  /** An empty statement only asks for a nonce. */
+  const answerTo = (statement: ibrl.v1.NetworkStatement.$Properties): ibrl.v1.NetworkAnswer.$Properties => {
+    const sealedBeacon = statement.sealed_beacon ?? new Uint8Array();
+    const sealedAttestation = statement.sealed_attestation ?? new Uint8Array();
+    if (sealedBeacon.length + sealedAttestation.length > 0) {
+      const result = memberStore.accept({ sealedBeacon, sealedAttestation });
+      if (!result.ok) {
+        const { reason, detail } = result;
+        onRefused(reason);
+        const code = reason === "unknown-node" ? status.PERMISSION_DENIED : status.INVALID_ARGUMENT;
+        throw new CallError(`${reason}: ${detail}`, code);
+      }
+      onAccepted(result.member);
+    }
+    return { nonce: nonces.issue() };
+  };
+
+  return {
+    Attest: async (statement) => answerTo(statement),
+    Heartbeat: async (statements, _, tell) => {
+      const share = new TokenBucket(STATEMENTS_PER_S, BURST);
+      for await (const statement of statements) {
+        if (!share.tryTake(clock.monoMs())) {
+          onRefused("flood");
+          throw new CallError(`flood: more than ${STATEMENTS_PER_S} statements a second`, status.RESOURCE_EXHAUSTED);
+        }
+        await tell(answerTo(statement));
+      }
+    },
+    ListNodes: async () => {
+      const listing = memberStore.list();
+      if (listed?.listing !== listing) listed = { listing, bytes: encoded(listing) };
+      return listed.bytes;
+    },
+    ...queryCalls(deps),
+  };
+}
+
+function encoded({ sealedRoot, members }: ListedMembers): Buffer {
+  const nodes = members.map(({ member, proof }, index) => ({
+    sealed_beacon: member.beacon.sealed,
+    sealed_attestation: member.attestation.sealed,
+    index,
+    proof: [...proof],
+  }));
+  return BeaconNetworkDefinition.ListNodes.responseSerialize({ sealed_root: sealedRoot, nodes });
+}

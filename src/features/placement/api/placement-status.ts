@@ -1,0 +1,26 @@
+/** The gRPC and HTTP status of each PlacementError. */
+import { type Metadata, status } from "@grpc/grpc-js";
+import { PlacementError, type PlacementErrorCode } from "../placement-error.js";
+
+export const PLACEMENT_STATUS: Readonly<Record<PlacementErrorCode, { grpc: status; http: number }>> = {
+  invalid: { grpc: status.INVALID_ARGUMENT, http: 400 },
+  "not-found": { grpc: status.NOT_FOUND, http: 404 },
+  "not-a-placer": { grpc: status.FAILED_PRECONDITION, http: 409 },
+  "no-match": { grpc: status.FAILED_PRECONDITION, http: 409 },
+  "nobody-runs-it": { grpc: status.RESOURCE_EXHAUSTED, http: 409 },
+  conflict: { grpc: status.ALREADY_EXISTS, http: 409 },
+  refused: { grpc: status.INVALID_ARGUMENT, http: 400 },
+  denied: { grpc: status.PERMISSION_DENIED, http: 403 },
+  unavailable: { grpc: status.UNAVAILABLE, http: 503 },
+};
+
+/** Trailer with the PlacementError's code. It distinguishes a sidecar's answer from a connection error. */
+export const REFUSAL = "ibrl-refusal";
+
+/** Undefined if it was no PlacementError. */
+export function refusalOf({ details, metadata }: { details: string; metadata: Metadata }): PlacementError | undefined {
+  const code = metadata.get(REFUSAL)[0];
+  return typeof code === "string" && code in PLACEMENT_STATUS
+    ? new PlacementError(code as PlacementErrorCode, details)
+    : undefined;
+}

@@ -1,0 +1,114 @@
+/**
+ * The service Policies. Checks requests; policy-requests.ts answers them. Stored documents are returned as they are in
+ * KV.
+ */
+import { status } from "@grpc/grpc-js";
+import { NAME_RULE } from "../../../beacon/records/record.js";
+import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
+import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
+import type { ibrl } from "../../../proto/messages.js";
+import type { PolicyRequests } from "../choose/policy-requests.js";
+import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
+import type { PoliciesDefinition } from "../../../api/messages/service-definition.js";
+import { CallError, type Handlers } from "../../../api/server/calls.js";
+
+export interface PolicyService {
+  requests: Pick<PolicyRequests, "decide" | "put">;
+  stored: StoredRecords;
+  /** Of --cluster-policy. */
+  clusterPolicy: () => StoredDocument | undefined;
+  /** If the caller's Nomad token has submit-job. Rejects with NomadError. */
+  maySubmit: (nomadToken: string, signal: AbortSignal) => Promise<boolean>;
+  /** Rejects with ConsulError. */
+  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
+}
+
+const MAX_SERVICES = 64;
+/** Consul's names, as policy files take them. */
+const SERVICE_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
+
+export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDefinition> {
+  return {
+    Decide: async ({ policy, policy_name: name, job }, { signal }) => {
+      const { id, document, warnings } = await service.requests.decide(
+        { policy: policy ?? new Uint8Array(), name: name || "spawn", ...(job ? { job: jobId(job) } : {}) },
+        { signal },
+      );
+      return { name: id, value: Buffer.from(document), policy_warnings: [...warnings] };
+    },
+    PutPolicy: async ({ name, policy }, { signal, by, name: putBy = "", nomadToken = "" }) => {
+      // Policies decide where jobs run, so a token that can only read is not enough.
+      if (by === "nomad" && !(await service.maySubmit(nomadToken, signal)))
+        throw new CallError(
+          "to store a policy, your Nomad token needs submit-job in the sidecar's namespace",
+          status.PERMISSION_DENIED,
+        );
+      const order = { name: name ?? "", bytes: policy ?? new Uint8Array(), putBy };
+      const { warnings, ...stored } = await service.requests.put(order, { signal });
+      return { ...stored, policy_warnings: [...warnings] };
+    },
+    GetStored: async (query, { signal }) => ({ documents: await documents(service, query, signal) }),
+    FindServices: async ({ names }, { signal }) => {
+      const asked = (names ?? []).map((name) => matching("names", name, SERVICE_RULE));
+      if (asked.length > MAX_SERVICES)
+        throw new CallError(`names: at most ${MAX_SERVICES} are allowed, not ${asked.length}`);
+      const found = await service.services(asked, { signal });
+      return { services: [...found].map(([name, nodes]) => ({ name, nodes: [...nodes] })) };
+    },
+  };
+}
+
+async function documents(
+  { stored, clusterPolicy }: PolicyService,
+  {
+    decision,
+    decision_for: job,
+    policy,
+    policy_hash: hash,
+    cluster_policy: cluster,
+    usage,
+    eligibility,
+  }: ibrl.v1.StoredQuery.$Properties,
+  signal: AbortSignal,
+): Promise<StoredDocument[]> {
+  if (cluster === true) return [clusterPolicy() ?? []].flat();
+  if (eligibility === true) return stored.eligibility({ signal });
+  const one = (name: string, value: Uint8Array | undefined): StoredDocument[] =>
+    value === undefined ? [] : [{ name, value }];
+  if (usage !== null && usage !== undefined) {
+    const { node } = usage;
+    return stored.usage(
+      {
+        ...(node ? { node: matching("usage.node", node, NAME_RULE) } : {}),
+        fromMs: time("usage.from_ms", usage.from_ms),
+        toMs: time("usage.to_ms", usage.to_ms),
+      },
+      { signal },
+    );
+  }
+  if (decision)
+    return one(decision, await stored.decision(matching("decision", decision, DECISION_ID_RULE), { signal }));
+  if (job) return [(await stored.decisionFor(jobId(job), { signal })) ?? []].flat();
+  if (policy) return one(policy, await stored.policy(matching("policy", policy, POLICY_NAME_RULE), { signal }));
+  if (hash) return one(hash, await stored.policyBytes(matching("policy_hash", hash, POLICY_HASH_RULE), { signal }));
+  return stored.policies({ signal });
+}
+
+/** Because it becomes part of a KV key. */
+function matching(field: string, value: string, rule: RegExp): string {
+  if (!rule.test(value)) throw new CallError(`${field}: ${JSON.stringify(value.slice(0, 80))} is not valid`);
+  return value;
+}
+
+function time(field: string, value: unknown): number {
+  const ms = Number(value ?? 0);
+  if (!Number.isSafeInteger(ms)) throw new CallError(`${field}: must be a time in milliseconds`);
+  return ms;
+}
+
+/** Nomad's own limit. */
+function jobId(job: string): string {
+  if (job.length > 1_024 || /[\s\0]/.test(job)) throw new CallError("job: is no Nomad job ID");
+  return job;
+}

@@ -1,0 +1,63 @@
+/** The service Policies, for the command line. The caller verifies the answers. Every call rejects with ApiError. */
+import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import type { ibrl } from "../../../proto/messages.js";
+import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
+import { ApiError } from "../../../api/messages/api-error.js";
+import { type CallOptions, callSidecar } from "../../../api/client/client.js";
+import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
+
+/** Has the sidecar decide by the policy, sign the decision and store it. */
+export async function askToDecide(
+  order: { policy: Uint8Array; name: string; job?: string },
+  options: CallOptions,
+): Promise<StoredDocument> {
+  return documentOf(
+    await callSidecar(
+      PoliciesDefinition.Decide,
+      { policy: order.policy, policy_name: order.name, job: order.job ?? "" },
+      options,
+    ),
+  );
+}
+
+export async function askToPut(name: string, policy: Uint8Array, options: CallOptions): Promise<StoredDocument> {
+  return documentOf(await callSidecar(PoliciesDefinition.PutPolicy, { name, policy }, options));
+}
+
+export async function findServices(names: readonly string[], options: CallOptions): Promise<ServiceNodes> {
+  const { services } = await callSidecar(PoliciesDefinition.FindServices, { names: [...names] }, options);
+  return new Map((services ?? []).map(({ name, nodes }) => [name ?? "", nodes ?? []]));
+}
+
+/** The policy of its --cluster-policy; undefined if it has none. */
+export async function askForClusterPolicy(options: CallOptions): Promise<StoredDocument | undefined> {
+  try {
+    const [document] =
+      (await callSidecar(PoliciesDefinition.GetStored, { cluster_policy: true }, options)).documents ?? [];
+    return document === undefined ? undefined : documentOf(document);
+  } catch (error) {
+    if (error instanceof ApiError && error.code === "unimplemented") return undefined; // a server without policies
+    throw error;
+  }
+}
+
+export function storedAt(options: CallOptions): StoredRecords {
+  const ask = async (query: ibrl.v1.StoredQuery.$Properties, limit: Pick<CallOptions, "timeoutMs"> = {}) =>
+    ((await callSidecar(PoliciesDefinition.GetStored, query, { ...options, ...limit })).documents ?? []).map(
+      documentOf,
+    );
+  const one = async (query: ibrl.v1.StoredQuery.$Properties) => (await ask(query))[0]?.value;
+  return {
+    decision: (decision) => one({ decision }),
+    decisionFor: async (job) => (await ask({ decision_for: job }))[0],
+    policy: (policy) => one({ policy }),
+    policyBytes: (hash) => one({ policy_hash: hash }),
+    policies: () => ask({}),
+    eligibility: ({ timeoutMs } = {}) => ask({ eligibility: true }, timeoutMs === undefined ? {} : { timeoutMs }),
+    usage: ({ node = "", fromMs, toMs }) => ask({ usage: { node, from_ms: fromMs, to_ms: toMs } }),
+  };
+}
+
+function documentOf({ name, value }: ibrl.v1.StoredDocument.$Properties): StoredDocument {
+  return { name: name ?? "", value: value ?? new Uint8Array() };
+}

@@ -1,0 +1,27 @@
+/** The decisions that this node has stored in Consul KV, oldest first. It deletes old ones. */
+import { join } from "node:path";
+import { hasFields, matching, type Of, optional, text } from "../../../beacon/records/fields.js";
+import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.js";
+
+export const DECISION_LIST_FILE = "decisions.json";
+
+const listed = {
+  id: matching(/^[0-9a-f]{32}$/),
+  /** Its Nomad job; absent if it placed nothing. */
+  job: optional(text),
+};
+export interface ListedDecision extends Of<typeof listed> {}
+
+/**
+ * Empty if the file is not such a list: its decisions then stay in KV. Throws StateError if the file cannot be read.
+ */
+export function readDecisionList(stateDir: string): ListedDecision[] {
+  const read = ({ decisions }: Record<string, unknown>) =>
+    (decisions as unknown[]).filter((row) => hasFields(listed, row));
+  return readDocument(join(stateDir, DECISION_LIST_FILE), read) ?? [];
+}
+
+/** Throws StateError. */
+export function writeDecisionList(stateDir: string, decisions: readonly ListedDecision[]): void {
+  writeDocument(join(stateDir, DECISION_LIST_FILE), { decisions });
+}

@@ -1,0 +1,134 @@
+/**
+ * Makes this sidecar's decisions, signs them, and keeps them in Consul KV under their own IDs. A decision must be kept
+ * before anything is done by it. How nodes are ranked is in policy/decide.ts.
+ *
+ *   const { decision, sealed } = await decisions.make({ nodes, spawn, request }, { signal });
+ *   const [first] = requireMatch(decision).best(1);
+ *   await decisions.keep(sealed, { signal });
+ */
+import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
+import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
+import { kindOf } from "../../../policy/evaluate/rules.js";
+import { NO_POLICY } from "../../../policy/open-policy.js";
+import { decisionKey, signDecision, type SealedDecision } from "../../../policy/decision/decision-document.js";
+import type { CallOptions } from "../../../agents/consul/api.js";
+import { type ListedDecision, readDecisionList, writeDecisionList } from "./decision-list.js";
+import { PlacementError } from "../placement-error.js";
+import { serviceNodes, servicesIn } from "./service-nodes.js";
+import type { Parts } from "../parts.js";
+import { readMeta } from "../../../agents/nomad/job-meta.js";
+
+/**
+ * The last ones of this node, beside older ones that a job names. Each has about 2 KiB plus 200 bytes for each
+ * candidate, at most 430 KiB.
+ */
+export const KEPT_DECISIONS = 100;
+/**
+ * So many older ones are checked with each new one. With more than one, their number goes down if they can be deleted.
+ */
+const CHECKED = 2;
+
+export class Decisions {
+  constructor(
+    private readonly deps: Pick<
+      Parts,
+      "consul" | "nomad" | "self" | "stateDir" | "clusterPolicy" | "clock" | "metrics" | "logger"
+    >,
+  ) {}
+
+  /**
+   * Decides by the cluster's policy and that of the request, `spawn`. Signs the decision, but does not keep it. Rejects
+   * with PlacementError `unavailable`, ConsulError, RecordError or RecordSizeError, and with WasmPolicyError.
+   */
+  async make(
+    {
+      spawn,
+      ...input
+    }: Pick<DecideInput, "nodes" | "among" | "mayTake" | "warned" | "loads" | "request"> & {
+      spawn?: Evaluator | undefined;
+    },
+    options: CallOptions = {},
+  ): Promise<{ decision: Decision; sealed: SealedDecision }> {
+    const { clock, metrics, logger, clusterPolicy, consul } = this.deps;
+    const { identity, place } = this.deps.self;
+    if (clusterPolicy?.fault !== undefined) throw new PlacementError("unavailable", clusterPolicy.fault);
+    if (place === undefined)
+      throw new PlacementError(
+        "unavailable",
+        "this sidecar has not joined a cluster yet, so it cannot place workloads",
+      );
+    const cluster = clusterPolicy?.evaluator;
+    const policies = {
+      cluster,
+      spawn: spawn ?? (cluster === undefined && NO_POLICY.ok ? NO_POLICY.evaluator : undefined),
+    };
+    const services = await serviceNodes(consul, servicesIn(policies), options);
+    const startedMs = clock.monoMs();
+    let decision: Decision;
+    try {
+      decision = await decide({ ...input, policies, services, nowMs: clock.nowMs() });
+    } catch (error) {
+      metrics.policyEvaluation("failed");
+      logger.warn({ err: error }, "the policy failed: no node was chosen");
+      throw error;
+    }
+    metrics.policyDecision.observe((clock.monoMs() - startedMs) / 1_000);
+    this.#tell(decision);
+    return { decision, sealed: signDecision(decision, place, identity) };
+  }
+
+  #tell(decision: Decision): void {
+    const { metrics, logger } = this.deps;
+    const [first] = decision.best(1);
+    metrics.policyEvaluation(first === undefined ? "no-match" : "match");
+    for (const { evaluation } of decision.applied)
+      for (const [rule, count] of evaluation.violations) metrics.policyViolation(kindOf(rule), count);
+    const told = { policies: decision.policyNames, job: decision.request.job };
+    if (first === undefined)
+      logger.warn({ ...told, nodes: decision.table.size }, "no node satisfies the policy: no node was chosen");
+    else if (first.status === "violating")
+      logger.warn({ ...told, node: first.node }, "every node violates the permissive policy: chose the best of them");
+  }
+
+  /** Rejects with ConsulError. Then nothing may be done by this decision. */
+  async keep({ id, key, document, signed }: SealedDecision, options: CallOptions = {}): Promise<void> {
+    const { job } = signed.record;
+    this.#change((all) => [...all.filter((other) => other.id !== id), { id, ...(job === undefined ? {} : { job }) }]);
+    await this.deps.consul.kvPut(key, document, options);
+    await this.#dropOld(options).catch((error: unknown) => this.#stale(error));
+  }
+
+  async #dropOld(options: CallOptions): Promise<void> {
+    const { consul, nomad, stateDir } = this.deps;
+    const decisionOf = async (job: string) =>
+      readMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
+    for (const old of readDecisionList(stateDir).slice(0, -KEPT_DECISIONS).slice(0, CHECKED)) {
+      // If the job cannot be read, it may still name the decision. One such entry must not block the others.
+      const isNamed = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
+      if (!isNamed) await consul.kvDelete(decisionKey(old.id), options);
+      // One that stays moves behind the other old ones, and is checked again after them.
+      this.#change((all) => {
+        const others = all.filter(({ id }) => id !== old.id);
+        return isNamed ? others.toSpliced(-KEPT_DECISIONS, 0, old) : others;
+      });
+    }
+  }
+
+  /**
+   * A decision is added before it is written to KV and removed after it is deleted there, so the list is always
+   * complete.
+   */
+  #change(of: (all: readonly ListedDecision[]) => ListedDecision[]): void {
+    const { stateDir } = this.deps;
+    try {
+      writeDecisionList(stateDir, of(readDecisionList(stateDir)));
+    } catch (error) {
+      this.#stale(error);
+    }
+  }
+
+  /** Nothing depends on that. */
+  #stale(error: unknown): void {
+    this.deps.logger.warn({ err: error }, "could not delete an old decision from Consul KV");
+  }
+}

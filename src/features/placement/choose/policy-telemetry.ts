@@ -1,0 +1,13 @@
+/** Metrics about WebAssembly policies. */
+import type { WasmHostObserver } from "../../../policy/wasm/wasm-host.js";
+import type { Metrics } from "../../../runtime/metrics.js";
+
+export function wasmObserver(metrics: Metrics): WasmHostObserver {
+  return {
+    evaluated: (elapsedMs, fault) => {
+      metrics.policyWasm.observe(elapsedMs / 1_000);
+      if (fault !== undefined) metrics.policyWasmFault(fault);
+    },
+    killed: () => metrics.policyWasmKills.inc(),
+  };
+}

@@ -1,0 +1,94 @@
+/**
+ * The last check of a selected node, just before work is sent there. A node list can be some seconds old, so Consul's
+ * catalog and the signed node record are read again with `consistent`. If this sidecar has a certificate, the node's
+ * own sidecar must answer too.
+ */
+import { NETWORK_CHECK_ID, parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
+import { verifyRecord, STATE, type Verified } from "../../../beacon/records/envelope.js";
+import type { NodeState } from "../../../beacon/records/record.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import { readInstances } from "../../../sidecar/watch/catalog.js";
+import type { HostPort } from "../../../runtime/settings.js";
+import { unless } from "../../../agents/agent-error.js";
+import type { Budget, Parts } from "../parts.js";
+import { copyStopOn } from "../job/client-stops.js";
+import type { Driver } from "../job/reference.js";
+import type { Choice } from "./node-selection.js";
+
+/**
+ * Why a node's sidecar does not answer with the key of its node record; undefined if it does, or if this cannot be
+ * known. Never rejects.
+ */
+export type PeerAnswers = (
+  at: HostPort,
+  state: Verified<NodeState>,
+  signal: AbortSignal,
+) => Promise<string | undefined>;
+
+export class Recheck {
+  /** `answers`: undefined if this sidecar has no certificate to show. */
+  constructor(
+    private readonly deps: Pick<Parts, "consul" | "nomad" | "clock" | "settings">,
+    private readonly answers: PeerAnswers | undefined,
+  ) {}
+
+  /**
+   * Why the chosen node cannot run the workload now; undefined if it can. If no second copy may run, the choice then has
+   * how its client stops this one. Rejects with ConsulError and NomadError.
+   */
+  async check(
+    choice: Choice,
+    { driver, allowOverlap }: { driver: Driver; allowOverlap: boolean },
+    budget: Budget,
+  ): Promise<string | undefined> {
+    const { nomad, settings } = this.deps;
+    const { node, nomadNodeId } = choice;
+    const problem = await this.problem(node, budget.signal);
+    if (problem !== undefined) return problem;
+    const client = await unless("not-found", nomad.node(nomadNodeId, budget));
+    if (client === undefined) return `Nomad no longer has its client ${nomadNodeId}`;
+    // The client is the one whose ID the node signed. Any client can claim to run beside this Consul node, so that alone
+    // is never enough.
+    const beside = client.attributes.get("unique.consul.name");
+    if (beside !== node.name)
+      return `its Nomad client ${nomadNodeId} runs beside ${beside === undefined ? "no Consul agent" : `the Consul node ${beside}`}`;
+    if (!client.eligible) return `its Nomad client takes no work now (status ${client.status})`;
+    const found = client.drivers.get(driver);
+    if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
+    if (allowOverlap) return undefined;
+    const stop = await copyStopOn(nomad, client, settings.stopOnClientAfterMs, budget);
+    if (typeof stop === "string") return stop;
+    choice.stop = stop;
+    return undefined;
+  }
+
+  /** Why the node cannot be used now; undefined if it can. Rejects with ConsulError. */
+  async problem(view: NodeView, signal: AbortSignal): Promise<string | undefined> {
+    const { consul, clock } = this.deps;
+    const options = { consistency: "consistent", signal } as const;
+    const [{ value: instances }, { value: entry }] = await Promise.all([
+      readInstances(consul, { ...options, node: view.name }),
+      consul.kvGet(stateKey(view.name), options),
+    ]);
+    const instance = instances.find(({ node }) => node === view.name);
+    if (instance === undefined) return "its sidecar is no longer in Consul's catalog";
+    if (instance.excessive === true) return "it has more entries in Consul's catalog than are read of one node";
+    // The selection has judged the node's network by signed records, and takes a bad host if no other is left.
+    const failing = instance.checks.find(({ id, status }) => status !== "passing" && id !== NETWORK_CHECK_ID);
+    if (failing !== undefined) return `Consul's check ${failing.id} is ${failing.status}`;
+    const document = entry === null ? null : parseSignedDocument(entry.value);
+    if (document === null) return "it has no signed node record in Consul KV";
+    const opened = verifyRecord(STATE, document.sealed, {
+      nowMs: clock.nowMs(),
+      datacenter: view.datacenter,
+      node: view.name,
+    });
+    if (!opened.ok) return `its node record fails verification: ${opened.reason}: ${opened.detail}`;
+    if (opened.verified.key.hex !== view.beacon?.key.hex)
+      return "its node record is signed with another key than its beacon";
+    if (opened.verified.record.nomadNodeId !== view.state?.record.nomadNodeId) return "it has another Nomad client now";
+    return instance.port === 0
+      ? undefined
+      : this.answers?.({ host: instance.address, port: instance.port }, opened.verified, signal);
+  }
+}

@@ -1,0 +1,72 @@
+/**
+ * Publishes a signed Merkle root of the newest segments of all run logs. A reader of the root can later detect a
+ * replaced run log. It is written after a new segment, at most once per publish interval.
+ */
+import { createHash } from "node:crypto";
+import { proofRootKey } from "../../beacon/records/consul-documents.js";
+import { signRecord } from "../../beacon/records/envelope.js";
+import { merkleRoot } from "../../beacon/merkle.js";
+import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
+import type { HealthLog } from "../../runtime/health-log.js";
+import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed-series.js";
+import type { Shared } from "../../sidecar/inputs.js";
+
+export class RootPublisher {
+  /** By allocation, the hash of its newest segment on the disk. */
+  readonly #newest: Map<string, string>;
+  readonly #health: HealthLog;
+  #changed = false;
+  #writtenAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly shared: Shared,
+    logs: SeriesFolder<RunLog>,
+  ) {
+    this.#health = shared.agents.sources.health("proof root");
+    this.#newest = new Map(logs.list().flatMap((allocation) => newestIn(logs, allocation)));
+  }
+
+  take(allocation: string, hash: string): void {
+    if (this.#newest.get(allocation) === hash) return;
+    this.#newest.set(allocation, hash);
+    this.#changed = true;
+  }
+
+  drop(allocation: string): void {
+    this.#changed = this.#newest.delete(allocation) || this.#changed;
+  }
+
+  /** Never rejects. After an error, the next root is written instead. */
+  async offer({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
+    const { settings, base, agents, self } = this.shared;
+    const monoMs = base.clock.monoMs();
+    const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
+    if (!isDue || !self.writes.tryTake(monoMs)) return;
+    const leaves = [...this.#newest].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
+    const root = Buffer.from(merkleRoot(leaves.map((hash) => Buffer.from(hash, "hex")))).toString("hex");
+    const count = leaves.length;
+    this.#changed = false;
+    this.#writtenAtMs = monoMs;
+    try {
+      const aggregate = { node, datacenter, epoch, issuedAtMs: base.clock.nowMs(), count, root };
+      const sealed = signRecord(PROOF_AGGREGATE, aggregate, identity);
+      writeRoot(settings.stateDir, { sealed, leaves });
+      const document = { v: 1, count, root, sealed: Buffer.from(sealed).toString("base64") };
+      await agents.consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
+      this.#health.up();
+    } catch (error) {
+      this.#changed = true;
+      this.#health.down(error);
+    }
+  }
+}
+
+/** None if the file cannot be read: that is reported when its log is continued. */
+function newestIn(logs: SeriesFolder<RunLog>, allocation: string): [string, string][] {
+  try {
+    const last = logs.read(allocation)?.segments.at(-1);
+    return last === undefined ? [] : [[allocation, createHash("sha256").update(last).digest("hex")]];
+  } catch {
+    return [];
+  }
+}

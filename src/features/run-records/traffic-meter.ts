@@ -1,0 +1,174 @@
+/**
+ * Counts the traffic of this node's allocations with the kernel, for run records and traffic reports. Reads the
+ * counters every period, at the end of each report, and when an allocation starts or ends. Never rejects. If nothing
+ * can be counted, traffic is unknown, not 0.
+ */
+import type { Traffic } from "../../beacon/records/record.js";
+import { childOf } from "../../runtime/child-signal.js";
+import { every, follow, type Following } from "../../runtime/loops.js";
+import type { NodeAllocation } from "../../agents/nomad/api.js";
+import { type Added, TrafficAccounts } from "./accounts.js";
+import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
+import { NftTable } from "./nft-table.js";
+import type { Shared } from "../../sidecar/inputs.js";
+import { trafficHealth } from "./traffic-telemetry.js";
+import type { UsageLedger } from "./usage-ledger.js";
+import type { UsagePublisher } from "./usage-publisher.js";
+
+/** Time before trying to create the table again. */
+const RETRY_MS = 60_000;
+/** A task that starts and ends within this time can be missed. */
+const SETTLE_MS = 50;
+const MIN_SLEEP_MS = 20;
+const NEWEST_REPORT = "the newest report";
+
+export class TrafficMeter {
+  readonly #table: NftTable;
+  readonly #health: ReturnType<typeof trafficHealth>;
+  readonly #accounts = new TrafficAccounts();
+  #allocations: readonly LocalAllocation[] = [];
+  /** What the kernel's sets contain. */
+  #asked = new Map<string, Counter>();
+  #retryAtMs = Number.NEGATIVE_INFINITY;
+  #readAtMs: number | undefined;
+  #reading: Promise<void> = Promise.resolve();
+  #wake: () => void = () => {};
+  #changed = false;
+
+  constructor(
+    private readonly shared: Shared,
+    private readonly peers: () => readonly PeerNode[],
+    private readonly ledger: UsageLedger,
+    private readonly publisher: UsagePublisher,
+  ) {
+    const { self, agents, base } = shared;
+    this.#table = new NftTable(`ibrl_${self.identity.beaconId}_${process.pid}`, process.env);
+    this.#health = trafficHealth(agents.sources.health("traffic meter"), base.logger);
+  }
+
+  /** By allocation, since this process started. */
+  async totals(signal: AbortSignal): Promise<ReadonlyMap<string, Traffic>> {
+    await this.#read(signal);
+    return this.#accounts.totals;
+  }
+
+  /** Until the signal aborts. Then the last counts are reported and the table is deleted. */
+  async run(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#watch(signal), this.#loop(signal)]);
+    await this.#read(new AbortController().signal);
+    await this.#table.close();
+  }
+
+  #loop(signal: AbortSignal): Promise<void> {
+    const { settings, base, self } = this.shared;
+    const { proofIntervalMs: sampleMs, usagePeriodMs: periodMs } = settings;
+    const pause = { sleep: (ms: number) => this.#sleep(ms, signal) };
+    const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleMs, periodMs - (base.clock.nowMs() % periodMs)));
+    return every(pause, pauseMs, async () => {
+      await this.#read(signal);
+      if (this.#changed) {
+        this.#changed = false;
+        await base.clock.sleep(SETTLE_MS, signal);
+        await this.#read(signal); // the first read of new counters starts their time
+      }
+      base.metrics.trafficMetered.set(this.#table.isOpen);
+      if (self.signing !== undefined) await this.publisher.offer(self.signing, signal);
+    })(signal);
+  }
+
+  /** Wakes the loop when an allocation starts or ends, so that all its packets are counted. */
+  #watch(signal: AbortSignal): Promise<void> {
+    const { settings, base, agents, self } = this.shared;
+    let isAway = false;
+    const ask = async (options: Following) => {
+      const nodeId = self.nomadNode;
+      if (nodeId === undefined) throw new Error("no Nomad client answers");
+      return agents.nomad.allocations(nodeId, options);
+    };
+    const take = ({ value }: { value: NodeAllocation[] }) => {
+      const allocations = value
+        .filter(({ clientStatus }) => clientStatus === "pending" || clientStatus === "running")
+        .map(localOf);
+      if (JSON.stringify(allocations) === JSON.stringify(this.#allocations)) return;
+      this.#allocations = allocations;
+      this.#changed = true;
+      this.#wake();
+    };
+    // Other parts report that Nomad is away; counting continues.
+    const ended = (error: unknown) => void (isAway = error !== undefined);
+    const apartMs = () => (isAway ? Math.min(settings.proofIntervalMs, 5_000) : 200);
+    return follow(base.clock, apartMs, ask, take, { ended })(signal);
+  }
+
+  #read(signal: AbortSignal): Promise<void> {
+    this.#reading = this.#reading.then(() => this.#readOnce(signal));
+    return this.#reading;
+  }
+
+  async #readOnce(signal: AbortSignal): Promise<void> {
+    const { clock } = this.shared.base;
+    const own = this.shared.self.node;
+    if (own === undefined) return; // it has not joined
+    try {
+      if (!this.#table.isOpen) {
+        if (clock.monoMs() < this.#retryAtMs) return;
+        this.#retryAtMs = clock.monoMs() + RETRY_MS;
+        this.#accounts.lost();
+        this.#asked.clear();
+        this.#readAtMs = undefined;
+        await this.#table.open(signal);
+      }
+      // Each read starts a process: not without counters.
+      const counts = this.#asked.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
+      this.#health.up();
+      // Elements that the kernel does not have are added again.
+      for (const id of this.#asked.keys()) if (!counts.has(id)) this.#asked.delete(id);
+      this.#report(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
+    } catch (error) {
+      if (!signal.aborted) this.#health.down(error);
+      return;
+    }
+    this.#follow(own.address);
+  }
+
+  #report(added: readonly Added[], nowMs: number): void {
+    const { base, agents } = this.shared;
+    for (const { of, bytesIn, bytesOut } of added) {
+      if (!("allocation" in of) || of.peer !== undefined) continue;
+      base.metrics.carried("in", bytesIn);
+      base.metrics.carried("out", bytesOut);
+    }
+    try {
+      this.ledger.add(added, this.#readAtMs ?? nowMs, nowMs);
+      agents.leftOut.remove("traffic-reports", NEWEST_REPORT);
+    } catch (error) {
+      // The ledger keeps the counts, and writes them with the next ones.
+      agents.leftOut.add("traffic-reports", NEWEST_REPORT, error);
+    }
+    this.#readAtMs = nowMs;
+  }
+
+  #follow(address: string): void {
+    const counted = countersFor({ address, allocations: this.#allocations, peers: this.peers() });
+    const wanted = new Map(
+      counted.flatMap(({ counters }) => counters.map((counter) => [counterId(counter), counter] as const)),
+    );
+    const added = [...wanted].filter(([id]) => !this.#asked.has(id)).map(([, counter]) => counter);
+    const removed = [...this.#asked].filter(([id]) => !wanted.has(id)).map(([, counter]) => counter);
+    this.#table.change(added, removed);
+    this.#asked = wanted;
+    this.#accounts.follow(counted);
+  }
+
+  async #sleep(ms: number, signal: AbortSignal): Promise<void> {
+    const woken = childOf(signal);
+    this.#wake = () => woken.abort();
+    if (this.#changed) woken.abort();
+    await this.shared.base.clock.sleep(ms, woken.signal);
+    woken.abort();
+  }
+}
+
+function localOf({ id, jobId, namespace, endpoints, ownAddress }: NodeAllocation): LocalAllocation {
+  return { id, job: jobId, namespace, endpoints, ...(ownAddress !== undefined && { ownAddress }) };
+}
