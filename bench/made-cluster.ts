@@ -6,7 +6,7 @@ import { forEachOf } from "../src/agents/for-each-of.js";
 import { pinKey, serviceMeta, SERVICE_NAME, stateDocument, stateKey } from "../src/beacon/records/consul-documents.js";
 import { formatPin } from "../src/beacon/trust/pins.js";
 import type { LocalCluster } from "../src/dev/local-cluster.js";
-import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/publish/cadence.js";
+import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
 import { keyOf } from "../test/harness/links.js";
 import { identity, verifiedBeacon, verifiedState } from "../test/harness/records.js";
 import { linksIn } from "./linked-nodes.js";

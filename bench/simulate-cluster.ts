@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../src/dev/project-root.js";
-import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/publish/cadence.js";
+import { cadenceFor, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
 import { FIRST_WRITES_MS } from "../src/sidecar/publish/first-write.js";
 import { SimulatedCluster } from "../test/harness/simulated-cluster.js";
 import { quantile, type Report, runBench } from "./report.js";

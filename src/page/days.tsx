@@ -9,7 +9,7 @@ import { isInterruption } from "../beacon/diagnosis/past.js";
 import { isLossy, isSlow } from "../beacon/diagnosis/trouble.js";
 import { USUAL_LINKS, type Verdict } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
-import type { LinkMoment } from "../sidecar/view/link-history.js";
+import type { LinkMoment } from "../sidecar/probe/links/link-history.js";
 import {
   ask,
   badLinks,

@@ -9,13 +9,13 @@ import { NAME_RULE } from "../beacon/records/record.js";
 import type { Base } from "../runtime/base.js";
 import { type KeyFile, readKeyFile, readOperatorKeys, readPublicKeys } from "../runtime/key-files.js";
 import { mistypedVariables, SettingsError, type SidecarSettings } from "../runtime/settings.js";
-import type { Agents } from "./agents.js";
+import type { Agents } from "./self/agents.js";
 import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
 import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
 import { checkAllowList, checkNamedFiles } from "./disk/named-files.js";
 import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "../features/placement/choose/cluster-policy.js";
-import type { Self } from "./self.js";
+import type { Self } from "./self/self.js";
 import { wasmObserver } from "../features/placement/choose/policy-telemetry.js";
 
 export interface Inputs {

@@ -1,7 +1,7 @@
 /** On real agents: the hourly removal of what hosts left in KV that are gone, and the command that does it at once. */
 import { randomUUID } from "node:crypto";
 import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
-import type { OwnProblems } from "../../src/sidecar/own-problems.js";
+import type { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import { removeAsLeader } from "../../src/sidecar/watch/dead-records.js";
 import { runCli } from "../harness/built-cli.js";
 import { identity, verifiedState } from "../harness/records.js";

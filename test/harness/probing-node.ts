@@ -17,7 +17,7 @@ import { Reflector } from "../../src/sidecar/probe/stamp/reflector.js";
 import { SessionSender } from "../../src/sidecar/probe/stamp/session-sender.js";
 import { seededRandom } from "./seeded-random.js";
 import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
-import { OwnProblems } from "../../src/sidecar/own-problems.js";
+import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import type { Observed } from "../../src/sidecar/disk/observation-file.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { StateStore } from "../../src/sidecar/watch/state-store.js";

@@ -7,7 +7,7 @@ import { HttpApi } from "../../src/api/server/http-server.js";
 import { judged } from "../../src/beacon/quality/judged.js";
 import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView, SilentSource } from "../../src/beacon/trust/node-view.js";
-import { LinkHistory, STEP_MS, STEPS } from "../../src/sidecar/view/link-history.js";
+import { LinkHistory, STEP_MS, STEPS } from "../../src/sidecar/probe/links/link-history.js";
 import { LiveView } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
 import { identity, NOW_MS, verifiedState, workload } from "./records.js";

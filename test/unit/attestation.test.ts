@@ -2,7 +2,7 @@
 import { type Asked, ATTESTATION, type Attestation, checkAttestation } from "../../src/beacon/trust/attestation.js";
 import { BEACON, verifyStatement, signRecord, STATE } from "../../src/beacon/records/envelope.js";
 import { AttestError, Attestor, type AttestationQuestion } from "../../src/sidecar/view/attestor.js";
-import type { SignedRecords } from "../../src/sidecar/self.js";
+import type { SignedRecords } from "../../src/sidecar/self/self.js";
 import { context, identity, NOW_MS, state, verifiedBeacon, verifiedState, workload } from "../harness/records.js";
 
 const NONCE = "ab".repeat(32);

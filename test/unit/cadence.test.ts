@@ -4,7 +4,7 @@ import {
   CLUSTER_WRITES_PER_S,
   DEFAULT_LIMITS,
   IDLE_WRITES_PER_S,
-} from "../../src/sidecar/publish/cadence.js";
+} from "../../src/sidecar/self/cadence.js";
 import { TokenBucket } from "../../src/runtime/token-bucket.js";
 
 const SEALED = 170;

@@ -1,7 +1,7 @@
 /** Whose clock is wrong: one peer's, this node's, or the fleet's; and from which records that is told. */
 import { clockFaults, ClockWatch } from "../../src/sidecar/watch/clock-watch.js";
-import { OwnProblems } from "../../src/sidecar/own-problems.js";
-import { ClockTelemetry } from "../../src/sidecar/telemetry/clock-telemetry.js";
+import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
+import { ClockTelemetry } from "../../src/sidecar/watch/clock-telemetry.js";
 import { identity, NOW_MS, verifiedBeacon } from "../harness/records.js";
 import { keyHex } from "../harness/rotations.js";
 

@@ -3,7 +3,7 @@
  * real ones).
  */
 import { stateKey } from "../../src/beacon/records/consul-documents.js";
-import { CLUSTER_WRITES_PER_S } from "../../src/sidecar/publish/cadence.js";
+import { CLUSTER_WRITES_PER_S } from "../../src/sidecar/self/cadence.js";
 import { firstWriteDelayMs } from "../../src/sidecar/publish/first-write.js";
 import { ModelConsul } from "../harness/model-consul.js";
 import { SimulatedCluster } from "../harness/simulated-cluster.js";

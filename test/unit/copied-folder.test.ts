@@ -6,8 +6,8 @@ import { rotationKey, stateDocument, stateKey } from "../../src/beacon/records/c
 import { digestsIn, digestKey } from "../../src/beacon/records/record-digest.js";
 import { type Rotation, rotationDocument } from "../../src/beacon/records/rotation.js";
 import type { Identity } from "../../src/sidecar/disk/identity.js";
-import { OwnProblems } from "../../src/sidecar/own-problems.js";
-import { CopiedFolder } from "../../src/sidecar/publish/own-key/copied-folder.js";
+import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
+import { CopiedFolder } from "../../src/sidecar/watch/copied-folder.js";
 import { hasCopy } from "../../src/sidecar/probe/links/misled-peers.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";

@@ -1,7 +1,7 @@
 /** One key in two processes: both notice, one goes on, whatever the order in which they were started. */
 import { pinKey } from "../../src/beacon/records/consul-documents.js";
 import { verifyEvidence, type Contradiction } from "../../src/beacon/trust/evidence.js";
-import { DuplicateKeyGuard } from "../../src/sidecar/publish/own-key/duplicate-key-guard.js";
+import { DuplicateKeyGuard } from "../../src/sidecar/watch/duplicate-key-guard.js";
 import { identity, NOW_MS, verifiedBeacon } from "../harness/records.js";
 import { keyHex } from "../harness/rotations.js";
 

@@ -1,12 +1,12 @@
 /** Where the probes' ports are bound, and which address is published for them. */
-import { OwnProblems } from "../../src/sidecar/own-problems.js";
+import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import {
   type AddressInputs,
   AddressWatch,
   hostAddresses,
   isAgentOnThisHost,
   isOnThisHost,
-} from "../../src/sidecar/host-addresses.js";
+} from "../../src/sidecar/probe/host-addresses.js";
 
 const MEMBER = "10.99.0.5";
 const at = (host: string, port = 8862) => ({ host, port });

@@ -5,7 +5,7 @@ import { HttpApi } from "../../src/api/server/http-server.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { JsonEvaluator } from "../../src/policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../src/policy/file/policy-file.js";
-import { LinkHistory } from "../../src/sidecar/view/link-history.js";
+import { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { type LiveState, LiveView } from "../../src/sidecar/view/live-state.js";
 import { decide } from "../../src/policy/decide.js";
 import { signDecision } from "../../src/policy/decision/decision-document.js";

@@ -5,10 +5,10 @@ import { join as joinPath } from "node:path";
 import type { AgentSelf } from "../../src/agents/consul/api.js";
 import { pinKey } from "../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../src/beacon/trust/pins.js";
-import { DEFAULT_LIMITS } from "../../src/sidecar/publish/cadence.js";
+import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
 import { join } from "../../src/sidecar/publish/joining.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
-import { loadSelf } from "../../src/sidecar/self.js";
+import { loadSelf } from "../../src/sidecar/self/self.js";
 import { KvStore } from "../harness/kv-store.js";
 import { keyHex } from "../harness/rotations.js";
 

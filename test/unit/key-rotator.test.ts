@@ -7,8 +7,8 @@ import { PinStore } from "../../src/beacon/trust/pins.js";
 import { every } from "../../src/runtime/loops.js";
 import { KeyRotator } from "../../src/sidecar/publish/own-key/key-rotator.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
-import { DEFAULT_LIMITS } from "../../src/sidecar/publish/cadence.js";
-import { loadSelf } from "../../src/sidecar/self.js";
+import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
+import { loadSelf } from "../../src/sidecar/self/self.js";
 import { loadOrCreateIdentity } from "../../src/sidecar/disk/identity.js";
 import {
   adoptNextKey,

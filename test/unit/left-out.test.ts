@@ -1,4 +1,4 @@
-import { LeftOut } from "../../src/sidecar/telemetry/left-out.js";
+import { LeftOut } from "../../src/sidecar/self/left-out.js";
 
 function create() {
   const seen = { ms: 0, logged: [] as object[], counted: [] as string[] };

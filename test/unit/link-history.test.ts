@@ -2,8 +2,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { readHistory, writeHistory } from "../../src/sidecar/disk/history-file.js";
-import { keepHistory, LinkHistory, type LinkMoment, STEP_MS, STEPS } from "../../src/sidecar/view/link-history.js";
+import { readHistory, writeHistory } from "../../src/sidecar/probe/links/history-file.js";
+import { keepHistory, LinkHistory, type LinkMoment, STEP_MS, STEPS } from "../../src/sidecar/probe/links/link-history.js";
 import { halfAbout, linkedView } from "../harness/links.js";
 import { NOW_MS } from "../harness/records.js";
 import { VirtualTime } from "../harness/virtual-time.js";

@@ -3,7 +3,7 @@ import { Backoff } from "../../src/runtime/backoff.js";
 import type { NetworkState } from "../../src/beacon/records/consul-documents.js";
 import type { OwnNetwork } from "../../src/sidecar/view/own-diagnosis.js";
 import { metaOf, NodeMetadata } from "../../src/sidecar/publish/node-metadata.js";
-import type { SignedRecords } from "../../src/sidecar/self.js";
+import type { SignedRecords } from "../../src/sidecar/self/self.js";
 import type { NodeMeta } from "../../src/agents/nomad/api.js";
 
 const BEACON: Beacon = {

@@ -24,8 +24,8 @@ import type { Added } from "../../src/features/run-records/accounts.js";
 import { ProofRecorder } from "../../src/features/run-records/recorder.js";
 import { UsageLedger } from "../../src/features/run-records/usage-ledger.js";
 import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
-import type { Self } from "../../src/sidecar/self.js";
-import { LeftOut } from "../../src/sidecar/telemetry/left-out.js";
+import type { Self } from "../../src/sidecar/self/self.js";
+import { LeftOut } from "../../src/sidecar/self/left-out.js";
 import { identity, NOW_MS } from "../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../harness/usage.js";
 

@@ -1,6 +1,6 @@
 /** Two hosts whose --probe-key-file differ: the log says so, once. */
 import { createMetrics } from "../../src/runtime/metrics.js";
-import { ProbeTelemetry } from "../../src/sidecar/telemetry/probe-telemetry.js";
+import { ProbeTelemetry } from "../../src/sidecar/probe/probe-telemetry.js";
 
 test.each([
   ["a shared key", true, 1],

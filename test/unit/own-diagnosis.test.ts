@@ -2,7 +2,7 @@
 import type { Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState } from "../../src/beacon/records/record.js";
 import { faultyPeers } from "../../src/beacon/records/record-digest.js";
-import type { SignedRecords } from "../../src/sidecar/self.js";
+import type { SignedRecords } from "../../src/sidecar/self/self.js";
 import { OwnDiagnosis, type OwnDiagnosisDeps } from "../../src/sidecar/view/own-diagnosis.js";
 import { GRAY_FAULTS, runGrayFault } from "../harness/gray-faults.js";
 import { type Packet, SimulatedNetwork } from "../harness/simulated-network.js";

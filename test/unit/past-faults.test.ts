@@ -16,7 +16,7 @@ import { faultListOf } from "../../src/cli/views/nodes/fault-list.js";
 import { verdictJson } from "../../src/cli/views/nodes/faults.js";
 import { readObservations, writeObservations } from "../../src/sidecar/disk/observation-file.js";
 import { stateMoved } from "../../src/sidecar/publish/significance.js";
-import { FaultTelemetry } from "../../src/sidecar/telemetry/fault-telemetry.js";
+import { FaultTelemetry } from "../../src/sidecar/probe/links/fault-telemetry.js";
 import { FormerStates } from "../../src/sidecar/view/former-states.js";
 import { fullView } from "../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../harness/records.js";

@@ -2,7 +2,7 @@
 import type { Logger } from "pino";
 import { NftError } from "../../src/features/run-records/nft-table.js";
 import { createMetrics } from "../../src/runtime/metrics.js";
-import { ProbeTelemetry } from "../../src/sidecar/telemetry/probe-telemetry.js";
+import { ProbeTelemetry } from "../../src/sidecar/probe/probe-telemetry.js";
 import { trafficHealth } from "../../src/features/run-records/traffic-telemetry.js";
 
 function log() {

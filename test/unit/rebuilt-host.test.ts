@@ -5,7 +5,7 @@ import { signRecord, verifyStatement } from "../../src/beacon/records/envelope.j
 import { formatPin, type Pin, PinStore } from "../../src/beacon/trust/pins.js";
 import { Registry } from "../../src/beacon/trust/registry.js";
 import { TrustPolicy } from "../../src/beacon/trust/trust-policy.js";
-import { OwnProblems } from "../../src/sidecar/own-problems.js";
+import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
 import { KvStore } from "../harness/kv-store.js";
 import { identity, NOW_MS, verifiedBeacon } from "../harness/records.js";

@@ -1,4 +1,4 @@
-import { RefusalLog } from "../../src/sidecar/telemetry/refusal-log.js";
+import { RefusalLog } from "../../src/sidecar/watch/refusal-log.js";
 
 test("a flood is one line at once and one a minute with its count; another kind is told at once; after it there is silence", () => {
   const clock = { elapsedMs: 0, monoMs: () => clock.elapsedMs };

@@ -1,7 +1,7 @@
 /** A peer whose address family this host does not have, on real loopback sockets. */
 import { systemClock } from "../../src/runtime/clock.js";
-import { LeftOut } from "../../src/sidecar/telemetry/left-out.js";
-import { SkippedPeers } from "../../src/sidecar/telemetry/skipped-peers.js";
+import { LeftOut } from "../../src/sidecar/self/left-out.js";
+import { SkippedPeers } from "../../src/sidecar/probe/skipped-peers.js";
 import { ProberBench } from "../harness/prober-bench.js";
 
 const listen = [{ address: "127.0.0.1", port: 0 }];

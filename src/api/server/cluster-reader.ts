@@ -1,6 +1,6 @@
 /** What the servers need from the sidecar: its nodes, and if it is ready. */
 import type { NodeView, SilentSource } from "../../beacon/trust/node-view.js";
-import type { LeftOutItem } from "../../sidecar/telemetry/left-out.js";
+import type { LeftOutItem } from "../../sidecar/self/left-out.js";
 
 export interface ClusterReader {
   /** All nodes in Consul, with or without a sidecar. Unknown values are absent. */

@@ -14,7 +14,7 @@ import { problemText } from "../../policy/wording.js";
 import type { ServiceNodes } from "../../policy/evaluate/candidates.js";
 import { servicesIn } from "../../features/placement/choose/service-nodes.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
-import type { LinkHistory } from "../../sidecar/view/link-history.js";
+import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
 import { type Answer, errorAnswer, jsonAnswer } from "./http-answer.js";
 import type { Asked, Reading, RouteContext } from "./http-routes.js";

@@ -22,7 +22,7 @@ import { DECISION_LIST_FILE } from "../../features/placement/choose/decision-lis
 import { EARLIER_DEFAULTS_FILE } from "../../sidecar/disk/earlier-defaults.js";
 import { EPOCH_FILE, readEpoch } from "../../sidecar/disk/epoch.js";
 import { EVIDENCE_FILE } from "../../sidecar/disk/evidence-file.js";
-import { HISTORY_FILE } from "../../sidecar/disk/history-file.js";
+import { HISTORY_FILE } from "../../sidecar/probe/links/history-file.js";
 import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
 import { OBSERVATION_FILE } from "../../sidecar/disk/observation-file.js";
 import { PIN_FILE, readPins } from "../../sidecar/disk/pin-file.js";

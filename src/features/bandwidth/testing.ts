@@ -12,7 +12,7 @@ import { every } from "../../runtime/loops.js";
 import type { HostPort } from "../../runtime/settings.js";
 import type { KeptTests, Transfer } from "./bandwidth-file.js";
 import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
-import type { Self } from "../../sidecar/self.js";
+import type { Self } from "../../sidecar/self/self.js";
 import { QuietHours } from "./quiet-hours.js";
 import type { receive } from "./receive.js";
 import { DAY_MS, TestSchedule } from "./schedule.js";

@@ -12,7 +12,7 @@ import { type KeyPair, leafOf, type Member, NETWORK_ROOT, verifyMember, type Sta
 import { compareOrder } from "../../beacon/records/record.js";
 import type { RejectReason } from "../../beacon/records/rejection.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Place } from "../../sidecar/self.js";
+import type { Place } from "../../sidecar/self/self.js";
 import type { Nonces } from "./nonces.js";
 
 /** `flood` is found by service.ts, all others here. */

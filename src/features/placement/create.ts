@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { every, type Loops } from "../../runtime/loops.js";
-import type { Agents } from "../../sidecar/agents.js";
+import type { Agents } from "../../sidecar/self/agents.js";
 import type { Watch } from "../../sidecar/watch/create.js";
 import { removeAsLeader } from "../../sidecar/watch/dead-records.js";
 import type { Policies } from "./choose/create.js";

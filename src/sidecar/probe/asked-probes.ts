@@ -10,7 +10,7 @@
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "./known-peers.js";
 import type { PingOptions, PingResult } from "./ping.js";

@@ -12,7 +12,7 @@ import { signedDistanceUs } from "../../beacon/quality/coordinate.js";
 import type { NodeState, ProbeContact } from "../../beacon/records/record.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { type Draw, relatives } from "./choose-peers.js";
 import type { AgreedKeys } from "./probe-keys.js";

@@ -3,8 +3,8 @@ import type { ProbeContact } from "../../beacon/records/record.js";
 import { type Clock, clockSteps } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { type HostPort, isWildcard } from "../../runtime/setting-values.js";
-import { hostAddresses, isOnThisHost } from "../host-addresses.js";
-import type { Self } from "../self.js";
+import { hostAddresses, isOnThisHost } from "./host-addresses.js";
+import type { Self } from "../self/self.js";
 import type { Prober } from "./prober.js";
 import { familyOf } from "./stamp/udp-socket.js";
 

@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
 import { isPast } from "../../beacon/records/record.js";
 import type { Base } from "../../runtime/base.js";
-import { CLUSTER_WRITES_PER_S } from "./cadence.js";
+import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
 /**
  * Pin, service with its check, and state. In a large cluster the first nodes write again before the last ones begin,

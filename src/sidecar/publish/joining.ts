@@ -1,7 +1,7 @@
 /** Who this node is, by the Consul agent beside it. */
 import { stateKey } from "../../beacon/records/consul-documents.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import { readStored } from "../watch/received-records.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 

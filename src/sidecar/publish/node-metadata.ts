@@ -7,9 +7,9 @@
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Backoff } from "../../runtime/backoff.js";
-import type { Cadence } from "./cadence.js";
+import type { Cadence } from "../self/cadence.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { NodeMeta, NomadCallOptions } from "../../agents/nomad/api.js";
 import { beaconMovement } from "./significance.js";

@@ -10,7 +10,7 @@ import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import type { Readings } from "../measure/reading.js";
-import type { Self, SignedRecords } from "../self.js";
+import type { Self, SignedRecords } from "../self/self.js";
 
 /**
  * Where this node is probed, what it measured of others, the cluster's policy as it applies it, how the workloads that

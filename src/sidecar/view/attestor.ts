@@ -11,7 +11,7 @@ import {
 import { signRecord } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 
 /** Long enough to reach the caller. */
 const VALIDITY_MS = 60_000;

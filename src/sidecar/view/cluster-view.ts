@@ -15,13 +15,13 @@ import type { Watcher } from "../watch/watcher.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import { isLoopback } from "../../runtime/loopback.js";
-import type { Cadence } from "../publish/cadence.js";
-import type { Self } from "../self.js";
+import type { Cadence } from "../self/cadence.js";
+import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
-import type { Sources } from "../watch/sources.js";
+import type { Sources } from "../self/sources.js";
 import { FormerStates } from "./former-states.js";
 
 interface Snapshot {

@@ -3,12 +3,12 @@ import { judged } from "../../beacon/quality/judged.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { type Loops, onBeat } from "../../runtime/loops.js";
-import { writeHistory } from "../disk/history-file.js";
+import { writeHistory } from "../probe/links/history-file.js";
 import type { Shared } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { Watch } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
-import { type HistoryKeeperDeps, keepHistory, type LinkHistory } from "./link-history.js";
+import { type HistoryKeeperDeps, keepHistory, type LinkHistory } from "../probe/links/link-history.js";
 import { LiveView } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 

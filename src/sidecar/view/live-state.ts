@@ -22,8 +22,8 @@ import { bandwidthKbit, type Coordinate, freeBandwidthKbit } from "../../beacon/
 import { workloadName } from "../../beacon/records/workload-name.js";
 import { withoutUnknown } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { LinkHistory } from "./link-history.js";
-import { momentOf } from "./link-history.js";
+import type { LinkHistory } from "../probe/links/link-history.js";
+import { momentOf } from "../probe/links/link-history.js";
 
 /** Unknown is absent. Units as in the signed records. */
 export interface LiveNode {

@@ -11,8 +11,8 @@ import type { NodeState } from "../../beacon/records/record.js";
 import { faultyPeers } from "../../beacon/records/record-digest.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Cadence } from "../publish/cadence.js";
-import type { Self } from "../self.js";
+import type { Cadence } from "../self/cadence.js";
+import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 
 export interface OwnNetwork extends HostDiagnosis {

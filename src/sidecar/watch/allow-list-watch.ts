@@ -9,8 +9,8 @@ import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog, HealthLogger } from "../../runtime/health-log.js";
 import { follow, type Following } from "../../runtime/loops.js";
 import type { Metrics } from "../../runtime/metrics.js";
-import type { Cadence } from "../publish/cadence.js";
-import type { Self } from "../self.js";
+import type { Cadence } from "../self/cadence.js";
+import type { Self } from "../self/self.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 
 /** The newest list that this sidecar has seen. An older one in KV is rejected. */

@@ -7,7 +7,7 @@
 import type { Signed } from "../../beacon/records/envelope.js";
 import { type Beacon, compareOrder, type RecordHeader } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 
 /** If two records of a peer are this far apart, they did not arrive together. */
 const APART_MS = 150;

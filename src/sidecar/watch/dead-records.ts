@@ -7,7 +7,7 @@ import { folderNames, requireComplete } from "../../agents/consul/complete-read.
 import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import { readStored } from "./received-records.js";
 
 export const GONE_DAYS = 7;

@@ -5,7 +5,7 @@
 import { META_SEALED, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import { readInstances } from "./catalog.js";
 import type { PeerRecords } from "./peer-records.js";
 import type { RecordIntake } from "./record-intake.js";

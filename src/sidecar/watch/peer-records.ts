@@ -16,7 +16,7 @@ import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Self } from "../self.js";
+import type { Self } from "../self/self.js";
 import type { StateStore } from "./state-store.js";
 
 interface Held {

@@ -10,9 +10,9 @@ import type { Backoff } from "../../runtime/backoff.js";
 import { learnPins, readInstances, takeIn } from "./catalog.js";
 import type { Clock } from "../../runtime/clock.js";
 import { follow, type Following } from "../../runtime/loops.js";
-import type { Cadence } from "../publish/cadence.js";
-import type { Self } from "../self.js";
-import type { WatchTelemetry } from "../telemetry/watch-telemetry.js";
+import type { Cadence } from "../self/cadence.js";
+import type { Self } from "../self/self.js";
+import type { WatchTelemetry } from "./watch-telemetry.js";
 import {
   type CatalogNode,
   type ConsulApi,

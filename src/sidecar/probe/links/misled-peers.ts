@@ -3,7 +3,7 @@
  * published a record, such a peer probes the copy in place of this node, and answers only the copy. That silence says
  * nothing about the network, so this node has no link with such a peer until it answers again.
  */
-import type { Self } from "../../self.js";
+import type { Self } from "../../self/self.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 
 /** Whether another host has published a record by this node's key, as of the last list. */

@@ -16,7 +16,7 @@ import { withoutUnknown } from "../../../beacon/without-unknown.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
 import type { Observed } from "../../disk/observation-file.js";
-import type { Cadence } from "../../publish/cadence.js";
+import type { Cadence } from "../../self/cadence.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "../known-peers.js";
 import type { Prober } from "../prober.js";

@@ -9,7 +9,7 @@ import type { Base } from "../../../runtime/base.js";
 import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";
-import type { Place, Self } from "../../self.js";
+import type { Place, Self } from "../../self/self.js";
 
 export class KeyRotator {
   #problem = "";

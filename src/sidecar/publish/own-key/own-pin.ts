@@ -10,7 +10,7 @@ import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { type Rotation, rotationDocument } from "../../../beacon/records/rotation.js";
 import { unless } from "../../../agents/agent-error.js";
 import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
-import type { Place, Self } from "../../self.js";
+import type { Place, Self } from "../../self/self.js";
 
 export interface OwnPinDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;

@@ -3,8 +3,8 @@
  * five minutes.
  */
 import { join } from "node:path";
-import { type KeptHistory, STEPS } from "../view/link-history.js";
-import { readPrivate, writeAtomically } from "./atomic-file.js";
+import { type KeptHistory, STEPS } from "./link-history.js";
+import { readPrivate, writeAtomically } from "../../disk/atomic-file.js";
 
 export const HISTORY_FILE = "link-history.json";
 

@@ -1,17 +1,17 @@
 /** Who this node is now. The publisher keeps it up to date, and every other part reads it here. */
-import type { Verified } from "../beacon/records/envelope.js";
-import type { Beacon, NodeState } from "../beacon/records/record.js";
-import type { Rotation } from "../beacon/records/rotation.js";
-import type { CatalogNode } from "../agents/consul/api.js";
-import type { Base } from "../runtime/base.js";
-import type { SidecarSettings } from "../runtime/settings.js";
-import { TokenBucket } from "../runtime/token-bucket.js";
-import { makeStateFolder } from "./disk/atomic-file.js";
-import { EpochCounter } from "./disk/epoch.js";
-import { type Identity, loadOrCreateIdentity } from "./disk/identity.js";
-import { readOwnRotations } from "./disk/rotation-files.js";
+import type { Verified } from "../../beacon/records/envelope.js";
+import type { Beacon, NodeState } from "../../beacon/records/record.js";
+import type { Rotation } from "../../beacon/records/rotation.js";
+import type { CatalogNode } from "../../agents/consul/api.js";
+import type { Base } from "../../runtime/base.js";
+import type { SidecarSettings } from "../../runtime/settings.js";
+import { TokenBucket } from "../../runtime/token-bucket.js";
+import { makeStateFolder } from "../disk/atomic-file.js";
+import { EpochCounter } from "../disk/epoch.js";
+import { type Identity, loadOrCreateIdentity } from "../disk/identity.js";
+import { readOwnRotations } from "../disk/rotation-files.js";
 import { OwnProblems } from "./own-problems.js";
-import { type Cadence, cadenceFor, type CadenceLimits, TYPICAL_BEACON_BYTES } from "./publish/cadence.js";
+import { type Cadence, cadenceFor, type CadenceLimits, TYPICAL_BEACON_BYTES } from "./cadence.js";
 
 /** A node's name in its cluster. */
 export interface Place {

@@ -3,8 +3,8 @@ import type { Followed } from "../../beacon/trust/pins.js";
 import type { Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
 import type { Base } from "../../runtime/base.js";
-import type { RecordIntakeObserver } from "../watch/record-intake.js";
-import type { Sources } from "../watch/sources.js";
+import type { RecordIntakeObserver } from "./record-intake.js";
+import type { Sources } from "../self/sources.js";
 import { RefusalLog } from "./refusal-log.js";
 
 /** Rejections that an operator has to look at. The others are normal in an open network. */

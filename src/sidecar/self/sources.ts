@@ -9,7 +9,7 @@ import type { SilenceReason, SilentSource, SourceName } from "../../beacon/trust
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
-import type { OwnProblems } from "../own-problems.js";
+import type { OwnProblems } from "./own-problems.js";
 import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
 
 /**

@@ -3,9 +3,9 @@
  * together share a line. The end of a fault that has come back is logged only after it has stayed away for a while.
  */
 import type { Logger } from "pino";
-import { MEANINGS } from "../../beacon/diagnosis/kinds.js";
-import type { LinkFault, PeerFault } from "../../beacon/records/record.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { MEANINGS } from "../../../beacon/diagnosis/kinds.js";
+import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
+import { withoutUnknown } from "../../../beacon/without-unknown.js";
 
 interface Entry extends PeerFault {
   /** When it began, also if it has come back since. */

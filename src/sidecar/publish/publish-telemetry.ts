@@ -8,9 +8,9 @@ import type { Base } from "../../runtime/base.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { RecordHeader } from "../../beacon/records/record.js";
 import type { Readings } from "../measure/reading.js";
-import type { Cadence } from "../publish/cadence.js";
-import type { SignedRecords } from "../self.js";
-import type { WriteOutcome, WriteReason } from "../publish/throttled-writer.js";
+import type { Cadence } from "../self/cadence.js";
+import type { SignedRecords } from "../self/self.js";
+import type { WriteOutcome, WriteReason } from "./throttled-writer.js";
 
 export class PublishTelemetry {
   readonly #joining: HealthLog;

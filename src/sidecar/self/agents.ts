@@ -1,13 +1,13 @@
 /** The Consul and the Nomad agent beside this sidecar: one connection to each, and whether Consul answers. */
-import { type ConsulConnection, connectConsul } from "../agents/consul/connect.js";
-import { consulSettingsFrom } from "../agents/consul/settings.js";
-import { connectNomad, type NomadConnection } from "../agents/nomad/connect.js";
-import { nomadSettingsFrom } from "../agents/nomad/settings.js";
-import type { Base } from "../runtime/base.js";
-import type { SidecarSettings } from "../runtime/settings.js";
+import { type ConsulConnection, connectConsul } from "../../agents/consul/connect.js";
+import { consulSettingsFrom } from "../../agents/consul/settings.js";
+import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.js";
+import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
+import type { Base } from "../../runtime/base.js";
+import type { SidecarSettings } from "../../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
-import { LeftOut } from "./telemetry/left-out.js";
-import { Sources } from "./watch/sources.js";
+import { LeftOut } from "./left-out.js";
+import { Sources } from "./sources.js";
 
 export interface Agents {
   consul: ConsulConnection;

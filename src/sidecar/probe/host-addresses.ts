@@ -7,12 +7,12 @@ import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
-import type { AgentAddress } from "../agents/settings.js";
-import { isLoopback } from "../runtime/loopback.js";
-import { type HostPort, isWildcard } from "../runtime/setting-values.js";
-import type { OwnProblems } from "./own-problems.js";
-import { DEFAULT_PROBE_PORT } from "./probe/probe-settings.js";
-import { ANY_ADDRESS, canonicalAddress } from "./probe/stamp/udp-socket.js";
+import type { AgentAddress } from "../../agents/settings.js";
+import { isLoopback } from "../../runtime/loopback.js";
+import { type HostPort, isWildcard } from "../../runtime/setting-values.js";
+import type { OwnProblems } from "../self/own-problems.js";
+import { DEFAULT_PROBE_PORT } from "./probe-settings.js";
+import { ANY_ADDRESS, canonicalAddress } from "./stamp/udp-socket.js";
 
 export interface AddressInputs {
   /** The agent's address in its gossip pool. */

@@ -1,6 +1,6 @@
 /** Keeps the peers that the prober cannot probe, such as IPv6 peers of a host without IPv6, among the items left out. */
-import type { ProbeReport } from "../probe/prober-messages.js";
-import type { LeftOut } from "./left-out.js";
+import type { ProbeReport } from "./prober-messages.js";
+import type { LeftOut } from "../self/left-out.js";
 
 export class SkippedPeers {
   #items: readonly string[] = [];

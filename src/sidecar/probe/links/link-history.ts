@@ -3,12 +3,12 @@
  * always; those of the whole cluster on a sidecar that places work, because it reads them anyway. A moment of a link
  * takes 4 bytes: each value in one byte, in steps of 6 %.
  */
-import { measuredLinks, type LinkView } from "../../beacon/quality/links.js";
-import type { SignedLinkHalf } from "../../beacon/records/record.js";
-import type { NodeView } from "../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
-import type { Clock } from "../../runtime/clock.js";
-import { every } from "../../runtime/loops.js";
+import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
+import type { SignedLinkHalf } from "../../../beacon/records/record.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { every } from "../../../runtime/loops.js";
 
 export const STEP_MS = 300_000;
 export const STEPS = 288;

@@ -2,15 +2,15 @@
  * Finds out if this state folder is a copy of one that another host uses, as in a machine image. The copy must publish
  * nothing: readers drop the links of a key that signs for two nodes, also those of the host whose key it is.
  */
-import { type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
-import { pinKey, stateKey } from "../../../beacon/records/consul-documents.js";
-import type { Verified } from "../../../beacon/records/envelope.js";
-import type { NodeState } from "../../../beacon/records/record.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { Place, Self } from "../../self.js";
-import type { PeerRecords } from "../../watch/peer-records.js";
-import { readStored } from "../../watch/received-records.js";
-import { RotationReader } from "../../watch/rotation-reader.js";
+import { type ConsulApi, ConsulError } from "../../agents/consul/api.js";
+import { pinKey, stateKey } from "../../beacon/records/consul-documents.js";
+import type { Verified } from "../../beacon/records/envelope.js";
+import type { NodeState } from "../../beacon/records/record.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Place, Self } from "../self/self.js";
+import type { PeerRecords } from "./peer-records.js";
+import { readStored } from "./received-records.js";
+import { RotationReader } from "./rotation-reader.js";
 
 export class CopiedFolder {
   /** The node as which this host was found to be the only one with its key. */

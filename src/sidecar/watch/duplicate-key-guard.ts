@@ -10,15 +10,15 @@
  * nothing until it is restarted. It does not deregister, since the service may be the other's.
  * If the state folder is a copy of one that is in use (copied-folder.ts), not even that is published.
  */
-import { compareOrder, type Beacon } from "../../../beacon/records/record.js";
-import { type Contradiction, duplicateProcess, isInverted } from "../../../beacon/trust/evidence.js";
-import { pinKey } from "../../../beacon/records/consul-documents.js";
-import type { Verified } from "../../../beacon/records/envelope.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { Clock } from "../../../runtime/clock.js";
-import type { EpochCounter } from "../../disk/epoch.js";
-import type { Self } from "../../self.js";
-import type { PublishTelemetry } from "../../telemetry/publish-telemetry.js";
+import { compareOrder, type Beacon } from "../../beacon/records/record.js";
+import { type Contradiction, duplicateProcess, isInverted } from "../../beacon/trust/evidence.js";
+import { pinKey } from "../../beacon/records/consul-documents.js";
+import type { Verified } from "../../beacon/records/envelope.js";
+import type { ConsulApi } from "../../agents/consul/api.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { EpochCounter } from "../disk/epoch.js";
+import type { Self } from "../self/self.js";
+import type { PublishTelemetry } from "../publish/publish-telemetry.js";
 import type { CopiedFolder } from "./copied-folder.js";
 
 /** Equal epochs differ after one or two beacons. */

@@ -1,7 +1,7 @@
 /** Metrics about the clocks of the cluster, and one log line for each change. */
 import type { Logger } from "pino";
-import type { OwnProblems } from "../own-problems.js";
-import type { ClockFaults, ClockWatch } from "../watch/clock-watch.js";
+import type { OwnProblems } from "../self/own-problems.js";
+import type { ClockFaults, ClockWatch } from "./clock-watch.js";
 import type { Metrics } from "../../runtime/metrics.js";
 
 export class ClockTelemetry {

@@ -2,8 +2,8 @@
 import type { Logger } from "pino";
 import type { Headline } from "../../beacon/quality/headline.js";
 import type { Metrics } from "../../runtime/metrics.js";
-import type { SignedLinks } from "../probe/links/signed-links.js";
-import type { ProbeReport, TargetSample } from "../probe/prober-messages.js";
+import type { SignedLinks } from "./links/signed-links.js";
+import type { ProbeReport, TargetSample } from "./prober-messages.js";
 
 /** What the reflector counted since it started; probe/stamp/reflector.ts. */
 interface ReflectorTotals {

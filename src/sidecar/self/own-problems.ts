@@ -2,8 +2,8 @@
  * Why this host is not in its cluster, or is not measured, each with what mends it. The log, /readyz and the first line
  * of the listings all say what is here.
  */
-import type { SilentSource } from "../beacon/trust/node-view.js";
-import { type Clock, systemClock } from "../runtime/clock.js";
+import type { SilentSource } from "../../beacon/trust/node-view.js";
+import { type Clock, systemClock } from "../../runtime/clock.js";
 
 const OUT = "This host is not in the cluster:";
 const UNMEASURED = "This host is not measured:";

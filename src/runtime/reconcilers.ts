@@ -3,9 +3,9 @@
  * from a backup, deletes a key or changes a service, and no event says so. Each comparison mends what differs, or names
  * it (own-problems.ts).
  */
-import type { Clock } from "../runtime/clock.js";
-import type { HealthLog } from "../runtime/health-log.js";
-import { every, type Loop, type Loops } from "../runtime/loops.js";
+import type { Clock } from "./clock.js";
+import type { HealthLog } from "./health-log.js";
+import { every, type Loop, type Loops } from "./loops.js";
 
 /** By what is compared. They reject if that could not be read. */
 export type Comparisons = Readonly<Record<string, Loop>>;
