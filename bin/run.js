@@ -3,7 +3,7 @@
  * The entry of `hypercore`. It checks the Node version before anything else is loaded, and for that stays in
  * syntax that old versions parse. It is CommonJS (package.json beside it), which starts sooner than a module.
  */
-const REQUIRED = "20.19.0"; // package.json, engines; test/unit/entry.test.ts compares them
+const REQUIRED = "20.19.0"; // package.json, engines; test/unit/bin/entry.test.ts compares them
 
 if (isOlder(process.versions.node, REQUIRED)) {
   process.stderr.write(

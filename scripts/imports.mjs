@@ -12,7 +12,7 @@ const LAYERS = [
   "cli",
   "dev",
   "main.ts",
-  "network",
+  "features",
   "api",
   "sidecar",
   "runtime",

@@ -1,6 +1,6 @@
 /**
  * `proof merge`, `extract` and `verify` as processes, over files as `proof export` writes them. What the files mean:
- * test/unit/proof-merge.test.ts.
+ * test/unit/beacon/proofs/proof-merge.test.ts.
  */
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,5 +1,5 @@
 /**
- * The thread that test/unit/packet-hook.test.ts loads the hook into. It has a socket that echoes datagrams, and an open
+ * The thread that test/unit/dev/packet-hook.test.ts loads the hook into. It has a socket that echoes datagrams, and an open
  * STAMP reflector. It posts their endpoints, and then answers each message with the result of that ping.
  */
 import { parentPort } from "node:worker_threads";

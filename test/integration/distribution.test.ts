@@ -1,6 +1,10 @@
 /** Equal workloads on five equal nodes with a real Nomad: asked of three sidecars at once, and one after the other. */
 import { readFileSync } from "node:fs";
-import { type SpawnAnswer, type SpawnRequest, WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import {
+  type SpawnAnswer,
+  type SpawnRequest,
+  WorkloadClient,
+} from "../../src/features/placement/api/workload-client.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { jobIdOf } from "../../src/features/placement/job/job.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";

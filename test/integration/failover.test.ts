@@ -8,7 +8,11 @@ import { join } from "node:path";
 import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { listNodes } from "../../src/api/client/client.js";
-import { type SpawnAnswer, type SpawnRequest, WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import {
+  type SpawnAnswer,
+  type SpawnRequest,
+  WorkloadClient,
+} from "../../src/features/placement/api/workload-client.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";

@@ -1,7 +1,7 @@
 /**
  * A run record: what a node signs of an allocation that it ran. In the code one is a segment, over a stretch of time
  * without a hole, all of an allocation are a chain by their hashes, and a file of them is a proof (proof-file.ts).
- * src/sidecar/proofs makes them. One proves that the node's key said so at the time; what it does not prove is in
+ * src/features/run-records makes them. One proves that the node's key said so at the time; what it does not prove is in
  * docs/how-to/report-traffic.md. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";

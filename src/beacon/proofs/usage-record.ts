@@ -1,7 +1,7 @@
 /**
  * A traffic report, in the code a usage statement: what a node signs of the bytes that it carried for its workloads in a
  * period. It has the node's own counters, and what it exchanged with workloads of its peers, by which others can check
- * theirs. Not how it is counted (src/sidecar/proofs) and not how the two are put together (usage.ts). In and out are the
+ * theirs. Not how it is counted (src/features/run-records) and not how the two are put together (usage.ts). In and out are the
  * workload's, in bytes of IP packets, headers included. Times are Unix milliseconds.
  */
 

@@ -9,7 +9,14 @@ import { join } from "node:path";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import { USAGE, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import { type Purpose, type Signed, signRecord, verifyStatement } from "../../beacon/records/envelope.js";
-import { makeStateFolder, namesIn, readDocument, readPrivate, StateError, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import {
+  makeStateFolder,
+  namesIn,
+  readDocument,
+  readPrivate,
+  StateError,
+  writeAtomically,
+} from "../../sidecar/disk/atomic-file.js";
 
 /** `R`: what is signed. `F`: what a file has. */
 interface Series<R, F> {

@@ -1,0 +1,56 @@
+/** Files that somebody names are read up to a limit, also from a pipe, and what is wrong is said with their name. */
+import { execFileSync, spawn } from "node:child_process";
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pemAt } from "../../../src/agents/pem.js";
+import { readJsonFile, readUpTo, tokenAt } from "../../../src/agents/read-file.js";
+import { readPublicKeys } from "../../../src/runtime/key-files.js";
+import { settingsAt } from "../../../src/runtime/setting-values.js";
+
+const folder = mkdtempSync(join(tmpdir(), "ibrl-read-file-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+const file = (content: string | Uint8Array): string => {
+  const path = join(folder, "a.json");
+  writeFileSync(path, content);
+  return path;
+};
+
+test("a file is read whole up to the limit, and not at all above it", () => {
+  const path = file("x".repeat(200_000));
+  expect(readUpTo(path, 200_000).toString()).toBe("x".repeat(200_000));
+  expect(readUpTo(file(""), 10)).toEqual(Buffer.alloc(0));
+  truncateSync(path, 2 ** 40); // more than there is memory
+  expect(() => readUpTo(path, 200_000)).toThrow(`${path}: is too large. The limit is 0.2 MB`);
+});
+
+test("tokens, keys and certificates have a limit too", () => {
+  const path = file("");
+  truncateSync(path, 2 ** 40);
+  for (const read of [
+    () => tokenAt("--f", path),
+    () => pemAt("--f", path, "certificate"),
+    () => readPublicKeys("--f", [path]),
+    () => settingsAt(path, "--f"),
+  ])
+    expect(read).toThrow(`--f: ${path}: is too large. The limit is 4 MB`);
+});
+
+test("a pipe, which has no size, is read up to the limit too", () => {
+  const pipe = join(folder, "pipe");
+  execFileSync("sh", ["-c", `mkfifo '${pipe}'`]);
+  const from = (bytes: number) =>
+    spawn("sh", ["-c", `head -c ${String(bytes)} /dev/zero > '${pipe}'`], { stdio: "ignore" });
+  from(150_000);
+  expect(readUpTo(pipe, 200_000)).toHaveLength(150_000);
+  from(1_000_000_000);
+  expect(() => readUpTo(pipe, 200_000)).toThrow("is too large");
+});
+
+test("what is not a file, and what is not JSON, is named", () => {
+  expect(() => readJsonFile(folder)).toThrow(`${folder}: is a folder. Name a file in it`);
+  expect(() => readJsonFile(join(folder, "none"))).toThrow(`${join(folder, "none")}: does not exist`);
+  const path = file('{"a": 1,\n}');
+  expect(() => readJsonFile(path)).toThrow(`${path}: line 2: there is a comma before the closing bracket. Delete it`);
+  expect(readJsonFile(file('\ufeff{"a": 1}'))).toEqual({ a: 1 });
+});

@@ -1,0 +1,281 @@
+/** What each call answers over HTTP, and the status and text of each way to fail, over gRPC and HTTP. */
+import { status } from "@grpc/grpc-js";
+import { pino } from "pino";
+import { Registry } from "prom-client";
+import { ConsulError } from "../../../../src/agents/consul/api.js";
+import { NomadError } from "../../../../src/agents/nomad/api.js";
+import { type CallOptions, callSidecar, nodeRooms, workloadStatuses } from "../../../../src/api/client/client.js";
+import { formatHostPort } from "../../../../src/api/guard/bind-address.js";
+import {
+  ClusterServiceDefinition,
+  EventsDefinition,
+  PoliciesDefinition,
+  ProbesDefinition,
+} from "../../../../src/api/messages/service-definition.js";
+import { streamOverGrpc } from "../../../../src/api/client/grpc-call.js";
+import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
+import { HttpApi } from "../../../../src/api/server/http-server.js";
+import type { NodeRoom } from "../../../../src/policy/evaluate/candidates.js";
+import type { WorkloadStatus } from "../../../../src/features/placement/workload-status.js";
+import { WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";
+import { cluster } from "../../../../src/proto/messages.js";
+import { PolicyQueryError } from "../../../../src/features/placement/choose/policy-queries.js";
+import { PlacementError, type PlacementErrorCode } from "../../../../src/features/placement/placement-error.js";
+import type { WorkloadCall, Workloads } from "../../../../src/features/placement/workloads.js";
+import { AttestError } from "../../../../src/sidecar/view/attestor.js";
+import { ProofCheckError } from "../../../../src/features/run-records/proof-checks.js";
+import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
+import { someWorkloads } from "../../../harness/some-workloads.js";
+
+const common = {
+  bind: { host: "127.0.0.1", port: 0 },
+  insecureBind: false,
+  guard: someGuard(),
+  workloads: someWorkloads(),
+  logger: pino({ level: "silent" }),
+  reader: { list: async () => [] },
+};
+/** Of errors, to which a title would add the stack. */
+const named = (rows: [Error, string, string][]) =>
+  rows.map(([error, ...expected]) => [`${error.name}: ${error.message}`, error, ...expected] as const);
+const open: { close(graceMs: number): Promise<void> }[] = [];
+afterEach(async () => void (await Promise.all(open.splice(0).map((api) => api.close(0)))));
+
+describe("HTTP", () => {
+  async function ask(
+    workloads: Partial<Workloads>,
+    path: string,
+    body?: string,
+    headers: Record<string, string> = BEARER,
+  ) {
+    const api = new HttpApi({
+      ...common,
+      workloads: someWorkloads(workloads),
+      registry: new Registry(),
+      readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
+    });
+    open.push(api);
+    const answer = await fetch(`http://${formatHostPort(await api.start())}${path}`, {
+      headers: { "Content-Type": "application/json", ...headers },
+      ...(body === undefined ? {} : { method: "POST", body }),
+    });
+    return { status: answer.status, text: await answer.text() };
+  }
+  const order = { image_ref: "nginx", cores: 1, memory: 64 };
+
+  test("a spawn takes the fields of the body, and the caller's Nomad token; the query is ignored", async () => {
+    const calls: WorkloadCall[] = [];
+    const spawn: Workloads["spawn"] = async ({ requestId, imageRef }, call) => {
+      calls.push(call);
+      const answer = { id: "ibrl-1", requestId, url: "", node: imageRef, status: "running", decisionId: "d" } as const;
+      return { ...answer, passedOver: [], policyWarnings: [] };
+    };
+    const body = JSON.stringify({ ...order, request_id: "r" });
+    expect(await ask({ spawn }, "/spawn?odd=1", body, { "X-Nomad-Token": NOMAD_TOKEN })).toEqual({
+      status: 200,
+      text: '{"response":{"id":"ibrl-1","node":"nginx","request_id":"r","status":"running","decision_id":"d"}}\n',
+    });
+    expect(calls).toMatchObject([{ signal: expect.any(AbortSignal) as AbortSignal, nomadToken: NOMAD_TOKEN }]);
+  });
+
+  test("stop and logs take their fields from the query or the body", async () => {
+    const stop: Workloads["stop"] = async (id) => ({ id, address: "192.0.2.1", name: "node-1" });
+    const stopped = { status: 200, text: '{"response":{"id":"x","ip":"192.0.2.1","name":"node-1"}}\n' };
+    expect(await ask({ stop }, "/stop?id=x", "")).toEqual(stopped);
+    expect(await ask({ stop }, "/stop?id=y", '{"id":"x"}')).toEqual(stopped);
+    const logs: Workloads["logs"] = async ({ id, task = "", stream = "stdout" }) => [
+      { allocationId: id, task, stream, bytes: Buffer.from(`${id} ${task}`) },
+    ];
+    expect(await ask({ logs }, "/logs?id=x&task=web&stream=stderr")).toEqual({
+      status: 200,
+      text: '{"response":{"logs":"x web","stderr":"x web"}}\n',
+    });
+  });
+
+  test.each<[string, string, number, string]>([
+    ["/spawn", "{", 400, "the body is not JSON: "],
+    ["/spawn", "[]", 400, "the body is not JSON: it must be an object"],
+    ["/spawn", '{"odd":1}', 400, '\\"odd\\" is not a field of a spawn request'],
+    ["/spawn", JSON.stringify({ ...order, request_id: "" }), 400, "request_id is empty"],
+    ["/stop", "", 400, "id is missing, or is not 1 to 256 ASCII characters"],
+    ["/logs?id=x&stream=both", "", 400, "stream must be stdout, stderr, or empty for both"],
+  ])("%s with %j is refused", async (path, body, code, text) => {
+    const answer = await ask({}, path, body);
+    expect(answer.status).toBe(code);
+    expect(answer.text).toContain(`{"error":"${text}`);
+  });
+
+  test.each<[PlacementErrorCode, number]>([
+    ["invalid", 400],
+    ["not-found", 404],
+    ["not-a-placer", 409],
+    ["no-match", 409],
+    ["nobody-runs-it", 409],
+    ["conflict", 409],
+    ["refused", 400],
+    ["denied", 403],
+    ["unavailable", 503],
+  ])("%s is %i", async (code, expected) => {
+    const stop = () => Promise.reject(new PlacementError(code, "because"));
+    expect(await ask({ stop }, "/stop?id=x", "")).toEqual({ status: expected, text: '{"error":"because"}\n' });
+  });
+
+  test("an error inside is 400 with its text", async () => {
+    const stop = () => Promise.reject(new Error("broken"));
+    expect(await ask({ stop }, "/stop?id=x", "")).toEqual({ status: 400, text: '{"error":"broken"}\n' });
+  });
+});
+
+describe("gRPC", () => {
+  const headers = { authorization: BEARER.Authorization };
+  async function serve(options: Partial<GrpcApiOptions>): Promise<CallOptions> {
+    const api = new GrpcApi({ ...common, ...options });
+    open.push(api);
+    return { address: formatHostPort(await api.start()), headers };
+  }
+  /** Its code and details, as gRPC's clients see them. */
+  const failure = async (call: Promise<unknown>) => {
+    const { cause } = (await call.then(
+      () => ({ cause: { code: status.OK, details: "" } }),
+      (error: unknown) => error,
+    )) as { cause: { code: status; details: string } };
+    return [status[cause.code], cause.details];
+  };
+  const policies = (answer: () => Promise<never>) => ({
+    requests: { decide: answer, put: answer },
+    stored: {
+      decision: answer,
+      decisionFor: answer,
+      policy: answer,
+      policies: answer,
+      policyBytes: answer,
+      usage: answer,
+      eligibility: answer,
+    },
+    clusterPolicy: () => undefined,
+    services: answer,
+    maySubmit: async () => true,
+  });
+
+  test.each(
+    named([
+      [new PlacementError("invalid", "odd"), "INVALID_ARGUMENT", "odd"],
+      [new WasmPolicyError("trap" as never, "odd"), "INVALID_ARGUMENT", "policy module trap: odd"],
+      [new PlacementError("unavailable", "not joined yet"), "UNAVAILABLE", "not joined yet"],
+      [new NomadError("timeout", "read", "slow"), "UNAVAILABLE", "Nomad: slow"],
+      [new NomadError("rejected", "read", "odd"), "FAILED_PRECONDITION", "Nomad: odd"],
+      [new ConsulError("timeout", "read", "slow"), "UNAVAILABLE", "Consul: slow"],
+      [new ConsulError("permission", "read", "no"), "FAILED_PRECONDITION", "Consul: no"],
+      [new ConsulError("rejected", "read", "odd"), "INTERNAL", "odd"],
+      [new Error("broken"), "INTERNAL", "broken"],
+    ]),
+  )("the policy service fails with %s", async (_, error, code, details) => {
+    const options = await serve({ policies: policies(() => Promise.reject(error)) });
+    for (const call of [
+      callSidecar(PoliciesDefinition.Decide, {}, options),
+      callSidecar(PoliciesDefinition.PutPolicy, {}, options),
+      callSidecar(PoliciesDefinition.GetStored, {}, options),
+      callSidecar(PoliciesDefinition.FindServices, { names: ["web"] }, options),
+    ])
+      expect(await failure(call)).toEqual([code, details]);
+  });
+
+  test("what is no question about policies is refused before anybody is asked", async () => {
+    const options = await serve({ policies: policies(() => Promise.reject(new Error("asked"))) });
+    const { Decide, GetStored, FindServices } = PoliciesDefinition;
+    const refused: [Promise<unknown>, string][] = [
+      [callSidecar(Decide, { job: "a b" }, options), "job: is no Nomad job ID"],
+      [callSidecar(GetStored, { decision: "x" }, options), 'decision: "x" is not valid'],
+      [callSidecar(GetStored, { decision_for: "a b" }, options), "job: is no Nomad job ID"],
+      [callSidecar(GetStored, { policy: "../x" }, options), 'policy: "../x" is not valid'],
+      [callSidecar(GetStored, { policy_hash: "x" }, options), 'policy_hash: "x" is not valid'],
+      [callSidecar(GetStored, { usage: { node: "a/b" } }, options), 'usage.node: "a/b" is not valid'],
+      [callSidecar(FindServices, { names: ["a/b"] }, options), 'names: "a/b" is not valid'],
+      [
+        callSidecar(FindServices, { names: Array.from({ length: 65 }, () => "a") }, options),
+        "names: at most 64 are allowed, not 65",
+      ],
+    ];
+    for (const [call, details] of refused) expect(await failure(call)).toEqual(["INVALID_ARGUMENT", details]);
+    expect(await failure(callSidecar(GetStored, { cluster_policy: true }, options))).toEqual(["OK", ""]);
+  });
+
+  test.each(
+    named([
+      [new AttestError("invalid", "odd"), "INVALID_ARGUMENT", "odd"],
+      [new AttestError("not-found", "none"), "NOT_FOUND", "none"],
+      [new AttestError("unavailable", "later"), "UNAVAILABLE", "later"],
+      [new PolicyQueryError("not-found", "none"), "NOT_FOUND", "none"],
+      [new PolicyQueryError("unverified", "odd"), "DATA_LOSS", "odd"],
+      [new ProofCheckError("none"), "NOT_FOUND", "none"],
+      [new ConsulError("timeout", "read", "slow"), "UNAVAILABLE", "Consul: slow"],
+      [new ConsulError("rejected", "read", "odd"), "FAILED_PRECONDITION", "Consul: odd"],
+      [new Error("broken"), "INTERNAL", "broken"],
+    ]),
+  )("an event fails with %s", async (_, error, code, details) => {
+    const event = cluster.services.api.ClusterEvent.POLICY_QUERY;
+    const answer = () => Promise.reject(error);
+    const options = await serve({ events: new Map([[event, { request: "A", response: "B", answer }]]) });
+    const asked = callSidecar(EventsDefinition.Dispatch, { event, wrappedMessage: { type_url: "x/A" } }, options);
+    expect(await failure(asked)).toEqual([code, details]);
+  });
+
+  test("what became of workloads, and what is free, arrives as it was; a later release's state is `waiting`", async () => {
+    const base = { node: "", reason: "", sinceMs: 1_797_500_000_000, decisionId: "", passedOver: [] };
+    const failed: WorkloadStatus = {
+      ...base,
+      id: "ibrl-1",
+      name: "web",
+      allocationId: "a",
+      node: "node-1",
+      status: "failed",
+      reason: "exit",
+      exitCode: -1,
+      passedOver: [{ node: "node-2", reason: "full" }],
+    };
+    const ended: WorkloadStatus = { ...base, id: "b", allocationId: undefined, status: "ended", exitCode: 0 };
+    const later = { ...ended, status: "moving" as never, exitCode: undefined };
+    const rooms: NodeRoom[] = [
+      { node: "node-1", problem: undefined, load: { jobs: ["a"], freeCpuPpm: 0, freeBandwidthKbit: 5_000_000_000 } },
+      { node: "node-2", problem: "full", load: { jobs: [] } },
+    ];
+    const { address } = await serve({
+      workloads: someWorkloads({ status: async () => [failed, ended, later], rooms: async () => rooms }),
+    });
+    expect(await workloadStatuses(undefined, { address })).toEqual([failed, ended, { ...later, status: "waiting" }]);
+    expect(await nodeRooms({ address })).toEqual(rooms);
+  });
+
+  test("why Nomad does not answer comes as a good answer, and to earlier clients as an error", async () => {
+    const calls: number[] = [];
+    const answer = () => Promise.reject(new PlacementError("unavailable", "no Nomad"));
+    const workloads = someWorkloads({ status: answer, rooms: answer });
+    const options = await serve({ workloads, onAnswer: (_, code) => calls.push(code) });
+    await expect(workloadStatuses(undefined, { address: options.address })).rejects.toThrow(/^no Nomad$/);
+    await expect(nodeRooms({ address: options.address })).rejects.toThrow(/^no Nomad$/);
+    expect(calls).toEqual([status.OK, status.OK]);
+    expect(await failure(callSidecar(ClusterServiceDefinition.Workloads, {}, options))).toEqual([
+      "UNAVAILABLE",
+      "no Nomad",
+    ]);
+  });
+
+  test("probes that fail are UNAVAILABLE, and those before are answered", async () => {
+    const options = await serve({
+      probes: {
+        run: async (_, tell) => {
+          tell({ refusal: "busy" } as never);
+          throw new Error("no socket");
+        },
+      },
+    });
+    const heard: unknown[] = [];
+    const read = async () => {
+      const limits = { maxBytes: 1_000, firstMs: 10_000 };
+      for await (const { refusal } of streamOverGrpc(ProbesDefinition.Probe, {}, options, limits))
+        heard.push(refusal?.reason);
+    };
+    expect(await failure(read())).toEqual(["UNAVAILABLE", "no socket"]);
+    expect(heard).toEqual(["busy"]);
+  });
+});

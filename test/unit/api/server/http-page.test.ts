@@ -1,0 +1,152 @@
+/** What the page asks the sidecar for, over real sockets. tests/e2e/page.test.ts has the page itself. */
+import { pino } from "pino";
+import { Registry } from "prom-client";
+import { HttpApi } from "../../../../src/api/server/http-server.js";
+import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
+import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
+import { readPolicy } from "../../../../src/policy/file/policy-file.js";
+import { LinkHistory } from "../../../../src/sidecar/probe/links/link-history.js";
+import { type LiveState, LiveView } from "../../../../src/sidecar/view/live-state.js";
+import { decide } from "../../../../src/policy/decide.js";
+import { signDecision } from "../../../../src/policy/decision/decision-document.js";
+import { halfAbout, linkedView } from "../../../harness/links.js";
+import { bareView } from "../../../harness/node-views.js";
+import { identity, NOW_MS } from "../../../harness/records.js";
+import { someGuard } from "../../../harness/some-guard.js";
+import { someWorkloads } from "../../../harness/some-workloads.js";
+
+const views: NodeView[] = [
+  linkedView(1, [halfAbout(2), halfAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } })]),
+  linkedView(2, [halfAbout(1)]),
+  linkedView(3, [halfAbout(1)]),
+  bareView("node-4", { detail: "<img src=x onerror=alert(1)>" }),
+];
+const POLICY = { version: 2, name: "near", mode: "enforce", rules: { max_latency_ms: 30 } };
+const decision = async () => {
+  const read = readPolicy(Buffer.from(JSON.stringify(POLICY)));
+  if (!read.ok) throw new Error("not a policy");
+  return signDecision(
+    await decide({ nodes: views, policies: { spawn: new JsonEvaluator(read.file) }, nowMs: NOW_MS }),
+    { node: "node-1", datacenter: "dc1" },
+    identity(1),
+  );
+};
+
+let nowMs: number;
+let api: HttpApi;
+let url: string;
+let live: LiveView;
+let ending: AbortController;
+beforeEach(async () => {
+  nowMs = NOW_MS;
+  const history = new LinkHistory();
+  history.add(NOW_MS, [["node-1", "node-3", { p50Us: 400, p95Us: 500, toLossRatio: 0.2, fromLossRatio: 0 }]]);
+  const stored = await decision();
+  ending = new AbortController();
+  live = new LiveView({
+    nodes: async () => (ending.signal.aborted ? [] : views),
+    signal: ending.signal,
+    silent: () => [],
+    history,
+    self: () => "node-1",
+    evidence: () => [{ kind: "equivocation", node: "node-2", datacenter: "dc1", records: [], seenAtMs: 7 }],
+    clock: { nowMs: () => nowMs, monoMs: () => nowMs },
+  });
+  api = new HttpApi({
+    bind: { host: "127.0.0.1", port: 0 },
+    insecureBind: false,
+    guard: someGuard(),
+    workloads: someWorkloads(),
+    logger: pino({ level: "silent" }),
+    registry: new Registry(),
+    reader: { list: async () => views },
+    readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
+    page: {
+      live,
+      history,
+      nowMs: () => nowMs,
+      services: async () => new Map(),
+      stored: { decision: async (id) => (id === stored.id ? Buffer.from(stored.document) : undefined) },
+    },
+  });
+  url = `http://127.0.0.1:${String((await api.start()).port)}`;
+});
+afterEach(() => api.close(0));
+
+test("the page and its files: nothing from elsewhere, and no other site can show it", async () => {
+  for (const path of ["/", "/page/app.js", "/page/style.css", "/page/icon.svg"]) {
+    const answer = await fetch(url + path);
+    expect(answer.status).toBe(200);
+    expect(answer.headers.get("content-security-policy")).toMatch(
+      /^default-src 'none'; script-src 'self'; style-src 'self';.*frame-ancestors 'none'$/,
+    );
+    expect(answer.headers.get("content-security-policy")).not.toContain("unsafe");
+    expect((await answer.text()).length).toBeGreaterThan(100);
+  }
+});
+
+test("live: a state at once, and the next ones as they come", async () => {
+  const answer = await fetch(`${url}/page/live`);
+  expect(answer.headers.get("content-type")).toBe("text/event-stream");
+  const reader = (answer.body as ReadableStream<Uint8Array>).getReader();
+  const text = Buffer.from((await reader.read()).value ?? []).toString();
+  const state = JSON.parse(text.replace(/^data: /, "")) as LiveState;
+  expect(state).toMatchObject({
+    self: "node-1",
+    verdict: { isBad: true, bad: [{ what: "loss", from: { name: "node-1" }, to: { name: "node-3" } }] },
+    nodes: [
+      { name: "node-1" },
+      { name: "node-2", evidence: [{ kind: "equivocation", seenAtMs: 7 }] },
+      {},
+      { name: "node-4", trust: "no-sidecar" },
+    ],
+  });
+  expect(state.links).toMatchObject([
+    { a: 0, b: 1, rtt: { p50Us: 10_000 } },
+    { a: 0, b: 2, rtt: { p50Us: 10_000 } },
+  ]);
+  await reader.cancel();
+});
+
+test("while the sidecar ends, its last state stays: nothing more is known", async () => {
+  const last = await live.state();
+  nowMs += 60_000;
+  expect(await live.state()).not.toBe(last);
+  ending.abort();
+  nowMs += 60_000;
+  expect((await live.state()).nodes).toHaveLength(views.length);
+});
+
+test("how long a link has been bad is known from its history, if nobody looked before", async () => {
+  nowMs += 600_000;
+  const { moments } = (await (await fetch(`${url}/page/day?a=node-3&b=node-1`)).json()) as {
+    moments: ({ fromLossRatio: number } | null)[];
+  };
+  expect(moments).toHaveLength(288);
+  expect(moments.flatMap((moment, i) => (moment === null ? [] : [[i, moment.fromLossRatio]]))).toEqual([
+    [285, expect.closeTo(0.2, 1) as number],
+  ]);
+});
+
+test("why a workload is on its node, and what would move it", async () => {
+  const { id } = await decision();
+  expect(await (await fetch(`${url}/page/why?decision=${id}&node=node-1`)).json()).toMatchObject({
+    why: expect.stringContaining("of 3 nodes by policy near") as string,
+    moves: "It moves if its node fails, or if the node breaks a rule for 60 s (latency above 30 ms)",
+    others: expect.arrayContaining([
+      expect.objectContaining({ node: "node-4", lacks: expect.any(String) as string }),
+    ]) as object[],
+  });
+  expect((await fetch(`${url}/page/why?decision=../../x&node=node-1`)).status).toBe(404);
+});
+
+test("a policy is tried out; a wrong one is told what is wrong", async () => {
+  const rank = async (body: string) =>
+    (await (await fetch(`${url}/page/rank`, { method: "POST", body })).json()) as {
+      problems: string[];
+      nodes: { node: string; place: number | null }[];
+    };
+  expect((await rank(JSON.stringify(POLICY))).nodes.map(({ place }) => place)).toEqual([1, 2, 3, null]);
+  expect(await rank("{")).toEqual({ problems: [expect.stringMatching(/^line 1: /) as string], nodes: [] });
+  expect((await rank(JSON.stringify({ ...POLICY, rules: { max_latency: 3 } }))).problems[0]).toContain("max_latency");
+});

@@ -1,0 +1,200 @@
+/** From signed faults to findings: the place, the level, and what a host's own word can change. */
+import fc from "fast-check";
+import { verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import type { LinkFault, NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
+import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
+import { warnedHosts } from "../../../../src/policy/warned.js";
+
+const NOW_MS = 1_795_464_000_000;
+const SINCE_MS = NOW_MS - 60_000;
+type Half = Partial<SignedLinkHalf> | undefined;
+const signs = (what: LinkFault["what"], more: Partial<LinkFault> = {}): Half => ({
+  faults: [{ what, sinceMs: SINCE_MS, lossRatio: 0.15, ...more }],
+});
+const LOSS = signs("loss");
+
+/** Hosts h1, h2, …, each with a link to each other one. `halfOf`: what one host signs of its link with another. */
+function cluster(
+  size: number,
+  halfOf: (from: number, to: number) => Half,
+  says: (host: number) => Partial<NodeState> | undefined = () => undefined,
+): NodeView[] {
+  const numbers = Array.from({ length: size }, (_, i) => i + 1);
+  return numbers.map((from) => {
+    const links = numbers
+      .filter((to) => to !== from)
+      .map((to) => ({
+        peer: `h${to}`,
+        peerKey: `h${to}`,
+        startMs: NOW_MS - 300_000,
+        endMs: NOW_MS,
+        sent: 300,
+        received: 300,
+        watchedSinceMs: NOW_MS - 3_600_000,
+        faults: [],
+        scanned: { paths: 32, packetBytes: 1_500, tcp: true },
+        ...halfOf(from, to),
+      }));
+    const signed = {
+      key: { hex: `h${from}` },
+      record: { issuedAtMs: NOW_MS, validityMs: 300_000, links, ...says(from) },
+    };
+    return { name: `h${from}`, trust: "pinned", alive: true, beacon: signed, state: signed } as unknown as NodeView;
+  });
+}
+const json = (nodes: NodeView[]) => verdictJson(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
+const found = (nodes: NodeView[]) => json(nodes).findings.map(({ level, scope, text }) => `${level} ${scope}: ${text}`);
+const ofHost = (host: number, half: Half) => (from: number, to: number) =>
+  from === host || to === host ? half : undefined;
+
+describe("findingsOf: boundaries", () => {
+  const across = (last: number) => (from: number, to: number) => (from <= last !== to <= last ? LOSS : undefined);
+
+  test.each<[string, (host: number) => Partial<NodeState>, string]>([
+    ["zones", (host) => ({ zone: host <= 2 ? "a" : "b" }), "zone a and zone b"],
+    ["racks", (host) => ({ zone: "a", rack: `r${Math.ceil(host / 2)}` }), "rack r1 and (h3, h4 and 4 more)"],
+    ["no labels", () => ({}), "(h1, h2) and (h3, h4 and 4 more)"],
+    ["labels that do not fit", (host) => ({ zone: `z${host % 2}` }), "(h1, h2) and (h3, h4 and 4 more)"],
+  ])("a line is named by its groups with %s, and placement avoids none of its hosts", (_, says, sides) => {
+    const nodes = cluster(8, across(2), says);
+    expect(found(nodes)).toEqual([`bad boundary: The line between ${sides} loses packets.`]);
+    expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+  });
+
+  test("the line between two of three zones is named, and the third is not part of it", () => {
+    const zoneOf = (host: number) => ["a", "b", "c"][host % 3] as string;
+    const isCut = (from: number, to: number) => [zoneOf(from), zoneOf(to)].sort().join() === "a,c";
+    const { findings } = json(
+      cluster(
+        9,
+        (from, to) => (isCut(from, to) ? LOSS : undefined),
+        (host) => ({ zone: zoneOf(host) }),
+      ),
+    );
+    expect(findings).toMatchObject([{ scope: "boundary", links: 9, sides: [{ zone: "c" }, { zone: "a" }] }]);
+  });
+
+  test("a zone of one host is that host", () => {
+    const nodes = cluster(5, across(1), (host) => ({ zone: host === 1 ? "a" : "b" }));
+    expect(found(nodes)).toEqual(["bad host: h1 loses packets."]);
+  });
+});
+
+describe("findingsOf: who is blamed", () => {
+  test("whatever one host signs, no host is blamed and no work is moved", () => {
+    const half = fc.option(
+      fc.constantFrom(LOSS, signs("no-answer"), signs("large-packets"), signs("host-stalled"), {
+        isUndecided: true as const,
+      }),
+      { nil: undefined },
+    );
+    fc.assert(
+      fc.property(fc.integer({ min: 3, max: 8 }), fc.array(half, { minLength: 9, maxLength: 9 }), (size, lies) => {
+        const nodes = cluster(size, (from, to) => (from === 1 ? lies[to] : undefined));
+        expect(json(nodes).findings.filter(({ scope }) => scope !== "link")).toEqual([]);
+        expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+      }),
+      { seed: 1, numRuns: 300 },
+    );
+  });
+
+  test("a host that signs no fault is blamed by its peers' signatures", () => {
+    expect(found(cluster(3, (_, to) => (to === 2 ? LOSS : undefined)))).toEqual(["bad host: h2 loses packets."]);
+  });
+
+  test("one signature of a bad fault does not make a degraded host bad", () => {
+    const nodes = cluster(5, (from, to) => (to !== 2 ? undefined : from === 1 ? LOSS : signs("slight-loss")));
+    expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "degraded host: h2 loses packets."]);
+    expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+  });
+
+  test("undecided links are not called good, and are no evidence against a host", () => {
+    const nodes = cluster(4, (from, to) => ofHost(2, LOSS)(from, to) ?? { isUndecided: true });
+    expect(json(nodes)).toMatchObject({ state: "links-bad", links: { measured: 3, bad: 3, waiting: 3 } });
+  });
+
+  test("a host does not escape by signing that its links are undecided", () => {
+    const halfOf = (from: number, to: number): Half =>
+      from === 1 ? { isUndecided: true } : to === 1 && from <= 3 ? LOSS : undefined;
+    expect(found(cluster(6, halfOf))).toEqual(["bad host: h1 loses packets."]);
+  });
+
+  test("the host whose links recover last from a fault of the whole cluster is not blamed", () => {
+    const ended = signs("loss", { untilMs: NOW_MS - 20_000 });
+    const { findings } = json(cluster(6, (from, to) => ofHost(2, LOSS)(from, to) ?? ended));
+    expect(findings.filter(({ scope }) => scope !== "link")).toEqual([]);
+  });
+
+  test("a fault of the whole cluster does not hide another one of a host", () => {
+    const nodes = cluster(6, (from, to) => ofHost(2, LOSS)(from, to) ?? signs("large-packets", { packetBytes: 1_400 }));
+    expect(found(nodes)).toEqual([
+      "bad host: h2 loses packets.",
+      "bad cluster: The whole network drops large packets.",
+    ]);
+  });
+
+  test("links that are younger than a delay do not clear the slow host", () => {
+    const slow = signs("slow", { rttUs: 30_000, usualUs: 500 });
+    const young = { watchedSinceMs: SINCE_MS + 1_000 };
+    const nodes = cluster(9, (from, to) => ofHost(1, Math.max(from, to) <= 4 ? slow : young)(from, to));
+    expect(found(nodes)).toEqual(["bad host: h1 is slow."]);
+  });
+});
+
+describe("findingsOf: what a host says of itself", () => {
+  const stalled = (host: number) => (host === 2 ? { stalledAtMs: NOW_MS - 5_000 } : undefined);
+
+  test("a stall that no peer sees is no finding", () => {
+    expect(json(cluster(4, () => undefined, stalled))).toMatchObject({ level: "good", findings: [] });
+  });
+
+  test("a stall changes the advice for a slow host, and not its level", () => {
+    const { findings } = json(cluster(4, ofHost(2, signs("slow")), stalled));
+    expect(findings).toMatchObject([
+      { kind: "slow", level: "bad", advice: expect.stringContaining("processor of h2") },
+    ]);
+  });
+
+  test.each<[string, Half, Partial<NodeState>, RegExp]>([
+    ["the port is closed", {}, {}, /^Open the probe port/],
+    ["only replies are dropped", { isReceiving: true }, {}, /^Probes arrive and replies do not/],
+    ["a gateway rewrites addresses", {}, { unknownSender: "10.98.0.1" }, /^Probes reach h\d from 10\.98\.0\.1/],
+  ])("blocked probes get the missing rule as advice: %s", (_, half, says, advice) => {
+    const blocked = { ...signs("no-answer", { tcpPasses: true }), ...half };
+    expect(
+      json(
+        cluster(
+          3,
+          () => blocked,
+          () => says,
+        ),
+      ).findings,
+    ).toMatchObject([{ kind: "probe-port", scope: "cluster", advice: expect.stringMatching(advice) }]);
+  });
+});
+
+describe("verdictJson: programs of release 0.2", () => {
+  test("a degraded finding ends the green, and leaves state, bad and faults alone", () => {
+    const nodes = cluster(4, ofHost(2, signs("slight-loss", { lossRatio: 0.005 })));
+    expect(json(nodes)).toMatchObject({
+      level: "degraded",
+      state: "good",
+      bad: false,
+      faults: [],
+      suspect: "h2 loses packets.",
+      basis: "",
+      findings: [{ kind: "loss", scope: "host", nodes: ["h2"], sinceMs: SINCE_MS, figures: { lossPercent: 0.5 } }],
+    });
+    expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
+  });
+
+  test.each(["large-packets", "dead-paths", "new-flows", "tcp", "flapping"] as const)(
+    "a host with %s is a fault of a kind that they know, and gets no work",
+    (what) => {
+      const nodes = cluster(4, ofHost(2, signs(what)));
+      expect(json(nodes)).toMatchObject({ state: "hosts-bad", bad: true, faults: [{ what: "loss", hosts: ["h2"] }] });
+      expect([...warnedHosts(nodes, NOW_MS).keys()]).toEqual(["h2"]);
+    },
+  );
+});

@@ -1,0 +1,147 @@
+/** The whole way from packets to findings, on a modelled network in virtual time, with one seed. */
+import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
+import { GRAY_FAULTS, type GrayFault, OTHER_FAULTS, runGrayFault, usuallyRough } from "../../../harness/gray-faults.js";
+import { SimulatedNetwork } from "../../../harness/simulated-network.js";
+
+const SEED = 2;
+const MINUTE_MS = 60_000;
+const faultNamed = (name: string) =>
+  [...GRAY_FAULTS, ...OTHER_FAULTS].find((fault) => fault.name === name) as GrayFault;
+const said = (network: SimulatedNetwork) => sentenceOf(network.verdict(), network.time.nowMs());
+
+/** The levels of all looks in so many minutes. `each` is called before every look. */
+async function levelsIn(network: SimulatedNetwork, minutes: number, each = (_seconds: number) => {}) {
+  const levels = new Set<string>();
+  for (let seconds = 0; seconds < minutes * 60; seconds += 5) {
+    each(seconds);
+    await network.time.pass(5_000);
+    levels.add(network.verdict().level);
+  }
+  levels.delete("unknown");
+  return [...levels];
+}
+
+/** By the fault's name: the first sentence, a part of its proof, and a part of its advice. */
+const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
+  "a host drops packets above 1,400 bytes": ["host-3 drops large packets.", /above 1,400 bytes/, /MTU to 1400/],
+  "one of a host's 8 paths is dead": ["host-3 has a bad path.", /\d+ % of the flows fail/, /bond or the equal-cost/],
+  "a host takes no new flows": ["host-3 takes no new flows.", /old flows pass/, /connection table of host-3/],
+  "a host's gossip port is blocked": ["host-3 blocks Consul's gossip.", /why Consul calls it failed/, /gossip port/],
+  "the probe port is closed everywhere": ["No probe gets through.", /28 of 28 links/, /UDP 8862/],
+  "a sidecar gets 40 % of each 100 ms": ["host-3 stalls.", /7 of 28 links are degraded/, /not the network.*processor/],
+  "the line between two halves loses 15 %": [
+    "The line between (host-1, host-2 and 2 more) and (host-5, host-6 and 2 more) loses packets.",
+    /16 of 28 links/,
+    /hosts are not at fault/,
+  ],
+};
+
+describe("the diagnosis names a fault in time, keeps it, and blames no other host", () => {
+  test.each(GRAY_FAULTS)("8 hosts, $name: $kind, $scope", async (fault) => {
+    const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 8, SEED);
+    expect({ isNamed: seconds !== undefined, isSteady, blamed }).toEqual({ isNamed: true, isSteady: true, blamed: [] });
+    const [suspect, proof = /./, advice = /./] = SENTENCES[fault.name] ?? [expect.any(String)];
+    expect(said(network)).toMatchObject({
+      suspect,
+      proof: expect.stringMatching(proof),
+      advice: expect.stringMatching(advice),
+    });
+  });
+
+  test.each(OTHER_FAULTS)("4 hosts, $name: $kind, $scope, which ends after the repair", async (fault) => {
+    const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 4, SEED);
+    expect({ isNamed: seconds !== undefined, isSteady, blamed }).toEqual({ isNamed: true, isSteady: true, blamed: [] });
+    network.impairment = () => 0;
+    await network.time.pass(4 * MINUTE_MS);
+    expect(network.verdict()).toMatchObject({ level: "good", findings: [] });
+  });
+
+  test("a jumbo frame that a switch drops is found with the size that passes", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    for (const host of network.hosts) host.says.scanMtu = 9_000;
+    await network.time.pass(3 * MINUTE_MS);
+    expect(said(network).basis).toContain("packets of 9,000 bytes");
+    network.impairment = ({ bytes, from, to }) => (bytes > 8_951 && (from === 2 || to === 2) ? undefined : 0);
+    await network.time.pass(11 * MINUTE_MS);
+    expect(network.verdict().findings).toMatchObject([{ nodes: ["host-2"], worst: { packetBytes: 8_951 } }]);
+  });
+});
+
+describe("no finding without a fault", () => {
+  test("at rest, green says what was tested, and scans add less than half to the probes' bytes", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    for (const host of network.hosts.slice(0, 3)) host.says.scanMtu = 9_000;
+    expect(await levelsIn(network, 30)).toEqual(["good"]);
+    expect(said(network)).toMatchObject({
+      advice: "Something is slow? It is not the network between these hosts.",
+      basis: expect.stringMatching(
+        /^Tested: loss above 0\.5 %, packets of 1,500 bytes, 32 paths, TCP\. Slowest link: 0\.3 ms/,
+      ),
+    });
+    for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);
+  });
+
+  test("all links have always had 0.3 % loss and 5 ms of jitter: bursts end once that is known", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    network.impairment = usuallyRough(network);
+    expect(await levelsIn(network, 15)).toEqual(["good"]);
+    const { sent } = network.host(1);
+    const before = { ...sent };
+    expect(await levelsIn(network, 30)).toEqual(["good"]);
+    expect(sent.scanBytes - before.scanBytes).toBeLessThan(sent.steadyBytes - before.steadyBytes);
+  });
+
+  test("sidecars restart one after the other, again and again", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    const restartOne = (seconds: number): void => {
+      const host = network.host(1 + (Math.floor(seconds / 60) % 4));
+      if (seconds % 60 === 50) host.sidecar = "stopped";
+      if (seconds % 60 === 55) host.restart();
+    };
+    await network.time.pass(3 * MINUTE_MS);
+    expect(await levelsIn(network, 13, restartOne)).toEqual(["good"]);
+  });
+
+  test("a host that has always been 150 ms away is named as the slowest link", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    network.impairment = ({ from, to }) => (from === 4 || to === 4 ? 150 : 0);
+    expect(await levelsIn(network, 5)).toEqual(["good"]);
+    expect(said(network).advice).toMatch(
+      /^Something is slow\? Nothing has changed, but host-\d and host-4 are 150 ms apart/,
+    );
+  });
+
+  test("a host that takes no scans gets none, and green claims nothing of its links", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    delete network.host(4).says.scanMtu;
+    network.impairment = ({ to, isNewFlow }) => {
+      if (to === 4 && isNewFlow) throw new Error("host-4 was scanned");
+      return 0;
+    };
+    expect(await levelsIn(network, 5)).toEqual(["good"]);
+    expect(said(network)).toMatchObject({
+      advice: "Something is slow? It is not loss or latency between these hosts.",
+      basis: expect.stringContaining("Not tested on 3 links: large packets, paths, TCP."),
+    });
+  });
+});
+
+describe("the budget of bursts", () => {
+  test("a lasting loss costs few probes once it is found, and never more than 200 small ones a second", async () => {
+    const { network } = await runGrayFault(faultNamed("the whole switch loses 15 %"), 4, SEED);
+    const { sent } = network.host(1);
+    const before = { ...sent };
+    expect(await levelsIn(network, 20)).toEqual(["bad"]);
+    expect(sent.scanBytes - before.scanBytes).toBeLessThan(2 * (sent.steadyBytes - before.steadyBytes));
+    expect(sent.maxProbesPerS).toBeLessThanOrEqual(200);
+  });
+});
+
+test("the diagnosis blames no host for what one liar signs", async () => {
+  const network = new SimulatedNetwork(4, SEED);
+  const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 }] as const;
+  network.host(1).forge = (half) => ({ ...half, faults });
+  await network.time.pass(3 * MINUTE_MS);
+  const { findings, suspects } = network.verdict();
+  expect([suspects, findings.map(({ scope }) => scope)]).toEqual([[], ["link", "link", "link"]]);
+});

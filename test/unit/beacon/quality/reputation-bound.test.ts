@@ -1,0 +1,338 @@
+/**
+ * The bounds of docs/explain/reputation.md: their proofs, and tests by property, whatever colluders sign, together and
+ * knowing everything. An observation is the vote of one host on another. k hosts cooperate.
+ *
+ * Up to 101 hosts. Let k ≤ n/3 of the n observing hosts cooperate. The score of an honest host is then unknown, or
+ * between the lowest and the highest honest vote. Their own scores are never better than the best honest vote on them.
+ *   No colluder can change the vote of an honest host o on an honest host s: it depends on the measurements of both and
+ *   on what o placed on s. The median is taken over m ≥ 2⌊n/3⌋ + 1 votes, one for each observer, in either round. Of
+ *   these, c ≤ ⌊n/3⌋ are colluders', so c < m/2. At least ⌈m/2⌉ > c votes are at or below the lower median, and at
+ *   least ⌊m/2⌋ + 1 > c at or above it. So an honest one is on each side. Leaving out unreliable observers only chooses
+ *   which votes count, and never fewer than the minimum. On a colluder, an honest vote is at most what its own probes
+ *   measured and what ran there, because comparing the ends only takes away. ∎
+ *   If all vote, the score is between the honest votes of rank ⌈m/2⌉ − c and ⌈m/2⌉. At c = m/3 these are the quartiles.
+ *
+ * More than 101 hosts. Let q = 100 / (N − 1), C binomial with k trials and H binomial with N − 1 − k trials, both with
+ * probability q. The same holds for an honest host, except with probability P(C ≥ H).
+ *   Its number is random, and secret until it is published. The names of all others were chosen before. So each of them
+ *   becomes an observer with probability q, independently of the others, as far as SHA-256 is like a random function. C
+ *   of the observers cooperate and H are honest. If C < H, fewer than half of the votes are colluders', also if they
+ *   withhold some. The rest is as above. ∎ All honest hosts must have observed their part, and no host may have joined
+ *   since the number was published.
+ *
+ * A colluder with more than 101 hosts can try many numbers, and all its k − 1 friends can be its observers. It needs a
+ * number that draws at most k − 1 of the N − k honest hosts: binomial with N − k trials and probability q. To prevent
+ * this, a host must not be able to choose its number. The known ways take too long for every reader, or need a memory
+ * that commands do not have.
+ */
+import * as fc from "fast-check";
+import { createHash } from "node:crypto";
+import { isDrawn, OBSERVERS } from "../../../../src/beacon/quality/draw.js";
+import { reputationHash } from "../../../../src/beacon/quality/reputation-document.js";
+import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";
+import type { Observation } from "../../../../src/beacon/records/record.js";
+import { keyOf } from "../../../harness/links.js";
+import { mesh, observation, type Observed, signedState, unsignedState } from "../../../harness/observers.js";
+
+const MAX_NODES = 10;
+
+/** One colluder's word about one node; null: it withholds. */
+const lie: fc.Arbitrary<Observed | null> = fc.option(
+  fc.record({
+    sent: fc.constantFrom(0, 9, 10, 64, 1_000),
+    received: fc.nat(1_000),
+    exchanges: fc.constantFrom("none" as const, "seen" as const, "forged" as const),
+  }),
+);
+/** All slander the honest and praise their own: what a coalition would do first. */
+const party =
+  (k: number) =>
+  (from: number, to: number): Observed =>
+    from <= k && to <= k ? {} : { received: 0 };
+
+const attack = fc.integer({ min: 4, max: MAX_NODES }).chain((n) =>
+  fc.record({
+    n: fc.constant(n),
+    k: fc.integer({ min: 1, max: Math.floor(n / 3) }),
+    /** Probes of 64 that an honest node saw answered by each other node. */
+    truth: fc.array(fc.nat(64), { minLength: n * n, maxLength: n * n }),
+    lies: fc.option(fc.array(lie, { minLength: n * n, maxLength: n * n })),
+    omitted: fc.subarray([1, 2, 3]),
+  }),
+);
+
+/** In ppm, from the whole vote of an honest observer: three parts success, one part that it answered. */
+const votePpm = (received: number): number => Math.floor((3 * Math.floor((received * 1_000_000) / 64) + 1_000_000) / 4);
+
+test("up to a third of the nodes, lying in everything that they sign, leave every honest score within the honest votes", () => {
+  let known = 0;
+  fc.assert(
+    fc.property(attack, ({ n, k, truth, lies, omitted }) => {
+      const cell = (from: number, to: number): number => (from - 1) * n + to - 1;
+      const seen = (from: number, to: number): Observed | null =>
+        from > k
+          ? { received: truth[cell(from, to)] ?? 0 }
+          : lies === null
+            ? party(k)(from, to)
+            : (lies[cell(from, to)] ?? null);
+      const states = mesh(n, seen).filter((_, i) => i >= k || !omitted.includes(i + 1)); // a colluder may also be silent
+      const reputations = reputationsOf(states);
+      for (let subject = 1; subject <= n; subject += 1) {
+        const scored = reputations.nodes.find(({ key }) => key === keyOf(subject));
+        if (scored?.scorePpm === undefined) continue;
+        known += 1;
+        const honest = Array.from({ length: n }, (_, i) => i + 1).filter((o) => o > k && o !== subject);
+        const votes = honest.map((o) => votePpm(truth[cell(o, subject)] ?? 0)).sort((a, b) => a - b);
+        expect(scored.scorePpm).toBeLessThanOrEqual(votes.at(-1) ?? 0);
+        if (subject > k) expect(scored.scorePpm).toBeGreaterThanOrEqual(votes[0] ?? 0);
+      }
+    }),
+    { numRuns: 120 },
+  );
+  expect(known).toBeGreaterThan(120); // unknown everywhere would hold the bound too
+});
+
+test("where all vote, the score stays between the two quartiles of the honest votes", () => {
+  fc.assert(
+    fc.property(
+      fc.integer({ min: 1, max: 3 }).chain((k) =>
+        fc.record({
+          k: fc.constant(k),
+          truth: fc.array(fc.integer({ min: 33, max: 64 }), { minLength: 100, maxLength: 100 }),
+          low: fc.boolean(),
+        }),
+      ),
+      ({ k, truth, low }) => {
+        const n = 3 * k + 1;
+        const cell = (from: number, to: number): number => from * n + to;
+        const states = mesh(n, (from, to) =>
+          from > k ? { received: truth[cell(from, to) % 100] ?? 64 } : { received: low ? 0 : 64 },
+        );
+        const subject = n;
+        const honest = Array.from({ length: n }, (_, i) => i + 1).filter((o) => o > k && o !== subject);
+        const votes = honest.map((o) => votePpm(truth[cell(o, subject) % 100] ?? 64)).sort((a, b) => a - b);
+        const rank = Math.ceil((n - 1) / 2);
+        const score = reputationsOf(states).nodes.find(({ key }) => key === keyOf(subject))?.scorePpm;
+        expect(score).toBeGreaterThanOrEqual(votes[rank - k - 1] ?? NaN);
+        expect(score).toBeLessThanOrEqual(votes[rank - 1] ?? NaN);
+      },
+    ),
+    { numRuns: 60 },
+  );
+});
+
+test.each([1, 2, 3])("%d of three times as many, and not one less, is what it takes: the bound is tight", (k) => {
+  const n = 3 * k;
+  const slander = (c: number) =>
+    reputationsOf(
+      mesh(n, (from, to) => (from <= c && to === n ? { received: 0, exchanges: "forged" } : {})),
+    ).nodes.find(({ key }) => key === keyOf(n))?.scorePpm;
+  if (n > 3) expect(slander(k)).toBe(1_000_000);
+  expect(slander(Math.ceil((n - 1) / 2))).not.toBe(1_000_000);
+});
+
+test("where the honest agree, colluders change nothing, neither for a victim nor for one of their own", () => {
+  const bad = 1; // a colluder that answers nobody, praised by the other colluder
+  const states = mesh(7, (from, to) =>
+    from <= 2 && to <= 2
+      ? {}
+      : from <= 2
+        ? { received: 0, exchanges: "forged" }
+        : to === bad
+          ? { received: 0, exchanges: "none" }
+          : {},
+  );
+  const reputations = reputationsOf(states);
+  expect(
+    reputations.nodes.filter(({ key }) => key !== keyOf(1) && key !== keyOf(2)).map(({ scorePpm }) => scorePpm),
+  ).toEqual(Array(5).fill(1_000_000));
+  expect(reputations.nodes.find(({ key }) => key === keyOf(bad))).not.toHaveProperty("scorePpm");
+});
+
+test("a crowd that observes one victim only does not outvote the few who do: the score becomes unknown", () => {
+  // 5 honest nodes probe the victim of 18; 6 colluders, a third, all claim that it never answers.
+  const states = mesh(18, (from, to) =>
+    from <= 6 ? (to === 18 ? { received: 0 } : null) : (to - from + 18) % 18 <= 5 ? {} : null,
+  );
+  expect(reputationsOf(states).nodes.find(({ key }) => key === keyOf(18))).not.toHaveProperty("scorePpm");
+});
+
+test("a state of a colluder that names the victim under a second half of its own gives it no second vote", () => {
+  const states = mesh(4);
+  const twice = signedState(1, [...(states[0]?.record.links ?? []), observation(4, { received: 0 })]);
+  expect(reputationsOf([twice, ...states.slice(1)]).nodes.find(({ key }) => key === keyOf(4))).toMatchObject({
+    scorePpm: 1_000_000,
+    observers: 3,
+  });
+});
+
+describe("in clusters of any size", () => {
+  interface Member {
+    name: string;
+    draw: string;
+  }
+  /** As an honest node draws it: nobody can know it before. */
+  const numberOf = (name: string, day = "today"): string =>
+    createHash("sha256").update(`secret of ${name}, ${day}`).digest("hex").slice(0, 16);
+  const member = (name: string): Member => ({ name, draw: numberOf(name) });
+  const honest = (count: number): Member[] => Array.from({ length: count }, (_, i) => member(`node-${String(i)}`));
+
+  /** What each signs of whom it is drawn for. `subjects`: all, unless a test looks at a few of thousands. */
+  function clusterOf(
+    members: readonly Member[],
+    seen: (observer: string, subject: string) => number | null,
+    subjects = members,
+  ) {
+    const observations = new Map(members.map(({ name }): [string, Observation[]] => [name, []]));
+    for (const { name: peer, draw } of subjects) {
+      for (const { name } of members) {
+        const scorePpm = name === peer || !isDrawn(name, peer, draw, members.length) ? null : seen(name, peer);
+        if (scorePpm !== null) observations.get(name)?.push({ peer, scorePpm });
+      }
+    }
+    return members.map(({ name, draw }) =>
+      unsignedState(name, { draws: [draw], observations: observations.get(name) ?? [] }),
+    );
+  }
+  const scoresOf = (states: Parameters<typeof reputationsOf>[0]) =>
+    new Map(reputationsOf(states).nodes.map(({ node, scorePpm }) => [node, scorePpm]));
+
+  test.each([
+    [3, false],
+    [4, true],
+    [12, true],
+    [101, true],
+    [102, true],
+    [500, true],
+  ])("of %i nodes all have a score: %s", (count, known) => {
+    const scores = scoresOf(clusterOf(honest(count), () => 900_000));
+    expect([...scores.values()]).toEqual(Array(count).fill(known ? 900_000 : undefined));
+  });
+
+  test("so have those of 5,000, by some 100 observers each; in any order of the records the bytes are the same", () => {
+    const members = honest(5_000);
+    const subjects = members.slice(0, 30);
+    const states = clusterOf(members, () => 900_000, subjects);
+    const reputations = reputationsOf(states);
+    const scored = reputations.nodes.filter(({ node }) => subjects.some(({ name }) => name === node));
+    expect(scored.map(({ scorePpm }) => scorePpm)).toEqual(Array(30).fill(900_000));
+    for (const { observers } of scored) expect(Math.abs(observers - OBSERVERS)).toBeLessThan(50);
+    expect(reputationHash(reputationsOf([...states].reverse()))).toBe(reputationHash(reputations));
+  });
+
+  /** Of many names those that observe the subject by a number that is known. */
+  const preparedNames = (subject: Member, count: number, nodes: number): string[] => {
+    const names: string[] = [];
+    for (let i = 0; names.length < count; i += 1)
+      if (isDrawn(`liar-${String(i)}`, subject.name, subject.draw, nodes)) names.push(`liar-${String(i)}`);
+    return names;
+  };
+  const isLiar = (name: string): boolean => name.startsWith("liar");
+
+  test("if a quarter of the nodes choose names that observe one victim, they move its score only until its next number", () => {
+    const [nodes, liars] = [400, 100];
+    const before = { name: "node-0", draw: numberOf("node-0", "yesterday") };
+    const members = [...honest(nodes - liars), ...preparedNames(before, liars, nodes).map(member)];
+    const slander = (observer: string, subject: string) => (isLiar(observer) && !isLiar(subject) ? 0 : 1_000_000);
+    const then = clusterOf(
+      members.map((one) => (one.name === "node-0" ? before : one)),
+      slander,
+      [before],
+    );
+    expect(scoresOf(then).get("node-0")).toBe(0); // the attack is real: all of them observe it
+    expect([...scoresOf(clusterOf(members, slander)).values()]).toEqual(Array(nodes).fill(1_000_000));
+  });
+
+  test("a group of 35 that chose its names and its number to praise one of its own does not outvote the others", () => {
+    const [nodes, liars] = [400, 35];
+    const members = honest(nodes - liars);
+    const criticsBy = (draw: string): number => members.filter(({ name }) => isDrawn(name, "liar", draw, nodes)).length;
+    const numbers = Array.from({ length: 200 }, (_, i) => numberOf("liar", String(i))).map((draw) => ({
+      draw,
+      critics: criticsBy(draw),
+    }));
+    const praised = { name: "liar", draw: numbers.reduce((a, b) => (a.critics <= b.critics ? a : b)).draw };
+    const group = [praised, ...preparedNames(praised, liars - 1, nodes).map(member)];
+    expect(
+      scoresOf(
+        clusterOf([...members, ...group], (observer) => (isLiar(observer) ? 1_000_000 : 600_000), [praised]),
+      ).get("liar"),
+    ).toBe(600_000);
+  });
+
+  test("votes of who is not drawn do not count, and neither does work that he placed", () => {
+    const members = honest(300);
+    const victim = members[0] ?? member("");
+    const states = clusterOf(members, () => 1_000_000).map(({ record }) =>
+      !isDrawn(record.node, victim.name, victim.draw, 300)
+        ? unsignedState(record.node, {
+            draws: record.draws ?? [],
+            observations: [{ peer: victim.name, scorePpm: 0 }],
+            workOutcomes: [{ peerKey: `key of ${victim.name}`, ran: 0, failed: 9 }],
+          })
+        : unsignedState(record.node, record),
+    );
+    expect(scoresOf(states).get(victim.name)).toBe(1_000_000);
+  });
+
+  /** That c of n are drawn, each with probability q; by logarithms, since the numbers are large. */
+  const logFactorial = [0];
+  for (let i = 1; i <= 5_000; i += 1) logFactorial.push((logFactorial[i - 1] ?? 0) + Math.log(i));
+  const binomial = (n: number, q: number, c: number): number =>
+    q === 1
+      ? Number(c === n)
+      : Math.exp(
+          (logFactorial[n] ?? 0) -
+            (logFactorial[c] ?? 0) -
+            (logFactorial[n - c] ?? 0) +
+            c * Math.log(q) +
+            (n - c) * Math.log1p(-q),
+        );
+  /** That at least half of an honest node's observers are colluders. */
+  function probability(nodes: number, colluders: number): number {
+    const q = Math.min(1, OBSERVERS / (nodes - 1));
+    const others = nodes - 1 - colluders;
+    let [sum, honestUpTo] = [0, 0];
+    for (let c = 0; c <= colluders; c += 1) {
+      if (c <= others) honestUpTo += binomial(others, q, c);
+      sum += binomial(colluders, q, c) * honestUpTo;
+    }
+    return sum;
+  }
+
+  test.each([
+    [12, [0, 0, 0, 0]],
+    [50, [0, 0, 0, 0]],
+    [500, [0, 0, 1e-12, 9e-5]],
+    [5_000, [0, 0, 1e-10, 4e-4]],
+  ])(
+    "of %i nodes one, a tenth, a fifth and a third: that they move an honest score is so probable",
+    (nodes, expected) => {
+      const found = [1, ...[10, 5, 3].map((share) => Math.floor(nodes / share))].map((colluders) =>
+        probability(nodes, colluders),
+      );
+      expect(found.map((p) => (p < 1e-15 ? 0 : Number(p.toExponential(0))))).toEqual(expected);
+    },
+  );
+
+  test.each([102, 500, 5_000])(
+    "of %i nodes, 38 that observe each other would have to try a million million numbers",
+    (nodes) => {
+      const critics = Array.from({ length: 38 }, (_, h) => binomial(nodes - 38, OBSERVERS / (nodes - 1), h));
+      expect(critics.reduce((a, b) => a + b)).toBeLessThan(1e-12);
+    },
+  );
+
+  test("and draws keep to the formula", () => {
+    const [nodes, colluders, draws] = [200, 85, 400];
+    const names = honest(nodes)
+      .slice(1)
+      .map(({ name }) => name);
+    const captured = Array.from({ length: draws }, (_, day) => {
+      const observers = names.filter((name) => isDrawn(name, "node-0", numberOf("node-0", String(day)), nodes));
+      return observers.filter((name) => names.indexOf(name) < colluders).length * 2 >= observers.length;
+    }).filter(Boolean).length;
+    const expected = probability(nodes, colluders);
+    expect(Math.abs(captured / draws - expected)).toBeLessThan(3 * Math.sqrt((expected * (1 - expected)) / draws));
+  });
+});

@@ -1,0 +1,30 @@
+import { Point } from "@noble/ed25519";
+import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
+import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
+import { keyFault } from "../../../../src/beacon/records/keys.js";
+import { namedKeyFault } from "../../../../src/beacon/trust/named-key.js";
+import { ibrl } from "../../../../src/proto/messages.js";
+import { beacon, context, identity } from "../../../harness/records.js";
+
+/** All of them, and the non-canonical ones, are in test/vectors/ed25519, which ed25519-table.test.ts runs. */
+const IDENTITY = "0100000000000000000000000000000000000000000000000000000000000000";
+const ORDER_8 = "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a";
+
+test("a key with a torsion component can sign records, and nobody can name it as one to trust", () => {
+  const torsion = Point.fromHex(ORDER_8, false);
+  const mixed = Point.fromBytes(identity(1).publicKey, false).add(torsion).toBytes();
+  expect([keyFault(identity(1).publicKey), namedKeyFault(identity(1).publicKey)]).toEqual([null, null]);
+  expect([keyFault(mixed), namedKeyFault(mixed)]).toEqual([null, "torsion"]);
+});
+
+test("one constant signature for every message under the identity key, which some versions of Node.js accept, is refused", () => {
+  const key = Buffer.from(IDENTITY, "hex");
+  const signature = Buffer.concat([key, Buffer.alloc(32)]); // R = identity, S = 0
+  const forged = ibrl.v1.Envelope.encode({
+    public_key: key,
+    payload_type: 1,
+    payload: encodeBeacon(beacon()),
+    signature,
+  }).finish();
+  expect(verifyRecord(BEACON, forged, context())).toMatchObject({ ok: false, reason: "bad-key" });
+});

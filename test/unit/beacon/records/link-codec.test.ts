@@ -1,0 +1,151 @@
+import { decodeState, encodeState } from "../../../../src/beacon/records/state-codec.js";
+import { CHUNK_BYTES } from "../../../../src/beacon/quality/exchange.js";
+import { RecordError } from "../../../../src/beacon/records/fields.js";
+import type { NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import { identity, NOW_MS, state } from "../../../harness/records.js";
+
+const bytesOf = (...hex: string[]): Uint8Array => Uint8Array.from(Buffer.from(hex.join(""), "hex"));
+const peerKey = Buffer.from(identity(2).publicKey).toString("hex");
+const half: SignedLinkHalf = {
+  peerKey,
+  peer: "node-2",
+  startMs: NOW_MS - 300_000,
+  endMs: NOW_MS,
+  sent: 300,
+  received: 297,
+  direction: { forwardLost: 2, backwardLost: 1 },
+  rtt: { minUs: 310, p50Us: 420, p95Us: 900, p99Us: 2_100 },
+  jitterUs: 55,
+  pdv: { p95Us: 590, p99Us: 1_790 },
+  duplicates: 1,
+  reordered: 0,
+  longestBurst: 2,
+  outgoing: {
+    session: 7,
+    firstChunk: 3,
+    lastChunk: 5,
+    chunks: bytesOf("ffff0011223344556677", "00".repeat(CHUNK_BYTES), "00018899aabbccddeeff"),
+  },
+};
+const coordinate = {
+  vectorNs: [12_000, -7_000, 0, 0, 0, 0, 0, 0],
+  adjustmentNs: -500,
+  heightNs: 10_000,
+  errorRatio: 0.25,
+};
+const probe = { address: "192.0.2.17", port: 8862, publicKey: "ab".repeat(32) };
+const back = (more: Partial<NodeState>) => decodeState(encodeState(state(more)));
+
+test("links, coordinate and contact come back as they were signed", () => {
+  const silent: SignedLinkHalf = {
+    peerKey,
+    peer: "node-3",
+    startMs: 1,
+    endMs: 2,
+    sent: 5,
+    received: 0,
+    duplicates: 0,
+    reordered: 0,
+    longestBurst: 5,
+  };
+  const full = state({ links: [half, silent], coordinate, probe });
+  expect(back(full)).toEqual(full);
+  expect(back(full).links?.[1]).not.toHaveProperty("rtt");
+});
+
+test.each<[string, Partial<SignedLinkHalf>]>([
+  ["links.peer_key", { peerKey: "abcd" }],
+  ["links.peer", { peer: "a b" }],
+  ["links.received", { sent: 1, received: 2 }],
+  ["links.end_ms", { endMs: NOW_MS - 400_000 }],
+  ["links.rtt_p50_us", { rtt: { minUs: 5, p50Us: 4, p95Us: 9, p99Us: 9 } }],
+  ["links.rtt_p50_us", { received: 0 }],
+  ["links.sent", { sent: -1, received: -1 }],
+  ["links.jitter_us", { jitterUs: Number.NaN }],
+  ["links.outgoing.chunks", { outgoing: { session: 1, firstChunk: 5, lastChunk: 4, chunks: bytesOf() } }],
+  ["links.outgoing.chunks", { outgoing: { session: 1, firstChunk: 0, lastChunk: 64, chunks: bytesOf() } }],
+  [
+    "links.outgoing.chunks",
+    { outgoing: { session: 1, firstChunk: 0, lastChunk: 1, chunks: bytesOf("0001".repeat(3 * CHUNK_BYTES)) } },
+  ],
+  ["links.incoming.session", { incoming: { session: 70_000, firstChunk: 0, lastChunk: 0, chunks: bytesOf() } }],
+])("an impossible %s is refused by its name", (field, change) => {
+  const { rtt, ...withoutRtt } = { ...half, ...change };
+  const changed =
+    change.received === 0 || rtt === undefined
+      ? { ...withoutRtt, ...(rtt === undefined ? {} : { rtt }) }
+      : { ...withoutRtt, rtt };
+  expect(() => encodeState(state({ links: [changed] }))).toThrow(RecordError);
+  expect(() => encodeState(state({ links: [changed] }))).toThrow(`${field}: `);
+});
+
+describe("exchanges on the wire", () => {
+  /** As protobuf writes them: tag, length, contents. */
+  const inside = (tag: string, ...contents: string[]): string =>
+    tag + (contents.join("").length / 2).toString(16).padStart(2, "0") + contents.join("");
+  const chunk = (index: string, bitmap: string, hash = "11".repeat(8)): string =>
+    inside("22", `08${index}`, `10${bitmap}`, inside("1a", hash));
+  const read = (...fields: string[]) => {
+    const outgoing = inside("9a01", "0807", "1003", "1805", ...fields);
+    const links = inside("72", inside("0a", peerKey), inside("12", "61"), outgoing);
+    const whole = Buffer.from(encodeState(state({}))).toString("hex") + links;
+    return decodeState(Buffer.from(whole, "hex")).links?.[0]?.outgoing;
+  };
+
+  test("any fields of a later release are passed over", () => {
+    const expected = bytesOf("0001".padEnd(20, "1"), "00".repeat(CHUNK_BYTES), "0002".padEnd(20, "1"));
+    const found = { session: 7, firstChunk: 3, lastChunk: 5, chunks: expected };
+    expect(read(chunk("03", "01"), chunk("05", "02"))).toEqual(found);
+    const later = inside("22", "0805", "1002", inside("1a", "11".repeat(8)), "2001", inside("2a", "ffff"));
+    expect(read(chunk("03", "01"), later, "3001", inside("3a", "00"))).toEqual(found);
+  });
+
+  test.each<[string, string[]]>([
+    ["before the range", [chunk("02", "01")]],
+    ["after the range", [chunk("06", "01")]],
+    ["twice", [chunk("03", "01"), chunk("03", "01")]],
+    ["in another order", [chunk("04", "01"), chunk("03", "01")]],
+    ["without an exchange", [chunk("03", "00")]],
+    ["with more than 16", [chunk("03", "808004")]],
+    ["with a short hash", [chunk("03", "01", "11".repeat(7))]],
+    ["without a hash", [inside("22", "0803", "1001")]],
+    ["that ends elsewhere", [inside("22", "0803", "1001", "1a08")]],
+  ])("a chunk %s is refused", (_, fields) => {
+    expect(() => read(...fields)).toThrow(RecordError);
+  });
+});
+
+test("observations and draws come back as they were signed; impossible ones are refused by their name", () => {
+  const full = state({
+    observations: [
+      { peer: "node-2", scorePpm: 0 },
+      { peer: "node-3", scorePpm: 1_000_000 },
+    ],
+    draws: ["0011223344556677", "8899aabbccddeeff"],
+  });
+  expect(decodeState(encodeState(full))).toEqual(full);
+  const observed =
+    (...observations: [string, number][]) =>
+    () =>
+      encodeState(state({ observations: observations.map(([peer, scorePpm]) => ({ peer, scorePpm })) }));
+  expect(observed(["node-2", 1_000_001])).toThrow("observations.score_ppm: ");
+  expect(observed(["a b", 0])).toThrow("observations.peer: ");
+  expect(observed(["node-3", 0], ["node-2", 0])).toThrow("observations: ");
+  expect(observed(["node-2", 0], ["node-2", 0])).toThrow("observations: ");
+  for (const draws of [["00"], Array<string>(3).fill("0011223344556677")])
+    expect(() => encodeState(state({ draws }))).toThrow("draws: ");
+});
+
+test("an address without a port, a key of another length, a coordinate of 17 dimensions are refused", () => {
+  expect(() => encodeState(state({ probe: { ...probe, port: 0 } }))).toThrow(/probe_port/);
+  expect(() => encodeState(state({ probe: { ...probe, publicKey: "ab" } }))).toThrow(/probe_key/);
+  expect(() =>
+    encodeState(state({ coordinate: { ...coordinate, vectorNs: Array.from({ length: 17 }, () => 0) } })),
+  ).toThrow(/vector_ns/);
+});
+
+test("a state with 64 links and full exchange records stays far below what KV takes", () => {
+  const exchanges = { session: 1, firstChunk: 0, lastChunk: 11, chunks: bytesOf("ff".repeat(12 * CHUNK_BYTES)) };
+  const links = Array.from({ length: 64 }, () => ({ ...half, outgoing: exchanges, incoming: exchanges }));
+  expect(encodeState(state({ links })).length).toBeLessThan(64 * 1024);
+});

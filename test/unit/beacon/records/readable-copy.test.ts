@@ -1,0 +1,69 @@
+/** What stands beside signed bytes for people: a reader compares what it knows, and a later release may add to it. */
+import {
+  isCopyOf,
+  metaMismatch,
+  parseSignedDocument,
+  serviceMeta,
+  stateAgrees,
+  stateDocument,
+} from "../../../../src/beacon/records/consul-documents.js";
+import { verifiedBeacon, verifiedState } from "../../../harness/records.js";
+
+const workload = { id: "1", job: "j", namespace: "default", taskGroup: "g", status: "running", createdAtMs: 1_000 };
+
+describe("service meta", () => {
+  const measured = verifiedBeacon();
+  const { latency: _latency, ...record } = measured.record;
+  const beacon = { ...measured, record };
+  const meta = serviceMeta(beacon);
+
+  test("a key that this release does not know is passed over; its own count, the absent ones too", () => {
+    expect(metaMismatch({ ...meta, "ibrl-uplink-mbps": "940", team: "blue" }, beacon)).toBeUndefined();
+    expect(metaMismatch({ ...meta, "ibrl-class": "latency-1ms" }, beacon)).toContain("ibrl-class is latency-1ms");
+    expect(metaMismatch({ ...meta, "ibrl-latency-us": "7" }, beacon)).toBe(
+      "meta ibrl-latency-us is 7; the signed record has nothing",
+    );
+    const { "ibrl-class": _, ...without } = meta;
+    expect(metaMismatch(without, beacon)).toContain("ibrl-class is absent");
+  });
+});
+
+describe("the state's document in KV", () => {
+  const state = verifiedState({ workloads: [workload] });
+  type Readable = { workloads: object[]; [field: string]: unknown };
+  const agrees = (change: (readable: Readable) => unknown): boolean => {
+    const document = JSON.parse(stateDocument(state)) as { state: Readable };
+    change(document.state);
+    return stateAgrees(parseSignedDocument(Buffer.from(JSON.stringify(document))) as never, state);
+  };
+
+  test("fields that this release does not know are passed over, wherever they stand", () => {
+    expect(agrees(() => {})).toBe(true);
+    expect(agrees((readable) => Object.assign(readable, { uplink: { mbps: 940 } }))).toBe(true);
+    expect(agrees(({ workloads }) => Object.assign(workloads[0] ?? {}, { priority: 50 }))).toBe(true);
+  });
+
+  test.each<[string, (readable: Readable) => unknown]>([
+    ["a changed value", (readable) => Object.assign(readable, { address: "203.0.113.9" })],
+    ["a field taken out", (readable) => delete readable["validitySeconds"]],
+    [
+      "a known field that the record does not have",
+      (readable) => Object.assign(readable, { policy: { name: "mine" } }),
+    ],
+    ["the same in a workload", ({ workloads }) => Object.assign(workloads[0] ?? {}, { source: { requestId: "r" } })],
+    ["a workload more", ({ workloads }) => workloads.push(workload)],
+    ["a workload fewer", ({ workloads }) => workloads.pop()],
+    ["another kind of value", (readable) => Object.assign(readable, { workloads: { 0: workload, length: 1 } })],
+  ])("%s is tampering", (_, change) => {
+    expect(agrees(change)).toBe(false);
+  });
+});
+
+test("what JSON can hold that is no object of ours is no copy, and nothing inherited is one", () => {
+  for (const shown of [null, undefined, 1, "x", [], [1]]) expect(isCopyOf(shown, { a: 1 })).toBe(false);
+  expect([isCopyOf({}, { toString: undefined }), isCopyOf([1], [1]), isCopyOf({ a: null }, { a: undefined })]).toEqual([
+    true,
+    true,
+    false,
+  ]);
+});

@@ -1,0 +1,53 @@
+/** What lists call a workload, and how its name gets there: from the job's meta into the node's signed record. */
+import { metaOf, readMeta } from "../../../../src/agents/nomad/job-meta.js";
+import type { Workload, WorkloadSource } from "../../../../src/beacon/records/record.js";
+import { workload as table } from "../../../../src/beacon/records/workload-codec.js";
+import { workloadName } from "../../../../src/beacon/records/workload-name.js";
+
+const SOURCE: WorkloadSource = {
+  requestId: "r",
+  decisionId: "0".repeat(32),
+  generation: 1,
+  imageRef: "nginx:1.27",
+  cores: 1,
+  memoryMb: 64,
+  ports: [],
+  allowOverlap: false,
+};
+
+test.each([
+  [{ name: "web" }, "web"],
+  [{}, "nginx:1.27"],
+  [{ imageRef: "podman://docker.io/library/nginx:1.27" }, "nginx:1.27"],
+  [{ imageRef: "exec:///usr/bin/python3?arg=-m&arg=http.server&artifact=https://host/x" }, "python3 -m http.server"],
+  [{ imageRef: "raw_exec:///bin/sh?arg=-c&arg=echo%20one%3F%0Aecho%20two" }, "sh -c echo one? echo two"],
+  [{ imageRef: `exec:///x?arg=${"y".repeat(100)}` }, `x ${"y".repeat(57)}…`],
+])("a workload of %j is called %j", (of, name) => {
+  expect(workloadName({ job: "ibrl-1", source: { ...SOURCE, ...of } })).toBe(name);
+});
+
+test("a job that was not placed here keeps its own name", () => {
+  expect(workloadName({ job: "billing" })).toBe("billing");
+});
+
+test("the name goes from the job's meta into the signed record, and a job without one has none", () => {
+  for (const source of [{ ...SOURCE, name: "web" }, SOURCE]) {
+    const meta = readMeta(new Map(Object.entries(metaOf({ source, orderHash: "h" }))));
+    expect(meta?.source).toEqual(source);
+    const workload: Workload = {
+      id: "a",
+      job: "ibrl-1",
+      namespace: "default",
+      taskGroup: "work",
+      status: "running",
+      createdAtMs: 1,
+      source,
+    };
+    expect(table.read(table.write(workload))).toEqual(workload);
+  }
+});
+
+test("a name that somebody else wrote into the meta is left out if it is not valid", () => {
+  const meta = { ...metaOf({ source: SOURCE, orderHash: "h" }), ibrl_name: "\u001b[2J" };
+  expect(readMeta(new Map(Object.entries(meta)))?.source).toEqual(SOURCE);
+});

@@ -1,0 +1,33 @@
+/** What commands say when something failed. The exit codes as processes: test/e2e/cluster-commands.test.ts. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { type Advised, API_ADVICE, CONSUL_ADVICE, failureOf } from "../../../../src/cli/command/failure.js";
+import { projectRoot } from "../../../../src/dev/project-root.js";
+
+const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
+  commands: Record<string, { flags: Advised["flags"] }>;
+};
+const errors = [
+  ["ApiError", API_ADVICE],
+  ["ConsulError", CONSUL_ADVICE],
+].flatMap(([name, advice]) =>
+  Object.keys(advice as object).map((code) =>
+    Object.assign(new Error("it failed"), { name: name as string, code, fields: {} }),
+  ),
+);
+const said = (error: Error, flags: Advised["flags"]): string => failureOf(error, { flags, baseFlags: {} }).message;
+
+test.each(Object.entries(commands))("%s advises no flag that it refuses", (_, { flags }) => {
+  const advised = errors.flatMap((error) => [...said(error, flags).matchAll(/--([a-z-]+)/g)].map(([, flag]) => flag));
+  expect(Object.keys(flags)).toEqual(expect.arrayContaining(advised));
+});
+
+test("a command that can read Consul itself says so when no sidecar answers", () => {
+  const unreachable = errors.find(({ code }) => code === "unreachable") ?? new Error("no such advice");
+  expect(said(unreachable, commands["cluster:metrics"]?.flags ?? {})).toBe(
+    "it failed\nStart one with `hypercore sidecar`, or set --grpc-addr to a running one. To read from Consul without a sidecar, add --consul.",
+  );
+  expect(said(unreachable, commands["cluster:spawn"]?.flags ?? {})).toBe(
+    "it failed\nStart one with `hypercore sidecar`, or set --grpc-addr to a running one.",
+  );
+});

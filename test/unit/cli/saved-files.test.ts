@@ -1,0 +1,206 @@
+/**
+ * Every kind of JSON file, in the forms in which people and programs save it, by what the commands do with it: the same
+ * result, or a message that names the file, the line and the cause. The forms are made here (harness/saved-forms.ts).
+ */
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Config } from "@oclif/core";
+import fc from "fast-check";
+import { mergedFileText, mergeProofs } from "../../../src/beacon/proofs/proof-merge.js";
+import { proofFileText } from "../../../src/beacon/proofs/proof-file.js";
+import { exportOf } from "../../../src/beacon/quality/reputation-document.js";
+import { signRecord, verifyStatement } from "../../../src/beacon/records/envelope.js";
+import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../src/beacon/trust/allow-list.js";
+import { failureOf } from "../../../src/cli/command/failure.js";
+import type { PlainCommand } from "../../../src/cli/command/plain-command.js";
+import { checkPolicy } from "../../../src/cli/sources/policy-source.js";
+import { usageDocument } from "../../../src/cli/views/work/usage.js";
+import ClusterUsage from "../../../src/commands/cluster/usage.js";
+import PolicyCheck from "../../../src/commands/policy/check.js";
+import PolicyReplay from "../../../src/commands/policy/replay.js";
+import ProofVerify from "../../../src/commands/proof/verify.js";
+import TrustRecompute from "../../../src/commands/trust/recompute.js";
+import { projectRoot } from "../../../src/dev/project-root.js";
+import { openDecision, signDecision } from "../../../src/policy/decision/decision-document.js";
+import { readPolicy } from "../../../src/policy/file/policy-file.js";
+import { readJsonFile } from "../../../src/agents/read-file.js";
+import { type RawSettings, resolveSettings } from "../../../src/runtime/settings.js";
+import { loadTemplates } from "../../../src/features/placement/job/job-template.js";
+import { candidate, decideOver, evaluator } from "../../harness/candidates.js";
+import { mesh } from "../../harness/observers.js";
+import { chainOf, fileOf } from "../../harness/proofs.js";
+import { identity, NOW_MS } from "../../harness/records.js";
+import { MISTAKES, SAME } from "../../harness/saved-forms.js";
+import { statement } from "../../harness/usage.js";
+
+const folder = mkdtempSync(join(tmpdir(), "ibrl-saved-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+const root = projectRoot();
+const config = await Config.load(root);
+const key = Buffer.from(identity(1).publicKey).toString("hex");
+const pretty = (value: unknown) => `${JSON.stringify(value, undefined, 2)}\n`;
+
+/** What a command would print with --json. Throws what it would report. */
+async function run(Command: new (argv: string[], config: Config) => PlainCommand, ...argv: string[]): Promise<unknown> {
+  const command = new Command([...argv, "--json"], config);
+  const result: unknown = await command.run();
+  const exitCode = process.exitCode ?? 0;
+  process.exitCode = 0;
+  return { exitCode, ...(result as object) };
+}
+
+interface Kind {
+  text: string;
+  /** What the file says, as the command understood it. */
+  read: (path: string) => unknown;
+}
+
+const decision = signDecision(
+  await decideOver([candidate(1), candidate(2)], { spawn: evaluator({ rules: { max_latency_ms: 20 } }) }),
+  { node: "node-1", datacenter: "dc1" },
+  identity(1),
+);
+const allowed = verifyStatement(
+  ALLOW_LIST,
+  signRecord(
+    ALLOW_LIST,
+    { datacenter: "dc1", serial: 3, issuedAtMs: NOW_MS, nodes: [{ node: "node-1", publicKey: key }] },
+    identity(200),
+  ),
+);
+if (!allowed.ok) throw new Error(allowed.detail);
+const proof = fileOf(chainOf(3));
+const policyOf = async (path: string) => {
+  const { sha256: _, ...said } = (await run(PolicyCheck, path)) as { sha256: string };
+  return { ...said, policy: (await checkPolicy(path)).evaluator.policy };
+};
+
+const KINDS: Record<string, Kind> = {
+  policy: { text: readFileSync(join(root, "nomad/policies/low-latency.json"), "utf8"), read: policyOf },
+  "policy of Vistara Hypercore": {
+    text: pretty({ name: "near", mode: "enforce", rules: { max_latency_ms: 30, max_packet_loss: 0.5 } }),
+    read: policyOf,
+  },
+  settings: {
+    text: pretty({
+      "beacon-price": 0.02,
+      "node-name": "node-1",
+      capability: ["gpu", "ssd"],
+      "bandwidth-test-mb": 2000,
+    }),
+    read: (path) => {
+      const file = { path: "", content: readJsonFile(path) as RawSettings };
+      return resolveSettings({ flags: {}, env: {}, hostname: "node-1", isRoot: true, file });
+    },
+  },
+  "job template": {
+    text: readFileSync(join(root, "nomad/templates/docker.json"), "utf8"),
+    read: (path) => {
+      const own = mkdtempSync(join(folder, "templates-"));
+      writeFileSync(join(own, "docker.json"), readFileSync(path));
+      return loadTemplates(join(root, "nomad/templates"), own).get("docker");
+    },
+  },
+  "run record": { text: proofFileText(proof), read: (path) => run(ProofVerify, path, "--trust", key) },
+  "merged run records": {
+    text: mergedFileText(mergeProofs([{ name: "a", content: proof }], new Set([key]), openDecision)),
+    read: (path) => run(ProofVerify, path, "--trust", key),
+  },
+  "records of all nodes": {
+    text: pretty(exportOf({ states: mesh(4), rotations: [] }, { datacenter: "dc1", readAtMs: NOW_MS })),
+    read: (path) => run(TrustRecompute, path),
+  },
+  "traffic reports": {
+    text: pretty(usageDocument({ statements: [statement()], rejected: [], rotations: [] }, ["node"], [])),
+    read: (path) => run(ClusterUsage, "--from", path, "--trust", key),
+  },
+  decision: { text: `${decision.document}\n`, read: (path) => run(PolicyReplay, path) },
+  "allow-list": {
+    text: allowListDocument(allowed.signed),
+    read: (path) => {
+      const operators = new Set([Buffer.from(identity(200).publicKey).toString("hex")]);
+      const offer = new AllowListStore(operators).offer(readFileSync(path), "dc1");
+      if (offer.ok) return offer.signed.record;
+      throw new Error(`${path}: ${offer.detail}`);
+    },
+  },
+};
+
+/** What is said instead of the line and the cause. */
+const otherwise = (kind: string, mistake: string): RegExp | undefined => {
+  // Go reads it, so that it is a warning.
+  if (kind === "policy of Vistara Hypercore" && mistake === "a name twice") return /^read: .*is there twice \(line 3\)/;
+  // Read as a list in Consul, which nobody types. What it says is signed, however often.
+  return kind === "allow-list" && mistake === "a name twice" ? /^read: .*"serial":3,/ : undefined;
+};
+
+describe.each(Object.entries(KINDS))("%s", (kind, { text, read }) => {
+  const path = join(folder, `${kind.replaceAll(" ", "-")}.json`);
+  const readAs = async (form: string | Buffer) => {
+    writeFileSync(path, form);
+    return read(path);
+  };
+  const refusal = async (form: string | Buffer): Promise<string> => {
+    try {
+      return `read: ${JSON.stringify(await readAs(form))}`;
+    } catch (error) {
+      return failureOf(error, { flags: {}, baseFlags: {} }).message;
+    }
+  };
+
+  test("means the same in each of its spellings", async () => {
+    const expected = await readAs(text);
+    for (const [name, of] of Object.entries(SAME)) {
+      const form = of(text);
+      if (form !== undefined) expect({ name, result: await readAs(form) }).toEqual({ name, result: expected });
+    }
+  });
+
+  test("is refused with a usual mistake, by file, line and cause", async () => {
+    const found: string[] = [];
+    for (const [name, [of, said]] of Object.entries(MISTAKES)) {
+      const form = of(text);
+      if (form === undefined) continue;
+      const message = await refusal(form);
+      const isNamed = message.includes(".json") || message.startsWith("read: ");
+      if (!(otherwise(kind, name) ?? said).test(message) || !isNamed) found.push(`${name}: ${message.slice(0, 300)}`);
+    }
+    expect(found).toEqual([]);
+  });
+
+  test("is named if it is not there, or a folder", async () => {
+    rmSync(path, { force: true });
+    expect(() => readJsonFile(path)).toThrow(`${path}: does not exist`);
+    mkdirSync(path);
+    expect(() => readJsonFile(path)).toThrow(`${path}: is a folder`);
+  });
+});
+
+test("a policy reads the same in every spelling that means the same", () => {
+  const number = fc.oneof(
+    fc.nat(1_000),
+    fc.integer({ min: 1, max: 999 }).map((n) => n / 1_000),
+  );
+  const policy = fc.record({
+    version: fc.constant(2),
+    name: fc.stringMatching(/^[a-z]{1,9}$/),
+    description: fc.string(),
+    mode: fc.constantFrom("enforce", "permissive"),
+    rules: fc.record(
+      { max_latency_ms: number, max_jitter_ms: number, max_packet_loss: fc.nat(100) },
+      { requiredKeys: [] },
+    ),
+    scoring: fc.record({ latency_weight: number, price_weight: number }, { requiredKeys: [] }),
+  });
+  const spellings = fc.subarray(Object.values(SAME).slice(5), { maxLength: 4 });
+  const encoding = fc.constantFrom(...Object.values(SAME).slice(0, 5), (text: string) => text);
+  fc.assert(
+    fc.property(policy, spellings, encoding, (content, forms, encode) => {
+      const spelled = forms.reduce((text, form) => String(form(text) ?? text).replace("\ufeff", ""), pretty(content));
+      const [one, other] = [pretty(content), encode(spelled) ?? ""].map((text) => readPolicy(Buffer.from(text)));
+      expect(other?.ok === true && other.file.policy).toEqual(one?.ok === true && one.file.policy);
+      expect(one?.ok).toBe(true);
+    }),
+  );
+});

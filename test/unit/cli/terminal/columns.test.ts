@@ -1,0 +1,43 @@
+/** How a table fits a terminal: which columns go, and which come back. */
+import fc from "fast-check";
+import { type Columns, layOut } from "../../../../src/cli/terminal/columns.js";
+
+const columnsOf: Columns<ReturnType<typeof cells>> = {
+  name: { heading: "N", cell: ({ name }) => name, isLeft: true, shrink: 1 },
+  wide: { heading: "W", cell: ({ wide }) => wide, drop: 2 },
+  narrow: { heading: "A", cell: ({ narrow }) => narrow, drop: 1 },
+  last: { heading: "L", cell: ({ last }) => last, drop: 3 },
+};
+const cells = (widths: readonly number[]) => {
+  const [name = 1, wide = 1, narrow = 1, last = 1] = widths;
+  return { name: "n".repeat(name), wide: "w".repeat(wide), narrow: "a".repeat(narrow), last: "l".repeat(last) };
+};
+const laidOut = (widths: readonly number[], columns: number, hidden: readonly "wide"[] = []) =>
+  layOut(columnsOf, [cells(widths)], { columns, color: false }, hidden);
+
+test("a narrow column that went before a wide one comes back", () => {
+  expect(laidOut([4, 20, 3, 3], 31)).toMatchObject({ dropped: ["narrow"] });
+  expect(laidOut([4, 20, 3, 3], 20)).toMatchObject({ dropped: ["wide"], lines: ["N       A    L", "nnnn  aaa  lll"] });
+});
+
+test("a hidden column takes no room, and is not named as gone", () => {
+  expect(laidOut([4, 20, 3, 3], 14, ["wide"])).toMatchObject({
+    dropped: [],
+    lines: ["N       A    L", "nnnn  aaa  lll"],
+  });
+});
+
+test("no column is gone that would fit, and no line is too wide", () => {
+  const width = fc.integer({ min: 1, max: 30 });
+  fc.assert(
+    fc.property(fc.tuple(width, width, width, width), fc.integer({ min: 8, max: 120 }), (widths, columns) => {
+      const { lines, dropped } = laidOut(widths, columns);
+      const [, row = ""] = lines;
+      expect(row.length).toBeLessThanOrEqual(columns);
+      for (const column of dropped)
+        expect(row.length + 2 + cells(widths)[column as keyof ReturnType<typeof cells>].length).toBeGreaterThan(
+          columns,
+        );
+    }),
+  );
+});

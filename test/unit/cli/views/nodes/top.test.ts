@@ -1,0 +1,62 @@
+/** `cluster top` without a terminal: keys in, lines out. test/e2e/top.test.ts runs it in tmux. */
+import stringWidth from "string-width";
+import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { type Cluster, FIRST, press, type Top, topFrame } from "../../../../../src/cli/views/nodes/top.js";
+import { halfAbout, linkedView } from "../../../../harness/links.js";
+import { NOW_MS, workload } from "../../../../harness/records.js";
+
+const bad = halfAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } });
+const clusterOf = (nodes: NodeView[]): Cluster => ({
+  nodes,
+  silent: [],
+  verdict: verdictOf({ nodes, silent: [], nowMs: NOW_MS }),
+  nowMs: NOW_MS,
+});
+const cluster = clusterOf([
+  linkedView(1, [halfAbout(2), bad], { workloads: [workload(1)] }),
+  linkedView(2, [halfAbout(1)]),
+  linkedView(3, [halfAbout(1)]),
+]);
+const size = { columns: 80, rows: 24, color: false };
+const after = (...keys: string[]): Top => keys.reduce((top, key) => press(top, key, cluster), FIRST);
+const frame = (...keys: string[]): string[] => topFrame(after(...keys), cluster, size).split("\n");
+
+test("the first line answers the question; all fits into 80 columns and 24 lines", () => {
+  expect(frame()[0]).toMatch(/^node-1 → node-3 loses packets\. 22 % loss\. The other link is good\.$/);
+  for (const keys of [[], ["l"], ["w"], ["\r"], ["l", "\r"]]) {
+    const lines = frame(...keys);
+    expect(lines.length).toBeLessThanOrEqual(24);
+    for (const line of lines) expect(stringWidth(line)).toBeLessThanOrEqual(80);
+  }
+});
+
+test("keys: select, sort, filter, tabs, detail and back", () => {
+  expect(after("j", "j", "j", "j").selected).toBe(2);
+  expect(after("j", "k", "k").selected).toBe(0);
+  expect(after("s").sort).toBe("latency");
+  expect(after("\t").tab).toBe("links");
+  expect(after("l", "\t").tab).toBe("workloads");
+  const filtered = frame("/", "node-2", "\r").join("\n");
+  expect(filtered).toMatch(/^node-2 /m);
+  expect(filtered).not.toMatch(/^node-1  /m);
+  expect(frame("/", "node-2", "\u007f", "3").join("\n")).toMatch(/^node-3 /m);
+  expect(after("/", "q", "\u001b").filter).toBe("");
+  expect(after("j", "\r").detail).toEqual({ of: "node-2" });
+  expect(frame("j", "\r").join("\n")).toContain("IBRL Cluster Metrics:");
+  expect(after("\r", "\u001b").detail).toBeUndefined();
+});
+
+test("the bad link comes first, and the selected row stays on the screen", () => {
+  expect(frame("l").find((line) => /^node-1 +node-/.test(line))).toMatch(/^node-1 +node-3/);
+  const many = clusterOf(Array.from({ length: 60 }, (_, i) => linkedView(i + 1, [])));
+  const top = { ...FIRST, selected: 59 };
+  expect(topFrame(top, many, size)).toMatch(/^node-60 /m);
+  expect(topFrame(top, many, size)).not.toMatch(/^node-1 /m);
+});
+
+test("nothing to show, and a node that is gone", () => {
+  const empty = clusterOf([]);
+  expect(topFrame(press(FIRST, "\r", empty), empty, size)).toContain("Nothing to show.");
+  expect(topFrame({ ...FIRST, detail: { of: "node-9" } }, cluster, size)).toContain("Asking why …");
+});

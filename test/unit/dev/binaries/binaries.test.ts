@@ -1,0 +1,336 @@
+import { createHash } from "node:crypto";
+import { once } from "node:events";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { createServer, type RequestListener, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { zipSync } from "fflate";
+import { type Binary, findBinary, pinnedVersion } from "../../../../src/dev/binaries/binaries.js";
+import { cacheFolder } from "../../../../src/dev/binaries/cache.js";
+import { RELEASES, type Releases } from "../../../../src/dev/binaries/release.js";
+import { projectRoot } from "../../../../src/dev/project-root.js";
+import type { Progress } from "../../../../src/dev/progress.js";
+
+let base: string;
+/** Lines that a user would see: notes, and how steps ended. */
+let lines: string[];
+let progress: Progress;
+
+beforeEach(() => {
+  base = mkdtempSync(join(tmpdir(), "binaries-test-"));
+  mkdirSync(join(base, "root", "testbed", "consul"), { recursive: true });
+  writeFileSync(
+    join(base, "root", "testbed", "consul", "go.mod"),
+    "module testbed\n\nrequire (\n\tgithub.com/hashicorp/consul/api v1.31.0\n\tgithub.com/hashicorp/consul v1.2.3\n)\n",
+  );
+  lines = [];
+  const tell = (text = ""): void => void lines.push(text);
+  progress = { note: tell, step: () => ({ update: () => {}, done: tell, fail: tell }) };
+});
+
+afterEach(() => rmSync(base, { recursive: true }));
+
+/** An executable shell script. */
+function program(path: string, script: string, mode = 0o755): string {
+  const file = join(base, path);
+  mkdirSync(join(file, ".."), { recursive: true });
+  writeFileSync(file, `#!/bin/sh\n${script}\n`);
+  chmodSync(file, mode);
+  return file;
+}
+
+const consul = (version: string): string => `echo "Consul v${version}"`;
+
+/** Stands in for Go: counts its calls and writes a consul to the path after -o. */
+const go = (): string =>
+  program(
+    "bin/go",
+    `echo call >> ${base}/go-calls; sleep 0.2; while [ "$1" != -o ]; do shift; done
+    printf '#!/bin/sh\\necho Consul v1.2.3\\n' > "$2"; chmod 755 "$2"`,
+  );
+
+/**
+ * Stands in for micromamba with one version: it creates the environment after --prefix if the last argument is `has`.
+ */
+const conda = (has: string, version: string): string =>
+  program(
+    "bin/micromamba",
+    `echo "$*" > ${base}/conda-call; while [ "$1" != --prefix ]; do shift; done; folder=$2; while [ $# -gt 1 ]; do shift; done
+     [ "$1" = "consul${has}" ] || { echo "PackagesNotFoundError: $1 is not available" >&2; exit 1; }
+     mkdir -p "$folder/bin"; printf '#!/bin/sh\\necho Consul v${version}\\n' > "$folder/bin/consul"; chmod 755 "$folder/bin/consul"`,
+  );
+
+const cached = (): string[] => readdirSync(join(base, "cache/hypercore-ibrl/bin")).sort();
+
+/** Never with HashiCorp's own archives. */
+function find(variables: Record<string, string> = {}, releases?: Releases): Promise<Binary> {
+  const sources = releases === undefined ? "path,cache,conda,go" : "release,go";
+  const env = {
+    XDG_CACHE_HOME: join(base, "cache"),
+    PATH: `${join(base, "bin")}:/usr/bin:/bin`,
+    IBRL_AGENTS: sources,
+    ...variables,
+  };
+  return findBinary("consul", { env, progress, root: join(base, "root"), ...(releases && { releases }) });
+}
+
+describe("where consul comes from", () => {
+  it("is CONSUL_BIN first, then PATH, then the cache, then a build", async () => {
+    const own = program("own/consul", consul("9.0.0"));
+    const onPath = program("bin/consul", consul("8.0.0"));
+    const inCache = program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("7.0.0"));
+    go();
+
+    expect(await find({ CONSUL_BIN: own })).toEqual({
+      name: "consul",
+      path: own,
+      version: "9.0.0",
+      source: "environment",
+    });
+    expect(await find()).toEqual({ name: "consul", path: onPath, version: "8.0.0", source: "path" });
+    rmSync(onPath);
+    expect(await find()).toEqual({ name: "consul", path: inCache, version: "7.0.0", source: "cache" });
+    expect(existsSync(join(base, "go-calls"))).toBe(false);
+    rmSync(inCache);
+    expect(await find()).toEqual({ name: "consul", path: inCache, version: "1.2.3", source: "go" });
+    expect(await find()).toMatchObject({ source: "cache" });
+  });
+
+  it("is the order of IBRL_AGENTS, and only what it names", async () => {
+    program("bin/consul", consul("8.0.0"));
+    program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("1.2.3"));
+    expect(await find({ IBRL_AGENTS: "cache, path" })).toMatchObject({ source: "cache" });
+    const onlyGo = find({ IBRL_AGENTS: "go", PATH: join(base, "bin") });
+    await expect(onlyGo).rejects.toMatchObject({
+      code: "binary-missing",
+      message: expect.stringContaining("tried go"),
+    });
+    const unknown = find({ IBRL_AGENTS: "path,docker" });
+    await expect(unknown).rejects.toMatchObject({
+      code: "bad-option",
+      message: expect.stringMatching(/"docker".*path,cache,conda/),
+    });
+  });
+
+  it("passes over a program on the PATH that does not answer as Consul, and says so", async () => {
+    const other = program("bin/consul", "echo something else");
+    program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("1.2.3"));
+    expect(await find()).toMatchObject({ source: "cache" });
+    expect(lines).toEqual([expect.stringContaining(other)]);
+  });
+
+  it("is any version in the cache, the pinned one first, then the newest that runs; with IBRL_AGENTS_PINNED that one only", async () => {
+    program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("1.2.3"));
+    program("cache/hypercore-ibrl/bin/consul-1.1.9", consul("1.1.9"));
+    program("cache/hypercore-ibrl/bin/consul-1.1.10", consul("1.1.10"));
+    program("cache/hypercore-ibrl/bin/consul-1.1.11", "exit 1");
+    expect(await find()).toMatchObject({ version: "1.2.3" });
+    rmSync(join(base, "cache/hypercore-ibrl/bin/consul-1.2.3"));
+    expect(await find()).toMatchObject({ version: "1.1.10" });
+    go();
+    expect(await find({ IBRL_AGENTS_PINNED: "1" })).toMatchObject({ version: "1.2.3", source: "go" });
+  });
+
+  it("builds again if the cached file does not run", async () => {
+    program("cache/hypercore-ibrl/bin/consul-1.2.3", "exit 1");
+    go();
+    expect(await find()).toMatchObject({ source: "go" });
+  });
+});
+
+describe("a CONSUL_BIN that cannot be used is an error, whatever else there is", () => {
+  beforeEach(() => program("bin/consul", consul("8.0.0")));
+
+  it.each([
+    ["is absent", () => join(base, "absent")],
+    ["is a folder", () => base],
+    ["is not executable", () => program("plain", consul("1.0.0"), 0o644)],
+    ["fails", () => program("failing", "exit 3")],
+    ["is another program", () => program("nomad", 'echo "Nomad v1.10.5"')],
+  ])("when it %s", async (_, make) => {
+    const path = make();
+    await expect(find({ CONSUL_BIN: path })).rejects.toMatchObject({
+      code: "binary-unusable",
+      message: expect.stringContaining(`CONSUL_BIN is ${path}, which cannot be used`),
+    });
+  });
+});
+
+(process.platform === "linux" && process.arch === "x64" ? describe : describe.skip)("a conda tool", () => {
+  it("gives the newest version that is not newer than the pinned one, from conda-forge alone", async () => {
+    conda("<=1.2.3", "1.1.0");
+    expect(await find()).toMatchObject({
+      source: "conda",
+      version: "1.1.0",
+      path: join(base, "cache/hypercore-ibrl/bin/consul-1.1.0"),
+    });
+    expect(readFileSync(join(base, "conda-call"), "utf8")).toContain("--override-channels --channel conda-forge");
+    expect(cached()).toEqual(["consul-1.1.0"]);
+    expect(await find()).toMatchObject({ source: "cache", version: "1.1.0" });
+  });
+
+  it("that does not have it is named with its reason, and the next source is taken", async () => {
+    conda("=9.9.9", "9.9.9");
+    go();
+    expect(await find({ IBRL_AGENTS_PINNED: "1" })).toMatchObject({ source: "go" });
+    expect(lines[0]).toMatch(/conda-forge.*consul=1\.2\.3 is not available/);
+  });
+});
+
+describe("a release archive", () => {
+  let server: Server;
+  let answer: RequestListener;
+  let asked: string[];
+  const archive = zipSync({ "LICENSE.txt": new Uint8Array(3), consul: Buffer.from(`#!/bin/sh\n${consul("1.2.2")}\n`) });
+
+  beforeEach(async () => {
+    asked = [];
+    answer = (_, response) => response.end(archive);
+    server = createServer((request, response) => {
+      asked.push(request.url ?? "");
+      answer(request, response);
+    }).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    go();
+  });
+  afterEach(() => server.close());
+
+  function releases(content: Uint8Array = archive): Releases {
+    const sum = createHash("sha256").update(content).digest("hex");
+    const systems = Object.keys(RELEASES.archives.consul.sha256);
+    const ours = { version: "1.2.2", sha256: Object.fromEntries(systems.map((system) => [system, sum])) };
+    return {
+      url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+      archives: { consul: ours, nomad: ours },
+    };
+  }
+
+  it("with the right checksum is unpacked into the cache", async () => {
+    const path = join(base, "cache/hypercore-ibrl/bin/consul-1.2.2");
+    expect(await find({}, releases())).toMatchObject({ source: "release", version: "1.2.2", path });
+    expect(asked).toEqual([
+      expect.stringMatching(/^\/consul\/1\.2\.2\/consul_1\.2\.2_(linux|darwin)_(amd64|arm64)\.zip$/),
+    ]);
+    expect(cached()).toEqual(["consul-1.2.2"]);
+  });
+
+  it("is not asked for if only the pinned version will do", async () => {
+    expect(await find({ IBRL_AGENTS_PINNED: "1" }, releases())).toMatchObject({ source: "go" });
+    expect(asked).toEqual([]);
+  });
+
+  it.each<[string, RegExp, RequestListener]>([
+    [
+      "has another checksum",
+      /SHA-256 [0-9a-f]{64}, not [0-9a-f]{64}/,
+      (_, response) => response.end("another archive"),
+    ],
+    ["is not there", /answers 404/, (_, response) => response.writeHead(404).end()],
+    [
+      "is cut off",
+      /terminated|closed|aborted/,
+      (_, response) => {
+        response.writeHead(200, { "Content-Length": archive.length });
+        response.write(archive.subarray(0, 50), () => response.destroy());
+      },
+    ],
+  ])("that %s is named with its reason, and the next source is taken", async (_, reason, listener) => {
+    answer = listener;
+    expect(await find({}, releases())).toMatchObject({ source: "go" });
+    expect(lines[0]).toMatch(reason);
+    expect(cached()).toEqual(["consul-1.2.3"]);
+  });
+});
+
+describe("building", () => {
+  it("without Go or anything else names the cures, easiest first", async () => {
+    // A PATH with nothing on it, whatever this machine has installed.
+    await expect(find({ PATH: join(base, "bin") })).rejects.toMatchObject({
+      code: "binary-missing",
+      message: expect.stringMatching(/1\. install Consul.*CONSUL_BIN[^]*Go/),
+    });
+  });
+
+  it("fails with the compiler's words and leaves neither file nor lock", async () => {
+    program(
+      "bin/go",
+      "echo github.com/hashicorp/consul/agent >&2; echo 'agent.go:1: no space left on device' >&2; exit 2",
+    );
+    await expect(find()).rejects.toMatchObject({ code: "binary-missing" });
+    expect(lines).toEqual([expect.stringContaining("no space left on device")]);
+    expect(cached()).toEqual([]);
+  });
+
+  it("fails in one line, also if its module cannot be got", async () => {
+    mkdirSync(join(base, "root/testbed/consul/replaced"));
+    program("bin/go", "echo 'go: downloading' >&2; echo 'go: no answer from the proxy' >&2; exit 1");
+    await expect(find()).rejects.toMatchObject({ code: "binary-missing" });
+    expect(lines).toEqual([expect.stringMatching(/^Building Consul.*: go: no answer from the proxy$/)]);
+  });
+
+  it("happens once when two ask at the same time", async () => {
+    go();
+    const [first, second] = await Promise.all([find(), find()]);
+    expect(first).toEqual(second);
+    expect(readFileSync(join(base, "go-calls"), "utf8")).toBe("call\n");
+    expect(cached()).toEqual(["consul-1.2.3"]);
+  });
+
+  it("takes over the lock of a process that is gone", async () => {
+    go();
+    const folder = join(base, "cache/hypercore-ibrl/bin");
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(
+      join(folder, ".consul.lock"),
+      JSON.stringify({ pid: process.pid, startedAt: "before", command: "go" }),
+    );
+    expect(await find()).toMatchObject({ source: "go" });
+  });
+
+  it("is from a copy of the module in which our files replace those that are not open-source", async () => {
+    const pins = join(base, "root/testbed/consul");
+    for (const [folder, text] of [
+      [join(pins, "replaced"), "ours"],
+      [join(base, "module"), "theirs"],
+    ] as const) {
+      mkdirSync(join(folder, "helper"), { recursive: true });
+      writeFileSync(join(folder, "helper/backoff.go"), text);
+    }
+    writeFileSync(join(base, "module/main.go"), "theirs");
+    writeFileSync(join(pins, "go.sum"), "");
+    for (const path of ["module/helper/backoff.go", "module/helper"]) chmodSync(join(base, path), 0o555); // as Go leaves them
+    program(
+      "bin/go",
+      `if [ "$1" = mod ]; then echo '{"Dir": "${base}/module"}'; exit; fi
+       while [ "$1" != -modfile ]; do shift; done; cp "$2" ${base}/mod
+       cat "\${2%go.mod}"module/*.go "\${2%go.mod}"module/helper/*.go > ${base}/built
+       while [ "$1" != -o ]; do shift; done; printf '#!/bin/sh\\necho Consul v1.2.3\\n' > "$2"; chmod 755 "$2"`,
+    );
+    expect(await find()).toMatchObject({ source: "go" });
+    expect(readFileSync(join(base, "built"), "utf8")).toBe("theirsours");
+    expect(readFileSync(join(base, "mod"), "utf8")).toMatch(
+      /require[^]*\nreplace github\.com\/hashicorp\/consul => ".*\/module"\n$/,
+    );
+    expect(cached()).toEqual(["consul-1.2.3"]);
+    chmodSync(join(base, "module/helper"), 0o755);
+  });
+});
+
+it("the cache follows XDG_CACHE_HOME only if it is absolute", () => {
+  expect(cacheFolder({ XDG_CACHE_HOME: "/x", HOME: "/home/a" })).toBe("/x/hypercore-ibrl/bin");
+  expect(cacheFolder({ XDG_CACHE_HOME: "x", HOME: "/home/a" })).toBe("/home/a/.cache/hypercore-ibrl/bin");
+});
+
+it.each(["consul", "nomad"] as const)("the project pins %s", (name) => {
+  expect(pinnedVersion(name, projectRoot())).toMatch(/^\d+\.\d+\.\d+$/);
+});

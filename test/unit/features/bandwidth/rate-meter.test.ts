@@ -1,0 +1,46 @@
+/** The rate of a transfer, from what has arrived at which time. */
+import { RateMeter, type Span } from "../../../../src/features/bandwidth/rate-meter.js";
+import { seededRandom } from "../../../harness/seeded-random.js";
+
+/** Feeds what arrives at `mbit(ms)` of IP packets until the meter has a result. */
+function measure(mbit: (ms: number) => number, limitMs = 10_000): { span: Span | undefined; ms: number } {
+  const meter = new RateMeter();
+  let octets = 0;
+  for (let ms = 0; ms < limitMs; ms += 1) {
+    octets += (mbit(ms) * 125 * 1_448) / 1_500;
+    if (!meter.count(ms, Math.round(octets))) continue;
+    const span = meter.result();
+    if (span !== undefined) return { span, ms };
+  }
+  return { span: meter.rest(), ms: limitMs };
+}
+const error = (span: Span | undefined, mbit: number) => Math.abs((span?.kbit ?? 0) / 1_000 / mbit - 1);
+
+test.each([10, 100, 1_000, 10_000])("%i Mbit/s, steady from the beginning: within a percent", (mbit) => {
+  const { span, ms } = measure(() => mbit);
+  expect(span?.isSteady).toBe(true);
+  expect(error(span, mbit)).toBeLessThan(0.01);
+  expect(ms).toBeLessThan(1_500);
+});
+
+test("a slow start, and what a token bucket lets through at once, do not count", () => {
+  expect(error(measure((ms) => Math.min(940, 10 * 2 ** (ms / 100))).span, 940)).toBeLessThan(0.02);
+  expect(error(measure((ms) => (ms < 80 ? 2_000 : 100)).span, 100)).toBeLessThan(0.02);
+});
+
+test("a pause that is made up for afterwards changes nothing", () => {
+  const { span } = measure((ms) => (ms >= 300 && ms < 330 ? 0 : ms >= 330 && ms < 360 ? 200 : 100));
+  expect(error(span, 100)).toBeLessThan(0.03);
+});
+
+test("a rate that never settles ends after two seconds, and is not called steady", () => {
+  const random = seededRandom(3);
+  const { span, ms } = measure((ms_) => (Math.floor(ms_ / 50) % 2 === 0 ? 500 : 100) * (0.5 + random()));
+  expect(span?.isSteady).toBe(false);
+  expect(ms).toBeGreaterThanOrEqual(2_000);
+  expect(ms).toBeLessThan(2_200);
+});
+
+test("too little for one window: no rate", () => {
+  expect(measure(() => 0.001, 3_000).span).toBeUndefined();
+});

@@ -1,0 +1,45 @@
+/** The body of HTTP POST /spawn, as programs send it, and what the answer says of its policy. */
+import { answerChange } from "../../../../../src/api/server/http-routes.js";
+import type { SpawnOrder } from "../../../../../src/features/placement/spawn-order.js";
+import { someWorkloads } from "../../../../harness/some-workloads.js";
+
+const ORDER = { image_ref: "nginx", cores: 1, memory: 64 };
+
+/** The last step is left out: Nomad. */
+async function post(
+  body: string | Buffer,
+): Promise<{ status: number; answer: unknown; order: SpawnOrder | undefined }> {
+  let order: SpawnOrder | undefined;
+  const workloads = someWorkloads({
+    spawn: async (given) => {
+      order = given;
+      const answer = { id: "a", requestId: "b", url: "", node: "node-1", status: "running", decisionId: "" } as const;
+      return { ...answer, passedOver: [], policyWarnings: given.policy === undefined ? [] : ["rules.max_latency"] };
+    },
+  });
+  const asked = { body: Buffer.from(body), query: new URLSearchParams(), signal: new AbortController().signal };
+  const context = { workloads, reader: { list: async () => [] } };
+  const answer = await answerChange("Spawn", context, asked, { by: "bearer", name: "bearer" });
+  return { status: answer.status, answer: JSON.parse(String(answer.body)), order };
+}
+
+test("a body in UTF-16 or with a mark orders the same, and a wrong one is told its line", async () => {
+  const text = JSON.stringify(ORDER);
+  const { requestId: _, ...order } = (await post(text)).order as SpawnOrder;
+  for (const body of [`\ufeff${text}`, Buffer.from(text, "utf16le")])
+    expect(await post(body)).toMatchObject({ status: 200, order });
+  expect(await post('{\n"image_ref": "nginx",\n}')).toMatchObject({
+    status: 400,
+    answer: { error: "the body is not JSON: line 3: there is a comma before the closing bracket. Delete it" },
+  });
+  expect(await post('{"image_ref": "nginx", "image_ref": "redis"}')).toMatchObject({ status: 400, order: undefined });
+});
+
+test("what has no effect in its policy is in the answer", async () => {
+  const policy = JSON.stringify({ name: "near", mode: "enforce", rules: { max_latency: 1 } });
+  expect(await post(JSON.stringify({ ...ORDER, policy }))).toMatchObject({
+    answer: {
+      response: { node: "node-1", policy_warnings: ["rules.max_latency"] },
+    },
+  });
+});

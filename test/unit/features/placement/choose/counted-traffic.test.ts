@@ -1,0 +1,35 @@
+/** Where a workload's traffic went, for its next node. */
+import { usageDocument } from "../../../../../src/beacon/proofs/usage-record.js";
+import { countedTraffic } from "../../../../../src/features/placement/choose/counted-traffic.js";
+import { identity } from "../../../../harness/records.js";
+import { keyOf, row, START_MS, statement } from "../../../../harness/usage.js";
+
+const own = { node: "node-1", publicKey: keyOf(identity(1)) };
+const peer = { key: keyOf(identity(2)), node: "node-2", bytesIn: 1_000_000, bytesOut: 9_000_000 };
+const counted = (documents: string[], job = "web") =>
+  countedTraffic(
+    { usage: async () => documents.map((text, i) => ({ name: String(i), value: Buffer.from(text) })) },
+    START_MS,
+    job,
+    own,
+  );
+
+test("by peer, and the rest to the internet, over all reports of the node", async () => {
+  const rows = [row({ bytesIn: 0, bytesOut: 40_000_000, peers: [peer] })];
+  expect(await counted([usageDocument(statement({ rows })), usageDocument(statement({ rows, part: 1 }))])).toEqual([
+    { to: "internet", share: 60_000_000 },
+    { to: { node: "node-2" }, share: 20_000_000 },
+  ]);
+  expect(
+    await counted([
+      usageDocument(statement({ rows: [row({ bytesIn: 1_000_000, bytesOut: 9_000_000, peers: [peer] })] })),
+    ]),
+  ).toEqual([{ to: { node: "node-2" }, share: 10_000_000 }]);
+});
+
+test("nothing is known: of another job, of little traffic, of reports by another key, and if none can be read", async () => {
+  expect(await counted([usageDocument(statement())], "other")).toBeUndefined();
+  expect(await counted([usageDocument(statement({ rows: [row({ bytesIn: 0, bytesOut: 100 })] }))])).toBeUndefined();
+  expect(await counted([usageDocument(statement({}, identity(3))), "{}"])).toBeUndefined();
+  expect(await countedTraffic({ usage: () => Promise.reject(new Error("no Consul")) }, 0, "web", own)).toBeUndefined();
+});

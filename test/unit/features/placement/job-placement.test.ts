@@ -1,0 +1,159 @@
+/**
+ * The nodes that spawn and failover try for a job: which ones, in which order, what is said of the others, and what stays
+ * reserved.
+ */
+import type { Logger } from "pino";
+import { type JobDocument, NomadError, type NomadJob, type NomadJobs } from "../../../../src/agents/nomad/api.js";
+import type { PassedOver } from "../../../../src/agents/nomad/job-meta.js";
+import type { Choice } from "../../../../src/features/placement/choose/node-selection.js";
+import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
+import { JobPlacement, type JobToPlace } from "../../../../src/features/placement/job-placement.js";
+import { someParts } from "../../../harness/selection.js";
+
+const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };
+let done: string[];
+/** Where the job is in Nomad. */
+let index: number;
+let rejected: PassedOver[];
+let register: () => Promise<number>;
+
+beforeEach(() => {
+  [done, index, rejected] = [[], 7, []];
+  register = async () => 8;
+});
+
+const placement = new JobPlacement(
+  someParts({
+    selection: {
+      select: async ({ mayTake }) => {
+        const name = ["a", "b", "c", "d", "e"].find((one) => mayTake?.(one));
+        return name === undefined ? undefined : ({ node: { name } } as Choice);
+      },
+    },
+    nomad: {
+      plan: async ({ ID }: JobDocument) => (
+        done.push(`plan ${ID}`),
+        { problems: ID === "on c" ? ["memory exhausted"] : [], warnings: "", answer: {} }
+      ),
+      job: async () => ({ modifyIndex: index }) as NomadJob,
+      register: async ({ ID }: JobDocument) => (done.push(`register ${ID}`), register()),
+    } as unknown as NomadJobs,
+    decisions: { keep: async () => void done.push("keep") },
+    locks: { hold: (_: string, at: unknown, act: (at: unknown) => unknown) => act(at) } as unknown as JobLocks,
+    wasm: {},
+    reservations: { release: async (name) => void done.push(`release ${name}`) },
+    logger: { info: () => {} } as unknown as Logger,
+  }),
+  {
+    check: async ({ node: { name } }, { allowOverlap }) => {
+      done.push(`check ${name}`);
+      if (name === "a") return "it is down";
+      return name === "b" && !allowOverlap ? "nothing would stop it there" : undefined;
+    },
+  },
+);
+const job: Omit<JobToPlace, "rejected"> = {
+  job: "web",
+  driver: "docker",
+  cpuMhz: 1,
+  memoryMb: 1,
+  promisedKbit: 0,
+  dryRun: false,
+  maxNodes: 5,
+  allowOverlap: false,
+};
+const documentFor = ({ node }: Choice): JobDocument => ({ ID: `on ${node.name}` });
+const put = (choice: Choice) => placement.register(choice, documentFor(choice), 7, budget);
+
+/** `start`: undefined if the job runs on the node, or why not. */
+async function place(start: (choice: Choice) => Promise<string | undefined>, more: Partial<JobToPlace> = {}) {
+  const wanted = { ...job, rejected, ...more };
+  for await (const choice of placement.choices(wanted, budget)) {
+    if ((await placement.plan(wanted, choice, documentFor(choice), budget)) === undefined) continue;
+    const reason = await start(choice);
+    if (reason === undefined) return choice.node.name;
+    rejected.push({ node: choice.node.name, reason });
+  }
+  return undefined;
+}
+
+test("the first node that passes every check and starts the job has it; the others are named with their reason", async () => {
+  const indexes: (number | undefined)[] = [];
+  const start = async (choice: Choice) => {
+    indexes.push(await put(choice));
+    return choice.node.name === "d" ? "it failed there" : undefined;
+  };
+  expect(await place(start)).toBe("e");
+  expect(indexes).toEqual([8, 8]);
+  expect(rejected).toEqual([
+    { node: "a", reason: "it is down" },
+    { node: "b", reason: "nothing would stop it there" },
+    { node: "c", reason: "memory exhausted" },
+    { node: "d", reason: "it failed there" },
+  ]);
+  expect(done).toEqual([
+    "check a",
+    "check b",
+    "check c",
+    "plan on c",
+    "check d",
+    "plan on d",
+    "keep",
+    "register on d",
+    "check e",
+    "plan on e",
+    "keep",
+    "register on e",
+  ]);
+});
+
+test("if a second copy may run, it does not matter whether the client can stop one", async () => {
+  expect(await place(async () => undefined)).toBe("d");
+  rejected = [];
+  expect(await place(async () => undefined, { allowOverlap: true })).toBe("b");
+});
+
+test("no node is left, or enough were tried: nothing stays reserved", async () => {
+  expect(await place(async () => "no")).toBeUndefined();
+  expect(rejected).toHaveLength(5);
+  expect(done.at(-1)).toBe("release web");
+  rejected = [];
+  expect(await place(async () => "no", { dryRun: true, maxNodes: 3 })).toBeUndefined();
+  expect(rejected).toHaveLength(3);
+  expect(done.filter((what) => what.startsWith("release"))).toHaveLength(1);
+});
+
+test.each<[string, (choice: Choice) => Promise<undefined>, string | undefined]>([
+  ["the caller went away before it was registered", () => Promise.reject(new Error("aborted")), "release web"],
+  [
+    "Nomad did not take it",
+    (choice) => {
+      register = () => Promise.reject(new NomadError("unreachable", "register", "no answer"));
+      return put(choice).then(() => undefined);
+    },
+    "release web",
+  ],
+  [
+    "the caller went away while it started",
+    (choice) => put(choice).then(() => Promise.reject(new Error("aborted"))),
+    undefined,
+  ],
+])("%s: only what Nomad has stays reserved", async (_, start, last) => {
+  await expect(place(start)).rejects.toThrow();
+  expect(done.filter((what) => what.startsWith("release")).at(-1)).toBe(last);
+});
+
+test.each<[string, () => void, string]>([
+  ["has changed since it was read", () => (index = 9), "keep"],
+  [
+    "changes while it is written",
+    () => (register = () => Promise.reject(new NomadError("conflict", "register", "index"))),
+    "register on d",
+  ],
+])("a job that %s is not written over", async (_, arrange, last) => {
+  arrange();
+  let written: number | undefined = 0;
+  await place(async (choice) => void (written = await put(choice)));
+  expect(written).toBeUndefined();
+  expect(done.slice(-2)).toEqual([last, "release web"]);
+});

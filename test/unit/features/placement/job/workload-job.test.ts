@@ -1,0 +1,278 @@
+/**
+ * From an order to Nomad's job: references, templates that an operator may replace, the pin, and the meta that is read
+ * back.
+ */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import fc from "fast-check";
+import { decodeState, encodeState } from "../../../../../src/beacon/records/state-codec.js";
+import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { type JobMeta, metaOf, type Placed, promisedKbit, readMeta } from "../../../../../src/agents/nomad/job-meta.js";
+import {
+  fill,
+  type JsonObject,
+  loadTemplates,
+  type Values,
+} from "../../../../../src/features/placement/job/job-template.js";
+import { jobIdOf, jobOf, killMsOf, movedJob } from "../../../../../src/features/placement/job/job.js";
+import { DRIVERS, readReference } from "../../../../../src/features/placement/job/reference.js";
+import { SettingsError } from "../../../../../src/runtime/setting-values.js";
+import { readSpawn } from "../../../../../src/features/placement/spawn-order.js";
+import { state, workload } from "../../../../harness/records.js";
+
+const NOMAD_NODE = "0a1b2c3d-0000-4000-8000-000000000001";
+const PACKAGED = join(projectRoot(), "nomad/templates");
+const order = readSpawn(
+  {
+    image_ref: "nginx",
+    cores: 2,
+    memory: 64,
+    ports: { 8080: 80 },
+    dynamic_ports: [90],
+    env: ["A=b=c", "NOMAD_META_x=${node.unique.name}"],
+  },
+  () => "request",
+);
+const META: JobMeta = {
+  source: {
+    requestId: "request",
+    decisionId: "0123456789abcdef0123456789abcdef",
+    generation: 2,
+    imageRef: "nginx",
+    cores: 2,
+    memoryMb: 64,
+    ports: [{ host: 8080, workload: 80 }],
+    allowOverlap: false,
+  },
+  orderHash: "abc",
+  bandwidthMbit: 200,
+  policy: Buffer.from("{}"),
+  placed: { node: "node-1", atMs: 1_795_000_000_000, moves: 1, tried: ["node-2"], stopAfterMs: 30_000, killMs: 5_000 },
+};
+const STOP = { Disconnect: { StopOnClientAfter: 30e9, Replace: false } };
+const jobWith = (imageRef: string, allowOverlap = false, template?: JsonObject) => {
+  const reference = readReference(imageRef);
+  const packaged = loadTemplates(PACKAGED).get(reference.driver) as JsonObject;
+  return jobOf({
+    template: template ?? packaged,
+    reference,
+    order: { ...order, allowOverlap },
+    meta: { ...META, source: { ...META.source, allowOverlap } },
+    nomadNodeId: NOMAD_NODE,
+    ...(allowOverlap ? {} : { stop: STOP }),
+  });
+};
+
+test.each([
+  ["nginx:1.27", { driver: "docker", target: "nginx:1.27" }],
+  ["registry:5000/a/b@sha256:0123", { driver: "docker", target: "registry:5000/a/b@sha256:0123" }],
+  ["Registry.example:5000/team/my_app--x", { driver: "docker", target: "Registry.example:5000/team/my_app--x" }],
+  ["podman://oci-archive:/images/web.tar", { driver: "podman", target: "oci-archive:/images/web.tar" }],
+  ["podman://docker.io/library/nginx:1.27", { driver: "podman", target: "docker.io/library/nginx:1.27" }],
+  ["exec:///usr/bin/env?arg=-a&arg=b%20c", { driver: "exec", target: "/usr/bin/env", args: ["-a", "b c"] }],
+  ["raw_exec:///a%20b", { driver: "raw_exec", target: "/a b" }],
+  [
+    "java:///app.jar?jvm=-Xmx64m&artifact=https://host/app.jar",
+    { driver: "java", target: "local/app.jar", jvmArgs: ["-Xmx64m"], artifacts: ["https://host/app.jar"] },
+  ],
+])("%s names what to run", (imageRef, expected) => {
+  expect(readReference(imageRef)).toEqual({ args: [], jvmArgs: [], artifacts: [], ...expected });
+});
+
+test.each([
+  ["vbox://x", /unknown driver vbox:\/\//],
+  ["exec://usr/bin/env", /absolute path/],
+  ["exec:///../etc/shadow", /absolute path/],
+  ["exec:///%2e%2e/etc", /absolute path/],
+  ["exec:///a%00b", /absolute path/],
+  ["exec:///a%zz", /not begin a valid escape/],
+  ["exec:///a?shell=x", /parameter "shell"/],
+  ["exec:///a?artifact=file:///etc/shadow", /http or https/],
+  ["nginx;rm", /not a valid image name/],
+  ["Nginx", /lower case/],
+  ["nginx:", /not a valid image name/],
+  ["nginx@latest", /not a valid image name/],
+  ["docker://oci-archive:/images/web.tar", /not a valid image name/],
+])("%s is refused", (imageRef, problem) => {
+  expect(() => readReference(imageRef)).toThrow(problem);
+});
+
+test("a batch program is a job that runs once, whatever the template says", () => {
+  const reference = readReference("raw_exec:///bin/true");
+  const job = jobOf({
+    template: loadTemplates(PACKAGED).get("raw_exec") as JsonObject,
+    reference,
+    order: { ...order, batch: true },
+    meta: { ...META, batch: true },
+    nomadNodeId: NOMAD_NODE,
+    stop: STOP,
+  });
+  expect(job).toMatchObject({
+    Type: "batch",
+    Meta: { ibrl_batch: "true" },
+    TaskGroups: [{ RestartPolicy: { Attempts: 0 }, ReschedulePolicy: { Attempts: 0 }, ...STOP }],
+  });
+  expect(readMeta(new Map(Object.entries(job["Meta"] as Record<string, string>)))?.batch).toBe(true);
+});
+
+test("each packaged template makes a job of one group, pinned to the node, with its ports and its environment", () => {
+  for (const driver of DRIVERS) {
+    const job = jobWith(
+      driver === "docker" || driver === "podman" ? `${driver}://nginx` : `${driver}:///opt/thing?arg=x`,
+    );
+    expect(job).toMatchObject({
+      ID: jobIdOf("request"),
+      Type: "service",
+      Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: NOMAD_NODE }],
+    });
+    const [group] = job["TaskGroups"] as { Networks: object[]; Tasks: { Resources: { Networks: object[] } }[] }[];
+    expect(group).toMatchObject({
+      Name: "work",
+      Count: 1,
+      ReschedulePolicy: { Attempts: 0, Unlimited: false },
+      ...STOP,
+    });
+    // Nomad's driver for QEMU forwards the ports of the task, and no others.
+    expect(driver === "qemu" ? group?.Tasks[0]?.Resources.Networks : group?.Networks).toMatchObject([
+      { ReservedPorts: [{ Label: "p80", Value: 8080 }], DynamicPorts: [{ Label: "p90" }] },
+    ]);
+    expect(group?.Tasks).toMatchObject([{ Driver: driver, Env: { A: "b=c", NOMAD_META_x: "${node.unique.name}" } }]);
+    expect(JSON.stringify(job)).not.toContain("{{");
+  }
+});
+
+test("overlap allowed: a group of another name for each generation, and no stop on the client", () => {
+  const job = jobWith("raw_exec:///x", true);
+  expect(job["TaskGroups"]).toMatchObject([{ Name: "work-2" }]);
+  expect(JSON.stringify(job)).not.toContain("Disconnect");
+});
+
+test("a moved job differs in its node, its meta, and where nobody has to wait for the old copy in its group's name", () => {
+  const standing = { ...jobWith("nginx"), Version: 3, Meta: { ...(jobWith("nginx")["Meta"] as object), owner: "me" } };
+  const meta = {
+    ...META,
+    source: { ...META.source, generation: 3 },
+    placed: { ...(META.placed as Placed), node: "node-9", moves: 2 },
+  };
+  const waiting = movedJob(standing, meta, "other", false);
+  expect(waiting).toEqual({
+    ...standing,
+    Meta: { owner: "me", ...metaOf(meta) },
+    Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: "other" }],
+  });
+  expect(movedJob(standing, meta, "other", true)).toMatchObject({
+    TaskGroups: [{ Name: "work-3", Tasks: [{ Env: { A: "b=c" } }] }],
+  });
+});
+
+test("what the tasks get to end is the template's: the longest kill timeout with its delays, Nomad's 5 s where it has none", () => {
+  for (const template of loadTemplates(PACKAGED).values()) expect(killMsOf(template)).toBe(2_000);
+  expect(
+    killMsOf({ TaskGroups: [{ ShutdownDelay: 1e9, Tasks: [{ KillTimeout: 20e9 }, { ShutdownDelay: 17e9 }] }] }),
+  ).toBe(23_000);
+});
+
+test("what a request says never becomes a part of the job's structure", () => {
+  const values = { args: ["{{path}}", '"},{"'], path: "{{env}}" } as unknown as Values;
+  expect(fill({ a: "{{args}}", b: ["{{path}}"], c: { d: "{{path}} " } }, values)).toEqual({
+    a: ["{{path}}", '"},{"'],
+    b: ["{{env}}"],
+    c: { d: "{{path}} " },
+  });
+});
+
+describe("an operator's folder of templates", () => {
+  let folder: string;
+  beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-templates-"))));
+  afterEach(() => rmSync(folder, { recursive: true }));
+  const put = (text: string) => writeFileSync(join(folder, "docker.json"), text);
+
+  test("replaces the drivers that it has, and those alone", () => {
+    put(
+      JSON.stringify({
+        Type: "service",
+        Meta: { owner: "me" },
+        Constraints: [{ LTarget: "${node.class}", RTarget: "big", Operand: "=" }],
+        TaskGroups: [
+          { Name: "mine", Count: 1, Tasks: [{ Name: "t", Driver: "docker", Config: { image: "{{image}}" } }] },
+        ],
+      }),
+    );
+    const templates = loadTemplates(PACKAGED, folder);
+    expect(templates.get("exec")).toEqual(loadTemplates(PACKAGED).get("exec"));
+    expect(jobWith("nginx", false, templates.get("docker"))).toMatchObject({
+      Meta: { owner: "me", ibrl_request_id: "request" },
+      Constraints: [{ RTarget: "big" }, { RTarget: NOMAD_NODE }],
+      TaskGroups: [{ Tasks: [{ Config: { image: "nginx" } }] }],
+    });
+  });
+
+  test("a file that is not used is named, and a folder that does not exist is refused", () => {
+    const unused: string[] = [];
+    writeFileSync(join(folder, "docker.nomad.json"), "{}");
+    writeFileSync(join(folder, "Docker.json"), "{}");
+    expect(loadTemplates(PACKAGED, folder, (file) => unused.push(file))).toEqual(loadTemplates(PACKAGED));
+    expect(unused.sort()).toEqual(["Docker.json", "docker.nomad.json"]);
+    expect(() => loadTemplates(PACKAGED, join(folder, "none"))).toThrow(/^--job-templates: .*none: is not a folder/);
+    expect(() => loadTemplates(PACKAGED, join(folder, "Docker.json"))).toThrow(SettingsError);
+  });
+
+  test.each([
+    ["{", /docker\.json: line 1: the text ends too early/],
+    ["[]", /one group/],
+    ['{"TaskGroups": [{}, {}]}', /one group/],
+    ['{"TaskGroups": [{"Name": "{{pth}}"}]}', /has "\{\{pth\}\}"; a placeholder must be/],
+    ['{"TaskGroups": [{"Name": "x{{path}}"}]}', /a whole string/],
+  ])("%s is refused by the file's name", (text, problem) => {
+    put(text);
+    expect(() => loadTemplates(PACKAGED, folder)).toThrow(problem);
+  });
+});
+
+test("meta is read back as it was written, and into a signed state and out of it", () => {
+  expect(readMeta(new Map(Object.entries(metaOf(META))))).toEqual(META);
+  const placed = { ...workload(1), source: META.source };
+  expect(decodeState(encodeState(state({ workloads: [placed, workload(2)] }))).workloads).toEqual([
+    placed,
+    workload(2),
+  ]);
+});
+
+test.each([
+  ["200", 200_000],
+  ["0.5", 500],
+  ["-1", 0],
+  ["much", 0],
+  ["", 0],
+  ["1e9", 0],
+])("a job whose meta promises %j of bandwidth is promised %d kbit/s", (text, kbit) => {
+  expect(promisedKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
+});
+
+test("meta that anybody wrote is ours whole or not at all, and never thrown at", () => {
+  const written = metaOf(META);
+  const spoilt = fc.record({
+    key: fc.constantFrom(...Object.keys(written)),
+    value: fc.oneof(fc.string(), fc.json(), fc.integer().map(String)),
+  });
+  fc.assert(
+    fc.property(spoilt, ({ key, value }) => {
+      const read = readMeta(new Map(Object.entries({ ...written, [key]: value })));
+      if (read !== undefined)
+        expect(() => encodeState(state({ workloads: [{ ...workload(1), source: read.source }] }))).not.toThrow();
+    }),
+    { numRuns: 500 },
+  );
+  expect(readMeta(new Map())).toBeUndefined();
+});
+
+test.each(["atMs", "moves", "tried", "stopAfterMs", "killMs"])("a place without %s is not one of ours", (name) => {
+  const { ibrl_placed: written = "", ...others } = metaOf(META);
+  const spoilt = (value: unknown) => JSON.stringify({ ...(JSON.parse(written) as object), [name]: value });
+  for (const value of [undefined, null]) {
+    const read = readMeta(new Map(Object.entries({ ...others, ibrl_placed: spoilt(value) })));
+    expect(read?.source).toEqual(META.source);
+    expect(read?.placed).toBeUndefined();
+  }
+});

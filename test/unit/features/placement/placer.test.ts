@@ -1,0 +1,220 @@
+/**
+ * A spawn from the order to the job that runs: what it reads, which node it takes, and what its caller is told. Nomad is
+ * in memory here. test/integration/workloads.test.ts has the same on a real one.
+ */
+import type { Logger } from "pino";
+import { readMeta } from "../../../../src/agents/nomad/job-meta.js";
+import type { JobAllocation, JobDocument, NomadJobs, TaskEvent } from "../../../../src/agents/nomad/api.js";
+import { JobPlacement } from "../../../../src/features/placement/job-placement.js";
+import { jobIdOf } from "../../../../src/features/placement/job/job.js";
+import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
+import type { Budget } from "../../../../src/features/placement/parts.js";
+import { Placer } from "../../../../src/features/placement/placer.js";
+import { type RawSpawn, readSpawn } from "../../../../src/features/placement/spawn-order.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { fullView } from "../../../harness/node-views.js";
+import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
+import { selectionIn, someParts } from "../../../harness/selection.js";
+
+/** The first is the cheapest. */
+const NODES = [1, 2, 3].map((key) =>
+  fullView({
+    name: `node-${String(key)}`,
+    key,
+    beacon: { capabilities: ["raw_exec"], priceMicroUsdPerGb: key * 10_000 },
+    view: {
+      state: verifiedState(
+        { node: `node-${String(key)}`, nomadNodeId: `client-${String(key)}`, workloads: [] },
+        identity(key),
+      ),
+    },
+  }),
+);
+const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
+const ORDER: RawSpawn = {
+  image_ref: "raw_exec:///bin/sleep?arg=600",
+  cores: 1,
+  memory: 64,
+  request_id: "web",
+  policy: Buffer.from(JSON.stringify(CHEAPEST)),
+};
+const JOB = jobIdOf("web");
+
+let job: { index: number; document: JobDocument; stopped: boolean } | undefined;
+let allocations: JobAllocation[];
+/** By client: why Nomad's plan refuses it, and how the program ends there. */
+let refuses: Record<string, string>;
+let ends: Record<string, TaskEvent>;
+/** Called before a registration. */
+let meanwhile: () => void;
+let placer: Placer;
+let budget: Budget;
+
+beforeEach(() => {
+  [job, allocations, refuses, ends, meanwhile] = [undefined, [], {}, {}, () => {}];
+  let nowMs = NOW_MS;
+  const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
+  budget = { signal: new AbortController().signal, leftMs: () => NOW_MS + 60_000 - nowMs };
+  const nomad = {
+    job: async (id: string) =>
+      job === undefined || id !== JOB
+        ? null
+        : {
+            id: JOB,
+            modifyIndex: job.index,
+            stopped: job.stopped,
+            meta: new Map(Object.entries(job.document["Meta"] as Record<string, string>)),
+          },
+    plan: async (document: JobDocument) => ({
+      problems: [refuses[clientOf(document)] ?? []].flat(),
+      warnings: "",
+      answer: { planned: true },
+    }),
+    register: async (document: JobDocument) => run(document),
+    jobAllocations: async () => ((nowMs += 300), { value: allocations, index: "1" }),
+    isQueued: async () => false,
+    ports: async () => [],
+    logs: async function* () {},
+    stop: async (_: string, { purge }: { purge?: boolean }) => {
+      if (purge) job = undefined;
+      else if (job !== undefined) job.stopped = true;
+    },
+  } as unknown as NomadJobs;
+  const locks = {
+    hold: (_: string, at: unknown, act: (at: unknown) => unknown) => (meanwhile(), act(at)),
+  } as unknown as JobLocks;
+  const logger = { info: () => {} } as unknown as Logger;
+  placer = new Placer(
+    someParts({
+      nomad,
+      placement: new JobPlacement(
+        someParts({
+          nomad,
+          selection: selectionIn({ nodes: NODES, kv: new KvStore(), clock }),
+
+          locks,
+          wasm: {},
+          reservations: { release: async () => {} },
+          decisions: { keep: async () => {} },
+          logger,
+        }),
+        { check: async () => undefined },
+      ),
+      locks,
+      settings: { jobDrivers: ["raw_exec"] },
+      clock,
+      outcomes: { ran: () => {} },
+      logger,
+    }),
+    new Map([["raw_exec", { TaskGroups: [{ Tasks: [{ Name: "main" }] }] }]]),
+  );
+});
+
+const clientOf = (document: JobDocument): string =>
+  (document["Constraints"] as { RTarget: string }[])[0]?.RTarget ?? "";
+
+/** Nomad starts it at once. */
+function run(document: JobDocument): number {
+  const nodeId = clientOf(document);
+  const end = ends[nodeId];
+  job = { index: (job?.index ?? 0) + 1, document, stopped: false };
+  const allocation = {
+    id: `allocation-${String(job.index)}`,
+    nodeId,
+    clientStatus: end === undefined ? "running" : end.exitCode === 0 ? "complete" : "failed",
+    desiredStatus: "run",
+    tasks: new Map([["main", { events: [end ?? []].flat(), failed: end !== undefined }]]),
+  } as unknown as JobAllocation;
+  allocations = [allocation, ...allocations];
+  return job.index;
+}
+
+const spawn = (more: RawSpawn = {}) =>
+  placer.spawn(
+    readSpawn({ ...ORDER, ...more }, () => "new"),
+    budget,
+  );
+const metaNow = () => readMeta(new Map(Object.entries((job?.document["Meta"] ?? {}) as Record<string, string>)));
+
+test("the best node that Nomad's plan takes has the job; the answer says which, why, and what was passed over", async () => {
+  refuses["client-1"] = "memory exhausted";
+  const passedOver = [{ node: "node-1", reason: "memory exhausted" }];
+  const answer = await spawn();
+  expect(answer).toMatchObject({
+    id: JOB,
+    requestId: "web",
+    node: "node-2",
+    status: "running",
+    allocationId: "allocation-1",
+    passedOver,
+    policyWarnings: [],
+    decision: { order: [{ node: "node-1", place: 1 }, { node: "node-2" }, { node: "node-3" }] },
+  });
+  expect(metaNow()).toMatchObject({
+    source: { requestId: "web", decisionId: answer.decisionId, generation: 1, memoryMb: 64 },
+    placed: { node: "node-2", moves: 0, passedOver },
+    policy: ORDER.policy,
+  });
+  expect(metaNow()).not.toHaveProperty("batch");
+});
+
+test("sent again, it is the same workload; as another order it is refused; stopped, it stays stopped", async () => {
+  const first = await spawn();
+  expect(await spawn()).toMatchObject({ id: JOB, node: "node-1", allocationId: first.allocationId });
+  expect(job?.index).toBe(1);
+  await expect(spawn({ memory: 65 })).rejects.toMatchObject({ code: "conflict" });
+  if (job !== undefined) job.stopped = true;
+  await expect(spawn()).rejects.toMatchObject({
+    code: "conflict",
+    message: expect.stringContaining("was stopped") as string,
+  });
+});
+
+test("another sidecar registers the same request in between: the answer is what became of that", async () => {
+  let other: JobDocument | undefined;
+  await spawn();
+  [other, job, allocations] = [job?.document, undefined, []];
+  meanwhile = () => {
+    if (job === undefined && other !== undefined) run(other);
+  };
+  expect(await spawn()).toMatchObject({ node: "node-1", status: "running", allocationId: "allocation-1" });
+  expect(allocations).toHaveLength(1);
+});
+
+test("where it fails to start, the next node gets it; a program that ends well is no service, and nothing is left of it", async () => {
+  ends["client-1"] = { type: "Driver Failure", message: "no such file", atNs: 1 };
+  expect(await spawn()).toMatchObject({
+    node: "node-2",
+    passedOver: [{ node: "node-1", reason: "task main: Driver Failure: no such file" }],
+  });
+  expect(metaNow()?.source.generation).toBe(2);
+  ends["client-2"] = { type: "Terminated", message: "", atNs: 1, exitCode: 0 };
+  [job, allocations] = [undefined, []];
+  await expect(spawn()).rejects.toMatchObject({
+    code: "nobody-runs-it",
+    message: expect.stringContaining("its program ends at once") as string,
+  });
+  expect(job).toBeUndefined();
+});
+
+test("a dry run has the decision and the plan, and registers nothing", async () => {
+  expect(await spawn({ dry_run: true })).toMatchObject({ status: "planned", node: "node-1", plan: { planned: true } });
+  expect(job).toBeUndefined();
+});
+
+test("what has no effect in the policy is told, also if the request is sent again; one that is not valid is refused", async () => {
+  const policy = Buffer.from(JSON.stringify({ name: "near", mode: "enforce", rules: { max_latency: 1 } }));
+  const policyWarnings = ["rules.max_latency: unknown field. Did you mean max_latency_ms?"];
+  expect(await spawn({ policy })).toMatchObject({ policyWarnings });
+  expect(await spawn({ policy })).toMatchObject({ policyWarnings });
+  await expect(spawn({ request_id: "other", policy: Buffer.from("{}") })).rejects.toMatchObject({ code: "invalid" });
+});
+
+test("a request that failed and was changed is a new one: its policy is read as strictly", async () => {
+  for (const client of ["client-1", "client-2"])
+    ends[client] = { type: "Terminated", message: "", atNs: 1, exitCode: 1 };
+  await expect(spawn()).rejects.toMatchObject({ code: "nobody-runs-it" });
+  expect(job?.stopped).toBe(true);
+  const policy = Buffer.from('{"version": 2, "name": "a", "mode": "permissive", "mode": "enforce"}');
+  await expect(spawn({ policy })).rejects.toMatchObject({ code: "invalid" });
+});

@@ -1,0 +1,261 @@
+/**
+ * Whatever Nomad accepts of its users passes the decoder, and is then signed: in the node's state, in traffic reports
+ * and in run records.
+ */
+import { createHash } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { jest } from "@jest/globals";
+import fc from "fast-check";
+import { pino } from "pino";
+import type { NodeAllocation } from "../../../../src/agents/nomad/api.js";
+import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad/decode.js";
+import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
+import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
+import { exportProofs, keptProofs } from "../../../../src/cli/local/kept-proofs.js";
+import { systemClock } from "../../../../src/runtime/clock.js";
+import { createMetrics } from "../../../../src/runtime/metrics.js";
+import { openOwn, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
+import type { Shared } from "../../../../src/sidecar/inputs.js";
+import { measured } from "../../../../src/sidecar/measure/reading.js";
+import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
+import type { Added } from "../../../../src/features/run-records/accounts.js";
+import { ProofRecorder } from "../../../../src/features/run-records/recorder.js";
+import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.js";
+import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
+import type { Self } from "../../../../src/sidecar/self/self.js";
+import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
+import { identity, NOW_MS } from "../../../harness/records.js";
+import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
+
+const signing = { node: "node-1", datacenter: "dc1", epoch: 1, identity: identity(1) };
+const STARTED_MS = NOW_MS - 10_000;
+const idOf = (i: number) => `${String(i).padStart(8, "0")}-0000-4000-8000-112233445566`;
+
+let stateDir: string;
+beforeEach(() => void (stateDir = mkdtempSync(join(tmpdir(), "ibrl-odd-"))));
+afterEach(() => rmSync(stateDir, { recursive: true, force: true }));
+
+const PLAIN = {
+  job: "web",
+  group: "app",
+  tasks: ["main"],
+  driver: "exec",
+  label: "http",
+  port: 8_080,
+  meta: {} as Record<string, string>,
+  config: {} as unknown,
+  restarts: 0,
+  exitCode: 0,
+  signal: 0,
+};
+
+/** An entry of `GET /v1/node/ID/allocations`. Each task has the ten events that Nomad keeps. */
+function allocation(i: number, changes: Partial<typeof PLAIN> = {}) {
+  const { job, group, tasks, driver, label, port, meta, config, restarts, exitCode, signal } = { ...PLAIN, ...changes };
+  const Events = Array.from({ length: 10 }, (_, n) => ({
+    Type: n % 2 === 0 ? "Terminated" : "Started",
+    Time: (STARTED_MS + n) * 1e6,
+    ExitCode: exitCode,
+    Signal: signal,
+  }));
+  const state = { State: "running", Restarts: restarts, StartedAt: new Date(STARTED_MS).toISOString(), Events };
+  const Tasks = tasks.map((Name) => ({ Name, Driver: driver, Config: config }));
+  return {
+    ID: idOf(i),
+    JobID: job,
+    Namespace: "default",
+    NodeID: "n1",
+    NodeName: "nomad-1",
+    TaskGroup: group,
+    ClientStatus: "running",
+    DesiredStatus: "run",
+    CreateTime: STARTED_MS * 1e6,
+    ModifyTime: STARTED_MS * 1e6,
+    Job: { ID: job, Version: 0, Meta: meta, TaskGroups: [{ Name: group, Tasks }] },
+    AllocatedResources: { Shared: { Ports: [{ Label: label, HostIP: "10.0.0.1", Value: port }] } },
+    TaskStates: Object.fromEntries(tasks.map((name) => [name, state])),
+  };
+}
+
+function decoded(entries: readonly object[]): NodeAllocation[] {
+  return decodeNodeAllocations(entries, ({ item, reason }) => {
+    throw new Error(`${item} was left out: ${reason}`);
+  });
+}
+
+/** Runs the recorder for two samples, and returns it with what it left out. */
+async function recorded(allocations: NodeAllocation[], stats: object = {}) {
+  const stop = new AbortController();
+  let samples = 0;
+  const clock = {
+    nowMs: () => NOW_MS + samples * 30_000,
+    monoMs: () => samples * 30_000,
+    sleep: async () => void (++samples === 2 && stop.abort()),
+  };
+  const logger = pino({ level: "silent" });
+  const leftOut = new LeftOut(logger, clock, () => {});
+  const sealed = Buffer.alloc(171);
+  const shared = {
+    settings: { stateDir, proofIntervalMs: 30_000 },
+    base: { clock, logger, metrics: createMetrics({ defaults: false }) },
+    agents: {
+      nomad: { allocations: async () => ({ value: allocations }), usage: async () => decodeUsage(stats) },
+      sources: { health: () => ({}) },
+      leftOut,
+    },
+    self: {
+      signing,
+      newest: { beacon: { sealed, hash: createHash("sha256").update(sealed).digest("hex") } },
+      nomadNode: "n1",
+      isOwnKey: () => true,
+      cadence: { publishIntervalMs: 100_000 },
+      writes: { tryTake: () => false },
+    },
+  } as unknown as Shared;
+  const recorder = new ProofRecorder(shared, async () => new Map());
+  await recorder.run(stop.signal);
+  return { recorder, leftOut: leftOut.list() };
+}
+
+/** The verified run records of an allocation, which must be one chain. */
+function chainOf(id: string) {
+  const { segments = [] } = new SeriesFolder(stateDir, RUN_LOGS).read(id) ?? {};
+  const opened = segments.map((sealed) => openOwn(RUN_LOGS, sealed, { isOwnKey: () => true }));
+  expect(checkChain(opened)).toMatchObject({ ok: true });
+  return opened.map(({ record }) => record);
+}
+
+/** The signed reports of one period with these counts, and what they lack. */
+function reported(counted: readonly Added["of"][]) {
+  const reports = new Map<number, UsageStatement>();
+  const leftOut: string[] = [];
+  const ledger = new UsageLedger({
+    periodMs: PERIOD_MS,
+    last: null,
+    signing: () => signing,
+    price: () => 10_000,
+    write: ({ record }) => void reports.set(record.part, record),
+    onLeftOut: (item) => void leftOut.push(item),
+  });
+  const added = counted.map((of) => ({ of, bytesIn: 1, bytesOut: 2, meteredMs: 1_000 }));
+  ledger.add(added, START_MS, START_MS + PERIOD_MS);
+  const all = [...reports.values()];
+  return { rows: all.flatMap(({ rows }) => rows), seen: all.flatMap(({ seen }) => seen), leftOut };
+}
+
+const local = ({ id, jobId: job, namespace }: Pick<NodeAllocation, "id" | "jobId" | "namespace">) => ({
+  allocation: { id, job, namespace, endpoints: [] },
+});
+
+test("signer, ledger and recorder take every allocation that Nomad accepts", async () => {
+  const unit = fc.oneof(
+    fc.constantFrom("\t", "\n", "\x1b", "\x7f", "\u009b", "\u2028", "\u202e", "\ufffd", "😀", "語", "a"),
+    fc.string({ unit: "binary", minLength: 1, maxLength: 1 }),
+  );
+  const short = fc.string({ unit, minLength: 1, maxLength: 3 });
+  const name = fc.oneof(
+    short,
+    fc.constantFrom("__proto__", "constructor", "toString"),
+    fc.tuple(short, fc.integer({ min: 300, max: 2_000 })).map(([part, times]) => part.repeat(times)),
+  );
+  const count = fc.oneof(fc.nat(300), fc.constantFrom(2 ** 31, 2 ** 32, Number.MAX_SAFE_INTEGER));
+  const job = fc.record({
+    job: name,
+    group: name,
+    tasks: fc.uniqueArray(name, { minLength: 1, maxLength: 4 }),
+    driver: name,
+    label: fc.oneof(name, fc.constant("")),
+    port: fc.oneof(fc.integer({ min: -1, max: 65_536 }), count),
+    meta: fc.dictionary(fc.constantFrom("ibrl_bandwidth_mbit", "ibrl_order", "ibrl_name", "ibrl_decision_id"), name),
+    restarts: count,
+    exitCode: fc.oneof(count, fc.constant(-1)),
+    signal: count,
+  });
+  const figure = fc.oneof(fc.double({ min: 0, max: 400, noNaN: true }), fc.constant(2 ** 64));
+  await fc.assert(
+    fc.asyncProperty(fc.array(job, { minLength: 1, maxLength: 12 }), figure, figure, async (jobs, Percent, RSS) => {
+      rmSync(join(stateDir, RUN_LOGS.folder), { recursive: true, force: true });
+      const allocations = decoded(jobs.map((one, i) => allocation(i, one)));
+      const ids = jobs.map((_, i) => idOf(i));
+
+      const CpuStats = { Percent, Measured: ["Percent"] };
+      const stats = { ResourceUsage: { CpuStats, MemoryStats: { RSS, Measured: ["RSS"] } } };
+      const { recorder, leftOut } = await recorded(allocations, stats);
+      expect(leftOut).toEqual([]);
+      const events = ids.map((id) => chainOf(id).flatMap((segment) => segment.events).length);
+      expect(events).toEqual(jobs.map(({ tasks }) => 10 * tasks.length));
+
+      const self = { identity: identity(1), epoch: { next: () => ({ epoch: 1, sequence: 1 }) } } as unknown as Self;
+      const signer = new RecordSigner(self, systemClock, 1, (id) => recorder.proofOf(id));
+      const node = { node: "node-1", datacenter: "dc1", nodeId: "", address: "10.0.0.1" };
+      const workloads = workloadsOf(measured(allocations)).value ?? [];
+      const { state } = signer.sign(node, { capabilities: [], workloads }, 300_000);
+      expect(state.record.workloads?.map(({ id, proof }) => proof && id)).toEqual(ids);
+
+      expect(reported(allocations.map(local))).toMatchObject({
+        rows: ids.map((id) => ({ allocation: id, bytesIn: 1, bytesOut: 2 })),
+        leftOut: [],
+      });
+    }),
+    { seed: 50, numRuns: 15 },
+  );
+}, 120_000);
+
+describe("UsageLedger", () => {
+  test("leaves out and names a count that no report can contain, and reports the others", () => {
+    const [good, bad] = ["web", "report\t"].map((jobId, i) => local({ id: idOf(i), jobId, namespace: "default" }));
+    const peer = { key: keyOf(identity(2)), node: "no name" };
+    const { rows, seen, leftOut } = reported([bad!, { ...good!, peer }, { far: { ...peer, allocation: "a" } }, good!]);
+    expect([rows, seen]).toEqual([[expect.objectContaining({ job: "web", bytesOut: 2, peers: [] })], []]);
+    expect(leftOut).toEqual([
+      `allocation ${idOf(1)} of job report\t`,
+      `allocation ${idOf(0)} of job web, traffic with no name`,
+      "allocation a on no name",
+    ]);
+  });
+
+  test("begins another part by the bytes of the names, also of those that a peer signed", () => {
+    const many = Array.from({ length: 150 }, (_, i) => `${i}${"語".repeat(1_000)}`);
+    const { rows, seen, leftOut } = reported([
+      ...many.map((jobId, i) => local({ id: idOf(i), jobId, namespace: "default" })),
+      ...many.map((id) => ({ far: { key: keyOf(identity(2)), node: "node-2", allocation: id } })),
+    ]);
+    expect([rows.length, seen.length, leftOut]).toEqual([150, 150, []]);
+  });
+});
+
+describe("ProofRecorder", () => {
+  test("records all events of a group that has more than fit into one entry", async () => {
+    const tasks = Array.from({ length: 60 }, (_, i) => `task-${i}`);
+    await recorded(decoded([{ ...allocation(0, { tasks }), ClientStatus: "complete" }]));
+    const chain = chainOf(idOf(0));
+    expect(chain.flatMap(({ events }) => events)).toHaveLength(600);
+    expect(chain.map(({ ended }) => ended)).toEqual(["", "complete"]);
+  });
+
+  test("leaves out and names a job that is nested too deeply to be hashed, and records the next one", async () => {
+    const config: unknown = JSON.parse(`${'{"a":'.repeat(9_000)}1${"}".repeat(9_000)}`);
+    const { leftOut } = await recorded(decoded([allocation(0, { config }), allocation(1)]));
+    expect(leftOut).toMatchObject([{ part: "run-records", item: `allocation ${idOf(0)}` }]);
+    expect(chainOf(idOf(1))[0]?.job).toBe("web");
+  });
+});
+
+test("keptProofs warns of a damaged log and returns the others, unless that one is asked for", async () => {
+  await recorded(decoded([allocation(0, { job: "damaged" }), allocation(1)]));
+  const damage = (i: number) => writeFileSync(join(stateDir, RUN_LOGS.folder, `${idOf(i)}.json`), "{");
+  damage(0);
+  const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
+  try {
+    expect(keptProofs(stateDir).map((kept) => kept.allocation)).toEqual([idOf(1)]);
+    expect(stderr.mock.calls).toEqual([[expect.stringMatching(`^warning: left out: .*${idOf(0)}`)]]);
+    expect(exportProofs(stateDir, "web").found).toHaveLength(1);
+    expect(() => exportProofs(stateDir, "00000000")).toThrow("is not a run record");
+    damage(1);
+    expect(() => keptProofs(stateDir)).toThrow("is not a run record");
+  } finally {
+    stderr.mockRestore();
+  }
+});

@@ -1,0 +1,63 @@
+/**
+ * The alerts and the dashboard of nomad/monitoring ask for metrics and labels that exist.
+ */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { FINDING_KINDS, LEVELS } from "../../../src/beacon/diagnosis/kinds.js";
+import { SCOPES } from "../../../src/beacon/diagnosis/places.js";
+import { VERDICTS } from "../../../src/beacon/diagnosis/verdict.js";
+import { LINK_FAULTS } from "../../../src/beacon/records/record.js";
+import { TRUST_STATES } from "../../../src/beacon/trust/registry.js";
+import { projectRoot } from "../../../src/dev/project-root.js";
+import { createMetrics, STUCK_STATES } from "../../../src/runtime/metrics.js";
+import { ALERT_CASES } from "../../harness/alert-cases.js";
+
+const text = (path: string) => readFileSync(join(projectRoot(), path), "utf8");
+const alerts = text("nomad/monitoring/alerts.yml");
+const { panels } = JSON.parse(text("nomad/monitoring/dashboard.json")) as {
+  panels: { title: string; targets: { expr: string }[] }[];
+};
+
+const queries = [
+  ...Array.from(alerts.matchAll(/^\s*expr: (.*)$/gm), ([, expr]) => expr as string),
+  ...panels.flatMap(({ targets }) => targets.map(({ expr }) => expr)),
+];
+
+const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
+  "hypercore_ibrl_nodes trust": TRUST_STATES,
+  "hypercore_ibrl_workloads_stuck state": STUCK_STATES,
+  "hypercore_ibrl_latency_seconds source": ["measured", "estimated"],
+  "hypercore_ibrl_link_fault fault": LINK_FAULTS,
+  "hypercore_ibrl_faults kind": VERDICTS,
+  "hypercore_ibrl_finding kind": FINDING_KINDS,
+  "hypercore_ibrl_finding scope": SCOPES,
+  "hypercore_ibrl_finding level": LEVELS,
+};
+
+test.each(queries)("%s", async (query) => {
+  const { registry } = createMetrics({ defaults: false });
+  const metrics = new Map((await registry.getMetricsAsJSON()).map((metric) => [metric.name, metric]));
+  const selectors = Array.from(query.matchAll(/(hypercore_\w+)(?:\{([^}]*)\})?/g));
+  if (!/^(absent\()?up\{/.test(query)) expect(selectors).not.toHaveLength(0);
+  for (const [, name, matchers = ""] of selectors) {
+    expect([...metrics.keys()]).toContain(name);
+    const { labelNames } = registry.getSingleMetric(name as string) as unknown as { labelNames: string[] };
+    for (const [, label, , values] of matchers.matchAll(/(\w+)(=~?|!~)"([^"]*)"/g)) {
+      expect(labelNames).toContain(label);
+      // Counters show every value of their labels from the start, gauges only what is known.
+      const counted =
+        metrics
+          .get(name as string)
+          ?.values.map(({ labels }) => String((labels as Record<string, unknown>)[label as string])) ?? [];
+      expect([...counted, ...(GAUGE_LABELS[`${name} ${label}`] ?? [])]).toEqual(
+        expect.arrayContaining((values as string).split("|")),
+      );
+    }
+  }
+});
+
+test("each alert fires in a case that promtool runs, and the manual says what to do about it", () => {
+  const names = Array.from(alerts.matchAll(/- alert: (\w+)/g), ([, name]) => name as string).sort();
+  expect([...new Set(ALERT_CASES.flatMap(({ fires }) => fires.map(([name]) => name)))].sort()).toEqual(names);
+  for (const name of names) expect(text("docs/how-to/monitor.md")).toContain(`\`${name}\``);
+});

@@ -1,0 +1,20 @@
+/** The variable files in nomad/ that operators copy: every variable of their job, with its default. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { projectRoot } from "../../../src/dev/project-root.js";
+
+const read = (file: string): string => readFileSync(join(projectRoot(), "nomad", file), "utf8");
+/** By name, as they are written. */
+const byName = (rows: Iterable<RegExpMatchArray>): Record<string, string> =>
+  Object.fromEntries([...rows].map(([, name = "", value = ""]) => [name, value]));
+
+test.each(["sidecar", "sidecar-docker"])(
+  "nomad/%s.vars.hcl has the variables of its job, with the same values",
+  (job) => {
+    const declared = byName(
+      read(`${job}.nomad.hcl`).matchAll(/^variable "(\w+)" \{\n(?:.+\n)*? +default +=  *(.+)\n\}$/gm),
+    );
+    expect(Object.keys(declared)).toHaveLength(read(`${job}.nomad.hcl`).match(/^variable /gm)?.length ?? 0);
+    expect(byName(read(`${job}.vars.hcl`).matchAll(/^(\w+) *= (.+)$/gm))).toEqual(declared);
+  },
+);

@@ -1,0 +1,103 @@
+/** Work goes to hosts that the page calls good, and the reason why another one was left out has the page's words. */
+import { withNetworks } from "../../../src/beacon/quality/judged.js";
+import { verdictOf } from "../../../src/beacon/diagnosis/verdict.js";
+import type { LinkFault } from "../../../src/beacon/records/record.js";
+import type { NodeView } from "../../../src/beacon/trust/node-view.js";
+import { sentenceOf } from "../../../src/cli/views/nodes/verdict.js";
+import { decide, type DecideInput } from "../../../src/policy/decide.js";
+import { route } from "../../../src/policy/route.js";
+import { warnedHosts } from "../../../src/policy/warned.js";
+import { evaluator } from "../../harness/candidates.js";
+import { halfAbout, linkedView } from "../../harness/links.js";
+import { NOW_MS } from "../../harness/records.js";
+
+const ALL = [1, 2, 3, 4, 5];
+const SINCE_MS = NOW_MS - 120_000;
+
+function faultOf(what: LinkFault["what"], endedBeforeMs: number | undefined): LinkFault {
+  const ended = endedBeforeMs === undefined ? {} : { untilMs: NOW_MS - endedBeforeMs };
+  return { what, sinceMs: SINCE_MS, lossRatio: 0.25, ...ended };
+}
+
+/**
+ * Five hosts that measure each other. All links of host `bad` have this fault, and it says of itself that all is well.
+ * `endedBefore`: how long ago the fault ended on the link with this peer, in milliseconds.
+ */
+function cluster(
+  bad?: number,
+  what: LinkFault["what"] = "loss",
+  endedBefore: (peer: number) => number | undefined = () => undefined,
+): NodeView[] {
+  const views = ALL.map((own) =>
+    linkedView(
+      own,
+      ALL.filter((peer) => peer !== own).map((peer) =>
+        own === bad || peer === bad
+          ? halfAbout(peer, { received: 48, faults: [faultOf(what, endedBefore(own === bad ? peer : own))] })
+          : halfAbout(peer, { faults: [] }),
+      ),
+    ),
+  );
+  return withNetworks(views, NOW_MS);
+}
+const first = async (nodes: NodeView[], more: Partial<DecideInput> = {}) => {
+  const decision = await decide({ nodes, policies: { spawn: evaluator() }, nowMs: NOW_MS, ...more });
+  return { decision, order: decision.all().map(({ candidate }) => candidate.node) };
+};
+
+test.each<LinkFault["what"]>(["loss", "slow", "no-answer"])("a host with %s: the page's words", (what) => {
+  const nodes = cluster(3, what);
+  const { suspect } = sentenceOf(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
+  const [[node = "", reason = ""] = []] = warnedHosts(nodes, NOW_MS);
+  expect(`${node} ${reason}`).toContain(suspect.slice(0, -1));
+  expect(reason).toContain(new Date(SINCE_MS).toISOString().slice(11, 19));
+});
+
+test("nothing goes to a host that the page warns of, and the decision says why", async () => {
+  const { decision, order } = await first(cluster(3));
+  expect(order.toSorted()).toEqual(["node-1", "node-2", "node-4", "node-5"]);
+  expect(decision.request.leftOut).toMatchObject([{ node: "node-3", reason: expect.stringMatching(/^loses packets/) }]);
+  expect((await first(cluster())).order).toHaveLength(5);
+});
+
+test("a fault that pauses on some links or on all keeps work away for two minutes", async () => {
+  for (const endedBefore of [(peer: number) => (peer > 2 ? 40_000 : undefined), () => 119_000])
+    expect((await first(cluster(3, "loss", endedBefore))).order).toHaveLength(4);
+  expect((await first(cluster(3, "loss", () => 120_000))).order).toHaveLength(5);
+});
+
+test("if no other host can run it, it may go there all the same", async () => {
+  const nodes = cluster(3);
+  const tried = await first(nodes, { mayTake: (node) => node === "node-3" });
+  expect(tried.order).toContain("node-3");
+  const only = await first(nodes, { among: new Set(["node-3"]) });
+  expect(only.order).toEqual(["node-3"]);
+  const near = evaluator({ rules: { links: [{ node: "node-3", max_latency_ms: 1 }] } });
+  expect((await first(nodes, { policies: { spawn: near } })).order).toContain("node-3");
+});
+
+test.each<LinkFault["what"]>(["loss", "slow"])(
+  "route leaves out a host with %s, unless it has the only instance",
+  async (what) => {
+    const routed = async (...hosts: string[]): Promise<string[]> => {
+      const instances = hosts.map((node) => ({ node, id: "web", address: "192.0.2.1", port: 80 }));
+      const found = await route(instances, {
+        nodes: cluster(3, what),
+        policies: { spawn: evaluator() },
+        nowMs: NOW_MS,
+      });
+      return found.instances.map(({ node }) => node);
+    };
+    expect(await routed("node-3", "node-1")).toEqual(["node-1"]);
+    expect(await routed("node-3")).toEqual(["node-3"]);
+  },
+);
+
+test("a policy judges a host by its links, not by its own word", async () => {
+  const strict = evaluator({ rules: { max_packet_loss: 0.5 } });
+  const { decision } = await first(cluster(3), { policies: { spawn: strict }, warned: new Map() });
+  const facts = new Map(decision.table.candidates.map((candidate) => [candidate.node, candidate]));
+  expect(facts.get("node-3")).toMatchObject({ lossPpm: 250_000, latencyUs: 10_000 });
+  expect(facts.get("node-1")?.lossPpm).toBe(0);
+  expect(decision.count("excluded")).toBe(1);
+});

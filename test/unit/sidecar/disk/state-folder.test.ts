@@ -1,0 +1,298 @@
+import * as nodeFs from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import {
+  type FileSystem,
+  makeStateFolder,
+  removeLeftovers,
+  StateError,
+  writeAtomically,
+} from "../../../../src/sidecar/disk/atomic-file.js";
+import { EPOCH_FILE, EpochCounter } from "../../../../src/sidecar/disk/epoch.js";
+import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
+import { PIN_FILE, PinFile, readPins, writePins } from "../../../../src/sidecar/disk/pin-file.js";
+import { loadOrCreateProbeKeys, PROBE_KEY_FILE } from "../../../../src/sidecar/probe/probe-keys.js";
+import { NOW_MS } from "../../../harness/records.js";
+
+let dir: string;
+beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-state-"))));
+afterEach(() => rmSync(dir, { recursive: true, force: true }));
+const keyFile = () => join(dir, IDENTITY_FILE);
+
+function epochIn(folder: string, fs?: FileSystem): EpochCounter {
+  return new EpochCounter(
+    folder,
+    (error) => {
+      throw error;
+    },
+    fs,
+  );
+}
+
+function refusal(run: () => unknown): StateError {
+  try {
+    run();
+  } catch (error) {
+    if (error instanceof StateError) return error;
+    throw error;
+  }
+  throw new Error("it was not refused");
+}
+
+describe("the key", () => {
+  test("is made once, 0600, and is the same at the next start", () => {
+    const first = loadOrCreateIdentity(dir);
+    expect(first.created).toBe(true);
+    expect(statSync(keyFile()).mode & 0o777).toBe(0o600);
+    const second = loadOrCreateIdentity(dir);
+    expect(second.created).toBe(false);
+    expect(second.publicKey).toEqual(first.publicKey);
+    expect(readdirSync(dir)).toEqual([IDENTITY_FILE]);
+  });
+
+  test.each([0, 1, 60, 117])("cut to %i bytes stops the start and is left as it is", (bytes) => {
+    loadOrCreateIdentity(dir);
+    truncateSync(keyFile(), bytes);
+    const error = refusal(() => loadOrCreateIdentity(dir));
+    expect(error).toMatchObject({ code: "content", path: keyFile() });
+    expect(error.message).toContain("Restore it from a backup");
+    expect(readFileSync(keyFile())).toHaveLength(bytes);
+  });
+
+  test("readable by others stops the start and names the command that mends it", () => {
+    loadOrCreateIdentity(dir);
+    chmodSync(keyFile(), 0o644);
+    const error = refusal(() => loadOrCreateIdentity(dir));
+    expect(error).toMatchObject({ code: "mode" });
+    expect(error.message).toContain(`chmod 600 ${keyFile()}`);
+  });
+
+  test("behind a symlink stops the start, and nothing is written to the link's target", () => {
+    const target = join(dir, "elsewhere");
+    symlinkSync(target, keyFile());
+    expect(refusal(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "symlink" });
+    expect(existsSync(target)).toBe(false);
+  });
+
+  test("that is a folder stops the start", () => {
+    mkdirSync(keyFile());
+    expect(refusal(() => loadOrCreateIdentity(dir)).path).toBe(keyFile());
+  });
+
+  test("of another kind stops the start", () => {
+    writeFileSync(keyFile(), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", { mode: 0o600 });
+    expect(refusal(() => loadOrCreateIdentity(dir))).toMatchObject({ code: "content" });
+  });
+
+  test.each([
+    ["ENOSPC", "Free space on that disk"],
+    ["EROFS", "Mount it writable"],
+    ["EACCES", "Run this as the user that the directory belongs to"],
+  ])("on %s stops the start: never an ephemeral key", (code, fix) => {
+    const fs = failingAt(0, code);
+    const error = refusal(() => loadOrCreateIdentity(dir, fs));
+    expect(error).toMatchObject({ code: "unwritable", path: keyFile() });
+    expect(error.message).toContain(fix);
+    expect(existsSync(keyFile())).toBe(false);
+  });
+
+  test("made by another start in the same moment is taken, never overwritten", () => {
+    const other = loadOrCreateIdentity(mkdtempSync(join(dir, "other-")));
+    const pem = other.privateKey.export({ format: "pem", type: "pkcs8" });
+    const fs: FileSystem = {
+      ...nodeFs,
+      linkSync: (from, to) => {
+        if (!existsSync(to)) writeFileSync(to, pem, { mode: 0o600 });
+        nodeFs.linkSync(from, to);
+      },
+    };
+    expect(loadOrCreateIdentity(dir, fs).publicKey).toEqual(other.publicKey);
+  });
+});
+
+test("what interrupted writes left goes after a minute, and nothing else", () => {
+  const ages = {
+    "identity.pem.0123456789ab.tmp": 61,
+    "pins.json.0123456789ab.tmp": 5,
+    "epoch.json.0123456789ab.tmp": -3_600, // a clock that was ahead
+    "identity.pem": 90,
+    "notes.tmp": 90,
+  };
+  for (const [name, ageS] of Object.entries(ages)) {
+    writeFileSync(join(dir, name), "", { mode: 0o600 });
+    utimesSync(join(dir, name), NOW_MS / 1_000, NOW_MS / 1_000 - ageS);
+  }
+  removeLeftovers(dir, NOW_MS);
+  removeLeftovers(join(dir, "missing"), NOW_MS);
+  expect(readdirSync(dir).sort()).toEqual(["identity.pem", "notes.tmp", "pins.json.0123456789ab.tmp"]);
+});
+
+test("a state folder in a place that is a file is refused with the fix", () => {
+  writeFileSync(join(dir, "file"), "");
+  expect(refusal(() => makeStateFolder(join(dir, "file", "state")))).toMatchObject({ code: "unwritable" });
+});
+
+describe("power cut at each step of a write", () => {
+  test("leaves the old epoch or the new one, and the next start is above both", () => {
+    for (let step = 0; step < 12; step++) {
+      rmSync(dir, { recursive: true, force: true });
+      mkdirSync(dir);
+      const before = epochIn(dir).epoch;
+      let cut = false;
+      try {
+        epochIn(dir, failingAt(step, "EIO"));
+      } catch {
+        cut = true;
+      }
+      const onDisk = JSON.parse(readFileSync(join(dir, EPOCH_FILE), "utf8")) as { epoch: number };
+      expect([before, before + 1]).toContain(onDisk.epoch);
+      expect(epochIn(dir).epoch).toBeGreaterThan(before);
+      if (!cut) expect(onDisk.epoch).toBe(before + 1);
+    }
+  });
+
+  test("leaves no key or a whole one", () => {
+    for (let step = 0; step < 12; step++) {
+      rmSync(dir, { recursive: true, force: true });
+      mkdirSync(dir);
+      try {
+        loadOrCreateIdentity(dir, failingAt(step, "EIO"));
+      } catch (error) {
+        expect(error).toBeInstanceOf(StateError);
+      }
+      if (existsSync(keyFile())) expect(loadOrCreateIdentity(dir).created).toBe(false);
+      else expect(loadOrCreateIdentity(dir).created).toBe(true);
+    }
+  });
+
+  test("content is on the disk before it has its name", () => {
+    const steps: string[] = [];
+    const fs = new Proxy(nodeFs as FileSystem, {
+      get:
+        (target, name: keyof FileSystem) =>
+        (...args: never[]) => {
+          steps.push(name);
+          return (target[name] as (...a: never[]) => unknown)(...args);
+        },
+    });
+    writeAtomically(join(dir, "x"), "content", {}, fs);
+    expect(steps.filter((step) => step.startsWith("fsync") || step.startsWith("rename"))).toEqual([
+      "fsyncSync",
+      "renameSync",
+      "fsyncSync",
+    ]);
+  });
+});
+
+describe("the epoch", () => {
+  test("is higher at each start, and the sequence starts again", () => {
+    const first = epochIn(dir);
+    expect([first.next(), first.next()]).toEqual([
+      { epoch: 1, sequence: 1 },
+      { epoch: 1, sequence: 2 },
+    ]);
+    expect(JSON.parse(readFileSync(join(dir, EPOCH_FILE), "utf8"))).toEqual({ v: 1, epoch: 1 });
+    expect(epochIn(dir).next()).toEqual({ epoch: 2, sequence: 1 });
+  });
+
+  test("rises above what the cluster remembers, once, and keeps it", () => {
+    const counter = epochIn(dir);
+    expect(counter.raiseAbove(7)).toBe(true);
+    expect(counter.next()).toEqual({ epoch: 8, sequence: 1 });
+    expect(counter.raiseAbove(7)).toBe(false);
+    expect(epochIn(dir).epoch).toBe(9);
+  });
+
+  test("that cannot be kept counts all the same, and the disk is named as the reason", () => {
+    const disk = { ...nodeFs };
+    const unkept: unknown[] = [];
+    const counter = new EpochCounter(dir, (error) => unkept.push(error), disk);
+    disk.openSync = () => {
+      throw Object.assign(new Error("no space left"), { code: "ENOSPC" });
+    };
+    expect([counter.raiseAbove(7), counter.epoch]).toEqual([true, 8]);
+    expect(unkept).toEqual([expect.objectContaining({ code: "unwritable", path: join(dir, EPOCH_FILE) })]);
+  });
+
+  test.each(["", "{", '{"v":1,"epoch":"9"}', '{"v":1,"epoch":1e400}', '{"v":2,"epoch":1}'])(
+    "file %j stops the start with the fix",
+    (content) => {
+      writeFileSync(join(dir, EPOCH_FILE), content, { mode: 0o600 });
+      expect(refusal(() => epochIn(dir))).toMatchObject({ code: "content", path: join(dir, EPOCH_FILE) });
+    },
+  );
+});
+
+describe("the probing key", () => {
+  test("is kept, 0600, and a damaged one stops the start with the fix", () => {
+    const first = loadOrCreateProbeKeys(dir);
+    expect(first.publicKey).toHaveLength(32);
+    expect(statSync(join(dir, PROBE_KEY_FILE)).mode & 0o777).toBe(0o600);
+    expect(loadOrCreateProbeKeys(dir).publicKey).toEqual(first.publicKey);
+    writeFileSync(join(dir, PROBE_KEY_FILE), "ab");
+    expect(refusal(() => loadOrCreateProbeKeys(dir))).toMatchObject({ code: "content" });
+  });
+});
+
+describe("the pins", () => {
+  const pins = [{ node: "n1", datacenter: "dc1", publicKey: "ab".repeat(32), origin: "first-use" as const }];
+  test("come back as they were kept", () => {
+    expect(readPins(dir)).toEqual([]);
+    writePins(dir, pins);
+    expect(readPins(dir)).toEqual(pins);
+    expect(statSync(join(dir, PIN_FILE)).mode & 0o777).toBe(0o600);
+  });
+  test("are known to be behind after a write that failed, and if the file is gone", () => {
+    const disk = { ...nodeFs };
+    const file = new PinFile(dir, disk);
+    expect(file.isBehind).toBe(true);
+    file.write([]);
+    expect(file.isBehind).toBe(false);
+    disk.openSync = () => {
+      throw Object.assign(new Error("no space left"), { code: "ENOSPC" });
+    };
+    expect(() => file.write(pins)).toThrow("no space left");
+    expect([file.isBehind, file.edited()]).toEqual([true, undefined]);
+    disk.openSync = nodeFs.openSync;
+    file.write(pins);
+    expect([file.isBehind, readPins(dir)]).toEqual([false, pins]);
+    rmSync(join(dir, PIN_FILE));
+    expect(file.isBehind).toBe(true);
+  });
+
+  test("that were damaged stop the start: forgetting them would be trusting anyone", () => {
+    writeFileSync(join(dir, PIN_FILE), '{"v":1,"pins":[{"v":1,"node":"n1"}]}', { mode: 0o600 });
+    expect(refusal(() => readPins(dir))).toMatchObject({ code: "content" });
+  });
+});
+
+/** A file system whose n-th changing call fails, as a cut or a full disk would make it. */
+function failingAt(step: number, code: string): FileSystem {
+  let calls = 0;
+  const changing = new Set(["openSync", "writeSync", "fsyncSync", "renameSync", "linkSync"]);
+  return new Proxy(nodeFs as FileSystem, {
+    get:
+      (target, name: keyof FileSystem) =>
+      (...args: never[]) => {
+        const writes = name !== "openSync" || typeof args[1] !== "number" || (args[1] & nodeFs.constants.O_CREAT) !== 0;
+        if (changing.has(name) && writes && calls++ === step) {
+          throw Object.assign(new Error(`${code}: injected`), { code });
+        }
+        return (target[name] as (...a: never[]) => unknown)(...args);
+      },
+  });
+}

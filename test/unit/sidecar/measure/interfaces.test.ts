@@ -1,0 +1,54 @@
+/** Interface counters: the text of the kernel. */
+import { writeFileSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import fc from "fast-check";
+import { parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
+
+const HEAD = `Inter-|   Receive                                                |  Transmit
+ face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed
+`;
+const NET_DEV = `${HEAD}    lo: 2776770   11307    0    0    0     0          0         0  2776770   11307    0    0    0     0       0          0
+  eth0: 1215645    2751    0    0    0     0          0         0  1782404    4324    0    0    0   427       0          0
+wlp0s20f3:18446744073709551615 1 0 0 0 0 0 0 7 1 0 0 0 0 0 0
+eth0:1:  10 1 0 0 0 0 0 0 20 1 0 0 0 0 0 0
+`;
+
+test("octets received and sent, by interface, without loopback unless asked", () => {
+  expect(parseNetDev(NET_DEV)).toEqual([
+    { name: "eth0", receiveBytes: 1_215_645, transmitBytes: 1_782_404 },
+    { name: "wlp0s20f3", receiveBytes: 2 ** 64, transmitBytes: 7 },
+    { name: "eth0:1", receiveBytes: 10, transmitBytes: 20 },
+  ]);
+  expect(parseNetDev(NET_DEV, { loopback: true })[0]).toEqual({
+    name: "lo",
+    receiveBytes: 2_776_770,
+    transmitBytes: 2_776_770,
+  });
+});
+
+test("whatever the text, only whole lines count and nothing is NaN", () => {
+  expect(parseNetDev(`${HEAD}eth0: 1 2 3\neth1: a b c\n:\n`)).toEqual([]);
+  fc.assert(
+    fc.property(fc.string(), (text) => {
+      for (const { receiveBytes, transmitBytes } of parseNetDev(text))
+        expect(Number.isNaN(receiveBytes + transmitBytes)).toBe(false);
+    }),
+  );
+});
+
+test("a file that is not there is unknown, not an error; one that is there is read", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "net-"));
+  expect(await readInterfaces(join(folder, "dev"))).toMatchObject({
+    value: undefined,
+    reason: "interfaces-unreadable",
+  });
+  writeFileSync(join(folder, "dev"), NET_DEV);
+  expect((await readInterfaces(join(folder, "dev"))).value).toHaveLength(3);
+  rmSync(folder, { recursive: true });
+});
+
+const run = process.platform === "linux" ? test : test.skip;
+run("the kernel's own file is understood", async () => {
+  expect(Array.isArray((await readInterfaces()).value)).toBe(true);
+});

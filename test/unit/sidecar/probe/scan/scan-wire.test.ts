@@ -1,0 +1,297 @@
+/** The wire part of scans: their packets, the reflector's path for them, and StampNetwork on real loopback sockets. */
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import fc from "fast-check";
+import { childOf } from "../../../../../src/runtime/child-signal.js";
+import { systemClock } from "../../../../../src/runtime/clock.js";
+import { resolveSettings } from "../../../../../src/runtime/settings.js";
+import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
+import {
+  MAX_ASKED_ROUNDS,
+  NEW_FLOWS,
+  type ScanProbe,
+  type ScanTarget,
+} from "../../../../../src/sidecar/probe/scan/scan-network.js";
+import { StampNetwork } from "../../../../../src/sidecar/probe/scan/stamp-network.js";
+import { Reflector } from "../../../../../src/sidecar/probe/stamp/reflector.js";
+import {
+  askedRoundsOf,
+  droppedBy,
+  isScanPacket,
+  MAX_SCAN_MTU,
+  replySequence,
+  SCAN_NUMBERS,
+  scanNumberOf,
+  scanSequence,
+} from "../../../../../src/sidecar/probe/stamp/scan-packet.js";
+import { openSourceSocket } from "../../../../../src/sidecar/probe/stamp/source-socket.js";
+import {
+  CLOCK_ERROR,
+  decodeReflectorPacket,
+  decodeSenderPacket,
+  encodeReflectorPacket,
+  encodeSenderPacket,
+} from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
+import { UdpSocket } from "../../../../../src/sidecar/probe/stamp/udp-socket.js";
+import { ManualProbeClock } from "../../../../harness/probe-clock.js";
+
+const LOOPBACK = "127.0.0.1";
+const KEY = Buffer.alloc(32, 7);
+const SOURCE = { ipv4: LOOPBACK };
+/** For an exchange in which every probe gets a reply, so that a busy machine loses none. */
+const PATIENT_MS = 20_000;
+/** For an exchange that waits for its timeout. */
+const TIMEOUT_MS = 500;
+
+const cleanups: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0)) await cleanup();
+});
+
+function probeOf(sequence: number, ssid = 0, bytes = 0, timestamp = 1_000n): Buffer {
+  return encodeSenderPacket({ sequence, timestamp, error: CLOCK_ERROR, ssid }, KEY, bytes);
+}
+
+function flows(count: number): ScanProbe[] {
+  return Array.from({ length: count }, (_, flow) => ({ flow: flow % (NEW_FLOWS + 1) }));
+}
+
+/** A reflector and a StampNetwork, each with its sockets. The reflector's clock moves only if the test moves it. */
+async function loopbackLink() {
+  const clock = new ManualProbeClock();
+  const asked: [string, number][] = [];
+  const reflector = new Reflector(DEFAULT_PROBE_SETTINGS.reflector, clock, (...what) => asked.push(what));
+  reflector.setSenders([{ id: "sender", address: LOOPBACK, key: KEY }]);
+  const arrived: { bytes: Uint8Array; from: ProbeEndpoint }[] = [];
+  const wire = { pass: (reply: Uint8Array): Uint8Array | undefined => reply };
+  const listener: UdpSocket = await UdpSocket.open({
+    address: LOOPBACK,
+    port: 0,
+    onMessage: (bytes, from) => {
+      arrived.push({ bytes, from });
+      const result = reflector.reflect(bytes, from, clock.monotonicNs());
+      const reply = result.ok ? wire.pass(result.reply) : undefined;
+      if (reply !== undefined) listener.send(reply, from);
+    },
+  });
+  const ending = childOf(undefined);
+  const settings = { source: SOURCE, timeoutMs: PATIENT_MS };
+  const network: StampNetwork = new StampNetwork({
+    settings,
+    clock: systemClock,
+    steadySocket: () => steady,
+    signal: ending.signal,
+  });
+  const steady = await openSourceSocket(settings, "ipv4", (bytes) => void network.receive(bytes));
+  cleanups.push(
+    () => ending.abort(),
+    () => listener.close(),
+    () => steady.close(),
+  );
+  const target: ScanTarget = { id: "peer", ...listener.endpoint, key: KEY, mtu: 1_500, isFailed: false };
+  const exchange = (probes: ScanProbe[], timeoutMs = PATIENT_MS, askRounds = 0) => {
+    settings.timeoutMs = timeoutMs;
+    return network.withFlows(target, () => network.exchange(target, probes, askRounds).replies);
+  };
+  const reflect = (bytes: Uint8Array) => reflector.reflect(bytes, steady.endpoint, clock.monotonicNs());
+  return { clock, reflector, asked, arrived, wire, network, steady, target, exchange, reflect };
+}
+
+describe("scan packets", () => {
+  test("a sequence number carries the probe's number and the asked rounds in 32 bits", () => {
+    fc.assert(
+      fc.property(fc.nat(SCAN_NUMBERS - 1), fc.nat(MAX_ASKED_ROUNDS), (number, rounds) => {
+        const decoded = decodeSenderPacket(probeOf(scanSequence(number, rounds)), KEY);
+        const sequence = decoded.ok ? decoded.packet.sequence : NaN;
+        expect([scanNumberOf(sequence), askedRoundsOf(sequence)]).toEqual([number, rounds]);
+      }),
+      { seed: 1 },
+    );
+    expect(scanSequence(SCAN_NUMBERS - 1, MAX_ASKED_ROUNDS)).toBe(2 ** 32 - 1);
+  });
+
+  test("a reply's count of drops wraps, and keeps the mark that a session's reply lacks", () => {
+    expect([0, 5, 2 ** 31 - 1, 2 ** 31 + 3].map((count) => droppedBy(replySequence(count)))).toEqual([
+      0,
+      5,
+      2 ** 31 - 1,
+      3,
+    ]);
+    expect([0, 2 ** 31 - 1].map(droppedBy)).toEqual([undefined, undefined]);
+  });
+
+  test("only a whole packet without a session identifier is of a scan, and only it can be a jumbo frame", () => {
+    const packets = [probeOf(1), probeOf(1, 1), probeOf(1, 256), probeOf(1).subarray(0, 111)];
+    expect(packets.map(isScanPacket)).toEqual([true, false, false, false]);
+    expect([probeOf(1, 0, 65_000).length, probeOf(1, 1, 65_000).length]).toEqual([MAX_SCAN_MTU, 1_472]);
+    expect(decodeSenderPacket(Buffer.concat([probeOf(1)], MAX_SCAN_MTU + 1), KEY)).toEqual({
+      ok: false,
+      reason: "long",
+    });
+  });
+});
+
+describe("Reflector with the probes of a scan", () => {
+  test("they make no session, and change neither the counts nor the exchanges of one", async () => {
+    const { reflector, exchange, reflect } = await loopbackLink();
+    await exchange(flows(33));
+    expect([reflector.sessionCount, reflector.incoming(), reflector.receiving()]).toEqual([0, [], []]);
+    // With the clock stopped, these leave one of the 40 replies that a peer can get at once.
+    for (let sequence = 0; sequence < 39; sequence += 1) reflect(probeOf(sequence, 9));
+    const before = structuredClone(reflector.incoming());
+    expect(before).toMatchObject([{ answered: 39, exchanges: { session: 9 } }]);
+    expect(await exchange(flows(33))).toEqual(Array(33).fill(true));
+    expect(structuredClone(reflector.incoming())).toEqual(before);
+    const next = reflect(probeOf(39, 9));
+    expect(next.ok && decodeReflectorPacket(next.reply, KEY)).toMatchObject({ packet: { sequence: 39 } });
+  });
+
+  test("a replay gets no reply and asks for no scan, also after its slot was used again", async () => {
+    const { arrived, asked, exchange, reflect } = await loopbackLink();
+    await exchange(flows(1), PATIENT_MS, 5);
+    const first = arrived[0]!.bytes;
+    expect(reflect(first)).toEqual({ ok: false, reason: "replay" });
+    expect(reflect(probeOf(1 + 256, 0, 0, 2n ** 64n - 1n)).ok).toBe(true);
+    expect(reflect(first)).toEqual({ ok: false, reason: "replay" });
+    expect(asked).toEqual([["sender", 5]]);
+  });
+
+  test("a probe whose asked rounds were changed on the way is dropped", async () => {
+    const { asked, reflect } = await loopbackLink();
+    const forged = probeOf(1);
+    forged.writeUInt32BE(scanSequence(1, 100));
+    expect([reflect(forged), asked]).toEqual([{ ok: false, reason: "bad-hmac" }, []]);
+  });
+
+  test("probes that it drops for their rate are told to the sender, and are not counted as lost", async () => {
+    const { clock, reflector, exchange } = await loopbackLink();
+    for (let round = 0; round < 10; round += 1) expect(await exchange(flows(25))).not.toContain(false);
+    const overRate = exchange(flows(10), 2 * TIMEOUT_MS);
+    // The rate allows the last five again, and their replies carry the count of the first five.
+    const reflect = reflector.reflect.bind(reflector);
+    reflector.reflect = (...args) => {
+      const result = reflect(...args);
+      if (reflector.counters.dropped.rate === 5) clock.advance(1_000);
+      return result;
+    };
+    expect(await overRate).toBeUndefined();
+    expect(reflector.counters.dropped.rate).toBe(5);
+    expect(await exchange(flows(10))).toEqual(Array(10).fill(true));
+  });
+});
+
+describe("StampNetwork", () => {
+  test("each flow has a source port of its own, and the first one is the steady socket's", async () => {
+    const { arrived, steady, exchange } = await loopbackLink();
+    expect(await exchange(flows(33))).toEqual(Array(33).fill(true));
+    const ports = arrived.map(({ from }) => from.port);
+    expect([new Set(ports).size, ports[0]]).toEqual([33, steady.endpoint.port]);
+  });
+
+  test("a size is that of the IP packet, and a lost probe is false at its place", async () => {
+    const { arrived, wire, network, exchange } = await loopbackLink();
+    wire.pass = (reply) => (reply.length === 1_472 ? undefined : reply);
+    const probes = [{ flow: 1, bytes: 9_000 }, { flow: 1, bytes: 1_500 }, { flow: 2 }];
+    expect(await exchange(probes, TIMEOUT_MS)).toEqual([true, false, true]);
+    expect(arrived.map(({ bytes }) => bytes.length)).toEqual([8_972, 1_472, 112]);
+    expect(network.sent).toEqual({ probes: 3, bytes: 9_000 + 1_500 + 140 });
+  });
+
+  test.each([
+    ["without the mark says nothing about the network", { sequence: 3 }, KEY, undefined],
+    ["with another key is no reply", {}, Buffer.alloc(32, 8), [false]],
+    ["to an earlier probe of the same number is no reply", { senderTimestamp: 1n }, KEY, [false]],
+  ])("a reply %s", async (_, changed, key, expected) => {
+    const { wire, exchange } = await loopbackLink();
+    wire.pass = (reply) => {
+      const decoded = decodeReflectorPacket(reply, KEY);
+      return decoded.ok ? encodeReflectorPacket({ ...decoded.packet, ...changed }, reply, key) : undefined;
+    };
+    expect(await exchange(flows(1), TIMEOUT_MS)).toEqual(expected);
+  });
+
+  test("a pause voids the exchange that is under way, and nothing is sent during it", async () => {
+    const { network, target, exchange } = await loopbackLink();
+    const { replies } = network.exchange(target, flows(1));
+    network.pause(60_000);
+    expect([await replies, await exchange(flows(3)), network.sent.probes]).toEqual([undefined, undefined, 1]);
+  });
+
+  test("scans that overlap share the new flows, which are closed after the last one", async () => {
+    const { arrived, network, target, exchange } = await loopbackLink();
+    await network.withFlows(target, async () => [await exchange([{ flow: 4 }]), await exchange([{ flow: 4 }])]);
+    const [first, second] = arrived.map(({ from }) => from.port);
+    expect(second).toBe(first);
+    await (await UdpSocket.open({ address: LOOPBACK, port: first!, onMessage: () => {} })).close();
+  });
+
+  test("a handshake tells a port with a listener from one without", async () => {
+    const { network } = await loopbackLink();
+    const server = createServer((socket) => socket.destroy()).listen(0, LOOPBACK);
+    await once(server, "listening");
+    const to = { address: LOOPBACK, port: (server.address() as AddressInfo).port };
+    expect(await network.handshake(to)).toBe("connected");
+    await once(server.close(), "close");
+    expect(await network.handshake(to)).toBe("refused");
+  });
+});
+
+describe("openSourceSocket", () => {
+  /** No other test binds this address, and the ports are below those that the kernel chooses. */
+  const settings = {
+    source: { ipv4: process.platform === "linux" ? "127.0.47.1" : LOOPBACK },
+    sourcePorts: { first: 9_470, last: 9_474 },
+  };
+  const open = () => openSourceSocket(settings, "ipv4", () => {});
+
+  test("it takes each port of the range once, and then rejects with EADDRINUSE", async () => {
+    const sockets = [await open(), await open(), await open(), await open(), await open()];
+    cleanups.push(...sockets.map((socket) => () => socket.close()));
+    expect(sockets.map(({ endpoint }) => endpoint.port).sort((a, b) => a - b)).toEqual([
+      9_470, 9_471, 9_472, 9_473, 9_474,
+    ]);
+    await expect(open()).rejects.toMatchObject({ code: "EADDRINUSE" });
+  });
+
+  test("if the range is too small for a scan, the scan is rejected and its ports are free again", async () => {
+    const { target } = await loopbackLink();
+    const { signal } = new AbortController();
+    const deps = {
+      settings: { ...settings, timeoutMs: TIMEOUT_MS },
+      clock: systemClock,
+      steadySocket: () => undefined,
+      signal,
+    };
+    await expect(new StampNetwork(deps).withFlows(target, async () => {})).rejects.toMatchObject({
+      code: "EADDRINUSE",
+    });
+    await (await open()).close();
+  });
+});
+
+describe("--probe-source-ports", () => {
+  const portsOf = (value: string) =>
+    resolveSettings({ flags: { "probe-source-ports": value }, env: {}, hostname: "host-1", isRoot: false })
+      .probeSourcePorts;
+
+  test.each([
+    ["", undefined],
+    ["1024-1063", { first: 1_024, last: 1_063 }],
+    ["65496:65535", { first: 65_496, last: 65_535 }],
+    ["40000 - 40199", { first: 40_000, last: 40_199 }],
+  ])("%j is accepted", (value, range) => expect(portsOf(value)).toEqual(range));
+
+  test.each([
+    "40000",
+    "40000-40038",
+    "40199-40000",
+    "1023-2000",
+    "65000-65536",
+    "40000-",
+    "a-b",
+    "4e4-5e4",
+    "40000-40199,41000",
+  ])("%j is refused with an example", (value) =>
+    expect(() => portsOf(value)).toThrow(/is not a range of 40 ports or more .* 40000-40199/),
+  );
+});

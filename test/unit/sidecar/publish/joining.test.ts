@@ -1,0 +1,62 @@
+/** A sidecar takes the name of its Consul agent only if that name can be its own. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join as joinPath } from "node:path";
+import type { AgentSelf } from "../../../../src/agents/consul/api.js";
+import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
+import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
+import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
+import { join } from "../../../../src/sidecar/publish/joining.js";
+import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
+import { loadSelf } from "../../../../src/sidecar/self/self.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { keyHex } from "../../../harness/rotations.js";
+
+const HERE = { nodeName: "web-1", nodeId: "a", datacenter: "dc1", address: "10.0.0.1" } as AgentSelf;
+const ELSEWHERE = { nodeName: "server-1", nodeId: "b", datacenter: "dc1", address: "10.0.0.2" } as AgentSelf;
+const folder = mkdtempSync(joinPath(tmpdir(), "ibrl-joining-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+function sidecar(advertiseAddr?: string) {
+  const stateDir = mkdtempSync(joinPath(folder, "state-"));
+  const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger: {} as never });
+  const [consul, trust] = [new KvStore(), new PinStore([])];
+  const pin = new OwnPin({ consul, self, trust });
+  const isConsulHere = async (member: string) => member === HERE.address;
+  const pinOf = (publicKey: string) => ({ node: "server-1", datacenter: "dc1", publicKey, origin: "cluster" }) as const;
+  return {
+    self,
+    pinInKv: (key: string) => consul.kvPut(pinKey("dc1", "server-1"), formatPin(pinOf(key))),
+    pinOnDisk: (key: string) => trust.learn([pinOf(key)]),
+    meets: (agent: AgentSelf) =>
+      join(agent, { consul, self, pin, advertiseAddr, isConsulHere }, new AbortController().signal),
+  };
+}
+
+test.each([undefined, keyHex(7)])("join refuses an agent on another host whose pin is %s", async (pinned) => {
+  const { self, meets, pinInKv } = sidecar();
+  if (pinned !== undefined) await pinInKv(pinned);
+  expect(await meets(ELSEWHERE)).toBe("other-host");
+  expect([self.joined, self.node, self.steppedDown]).toEqual([false, undefined, true]);
+  expect(self.problems.list()[0]?.detail).toMatch(/server-1 runs on another host.*CONSUL_HTTP_ADDR.*--advertise-addr/);
+});
+
+test("join accepts an agent on another host if --advertise-addr is set", async () => {
+  const { self, meets } = sidecar("10.0.0.9");
+  expect(await meets(ELSEWHERE)).toBe("cluster");
+  expect(self.node).toMatchObject({ node: "server-1", address: "10.0.0.9" });
+});
+
+test.each(["pinInKv", "pinOnDisk"] as const)("join accepts an agent on another host with its own %s", async (where) => {
+  const one = sidecar();
+  await one[where](one.self.key);
+  expect(await one.meets(ELSEWHERE)).toBe("cluster");
+});
+
+test("join keeps the node's name if another host's agent answers at the same address", async () => {
+  const { self, meets } = sidecar();
+  expect(await meets(HERE)).toBe("cluster");
+  expect(await meets(ELSEWHERE)).toBe("other-host");
+  expect(await meets(HERE)).toBeUndefined();
+  expect([self.node?.node, self.steppedDown, self.problems.list()]).toEqual(["web-1", false, []]);
+});

@@ -1,0 +1,67 @@
+import type { Trouble } from "../../../../src/beacon/diagnosis/trouble.js";
+import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
+import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
+import { digestKey, digestsIn, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";
+import { networkCheck } from "../../../../src/sidecar/publish/network-check.js";
+import type { OwnNetwork } from "../../../../src/sidecar/view/own-diagnosis.js";
+import { identity, verifiedState } from "../../../harness/records.js";
+
+const beacon = (us: number, lossRatio = 0) => ({ latency: { us, source: "measured" }, lossRatio }) as Beacon;
+const GOOD: OwnNetwork = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
+const lossy = (lossRatio: number, peer = "b") =>
+  ({ kind: "loss", level: "bad", from: { name: peer }, to: { name: "a" }, lossRatio }) as Trouble;
+const named = (worst: Trouble, level: "bad" | "degraded" = "bad"): OwnNetwork => ({
+  ...GOOD,
+  state: level,
+  findings: [{ kind: "loss", scope: "host", level, nodes: ["a"], links: 2, worst }],
+  troubles: [worst],
+});
+
+describe("networkCheck", () => {
+  test("warns with the sentence, and keeps it while the finding is the same", () => {
+    const shown = networkCheck(named(lossy(0.2)), beacon(400));
+    const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: b → a, 20 % loss. Look at a first.";
+    expect(shown).toMatchObject({ status: "warning", output });
+    expect(networkCheck({ ...named(lossy(0.4, "c")), atMs: 600_000 }, beacon(9_000, 0.4), shown)).toBe(shown);
+  });
+
+  test.each([
+    ["degraded", named(lossy(0.005), "degraded"), "a loses packets."],
+    ["known to be bad", { ...named(lossy(0.2)), isKnown: true }, "marked this as known"],
+    ["at a bad link", { ...GOOD, troubles: [lossy(0.3)] }, "Bad link at 1970-01-01 00:00 UTC: b → a, 30 % loss."],
+    ["good", GOOD, "No link is bad. Latency 0.4 ms, packet loss 0 %."],
+    ["not measured", undefined, "No link of this host is measured yet."],
+  ])("passes for a host that is %s", (_, network, words) => {
+    expect(networkCheck(network, beacon(400))).toMatchObject({
+      status: "passing",
+      output: expect.stringContaining(words) as string,
+    });
+  });
+
+  test("keeps figures within their deadband, and drops a loss that has ended", () => {
+    const shown = networkCheck(GOOD, beacon(400, 0.003));
+    expect(networkCheck(GOOD, beacon(800, 0.006), shown)).toBe(shown);
+    expect(networkCheck(GOOD, beacon(3_000, 0.003), shown).output).toContain("Latency 3 ms");
+    expect(networkCheck(GOOD, beacon(400), shown).output).toContain("packet loss 0 %");
+  });
+});
+
+test("networkLabels has the state and each latency limit that holds, and nothing that is unknown", () => {
+  expect(networkLabels(beacon(50_001), "degraded")).toEqual({
+    tags: ["network-degraded", "under-100ms", "under-200ms"],
+    meta: { "ibrl-network": "degraded", "ibrl-under-100ms": "true", "ibrl-under-200ms": "true" },
+  });
+  expect(networkLabels({} as Beacon, undefined)).toEqual({ tags: [], meta: {} });
+});
+
+test("faultsKey names the peers with a lasting fault, and digestsIn reads it beside the digest", () => {
+  const state = verifiedState({ node: "a" }, identity(1));
+  const links = [
+    { peer: "b", faults: [{ what: "new-flows", sinceMs: 1 }] },
+    { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
+  ];
+  const key = faultsKey({ ...state.record, links } as unknown as NodeState) ?? "";
+  const digest = digestsIn([digestKey(state)]).get("a");
+  expect(digestsIn([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [peerId("b")] });
+  expect(faultsKey(state.record)).toBeUndefined();
+});

@@ -1,0 +1,166 @@
+/**
+ * What a sidecar writes to KV after an outage of Consul's servers: its own loops on a virtual clock, against a model of
+ * Consul.
+ */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.js";
+import type { SignedLinkHalf } from "../../../../src/beacon/records/record.js";
+import { PinStore } from "../../../../src/beacon/trust/pins.js";
+import { Registry } from "../../../../src/beacon/trust/registry.js";
+import { Backoff } from "../../../../src/runtime/backoff.js";
+import { every } from "../../../../src/runtime/loops.js";
+import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
+import { DuplicateKeyGuard } from "../../../../src/sidecar/watch/duplicate-key-guard.js";
+import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
+import { Publisher } from "../../../../src/sidecar/publish/publisher.js";
+import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
+import { loadSelf } from "../../../../src/sidecar/self/self.js";
+import { OwnPlace } from "../../../../src/sidecar/watch/own-place.js";
+import { RecordIntake } from "../../../../src/sidecar/watch/record-intake.js";
+import { Sources } from "../../../../src/sidecar/self/sources.js";
+import { observation } from "../../../harness/observers.js";
+import { ModelConsul } from "../../../harness/model-consul.js";
+import { VirtualTime } from "../../../harness/virtual-time.js";
+
+const nothing = () => {};
+const logger = { info: nothing, warn: nothing, error: nothing };
+const folders: string[] = [];
+const ending = new AbortController();
+afterAll(() => {
+  ending.abort();
+  for (const folder of folders) rmSync(folder, { recursive: true });
+});
+
+class WritingNode {
+  readonly time = new VirtualTime(1_795_464_000_000);
+  /** Why each write to KV was made. */
+  readonly written: string[] = [];
+  /** What it said of other processes with its key. */
+  readonly duplicates: string[] = [];
+  links: SignedLinkHalf[] = [observation(1), observation(2)];
+  /** The agent does not say who it is, as one without a leader may do for a minute. */
+  isAgentSilent = false;
+  #leader = Promise.resolve();
+  #elect = nothing;
+
+  constructor() {
+    const { time: clock } = this;
+    const model = new ModelConsul(clock, 3);
+    const consul = this.#withOutages(model.api(model.agents[0] as ModelConsul["agents"][number]));
+    const stateDir = mkdtempSync(join(tmpdir(), "hypercore-outage-"));
+    folders.push(stateDir);
+    const { signal } = ending;
+    const random = () => 0.5;
+    const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger: logger as never });
+    const pins = new PinStore([]);
+    const registry = new Registry(pins);
+    const found = (outcome: string) => void this.duplicates.push(outcome);
+    const copied = { original: async () => undefined };
+    const duplicates = new DuplicateKeyGuard({ consul, random, self, copied, keep: nothing, found }, clock);
+    const verified = duplicates.observe.bind(duplicates);
+    const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing, verified });
+    const { measureIntervalMs } = DEFAULT_LIMITS;
+    const publisher = new Publisher({
+      diagnosis: { current: undefined },
+      consul,
+      clock,
+      random,
+      self,
+      registry,
+      pins,
+      duplicates,
+      backoff: () => new Backoff(random),
+      sources: new Sources({ consul, clock, logger, measureIntervalMs, onLook: nothing, onError: nothing }),
+      peerRecords: { nodes: undefined },
+      pin: new OwnPin({ consul, self, trust: pins }),
+      reader: { read: async () => ({ capabilities: [], priceMicroUsdPerGb: 10_000 }) },
+      signer: new RecordSigner(self, clock, 1),
+      links: async () => ({ links: this.links }),
+      limits: DEFAULT_LIMITS,
+      observer: {
+        measured: nothing,
+        joined: nothing,
+        notJoined: nothing,
+        eventTooLarge: nothing,
+        waits: nothing,
+        wrote: (target, outcome, _, why) => {
+          if (target === "kv" && outcome === "written") this.written.push(why ?? "");
+        },
+      },
+      standalone: { node: "", address: "127.0.0.1" },
+      advertiseAddr: undefined,
+      grpcPort: () => 0,
+    });
+    const ownPlace = new OwnPlace({
+      consul,
+      clock,
+      self,
+      intake,
+      peerRecords: { nodes: undefined },
+      learnPin: async () => {},
+    });
+    void publisher.run(signal);
+    void every(clock, measureIntervalMs, (until) => ownPlace.look(until), { ended: nothing })(signal);
+  }
+
+  /** Consul holds writes from now on. */
+  loseLeader(): void {
+    this.#leader = new Promise((resolve) => (this.#elect = resolve));
+  }
+
+  elect(): void {
+    this.isAgentSilent = false;
+    this.#elect();
+  }
+
+  #withOutages(consul: ConsulApi): ConsulApi {
+    return {
+      ...consul,
+      self: async () => {
+        if (this.isAgentSilent) throw new ConsulError("timeout", "agent.self", "no answer");
+        return consul.self();
+      },
+      kvPut: (...args) => this.#leader.then(() => consul.kvPut(...args)),
+      kvTxn: (...args) => this.#leader.then(() => consul.kvTxn(...args)),
+    };
+  }
+}
+
+test("an outage ends in one write, and the sidecar does not take its own record for another process's", async () => {
+  const node = new WritingNode();
+  await node.time.pass(150_000);
+  node.written.length = 0;
+  node.loseLeader();
+  await node.time.pass(90_000); // the next write is due, and held
+  node.isAgentSilent = true;
+  await node.time.pass(60_000);
+  expect(node.written).toEqual([]);
+  node.elect();
+  await node.time.pass(90_000);
+  expect(node.written).toEqual(["interval"]);
+  expect(node.duplicates).toEqual([]);
+});
+
+test("a peer that is lost and found again, as often as it may be, causes at most one write in a publish interval", async () => {
+  const node = new WritingNode();
+  await node.time.pass(150_000);
+  node.written.length = 0;
+  const [one, other] = node.links as [SignedLinkHalf, SignedLinkHalf];
+  for (let seconds = 0; seconds < 1_000; seconds += 20) {
+    node.links = seconds % 40 === 0 ? [one] : [other, one];
+    await node.time.pass(20_000);
+  }
+  expect(node.written.filter((why) => why === "changed").length).toBeLessThanOrEqual(10);
+  expect(node.written.length).toBeLessThanOrEqual(20);
+});
+
+test("a new link is written at once", async () => {
+  const node = new WritingNode();
+  await node.time.pass(150_000);
+  node.written.length = 0;
+  node.links = [...node.links, observation(3)];
+  await node.time.pass(6_000);
+  expect(node.written).toEqual(["changed"]);
+});

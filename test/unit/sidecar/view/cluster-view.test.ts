@@ -1,0 +1,219 @@
+/** The listing while Consul's answers fail to come, and after its catalog lost a node. */
+import { stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
+import type { SilentSource } from "../../../../src/beacon/trust/node-view.js";
+import { Registry } from "../../../../src/beacon/trust/registry.js";
+import { sidecarNodes } from "../../../../src/sidecar/watch/catalog.js";
+import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
+import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agents/consul/api.js";
+import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-history.js";
+import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
+
+const node = (name: string): CatalogNode => ({
+  node: name,
+  nodeId: `id-${name}`,
+  datacenter: "dc1",
+  address: "192.0.2.1",
+});
+const checked = (name: string, id: string): ServiceInstance =>
+  ({
+    node: name,
+    checks: [
+      { id, status: "critical" },
+      { id: "other", status: "passing" },
+    ],
+  }) as unknown as ServiceInstance;
+
+function fixture() {
+  const clock = {
+    ms: 0,
+    aheadMs: 0,
+    monoMs: () => clock.ms,
+    nowMs: () => NOW_MS + clock.ms + clock.aheadMs,
+    /** What is in memory answers first; only then the time is over. */
+    sleep: async (ms: number, signal?: AbortSignal) => {
+      for (let turn = 0; turn < 10; turn += 1) await new Promise(setImmediate);
+      if (signal?.aborted !== true) clock.ms += ms;
+    },
+  };
+  const pins = firstUsePins();
+  const registry = new Registry(pins);
+  const reach = new Map<string, PeerReach>();
+  const state = {
+    knowsNodes: true,
+    changed: new Set<string>(),
+    servers: [] as Member[],
+    answer: async (): Promise<CatalogNode[]> => [node("n1"), node("n2")],
+  };
+  const removed: string[] = [];
+  const kv = new KvStore();
+  const view = new ClusterView({
+    audience: { ask: () => {} },
+    watcher: {
+      current: async () => {},
+      nodes: () => state.answer(),
+      takeChanged: () => state.changed,
+    },
+    peerRecords: {
+      records: () => [],
+      get servers() {
+        return state.servers;
+      },
+    },
+    registry,
+    pins,
+    clock,
+    states: new StateStore(kv, clock),
+    self: { node: node("n1"), joined: true, newest: undefined, steppedDown: false, cadence: { catalogReadMs: 1_000 } },
+    sources: {
+      get knowsNodes() {
+        return state.knowsNodes;
+      },
+      look: async () => undefined,
+      silent: (): SilentSource[] => [],
+    },
+    reach: () => reach,
+    signal: new AbortController().signal,
+    onRead: () => {},
+    onRemoved: (nodes) => void removed.push(...nodes),
+    score: (views) => views,
+  });
+  const shown = async () => (await view.list()).map(({ name, alive, fault }) => [name, alive, fault?.what]);
+  const probed = (name: string, of: PeerReach) => {
+    const record = verifiedBeacon({ node: name }, identity(2));
+    expect(registry.admit(record, "meta", 0).ok).toBe(true);
+    reach.set(record.key.hex, of);
+  };
+  return { clock, registry, state, view, shown, removed, probed, kv };
+}
+
+test("an agent that never answers costs a listing two seconds at most, and none once the source is known to be silent", async () => {
+  const { clock, state, shown } = fixture();
+  expect(await shown()).toHaveLength(2);
+  state.answer = () => new Promise(() => {});
+  clock.ms = 10_000;
+  expect(await shown()).toHaveLength(2);
+  expect(clock.ms).toBe(12_000);
+  state.knowsNodes = false;
+  expect(await shown()).toHaveLength(2);
+  expect(clock.ms).toBe(12_000);
+});
+
+test("a read that ends when nobody asks any more leaves nothing behind", async () => {
+  const { clock, view, kv } = fixture();
+  await view.list();
+  expect(await view.peek()).toHaveLength(2);
+  clock.ms = 10_000;
+  const read = kv.kvList.bind(kv);
+  kv.kvList = (...args) => {
+    view.forget();
+    return read(...args);
+  };
+  await view.list();
+  for (let turn = 0; turn < 20; turn += 1) await new Promise(setImmediate);
+  expect(await view.peek()).toBeUndefined();
+});
+
+test("a node that Consul took out of its catalog can still be found, for ten minutes, and the log hears of it once", async () => {
+  const { clock, state, shown, removed } = fixture();
+  await shown();
+  state.answer = async () => [node("n1")];
+  for (const atMs of [10_000, 20_000, 500_000]) {
+    clock.ms = atMs;
+    expect(await shown()).toEqual([
+      ["n1", true, undefined],
+      ["n2", false, "removed"],
+    ]);
+  }
+  expect(removed).toEqual(["n2"]);
+  clock.ms = 700_000;
+  expect(await shown()).toEqual([["n1", true, undefined]]);
+});
+
+test("nor does it stay longer if the clock was a day ahead when it was taken out", async () => {
+  const { clock, state, shown } = fixture();
+  await shown();
+  state.answer = async () => [node("n1")];
+  [clock.ms, clock.aheadMs] = [10_000, 86_400_000];
+  expect(await shown()).toHaveLength(2);
+  [clock.ms, clock.aheadMs] = [20_000, 0];
+  expect(await shown()).toHaveLength(1);
+});
+
+describe("a Consul server that is no longer in the catalog", () => {
+  const server: Member = { name: "n2", address: "192.0.2.2", status: "left", serverId: "id-n2" };
+  const gone = () => {
+    const made = fixture();
+    made.state.answer = async () => [node("n1")];
+    made.state.servers = [server];
+    return made;
+  };
+
+  test("is down for as long as its record is there: also for a sidecar that never saw it", async () => {
+    const { clock, shown, kv } = gone();
+    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
+    for (const atMs of [0, 10_000, 80_000_000]) {
+      clock.ms = atMs;
+      expect(await shown()).toEqual([
+        ["n1", true, undefined],
+        ["n2", false, "node-down"],
+      ]);
+    }
+    await kv.kvDelete(stateKey("n2"));
+    clock.ms += 10_000;
+    expect((await shown())[1]?.[2]).not.toBe("node-down");
+  });
+
+  test.each<[string, Partial<CatalogNode>]>([
+    ["ID", { nodeId: "id-n2", address: "192.0.2.9" }],
+    ["address", { address: "192.0.2.2" }],
+  ])("is back under another name if a node has its %s", async (_, same) => {
+    const { state, shown, kv } = gone();
+    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
+    state.answer = async () => [node("n1"), { ...node("n3"), ...same }];
+    expect((await shown()).map(([name]) => name)).toEqual(["n1", "n3"]);
+  });
+
+  test("left if its record is gone, also if this sidecar had read it a moment ago", async () => {
+    const { clock, state, shown, kv } = gone();
+    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
+    state.answer = async () => [node("n1"), node("n2")];
+    await shown();
+    await kv.kvDelete(stateKey("n2"));
+    state.answer = async () => [node("n1")];
+    clock.ms = 2_000;
+    expect((await shown())[1]).toEqual(["n2", false, "removed"]);
+  });
+});
+
+test.each([
+  ["the whole node", "serfHealth", false, "node-down"],
+  ["its sidecar only", "service:ibrl-beacon", true, "sidecar-down"],
+  ["something else on it", "disk", true, "unhealthy"],
+])("Consul misses %s", async (_, check, alive, fault) => {
+  const { registry, shown } = fixture();
+  registry.sidecars = sidecarNodes([checked("n2", check)]);
+  expect(await shown()).toEqual([
+    ["n1", true, undefined],
+    ["n2", alive, fault],
+  ]);
+});
+
+test("what the own probes say counts with Consul and without; what nobody knows is never alive", async () => {
+  const { registry, state, shown, probed } = fixture();
+  const n2 = async () => (await shown())[1];
+  registry.sidecars = sidecarNodes([checked("n2", "serfHealth")]);
+  probed("n2", { answeredAtMs: NOW_MS });
+  expect(await n2()).toEqual(["n2", true, "agent-down"]);
+  state.knowsNodes = false;
+  expect(await n2()).toEqual(["n2", true, undefined]);
+  probed("n2", { answeredAtMs: NOW_MS, silentSinceMs: NOW_MS });
+  expect(await n2()).toEqual(["n2", undefined, "no-answer"]);
+  state.knowsNodes = true;
+  registry.sidecars = new Map([["n2", undefined]]);
+  expect(await n2()).toEqual(["n2", true, "no-answer"]);
+  probed("n2", {});
+  state.knowsNodes = false;
+  expect(await n2()).toEqual(["n2", undefined, undefined]);
+});

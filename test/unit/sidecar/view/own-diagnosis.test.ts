@@ -1,0 +1,171 @@
+/** Each host of a modelled network diagnoses itself, and is compared with a reader of the whole cluster. */
+import type { Verified } from "../../../../src/beacon/records/envelope.js";
+import type { NodeState } from "../../../../src/beacon/records/record.js";
+import { faultyPeers } from "../../../../src/beacon/records/record-digest.js";
+import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
+import { OwnDiagnosis, type OwnDiagnosisDeps } from "../../../../src/sidecar/view/own-diagnosis.js";
+import { GRAY_FAULTS, runGrayFault } from "../../../harness/gray-faults.js";
+import { type Packet, SimulatedNetwork } from "../../../harness/simulated-network.js";
+
+type SimulatedHost = ReturnType<SimulatedNetwork["host"]>;
+
+const SEEDS = Number(process.env["HYPERCORE_TEST_SEEDS"] ?? 1);
+const BEAT_MS = 5_000;
+const { signal } = new AbortController();
+
+class Diagnoses {
+  /** When each host first called itself bad, in virtual milliseconds. */
+  readonly badAtMs = new Map<string, number>();
+  reads = 0;
+  knownUntilMs: number | undefined;
+  readonly #byName = new Map<string, OwnDiagnosis>();
+
+  constructor(private readonly network: SimulatedNetwork) {
+    for (const host of network.hosts) this.restart(host);
+    const beat = (host: SimulatedHost): void => {
+      network.time.after(BEAT_MS, () => beat(host));
+      const diagnosis = this.of(host.number);
+      if (host.sidecar !== "running") return;
+      void diagnosis.update(signal).then(() => {
+        if (diagnosis.current?.state === "bad" && !this.badAtMs.has(host.name))
+          this.badAtMs.set(host.name, network.time.monoMs());
+      });
+    };
+    for (const host of network.hosts) network.time.after((host.number * 700) % BEAT_MS, () => beat(host));
+  }
+
+  of(number: number): OwnDiagnosis {
+    return this.#byName.get(this.network.host(number).name) as OwnDiagnosis;
+  }
+
+  states(): unknown[] {
+    return this.network.hosts.map(({ number }) => this.of(number).current?.state);
+  }
+
+  restart(host: SimulatedHost): void {
+    const { hosts, time: clock } = this.network;
+    const stateOf = (one: SimulatedHost): Verified<NodeState>[] => [one.view().state ?? []].flat();
+    const probers = hosts.filter(({ peers }) => peers.includes(host.number));
+    let listed = { atMs: -Infinity, accusers: [] as string[] };
+    const peerRecords: OwnDiagnosisDeps["peerRecords"] = {
+      nodes: new Map(hosts.map(({ name }) => [name, { keyId: "", contact: "", ports: "", draws: [] }])),
+      isAlive: (node) => hosts.find(({ name }) => name === node)?.isFailed === false,
+      accusers: () => {
+        if (clock.monoMs() - listed.atMs < 15_000) return listed.accusers;
+        const signing = probers.flatMap(stateOf).filter(({ record }) => faultyPeers(record).includes(host.name));
+        listed = { atMs: clock.monoMs(), accusers: signing.map(({ record }) => record.node) };
+        return listed.accusers;
+      },
+      readAgain: async (nodes) => {
+        this.reads += 1;
+        const names = new Set(nodes);
+        return {
+          records: hosts.filter(({ name }) => names.has(name)).flatMap(stateOf),
+          knownUntilMs: this.knownUntilMs,
+        };
+      },
+    };
+    const self = {
+      cadence: { publishIntervalMs: 100_000 },
+      get records() {
+        return stateOf(host).map((state) => ({ state }) as SignedRecords)[0];
+      },
+    };
+    this.#byName.set(host.name, new OwnDiagnosis({ clock, self, peerRecords }));
+  }
+}
+
+async function warmedUp(size: number, seed = 1) {
+  const network = new SimulatedNetwork(size, seed);
+  const diagnoses = new Diagnoses(network);
+  await network.time.pass(140_000); // The model has a host's own record only as it is published.
+  return { network, diagnoses };
+}
+
+const lose =
+  (network: SimulatedNetwork, ratio: number, crosses: (packet: Packet) => boolean = () => true) =>
+  (packet: Packet) =>
+    crosses(packet) && network.random() < ratio ? undefined : 0;
+const touches = (host: number) => (packet: Packet) => packet.from === host || packet.to === host;
+const all = (size: number, state: string): string[] => Array.from({ length: size }, () => state);
+const seeded = (sizes: readonly number[]) =>
+  sizes.flatMap((size) => Array.from({ length: SEEDS }, (_, seed) => [size, seed + 1] as const));
+
+describe("OwnDiagnosis", () => {
+  const faults = GRAY_FAULTS.filter(({ name }) => /a (host|link) loses 10 %|no new flows|two halves/.test(name));
+  describe.each(faults)("$name", (fault) => {
+    test.each(seeded([8]))(
+      "only a host that the page names calls itself bad: %i hosts, seed %i",
+      async (size, seed) => {
+        let diagnoses!: Diagnoses;
+        const { network, seconds } = await runGrayFault(fault, size, seed, (made) => (diagnoses = new Diagnoses(made)));
+        expect(seconds).toBeDefined();
+        expect([...diagnoses.badAtMs.keys()]).toEqual(fault.scope === "host" ? ["host-3"] : []);
+        if (fault.scope !== "host") return;
+        // The run ends a minute after the page named the host. One more beat passes until the check is written.
+        const onPageMs = network.time.monoMs() - 60_000;
+        expect((diagnoses.badAtMs.get("host-3") ?? Infinity) + BEAT_MS - onPageMs).toBeLessThanOrEqual(30_000);
+        expect(diagnoses.of(3).current?.findings[0]).toMatchObject({ kind: fault.kind, scope: "host" });
+      },
+    );
+  });
+
+  test.each(seeded([3, 14]))(
+    "a lossy host is bad and then good again, and nobody reads at rest: %i hosts, seed %i",
+    async (size, seed) => {
+      const { network, diagnoses } = await warmedUp(size, seed);
+      expect([diagnoses.states(), diagnoses.reads]).toEqual([all(size, "good"), 0]);
+      network.impairment = lose(network, 0.2, touches(2));
+      await network.time.pass(60_000);
+      expect(diagnoses.states()).toEqual(all(size, "good").with(1, "bad"));
+      network.impairment = () => 0;
+      await network.time.pass(100_000);
+      const { reads } = diagnoses;
+      await network.time.pass(30_000);
+      expect([diagnoses.states(), diagnoses.reads]).toEqual([all(size, "good"), reads]);
+      expect([...diagnoses.badAtMs.keys()]).toEqual(["host-2"]);
+    },
+  );
+
+  test.each(seeded([3, 14]))(
+    "if all hosts lose packets, all are degraded and none is ever bad: %i hosts, seed %i",
+    async (size, seed) => {
+      const { network, diagnoses } = await warmedUp(size, seed);
+      network.impairment = lose(network, 0.15);
+      await network.time.pass(50_000);
+      expect(diagnoses.states()).toEqual(all(size, "degraded"));
+      network.impairment = () => 0;
+      await network.time.pass(100_000);
+      expect([diagnoses.states(), [...diagnoses.badAtMs.keys()]]).toEqual([all(size, "good"), []]);
+    },
+  );
+
+  test.each([3, 6])("a host that signs faults of all its links leaves the others good: %i hosts", async (size) => {
+    const { network, diagnoses } = await warmedUp(size);
+    const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 } as const];
+    network.host(1).forge = (half) => ({ ...half, faults });
+    await network.time.pass(60_000);
+    expect(diagnoses.reads).toBeGreaterThan(0);
+    expect([diagnoses.states().slice(1), diagnoses.badAtMs.size]).toEqual([all(size - 1, "good"), 0]);
+  });
+
+  test("a sidecar that returns does not call its host bad for the silence that it caused", async () => {
+    const { network, diagnoses } = await warmedUp(5);
+    network.host(2).sidecar = "stopped";
+    await network.time.pass(60_000);
+    network.host(2).restart();
+    diagnoses.restart(network.host(2));
+    await network.time.pass(130_000);
+    expect([diagnoses.states(), diagnoses.badAtMs.size]).toEqual([all(5, "good"), 0]);
+  });
+
+  test("a trouble that an operator marked as known leaves the state bad, until that time", async () => {
+    const { network, diagnoses } = await warmedUp(4);
+    diagnoses.knownUntilMs = network.time.nowMs() + 70_000;
+    network.impairment = lose(network, 0.2, touches(2));
+    await network.time.pass(60_000);
+    expect(diagnoses.of(2).current).toMatchObject({ state: "bad", isKnown: true });
+    await network.time.pass(20_000);
+    expect(diagnoses.of(2).current).toMatchObject({ state: "bad", isKnown: false });
+  });
+});

@@ -1,0 +1,81 @@
+/**
+ * A state folder that came with a machine image: the host whose key it is must not be harmed. A renamed host is no
+ * copy.
+ */
+import { rotationKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
+import { digestsIn, digestKey } from "../../../../src/beacon/records/record-digest.js";
+import { type Rotation, rotationDocument } from "../../../../src/beacon/records/rotation.js";
+import type { Identity } from "../../../../src/sidecar/disk/identity.js";
+import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
+import { CopiedFolder } from "../../../../src/sidecar/watch/copied-folder.js";
+import { hasCopy } from "../../../../src/sidecar/probe/links/misled-peers.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
+import { rotation } from "../../../harness/rotations.js";
+
+const { signal } = new AbortController();
+const HERE = "11111111-0000-4000-8000-000000000001";
+const THERE = "22222222-0000-4000-8000-000000000002";
+
+/** This host is node-2, with the key of seed 1. */
+async function look(
+  other: { node?: string; nodeId?: string; by?: number; issuedAtMs?: number; rotated?: Rotation },
+  { isAlive = true, created = false } = {},
+) {
+  const kv = new KvStore();
+  const { node = "node-1", by = 1, issuedAtMs = NOW_MS - 1_000, nodeId = THERE } = other;
+  const state = verifiedState({ node, nodeId, issuedAtMs }, identity(by));
+  await kv.kvPut(stateKey(node), stateDocument(state));
+  if (other.rotated) await kv.kvPut(rotationKey(other.rotated), JSON.stringify(rotationDocument(other.rotated)));
+  const problems = new OwnProblems();
+  const own = { node: "node-2", datacenter: "dc1" };
+  const folder = new CopiedFolder({
+    consul: kv,
+    clock: { nowMs: () => NOW_MS },
+    self: {
+      place: own,
+      problems,
+      node: { ...own, nodeId: HERE, address: "" },
+      identity: {
+        ...identity(1),
+        beaconId: Buffer.from(identity(1).publicKey).toString("hex", 0, 8),
+        created,
+      } as Identity,
+    },
+    peerRecords: { list: async () => {}, nodes: digestsIn([digestKey(state)]), isAlive: () => isAlive },
+  });
+  const found = (await folder.original(signal))?.record.node;
+  expect(problems.has("copied")).toBe(found !== undefined);
+  return found;
+}
+
+test("another host that is alive with this key is the one whose folder it is", async () => {
+  expect(await look({})).toBe("node-1");
+});
+
+test("so is a host that has rotated this key since the image was made", async () => {
+  expect(await look({ node: "n1", by: 2, rotated: rotation(1, 2, 13) })).toBe("n1");
+});
+
+test.each([
+  ["a host that has rotated another key", { node: "n1", by: 3, rotated: rotation(2, 3, 13) }, {}],
+  ["this host under its former name", { nodeId: HERE }, {}],
+  ["a host that is gone", {}, { isAlive: false }],
+  ["a host whose record has expired", { issuedAtMs: NOW_MS - 400_000 }, {}],
+  ["a host with a key of its own", { by: 2 }, {}],
+  ["this node", { node: "node-2" }, {}],
+  ["any host, if the key is new", {}, { created: true }],
+] as const)("not %s", async (_, other, more) => {
+  expect(await look(other, more)).toBeUndefined();
+});
+
+test.each([
+  ["another host has its key", { node: "copy", by: 1, address: "10.0.0.9" }, true],
+  ["it had another name before", { node: "before", by: 1, address: "10.0.0.1" }, false],
+  ["all have keys of their own", { node: "other", by: 4, address: "10.0.0.9" }, false],
+])("whether peers of the first release can take a copy for this host, if %s", (_, { node, by, address }, expected) => {
+  const own = verifiedState({ node: "node-1" }, identity(1));
+  const self = { place: own.record, identity: own, memberAddress: "10.0.0.1" };
+  const nodes = digestsIn([own, verifiedState({ node }, identity(by))].map(digestKey));
+  expect(hasCopy(self, { nodes, addressOf: () => address })).toBe(expected);
+});

@@ -1,0 +1,72 @@
+/** What hosts leave in KV that are gone: when it is deleted, what of it stays, and that it is not read. */
+import {
+  NODES_PREFIX,
+  pinKey,
+  proofRootKey,
+  stateDocument,
+  stateKey,
+} from "../../../../src/beacon/records/consul-documents.js";
+import { digestKey } from "../../../../src/beacon/records/record-digest.js";
+import { MOST_HOSTS, removeDeadRecords } from "../../../../src/sidecar/watch/dead-records.js";
+import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
+
+const DAY_MS = 86_400_000;
+const catalog = (...nodes: string[]) => ({
+  nodes: async () => ({
+    value: nodes.map((node) => ({ node, nodeId: "", address: "", datacenter: "dc1" })),
+    index: "1",
+    lastContactMs: 0,
+    knownLeader: true,
+  }),
+});
+
+/** `days`: how long ago the record expired. */
+async function leave(kv: KvStore, node: string, days: number): Promise<void> {
+  const state = verifiedState({ node, issuedAtMs: NOW_MS - days * DAY_MS - 300_000 }, identity(1));
+  await kv.kvPut(stateKey(node), stateDocument(state));
+  await kv.kvPut(digestKey(state), "");
+  await kv.kvPut(proofRootKey(node), "{}");
+  await kv.kvPut(pinKey("dc1", node), "the key");
+}
+const remove = (kv: KvStore, there: string[], dryRun = false) =>
+  removeDeadRecords(Object.assign(kv, catalog(...there)), { datacenter: "dc1", nowMs: NOW_MS, dryRun });
+
+test("goes if the catalog does not have the host, and its record expired more than a week ago; its key stays", async () => {
+  const kv = new KvStore();
+  await leave(kv, "dead", 7.001);
+  await leave(kv, "away", 6.999);
+  await leave(kv, "silent", 300); // its agent is there
+  await kv.kvPut(stateKey("unsigned"), "{}");
+  expect(await remove(kv, ["silent"], true)).toEqual(["dead"]);
+  const before = [...kv.entries.keys()];
+  expect(await remove(kv, ["silent"])).toEqual(["dead"]);
+  expect([...kv.entries.keys()]).toEqual(before.filter((key) => !key.startsWith(`${NODES_PREFIX}dead/`)));
+  expect(kv.entries.has(pinKey("dc1", "dead"))).toBe(true);
+});
+
+test("a hundred hosts at a time", async () => {
+  const kv = new KvStore();
+  for (let i = 0; i < MOST_HOSTS + 3; i += 1) await leave(kv, `dead-${String(i)}`, 8);
+  expect((await remove(kv, [])).length).toBe(100);
+  expect((await remove(kv, [])).length).toBe(3);
+});
+
+test.each([1, 40])(
+  "with %d dead hosts, a reader of the cluster gets the records of those that are there",
+  async (dead) => {
+    const kv = new KvStore();
+    const there = Array.from({ length: 12 }, (_, i) => `node-${String(i)}`);
+    for (const node of there) await kv.kvPut(stateKey(node), stateDocument(verifiedState({ node })));
+    for (let i = 0; i < dead; i += 1) await leave(kv, `dead-${String(i)}`, 8);
+    const refused: string[] = [];
+    const reader = new StateStore(kv, { nowMs: () => NOW_MS } as never, (node) => refused.push(node));
+    await reader.read("dc1", { only: new Set(there) });
+    expect(there.filter((node) => reader.get(node)?.ok)).toEqual(there);
+    expect(Array.from({ length: dead }, (_, i) => reader.get(`dead-${String(i)}`) ?? []).flat()).toEqual([]);
+    expect(refused).toEqual([]);
+    // Many are not sent at all: then each host that is there is read by itself.
+    expect(kv.lists).toBe(dead > 1 ? there.length : 1);
+  },
+);

@@ -1,0 +1,302 @@
+/** What a sidecar reads of its peers: each record once, and again only if something changed. */
+import { NODES_PREFIX, pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
+import type { NodeState } from "../../../../src/beacon/records/record.js";
+import { digestKey, digestPrefix, digestsIn } from "../../../../src/beacon/records/record-digest.js";
+import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
+import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
+import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
+import { learnPinOf } from "../../../../src/sidecar/watch/catalog.js";
+import { PeerRecords } from "../../../../src/sidecar/watch/peer-records.js";
+import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
+import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { identity, NOW_MS, placedWorkloads, verifiedState } from "../../../harness/records.js";
+
+const probe = { address: "192.0.2.1", port: 8862, publicKey: "11".repeat(32) };
+const signal = new AbortController().signal;
+const keyOf = (seed: number) => Buffer.from(identity(seed).publicKey).toString("hex");
+
+function cluster() {
+  const store = new KvStore();
+  const members = new Map<string, Member["status"]>();
+  const addresses = new Map<string, string>();
+  const clock = { ms: 0, monoMs: () => clock.ms, nowMs: () => NOW_MS + clock.ms, sleep: async () => {} };
+  const pins = new PinStore([]);
+  const reads: string[] = [];
+  const consul = {
+    kvKeys: store.kvKeys.bind(store),
+    kvGet: store.kvGet.bind(store),
+    kvList: (prefix: string, options = {}) => (reads.push(prefix), store.kvList(prefix, options)),
+  };
+  const rotations = new RotationReader();
+  const states = new StateStore(consul, clock);
+  const records = new PeerRecords({
+    consul: {
+      kvKeys: consul.kvKeys,
+      members: async () =>
+        [...members].map(([name, status]) => ({ name, address: addresses.get(name) ?? "192.0.2.1", status })),
+    },
+    clock,
+    self: { place: { node: "n0", datacenter: "dc1" } },
+    states,
+    trust: pins,
+    learnPin: async (of) => void (await learnPinOf(consul, of, { pins, rotations })),
+  });
+  /** As its sidecar does, with the key of this seed. */
+  const write = async (node: string, seed: number, more: Partial<NodeState> = {}): Promise<void> => {
+    members.set(node, members.get(node) ?? "alive");
+    const state = verifiedState(
+      { node, probe, sequence: store.writes.length + 1, issuedAtMs: clock.nowMs(), ...more },
+      identity(seed),
+    );
+    await store.kvPut(
+      pinKey("dc1", node),
+      formatPin({ node, datacenter: "dc1", publicKey: keyOf(seed), origin: "cluster" }),
+      { cas: "0" },
+    );
+    await store.kvPut(stateKey(node), stateDocument(state));
+    await store.kvTxn(await new DigestWriter(store).due(state));
+  };
+  /** One look after so long, and whose records were read then. */
+  const look = async ({ afterMs = 60_000, linked = [] as string[], silent = [] as string[] } = {}): Promise<
+    string[]
+  > => {
+    clock.ms += afterMs;
+    reads.length = 0;
+    await records.list(signal);
+    await records.read(
+      [...(records.nodes?.keys() ?? [])],
+      { linked: (node) => linked.includes(node), silent: (node) => silent.includes(node) },
+      signal,
+    );
+    return reads
+      .filter((prefix) => prefix.startsWith(NODES_PREFIX))
+      .map((prefix) => prefix.slice(NODES_PREFIX.length, -1))
+      .sort();
+  };
+  const trusted = () =>
+    records
+      .records()
+      .map(({ record: { node } }) => node)
+      .sort();
+  return { store, members, addresses, pins, states, clock, records, write, look, trusted };
+}
+
+test("a record is read once, however often its node writes it, and again if its key, its contact or its draws change", async () => {
+  const { write, look, trusted } = cluster();
+  await write("n1", 1);
+  await write("n2", 2);
+  expect(await look()).toEqual(["n1", "n2"]);
+  expect(trusted()).toEqual(["n1", "n2"]);
+  await write("n1", 1, { coordinate: { vectorNs: [1], adjustmentNs: 0, heightNs: 0, errorRatio: 1 } });
+  expect(await look()).toEqual([]);
+  await write("n1", 1, { probe: { ...probe, port: 9 } });
+  expect(await look()).toEqual(["n1"]);
+  await write("n2", 2, { draws: ["00112233445566ff"] });
+  expect(await look()).toEqual(["n2"]);
+});
+
+describe("the store of states, which listings feed too", () => {
+  test("what one feeder read, the other has", async () => {
+    const { write, look, states, records } = cluster();
+    await write("n1", 1);
+    await look();
+    expect(states.get("n1")).toMatchObject({ ok: true, verified: records.records()[0] });
+    await write("n1", 1, { zone: "west" });
+    await states.read("dc1");
+    expect(records.records().map(({ record }) => record.zone)).toEqual(["west"]);
+  });
+
+  test.each<[string, string | undefined, (made: ReturnType<typeof cluster>) => unknown]>([
+    ["has expired", "expired", ({ clock }) => (clock.ms += 3_600_000)],
+    ["was overwritten", "malformed-envelope", ({ store }) => store.kvPut(stateKey("n1"), "{}")],
+    ["is gone", undefined, ({ store }) => store.kvDelete(stateKey("n1"))],
+  ])("a peer whose record %s is in no listing, and is still probed", async (_, reason, happen) => {
+    const made = cluster();
+    await made.write("n1", 1);
+    await made.look();
+    await happen(made);
+    await made.states.read("dc1");
+    expect(made.states.get("n1")).toEqual(reason && expect.objectContaining({ ok: false, reason }));
+    expect(made.trusted()).toEqual(["n1"]);
+  });
+
+  test("a state by another key that a listing reads does not end the probes of a peer, until its digest says so", async () => {
+    const { write, look, store, states, records, trusted } = cluster();
+    await write("n1", 1);
+    await look();
+    const forged = verifiedState({ node: "n1", probe: { ...probe, port: 9 } }, identity(2));
+    await store.kvPut(stateKey("n1"), stateDocument(forged));
+    await states.read("dc1");
+    expect(states.get("n1")).toMatchObject({ ok: true, verified: { key: { hex: keyOf(2) } } });
+    expect(records.records().map(({ key, record }) => [key.hex, record.probe])).toEqual([[keyOf(1), probe]]);
+    await write("n1", 2);
+    expect(await look()).toEqual(["n1"]);
+    expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
+  });
+
+  test("a record that is gone from KV is forgotten when it has expired", async () => {
+    const { write, states, store, clock } = cluster();
+    await write("n1", 1);
+    await states.read("dc1");
+    await store.kvDelete(stateKey("n1"));
+    clock.ms += 3_600_000;
+    await states.read("dc1");
+    expect(states.lastGood("n1")).toBeUndefined();
+  });
+});
+
+test("host ports of workloads count for nodes with a link only", async () => {
+  const { write, look } = cluster();
+  await write("n1", 1);
+  await look();
+  await write("n1", 1, {
+    workloads: placedWorkloads(1).map((each) => ({ ...each, endpoints: [{ address: "192.0.2.1", port: 80 }] })),
+  });
+  expect(await look()).toEqual([]);
+  expect(await look({ linked: ["n1"] })).toEqual(["n1"]);
+  expect(await look({ linked: ["n1"] })).toEqual([]);
+});
+
+test("a silent node is looked at again ever more seldom, and is none of the peers when its record has expired", async () => {
+  const { write, look, trusted, records } = cluster();
+  await write("n1", 1);
+  await look();
+  const times: number[] = [];
+  for (let second = 0; second < 600; second += 10)
+    if ((await look({ afterMs: 10_000, silent: ["n1"] })).length > 0) times.push(second);
+  expect(times.length).toBeLessThan(12); // of 60 looks
+  expect(trusted()).toEqual([]);
+  await look({ afterMs: 900_000 });
+  await write("n1", 1, { epoch: 99 });
+  await look({ afterMs: 900_000 - 1 });
+  expect(trusted()).toEqual([]);
+  await write("n1", 1, { epoch: 100 });
+  records.retry(); // it probes this node
+  await look({ afterMs: 0 });
+  expect(trusted()).toEqual(["n1"]);
+});
+
+test("a host that was silent for long is looked at soon again if it is back, or has another address", async () => {
+  const { write, look, members, addresses } = cluster();
+  await write("n1", 1);
+  const later = () => look({ afterMs: 10_000, silent: ["n1"] });
+  const halfAnHour = async () => {
+    for (let i = 0; i < 200; i += 1) await later();
+  };
+  members.set("n1", "failed");
+  await halfAnHour();
+  expect(await later()).toEqual([]);
+  members.set("n1", "alive");
+  expect([await later(), await later(), await later()]).toEqual([["n1"], ["n1"], ["n1"]]);
+  await halfAnHour();
+  expect(await later()).toEqual([]);
+  addresses.set("n1", "192.0.2.7");
+  expect(await later()).toEqual(["n1"]);
+});
+
+test("a record by another key than the pinned one is not used, and is counted as a conflict", async () => {
+  const { write, look, trusted, records } = cluster();
+  await write("n1", 1);
+  await look();
+  await write("n1", 7);
+  expect(await look()).toEqual(["n1"]);
+  expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);
+});
+
+test("if a pin that was seen is deleted, the node is not trusted any more when its record is read again", async () => {
+  const { store, write, look, trusted } = cluster();
+  await write("n1", 1);
+  await look();
+  await store.kvDelete(pinKey("dc1", "n1"));
+  await look({ silent: ["n1"] });
+  expect(trusted()).toEqual([]);
+});
+
+test("a node that has written no pin yet is looked at again soon", async () => {
+  const { store, write, look, trusted } = cluster();
+  await write("n1", 1);
+  await store.kvDelete(pinKey("dc1", "n1"));
+  await look();
+  expect(trusted()).toEqual([]);
+  await write("n1", 1);
+  await look({ afterMs: 1_100 });
+  expect(trusted()).toEqual(["n1"]);
+});
+
+test("who left the gossip pool for good is not there, whatever it left in KV; who failed is, and is not alive", async () => {
+  const { members, write, look, records } = cluster();
+  for (const [i, node] of ["n1", "n2", "n3"].entries()) await write(node, i + 1);
+  members.delete("n1");
+  members.set("n2", "failed");
+  await look();
+  expect([...(records.nodes?.keys() ?? [])]).toEqual(["n2", "n3"]);
+  expect(["n2", "n3", "unknown"].map((node) => records.isAlive(node))).toEqual([false, true, true]);
+});
+
+test("a node that fills its folder with keys costs itself: the others are found and read as before", async () => {
+  const { store, write, look, trusted } = cluster();
+  for (const [i, node] of ["n1", "n2"].entries()) await write(node, i + 1);
+  for (let i = 0; i < 1_000; i += 1) await store.kvPut(`${digestPrefix("n1")}${"x".repeat(100)}${String(i)}`, "");
+  await look();
+  expect(trusted()).toEqual(["n1", "n2"]);
+});
+
+test("a token that may not read members still finds the nodes", async () => {
+  const { store, write } = cluster();
+  await write("n1", 1);
+  const refused = () => Promise.reject(new ConsulError("permission", "agent.members", "lacks node:read"));
+  const records = new PeerRecords({
+    consul: { kvKeys: store.kvKeys.bind(store), members: refused },
+    clock: { monoMs: () => 0 },
+    self: { place: undefined },
+    states: undefined as never,
+    trust: undefined as never,
+    learnPin: async () => {},
+  });
+  await records.list(signal);
+  expect([...(records.nodes?.keys() ?? [])]).toEqual(["n1"]);
+});
+
+describe("a digest key", () => {
+  test("says what the record has, and others are ignored", () => {
+    const state = verifiedState({ node: "n1", probe, draws: ["0011223344556677", "8899aabbccddeeff"] });
+    const digests = digestsIn([
+      digestKey(state),
+      `${digestPrefix("n2")}junk`,
+      stateKey("n3"),
+      `${NODES_PREFIX}n4/workloads/`,
+    ]);
+    expect([...digests]).toEqual([
+      [
+        "n1",
+        {
+          keyId: state.beaconId,
+          contact: expect.stringMatching(/^[0-9a-f]{16}$/),
+          ports: expect.any(String),
+          draws: ["0011223344556677", "8899aabbccddeeff"],
+        },
+      ],
+    ]);
+    expect(digestKey(state).length - NODES_PREFIX.length).toBeLessThan(100);
+  });
+
+  test("is written if it changed or is gone, and what was there before goes with it", async () => {
+    const store = new KvStore();
+    const digests = new DigestWriter(store);
+    await store.kvPut(`${digestPrefix("n1")}of-an-earlier-process`, "");
+    const state = verifiedState({ node: "n1", probe });
+    const write = async () => {
+      const due = await digests.due(state);
+      if (due.length > 0) await store.kvTxn(due);
+    };
+    for (let i = 0; i < 3; i += 1) await write();
+    expect([...store.entries.keys()]).toEqual([digestKey(state)]);
+    expect(store.writes).toHaveLength(2);
+    await store.kvDelete(digestKey(state));
+    await write();
+    expect([...store.entries.keys()]).toEqual([digestKey(state)]);
+    await digests.remove("n1");
+    expect(store.entries.size).toBe(0);
+  });
+});

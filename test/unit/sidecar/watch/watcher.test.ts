@@ -1,0 +1,292 @@
+/** The watch loop against a Consul in memory: when a first key counts, and what one node's excess costs the others. */
+import { pinKey, pinsPrefix, SERVICE_NAME, serviceMeta } from "../../../../src/beacon/records/consul-documents.js";
+import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
+import { Registry } from "../../../../src/beacon/trust/registry.js";
+import { Backoff } from "../../../../src/runtime/backoff.js";
+import {
+  type CatalogNode,
+  ConsulError,
+  type ConsulErrorCode,
+  type ServiceInstance,
+} from "../../../../src/agents/consul/api.js";
+import { RecordIntake } from "../../../../src/sidecar/watch/record-intake.js";
+import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
+import { Watcher } from "../../../../src/sidecar/watch/watcher.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
+
+const read = { index: "5", lastContactMs: 0, knownLeader: true };
+const hexOf = (seed: number) => Buffer.from(identity(seed).publicKey).toString("hex");
+
+function instance(node: string, seed: number, more: Partial<ServiceInstance> = {}): ServiceInstance {
+  const checks: ServiceInstance["checks"] = [{ id: "serfHealth", status: "passing" }];
+  return {
+    node,
+    nodeId: "",
+    datacenter: "dc1",
+    nodeAddress: "192.0.2.1",
+    serviceId: SERVICE_NAME,
+    address: "",
+    port: 0,
+    tags: [],
+    meta: serviceMeta(verifiedBeacon({ node }, identity(seed))),
+    checks,
+    ...more,
+  };
+}
+
+/** As Consul answers: filtered, and `too-large` over the limit. */
+class Cluster extends KvStore {
+  instances: ServiceInstance[] = [];
+  /** What a read of the pins fails with. */
+  pinsFail: ConsulErrorCode | undefined;
+  withholds = false;
+  /** Of the next reads of the catalog, those that fail. */
+  fails: boolean[] = [];
+  /** Called if Consul is to answer as soon as it has news: there is none. */
+  onWait: (() => void) | undefined;
+  /** Of each read of the catalog. Without one, the servers send all of it. */
+  indexes: (string | undefined)[] = [];
+
+  async serviceInstances(
+    _name: string,
+    {
+      serviceId,
+      node,
+      index,
+      maxAnswerBytes = 32 * 1024 * 1024,
+    }: { serviceId?: string; node?: string; index?: string; maxAnswerBytes?: number } = {},
+  ) {
+    if (this.fails.shift() === true) throw new ConsulError("timeout", "health.service", "no answer");
+    this.indexes.push(index);
+    if (index === read.index && this.onWait !== undefined) await new Promise(() => this.onWait?.());
+    const value = this.instances.filter(
+      (each) => (serviceId === undefined || each.serviceId === serviceId) && (node === undefined || each.node === node),
+    );
+    if (JSON.stringify(value).length > maxAnswerBytes)
+      throw new ConsulError("too-large", "health.service", "an answer over the limit");
+    return { ...read, value };
+  }
+
+  async nodes() {
+    const value: CatalogNode[] = [...new Set(this.instances.map(({ node }) => node))].map((node) => ({
+      node,
+      nodeId: "",
+      datacenter: "dc1",
+      address: "192.0.2.1",
+    }));
+    return { ...read, value };
+  }
+
+  override async kvList(prefix: string, options = {}) {
+    if (prefix !== pinsPrefix("dc1")) return super.kvList(prefix, options);
+    if (this.pinsFail !== undefined) throw new ConsulError(this.pinsFail, "kv.list", this.pinsFail);
+    return this.withholds
+      ? { ...read, value: [], oversized: [], filteredByAcl: true as const }
+      : super.kvList(prefix, options);
+  }
+
+  pin(node: string, seed: number): Promise<boolean> {
+    return this.kvPut(
+      pinKey("dc1", node),
+      formatPin({ node, datacenter: "dc1", publicKey: hexOf(seed), origin: "cluster" }),
+    );
+  }
+}
+
+function watching(cluster: Cluster) {
+  const clock = {
+    elapsedMs: 0,
+    nowMs: () => NOW_MS,
+    monoMs: () => clock.elapsedMs,
+    sleep: async (ms: number) => void (clock.elapsedMs += Math.max(0, ms)),
+  };
+  const pins = new PinStore([]);
+  const registry = new Registry(pins);
+  const told: string[] = [];
+  const intake = new RecordIntake(registry, clock, { accepted: () => {}, rejected: () => {} });
+  let onRead = () => {};
+  const watcher = new Watcher({
+    consul: cluster as never,
+    clock,
+    registry,
+    pins,
+    intake,
+    rotations: new RotationReader(),
+    backoff: new Backoff(() => 0),
+    self: { place: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 1_000, publishIntervalMs: 100_000 } },
+    observer: {
+      catalogRead: (error) => (error === undefined ? onRead() : told.push("catalog")),
+
+      pinsRead: (error) => void (error === undefined || told.push((error as ConsulError).code)),
+      followed: () => {},
+    },
+  });
+  /** Reads the catalog so often, and returns what this reader says of the node then. */
+  const after = async (reads: number, node = "n1") => {
+    const ending = new AbortController();
+    let left = reads;
+    onRead = () => void ((left -= 1) === 0 && ending.abort());
+    await watcher.run(ending.signal);
+    return registry.trustOf(node, clock.monoMs());
+  };
+  return { watcher, registry, pins, told, after, clock };
+}
+
+describe("a node's first key", () => {
+  test.each<ConsulErrorCode>(["timeout", "unreachable", "no-leader", "permission"])(
+    "is not trusted while the pins cannot be read (%s); once they are, the pinned one is",
+    async (code) => {
+      const cluster = new Cluster();
+      cluster.instances = [instance("n1", 2)];
+      cluster.pinsFail = code; // a refusal that names no right is a token that Consul does not know
+      await cluster.pin("n1", 1);
+      const { after, pins, told } = watching(cluster);
+      expect(await after(1)).toEqual({ trust: "unverified", detail: "unpinned: the pins in KV were not read yet" });
+      expect([told, pins.all()]).toEqual([[code], []]);
+      cluster.pinsFail = undefined;
+      expect(await after(2)).toMatchObject({ trust: "pin-conflict" });
+      cluster.instances = [instance("n1", 1)];
+      expect(await after(1)).toEqual({ trust: "pinned" });
+    },
+  );
+
+  test("waits for the node's pin, which is looked for again soon", async () => {
+    const cluster = new Cluster();
+    cluster.instances = [instance("n1", 1)];
+    const { after, clock } = watching(cluster);
+    expect(await after(2)).toMatchObject({
+      trust: "unverified",
+      detail: expect.stringContaining("KV has no pin of n1 yet"),
+    });
+    await cluster.pin("n1", 1);
+    expect(await after(4)).toEqual({ trust: "pinned" });
+    expect(clock.monoMs()).toBeLessThan(10_000);
+  });
+
+  test("is trusted where the token may not read the pins, and that is said", async () => {
+    const cluster = new Cluster();
+    cluster.instances = [instance("n1", 1)];
+    cluster.withholds = true;
+    const { after, told } = watching(cluster);
+    expect(await after(1)).toEqual({ trust: "first-use" });
+    expect(told).toEqual(["permission"]);
+  });
+
+  test("is held against the pins after a gap in the events too", async () => {
+    const cluster = new Cluster();
+    cluster.instances = [instance("n1", 2)];
+    await cluster.pin("n1", 1);
+    const { watcher, registry, pins } = watching(cluster);
+    await watcher.resync(new AbortController().signal);
+    expect(registry.trustOf("n1", 0).trust).toBe("pin-conflict");
+    expect(pins.all()).toMatchObject([{ publicKey: hexOf(1) }]);
+  });
+});
+
+test("in a large cluster the catalog is read again when somebody asks, at most once a second", async () => {
+  const cluster = new Cluster();
+  cluster.withholds = true;
+  cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
+  const { after, watcher, registry, clock } = watching(cluster);
+  await after(2);
+  expect(clock.monoMs()).toBe(6_000);
+  cluster.instances.pop();
+  for (const [ms, nodes] of [
+    [999, 200],
+    [1, 199],
+  ] as const) {
+    clock.elapsedMs += ms;
+    await watcher.current();
+    expect(registry.sidecars?.size).toBe(nodes);
+  }
+  expect(cluster.indexes).toEqual([undefined, "5", "1"]);
+});
+
+test("in a large cluster a failed read of the catalog is followed by another one soon", async () => {
+  const cluster = new Cluster();
+  cluster.withholds = true;
+  cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
+  cluster.fails = [false, true];
+  const { after, told, clock } = watching(cluster);
+  await after(2);
+  expect([clock.monoMs(), told]).toEqual([7_000, ["permission", "catalog"]]);
+});
+
+test("who asks just after a rest gets no old catalog, and Consul's silence after that means no news", async () => {
+  const cluster = new Cluster();
+  cluster.withholds = true;
+  cluster.instances = Array.from({ length: 200 }, (_, i) => instance(`n${String(i)}`, 1));
+  const { watcher, registry, told, clock } = watching(cluster);
+  await new Promise<void>((resolve) => {
+    cluster.onWait = resolve;
+    void watcher.run(new AbortController().signal);
+  });
+  expect(clock.monoMs()).toBe(6_000);
+  cluster.fails = [true];
+  await watcher.current();
+  expect(told).toEqual(["permission", "catalog"]);
+  for (const [ms, nodes] of [
+    [0, 199],
+    [999, 199],
+    [60_000, 199],
+  ] as const) {
+    cluster.instances.pop();
+    clock.elapsedMs += ms;
+    await watcher.current();
+    expect(registry.sidecars?.size).toBe(nodes);
+  }
+});
+
+test("after a while in which nobody asked, a node is trusted at once by the record that was read before", async () => {
+  const cluster = new Cluster();
+  cluster.instances = [instance("n1", 1), instance("n2", 2)];
+  for (const [i, node] of ["n1", "n2"].entries()) await cluster.pin(node, i + 1);
+  const { watcher, after } = watching(cluster);
+  expect(await after(1)).toEqual({ trust: "pinned" });
+  watcher.forget();
+  cluster.instances[1] = instance("n2", 1);
+  expect([await after(1), await after(1, "n2")]).toMatchObject([{ trust: "pinned" }, { trust: "pin-conflict" }]);
+});
+
+describe("a node that fills the catalog", () => {
+  const NODES = ["n1", "n2", "n3"];
+  async function full(extra: (node: string) => Partial<ServiceInstance>[]): Promise<Cluster> {
+    const cluster = new Cluster();
+    for (const [i, node] of NODES.entries()) await cluster.pin(node, i + 1);
+    cluster.instances = NODES.flatMap((node, i) => [
+      instance(node, i + 1),
+      ...extra(node).map((more) => instance(node, i + 1, more)),
+    ]);
+    return cluster;
+  }
+
+  test("with more instances under other IDs: they are not read", async () => {
+    const meta = { junk: "x".repeat(200_000) };
+    const { after, registry, told } = watching(
+      await full((node) =>
+        node === "n2" ? Array.from({ length: 170 }, (_, i) => ({ serviceId: `other-${String(i)}`, meta })) : [],
+      ),
+    );
+    await after(1);
+    expect(NODES.map((node) => registry.trustOf(node, 0).trust)).toEqual(["pinned", "pinned", "pinned"]);
+    expect(told).toEqual([]);
+  });
+
+  test("with its own instance is alone without a record", async () => {
+    const cluster = await full(() => []);
+    cluster.instances[1]?.tags.push("x".repeat(33 * 1024 * 1024));
+    const { after, registry } = watching(cluster);
+    await after(1);
+    expect(NODES.map((node) => registry.trustOf(node, 0))).toEqual([
+      { trust: "pinned" },
+      { trust: "unverified", detail: expect.stringMatching(/^oversized: /) },
+      { trust: "pinned" },
+    ]);
+    expect([...(registry.sidecars ?? [])]).toEqual([
+      ["n1", undefined],
+      ["n2", { what: "sidecar-down" }],
+      ["n3", undefined],
+    ]);
+  });
+});
