@@ -7,7 +7,7 @@ import { spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Sentence, sentenceOf } from "../src/cli/views/nodes/verdict.js";
-import { childOf } from "../src/runtime/child-signal.js";
+import { childController } from "../src/runtime/child-signal.js";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { pageOf } from "../test/harness/lab-outputs.js";
 import { type Report, runBench } from "./report.js";
@@ -77,7 +77,7 @@ class Looks {
   readonly #findings: Sentence[] = [];
 
   constructor(hosts: readonly Host[], signal: AbortSignal) {
-    this.#closing = childOf(signal);
+    this.#closing = childController(signal);
     this.#ended = Promise.all(hosts.map((host) => this.#look(host, this.#closing.signal)));
   }
 

@@ -7,11 +7,11 @@ import { TlsFiles } from "./api/guard/tls-files.js";
 import { createPorts } from "./api/server/create.js";
 import { createMembership } from "./features/federation/create.js";
 import { parseBeaconEndpoint } from "./features/federation/endpoint.js";
-import { createBase } from "./runtime/base.js";
+import { createRuntime } from "./runtime/base.js";
 import { runAll } from "./runtime/loops.js";
 import type { SidecarSettings } from "./runtime/settings.js";
 import { connectAgents } from "./sidecar/self/agents.js";
-import { eachMinute } from "./runtime/reconcilers.js";
+import { reconcileLoops } from "./runtime/reconcilers.js";
 import { createBandwidth } from "./features/bandwidth/create.js";
 import { withEarlierDefaults } from "./sidecar/disk/earlier-defaults.js";
 import { FolderLock } from "./sidecar/disk/folder-lock.js";
@@ -41,7 +41,7 @@ export async function runSidecar(
   formerKey?: FormerKey,
 ): Promise<void> {
   sendGrpcLogTo(logger);
-  const base = createBase(logger, async () => (await readInterfaces()).value, version);
+  const base = createRuntime(logger, async () => (await readInterfaces()).value, version);
   const agents = connectAgents(settings, base);
   const url = parseBeaconEndpoint(settings.beaconEndpoint);
   const inputs = readInputs(settings, base, agents);
@@ -50,9 +50,9 @@ export async function runSidecar(
   const lock = new FolderLock(settings.stateDir);
   await lock.take();
   const self = loadSelf(settings, base, agents.problems);
-  const telemetry = new PublishTelemetry(base, agents.sources.health);
+  const telemetry = new PublishTelemetry(base, agents.consulHealth.health);
   const attestor = new Attestor({ self, clock: base.clock, onSigned: base.metrics.attested });
-  const shared = { settings: withEarlierDefaults(settings, logger), inputs, base, agents, self };
+  const shared = { settings: withEarlierDefaults(settings, logger), inputs, runtime: base, agents, self };
 
   const watch = createWatch({ ...shared, telemetry, signal });
   const network = createMembership({ ...shared, url, attestor });
@@ -62,7 +62,19 @@ export async function runSidecar(
   const answers = tls === undefined ? undefined : peerCall({ tls: () => tls.client, clock: base.clock });
   const placement = createPlacement({ ...shared, watch, view, policies, answers });
   const proofs = createProofs({ ...shared, watch, probe });
-  const ports = createPorts({ ...shared, tls, view, live, history, network, attestor, policies, probe, placement });
+  const ports = createPorts({
+    ...shared,
+    base,
+    tls,
+    view,
+    live,
+    history,
+    network,
+    attestor,
+    policies,
+    probe,
+    placement,
+  });
   const bandwidth = createBandwidth({ ...shared, probe, proofs });
   const publish = createPublish({
     ...shared,
@@ -93,10 +105,10 @@ export async function runSidecar(
         ...bandwidth.loops,
         ...ports.loops,
         ...network.loops,
-        ...eachMinute(
-          { "state directory": () => lock.keep(), ...watch.comparisons, ...publish.comparisons },
+        ...reconcileLoops(
+          { "state directory": () => lock.keep(), ...watch.reconcilers, ...publish.reconcilers },
           base.clock,
-          agents.sources.health,
+          agents.consulHealth.health,
         ),
       },
       signal,

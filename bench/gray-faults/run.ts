@@ -4,7 +4,7 @@ import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import type { Verdict } from "../../src/beacon/diagnosis/verdict.js";
 import { troubleText } from "../../src/beacon/diagnosis/wording.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
-import { childOf } from "../../src/runtime/child-signal.js";
+import { childController } from "../../src/runtime/child-signal.js";
 import { isExpected } from "../../test/harness/gray-faults.js";
 import { type Host, Lab } from "../../test/harness/lab.js";
 import type { Crossing } from "../../test/harness/lab-faults.js";
@@ -49,7 +49,7 @@ const LOOK_MS = 500;
 
 export async function runRow(row: Row, options: RunOptions, outer: AbortSignal): Promise<Outcome> {
   const lab = await Lab.start(0, { spare: options.hosts + 1 });
-  const ending = childOf(outer);
+  const ending = childController(outer);
   const { signal } = ending;
   const site = siteOf(row, lab, signal);
   const { hosts } = site;

@@ -4,7 +4,7 @@ type Known<T> = { [K in keyof T as undefined extends T[K] ? never : K]: T[K] } &
 };
 
 /** A copy without the fields that are undefined. */
-export function withoutUnknown<T extends object>(all: T): Known<T> {
+export function omitUndefined<T extends object>(all: T): Known<T> {
   const known: Record<string, unknown> = {};
   for (const key in all) if (all[key] !== undefined) known[key] = all[key];
   return known as Known<T>;

@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import { Args, Flags } from "@oclif/core";
 import type { ProbeSample } from "../beacon/quality/statistics.js";
-import { withoutUnknown } from "../beacon/without-unknown.js";
+import { omitUndefined } from "../beacon/without-unknown.js";
 import { ASKED_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
 import { durationOf } from "../runtime/setting-values.js";
@@ -61,7 +61,7 @@ async function doSmallProbesPass(
   const small = { port, count: TRIES, intervalMs: ASKED_LIMITS.intervalMs.min, timeoutMs };
   if (sidecar === undefined) {
     const { ping } = await import("../sidecar/probe/ping.js");
-    return wasAnswered(await ping(withoutUnknown({ address, key, packetBytes: 0, ...small }), () => {}, signal));
+    return wasAnswered(await ping(omitUndefined({ address, key, packetBytes: 0, ...small }), () => {}, signal));
   }
   const { askToProbe } = await import("../api/client/probe-client.js");
   const order = { host: node, sizeBytes: 0, giveUpAfter: 0, ...small };
@@ -297,7 +297,7 @@ export default class Probe extends PlainCommand {
     const { ping } = await import("../sidecar/probe/ping.js");
     this.log(probeHead(target));
     const giveUpAfter = count === undefined ? GIVE_UP_AFTER : undefined;
-    const options = withoutUnknown({ address, port, intervalMs, timeoutMs, packetBytes, giveUpAfter, count, key });
+    const options = omitUndefined({ address, port, intervalMs, timeoutMs, packetBytes, giveUpAfter, count, key });
     const findings = await ping(options, (sample) => this.#show(sample), signal).catch(
       (error: NodeJS.ErrnoException) => {
         if (error.syscall !== "bind") throw error;

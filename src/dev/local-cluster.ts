@@ -8,7 +8,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { childOf } from "../runtime/child-signal.js";
+import { childController } from "../runtime/child-signal.js";
 import { type Binary, findBinary } from "./binaries/binaries.js";
 import { ConsulSecurity } from "./agents/consul-security.js";
 import { assembleNode, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
@@ -234,7 +234,7 @@ async function startTogether(
 ): Promise<void> {
   if (services.length === 0) return;
   const step = progress.step(`Starting ${services.length} ${title}`);
-  const starting = childOf(signal);
+  const starting = childController(signal);
   let ready = 0;
   step.update("0 ready");
   await Promise.all(

@@ -3,7 +3,7 @@ import { signedDistanceUs } from "../beacon/quality/coordinate.js";
 import { SETTLED_PROBES } from "../beacon/quality/judged.js";
 import { isLossy } from "../beacon/diagnosis/trouble.js";
 import type { Level } from "../beacon/diagnosis/kinds.js";
-import type { Trouble } from "../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../beacon/diagnosis/trouble.js";
 import type { Band } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
 import { isOf, justOver, type Measure, missed, nameAt, nodeAt, troubleBetween } from "./state.js";
@@ -89,7 +89,7 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
 }
 
 /** The value that makes a link bad, or a sign for its kind. */
-function cellText({ kind, rttUs = 0, packetBytes }: Trouble, lossRatio: number): string {
+function cellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number): string {
   if (kind === "loss") return shortText(lossRatio, "loss");
   if (kind === "slow" || kind === "late-tail") return shortText(rttUs / 1_000, "latency");
   if (kind === "large-packets") return `≤${packetBytes}`;

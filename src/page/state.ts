@@ -1,7 +1,7 @@
 /** What the page knows and shows: the cluster as the sidecar sends it, and what the user has chosen. */
 import { computed, signal } from "@preact/signals";
 import { isInterruption } from "../beacon/diagnosis/past.js";
-import type { Trouble } from "../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../beacon/diagnosis/trouble.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import { sharedBeginning } from "../cli/views/nodes/fold.js";
@@ -67,9 +67,9 @@ const SILENCE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio:
 export const missed = computed(() => {
   const { verdict, self = "" } = cluster.value ?? {};
   return new Map(
-    verdict?.missed.flatMap(({ node, what, sinceMs, cause }): [string, Trouble][] => {
+    verdict?.missed.flatMap(({ node, what, sinceMs, cause }): [string, LinkIssue][] => {
       if (cause?.worst !== undefined) return [[node, cause.worst]];
-      const [from, to] = [self, node].map((name) => ({ name, publicKey: "" })) as [Trouble["from"], Trouble["to"]];
+      const [from, to] = [self, node].map((name) => ({ name, publicKey: "" })) as [LinkIssue["from"], LinkIssue["to"]];
       const since = sinceMs === undefined ? {} : { sinceMs };
       return what === "agent-down" ? [] : [[node, { ...SILENCE, from, to, ...since }]];
     }),
@@ -77,14 +77,14 @@ export const missed = computed(() => {
 });
 
 /** The worst first. Soon nobody probes a host that does not answer: it has one, from here. */
-export const badLinks = computed((): Trouble[] => {
+export const badLinks = computed((): LinkIssue[] => {
   const { bad = [], degraded = [] } = cluster.value?.verdict ?? {};
   return [...missed.value.values(), ...bad, ...degraded];
 });
 const troubles = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
 
 /** In any order. */
-export function troubleBetween(a: string, b: string): Trouble | undefined {
+export function troubleBetween(a: string, b: string): LinkIssue | undefined {
   return missed.value.get(a) ?? missed.value.get(b) ?? troubles.value.get(pairKey(a, b));
 }
 

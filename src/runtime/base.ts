@@ -4,7 +4,7 @@ import { Backoff } from "./backoff.js";
 import { type Clock, systemClock } from "./clock.js";
 import { createMetrics, type Metrics, type MetricsOptions } from "./metrics.js";
 
-export interface Base {
+export interface Runtime {
   logger: Logger;
   clock: Clock;
   random: () => number;
@@ -14,11 +14,11 @@ export interface Base {
   version?: string | undefined;
 }
 
-export function createBase(
+export function createRuntime(
   logger: Logger,
   interfaces: NonNullable<MetricsOptions["interfaces"]>,
   version?: string,
-): Base {
+): Runtime {
   const random = Math.random;
   return {
     logger,

@@ -12,7 +12,7 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
  * Aborts when `parent` does, and after `withinMs`. Abort it also when its work is done, to remove its timer and its
  * listener.
  */
-export function childOf(parent: AbortSignal | undefined, withinMs?: number): AbortController {
+export function childController(parent: AbortSignal | undefined, withinMs?: number): AbortController {
   const child = new AbortController();
   // Many listeners on one signal are normal here, so disable Node's warning.
   setMaxListeners(0, child.signal, ...(parent === undefined ? [] : [parent]));

@@ -30,7 +30,7 @@ export const systemClock: Clock = {
 const EARLY_MS = 5;
 
 /** From `monoMs` to the next multiple of `periodMs`. */
-export function untilBeat(monoMs: number, periodMs: number): number {
+export function msUntilTick(monoMs: number, periodMs: number): number {
   return periodMs + EARLY_MS - ((monoMs + EARLY_MS) % periodMs);
 }
 
@@ -38,7 +38,7 @@ export function untilBeat(monoMs: number, periodMs: number): number {
  * Tells whether the wall clock was set since it was asked last, or the host was suspended: what was signed or judged by
  * the time before says nothing now.
  */
-export function clockSteps(clock: Pick<Clock, "nowMs" | "monoMs">): () => boolean {
+export function clockStepDetector(clock: Pick<Clock, "nowMs" | "monoMs">): () => boolean {
   let offsetMs = clock.nowMs() - clock.monoMs();
   return () => {
     const beforeMs = offsetMs;

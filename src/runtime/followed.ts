@@ -2,12 +2,12 @@
  * A list of Nomad's or Consul's that is read once, and again only when it has changed: a blocking query always waits
  * for the next change. If a query fails, the list is forgotten. The next caller then reads it anew, and gets the error.
  */
-import { childOf } from "./child-signal.js";
+import { childController } from "./child-signal.js";
 import type { Clock } from "./clock.js";
 import { every } from "./loops.js";
 
 /** With `index` it waits for a change, for `waitMs` at most. */
-export type Ask<T> = (options: {
+export type BlockingQuery<T> = (options: {
   signal: AbortSignal;
   index?: string;
   waitMs?: number;
@@ -21,12 +21,12 @@ const WAIT_MS = 60_000;
 /** Between two reads, however often the list changes. */
 const APART_MS = 1_000;
 
-export class FollowedList<T> {
+export class WatchedList<T> {
   #held: { value: T; index: string } | undefined;
   #following: AbortController | undefined;
 
   constructor(
-    private readonly ask: Ask<T>,
+    private readonly ask: BlockingQuery<T>,
     private readonly clock: Pick<Clock, "sleep">,
     private readonly onChange: () => void,
   ) {}
@@ -36,7 +36,7 @@ export class FollowedList<T> {
     if (this.#held !== undefined) return this.#held.value;
     const { value } = (this.#held = await this.ask({ signal }));
     this.#following?.abort(); // that of another first read, which was under way at the same time
-    this.#following = childOf(signal);
+    this.#following = childController(signal);
     void this.#follow(this.#following.signal);
     return value;
   }

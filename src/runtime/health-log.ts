@@ -50,7 +50,7 @@ export class HealthLog {
   }
 
   /** After each try: undefined, or why it failed. */
-  readonly ended = (error: unknown): void => (error === undefined ? this.up() : this.down(error));
+  readonly onResult = (error: unknown): void => (error === undefined ? this.up() : this.down(error));
 
   /** Errors with `transient: false` (as in ConsulError) are refusals. Errors with the code `aborted` are ignored. */
   down(error: unknown): void {

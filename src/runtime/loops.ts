@@ -1,15 +1,15 @@
 /** Loops: one that repeats a task, one that follows what an agent has, and all together: if one fails, all stop. */
 import type { Logger } from "pino";
 import type { Backoff } from "./backoff.js";
-import { childOf } from "./child-signal.js";
-import { type Clock, untilBeat } from "./clock.js";
+import { childController } from "./child-signal.js";
+import { type Clock, msUntilTick } from "./clock.js";
 
 /** Until the signal aborts. */
 export type Loop = (signal: AbortSignal) => Promise<void>;
 
 export interface LoopOptions {
   /** Called after each turn: undefined, or why it failed. Without it, the first failure ends the loop. */
-  ended?: (error: unknown) => void;
+  onResult?: (error: unknown) => void;
   /** The least pause after a failure. */
   backoff?: Backoff;
 }
@@ -19,7 +19,7 @@ export function every(
   clock: Pick<Clock, "sleep">,
   pauseMs: number | (() => number),
   act: (signal: AbortSignal) => unknown,
-  { ended, backoff }: LoopOptions = {},
+  { onResult: ended, backoff }: LoopOptions = {},
 ): Loop {
   return async (signal) => {
     while (!signal.aborted) {
@@ -43,18 +43,18 @@ export function every(
  * Acts at once, and then at each multiple of the period on the monotonic clock; beats that pass during a turn are left
  * out. So all loops on a beat wake the process together, which at rest costs far less than one after the other.
  */
-export function onBeat(
+export function onTick(
   clock: Pick<Clock, "monoMs" | "sleep">,
   periodMs: number | (() => number),
   act: (signal: AbortSignal) => unknown,
   options?: LoopOptions,
 ): Loop {
-  const pauseMs = () => untilBeat(clock.monoMs(), typeof periodMs === "number" ? periodMs : periodMs());
+  const pauseMs = () => msUntilTick(clock.monoMs(), typeof periodMs === "number" ? periodMs : periodMs());
   return every(clock, pauseMs, act, options);
 }
 
 /** With `index`, the agent answers when it has something newer, or after `waitMs`. */
-export interface Following {
+export interface BlockingQueryOptions {
   signal: AbortSignal;
   index?: string;
   waitMs?: number;
@@ -69,10 +69,10 @@ const STEP_MS = 5_000;
  * least time between the starts of two reads. An index that went back, because the servers were restored, needs no rule:
  * it belongs to the answer that came with it.
  */
-export function follow<T extends { index: string }>(
+export function watchBlocking<T extends { index: string }>(
   clock: Pick<Clock, "monoMs" | "sleep">,
   apartMs: () => number,
-  ask: (options: Following) => Promise<T>,
+  ask: (options: BlockingQueryOptions) => Promise<T>,
   take: (answer: T) => unknown,
   options: LoopOptions,
 ): Loop {
@@ -104,7 +104,7 @@ export type Loops = Readonly<Record<string, ((signal: AbortSignal) => Promise<un
  * this rejects with LoopError. The caller can then clean up without a loop that is still running.
  */
 export async function runAll(loops: Loops, signal: AbortSignal, logger: Logger): Promise<void> {
-  const running = childOf(signal);
+  const running = childController(signal);
   let failed: LoopError | undefined;
   const guarded = Object.entries(loops).map(async ([name, run]) => {
     try {

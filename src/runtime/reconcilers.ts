@@ -8,12 +8,12 @@ import type { HealthLog } from "./health-log.js";
 import { every, type Loop, type Loops } from "./loops.js";
 
 /** By what is compared. They reject if that could not be read. */
-export type Comparisons = Readonly<Record<string, Loop>>;
+export type Reconcilers = Readonly<Record<string, Loop>>;
 
 const EVERY_MS = 60_000;
 
-export function eachMinute(
-  comparisons: Comparisons,
+export function reconcileLoops(
+  comparisons: Reconcilers,
   clock: Pick<Clock, "sleep">,
   health: (dependency: string) => HealthLog,
 ): Loops {

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import type { Logger } from "pino";
 import type { Prices } from "../beacon/records/prices.js";
 import { NAME_RULE } from "../beacon/records/record.js";
-import type { Base } from "../runtime/base.js";
+import type { Runtime } from "../runtime/base.js";
 import { type KeyFile, readKeyFile, readOperatorKeys, readPublicKeys } from "../runtime/key-files.js";
 import { mistypedVariables, SettingsError, type SidecarSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";
@@ -32,16 +32,20 @@ export interface Inputs {
 }
 
 /** What main.ts gives to every part of the sidecar. */
-export interface Shared {
+export interface SidecarContext {
   settings: SidecarSettings;
   inputs: Inputs;
-  base: Base;
+  runtime: Runtime;
   agents: Agents;
   self: Self;
 }
 
 /** Throws SettingsError. */
-export function readInputs(settings: SidecarSettings, { metrics, logger, clock }: Base, { sources }: Agents): Inputs {
+export function readInputs(
+  settings: SidecarSettings,
+  { metrics, logger, clock }: Runtime,
+  { consulHealth: sources }: Agents,
+): Inputs {
   const { capabilities, nodeName, defaults } = settings;
   for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
   for (const name of capabilities) {

@@ -78,7 +78,7 @@ describe("the adapter on a real agent", () => {
     let asked = 0;
     const counted: ConsulConnection = { ...api, acquireLock: (...call) => ((asked += 1), api.acquireLock(...call)) };
     const locks = new JobLocks(
-      someParts({ consul: counted, clock: systemClock, self: { place: { node: "contract-1", datacenter: "dc1" } } }),
+      someParts({ consul: counted, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } }),
     );
     const budget = { signal: new AbortController().signal, leftMs: () => 30_000 };
     const order: string[] = [];
@@ -98,7 +98,7 @@ describe("the adapter on a real agent", () => {
   it("a restored lock of the placement leader is free, and a leader that lost it to a restore is none any more", async () => {
     const { signal } = new AbortController();
     const leader = () => {
-      const of = { consul: api, clock: systemClock, self: { place: { node: "contract-1", datacenter: "dc1" } } };
+      const of = { consul: api, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } };
       return new LeaderLock(someParts(of));
     };
     const [first, second] = [leader(), leader()];

@@ -31,7 +31,7 @@ describe.each([
         consul: one.connect(env),
         clock: { nowMs: Date.now },
         self: {
-          place: { node: "contract-1", datacenter: "dc1" },
+          nodeRef: { node: "contract-1", datacenter: "dc1" },
           problems: { has: () => isClockWrong } as unknown as OwnProblems,
         },
         leader: { isLeading: isLeader },

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { pino } from "pino";
 import { beaconId } from "../../src/beacon/records/keys.js";
-import type { NodeView, SilentSource } from "../../src/beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
 import { someGuard } from "../harness/some-guard.js";
@@ -19,7 +19,7 @@ import { bareView, fullView, unobserved } from "../harness/node-views.js";
 import { identity } from "../harness/records.js";
 
 let nodes: NodeView[] = [];
-let silent: SilentSource[] = [];
+let silent: DependencyOutage[] = [];
 let api: GrpcApi;
 let address: string;
 

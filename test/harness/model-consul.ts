@@ -15,7 +15,7 @@ import {
   type ServiceRegistration,
   type UserEvent,
 } from "../../src/agents/consul/api.js";
-import { childOf } from "../../src/runtime/child-signal.js";
+import { childController } from "../../src/runtime/child-signal.js";
 import type { VirtualTime } from "./virtual-time.js";
 
 /**
@@ -351,7 +351,7 @@ export class ModelConsul {
 
   /** Until it changes, the time is over or the signal aborts. */
   #change(what: string, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const over = childOf(signal);
+    const over = childController(signal);
     return new Promise((resolve) => {
       const wake = () => {
         over.abort();

@@ -27,7 +27,7 @@ import { firstUsePins, identity, verifiedState } from "./records.js";
 
 const OWN = "192.0.2.100";
 const KEY = Buffer.alloc(32, 7);
-const HEALTH = { ended: () => {} };
+const HEALTH = { onResult: () => {} };
 const RTT_MS = 4;
 const OWN_KEY = 0;
 const COPY = 999;
@@ -78,7 +78,7 @@ export class ProbingNode {
     const self = {
       key: "00".repeat(32),
       identity: verifiedState({}, identity(OWN_KEY)),
-      place: { node: "node-0", datacenter: "dc1" },
+      nodeRef: { node: "node-0", datacenter: "dc1" },
       memberAddress: OWN,
       newest: undefined,
       problems: new OwnProblems(),

@@ -30,7 +30,7 @@ export function reservationsIn({ kv, clock, logger = SILENT }: World): Reservati
     someParts({
       consul: kv,
       clock,
-      self: { place: { node: "node-1", datacenter: "dc1" } },
+      self: { nodeRef: { node: "node-1", datacenter: "dc1" } },
       health: new HealthLog({ dependency: "reservations", logger, clock }),
     }),
   );
@@ -52,7 +52,7 @@ export function selectionIn(world: World, more: Some<Parts> = {}): NodeSelection
       decisions: new Decisions(
         someParts({
           consul: kv,
-          self: { identity: identity(1), place: { node: "node-1", datacenter: "dc1" } },
+          self: { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" } },
           stateDir: "", // a selection keeps nothing
           clock,
           clusterPolicy: undefined,

@@ -6,7 +6,7 @@ import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
 import { judged } from "../../src/beacon/quality/judged.js";
 import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
-import type { NodeView, SilentSource } from "../../src/beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { LinkHistory, STEP_MS, STEPS } from "../../src/sidecar/probe/links/link-history.js";
 import { LiveView } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
@@ -23,7 +23,7 @@ export interface ShownCluster {
   faultOf?: (a: number, b: number) => LinkFault | undefined;
   /** Down, by Consul. */
   isDown?: (host: number) => boolean;
-  silent?: readonly SilentSource[];
+  silent?: readonly DependencyOutage[];
   /** Probes in the window of each link. */
   sent?: number;
 }

@@ -38,13 +38,13 @@ import { Publisher } from "../../src/sidecar/publish/publisher.js";
 import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
 import { Self, type SignedRecords } from "../../src/sidecar/self/self.js";
 import { ClusterView } from "../../src/sidecar/view/cluster-view.js";
-import { Audience } from "../../src/sidecar/watch/audience.js";
+import { OnDemandWatch } from "../../src/sidecar/watch/audience.js";
 import { learnPinOf } from "../../src/sidecar/watch/catalog.js";
-import { OwnPlace } from "../../src/sidecar/watch/own-place.js";
+import { SelfCheck } from "../../src/sidecar/watch/own-place.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { RecordIntake } from "../../src/sidecar/watch/record-intake.js";
 import { RotationReader } from "../../src/sidecar/watch/rotation-reader.js";
-import { Sources } from "../../src/sidecar/self/sources.js";
+import { ConsulHealth } from "../../src/sidecar/self/sources.js";
 import { StateStore } from "../../src/sidecar/watch/state-store.js";
 import { Watcher } from "../../src/sidecar/watch/watcher.js";
 import { ModelConsul } from "./model-consul.js";
@@ -280,7 +280,7 @@ export class SimulatedCluster {
     const self = new Self(identity, new EpochCounter("", nothing, noDisk), [], limits);
     const pins = new PinStore([]);
     const registry = new Registry(pins);
-    const sources = new Sources({
+    const sources = new ConsulHealth({
       consul: reader,
       clock,
       logger: silent,
@@ -294,8 +294,10 @@ export class SimulatedCluster {
       void (await learnPinOf(reader, of, { pins, rotations }, { consistency: "stale" }));
     const peerRecords = new PeerRecords({ consul: reader, clock, self, states, trust: pins, learnPin });
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing });
-    const ownPlace = new OwnPlace({ consul: reader, clock, self, peerRecords, intake, learnPin });
-    const lookAtOwnPlace = every(clock, limits.measureIntervalMs, (until) => ownPlace.look(until), { ended: nothing });
+    const ownPlace = new SelfCheck({ consul: reader, clock, self, peerRecords, intake, learnPin });
+    const lookAtOwnPlace = every(clock, limits.measureIntervalMs, (until) => ownPlace.look(until), {
+      onResult: nothing,
+    });
     const probing: Probing = new Probing({
       prober: madeUpProbes(clock, (key, reachedMs) => {
         const trouble = this.#troubled.get(agent.name);
@@ -308,9 +310,9 @@ export class SimulatedCluster {
       peerRecords,
       clock,
       self,
-      portHealth: { ended: nothing },
-      recordsHealth: { ended: nothing },
-      diskHealth: { ended: nothing },
+      portHealth: { onResult: nothing },
+      recordsHealth: { onResult: nothing },
+      diskHealth: { onResult: nothing },
       logger: { debug: nothing },
       kept: { observations: [], faults: [], write: nothing },
       bind: undefined,
@@ -381,7 +383,7 @@ export class SimulatedCluster {
       advertiseAddr: undefined,
       grpcPort: () => 0,
     });
-    const audience = new Audience(clock);
+    const audience = new OnDemandWatch(clock);
     const watcher = new Watcher({
       consul: reader,
       clock,

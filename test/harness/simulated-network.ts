@@ -8,7 +8,7 @@ import { median } from "../../src/beacon/quality/statistics.js";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
 import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { withoutUnknown } from "../../src/beacon/without-unknown.js";
+import { omitUndefined } from "../../src/beacon/without-unknown.js";
 import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";
@@ -242,7 +242,7 @@ class SimulatedHost implements ScanNetwork {
     const halves = links.flatMap(({ peer, probes, scan }): SignedLinkHalf[] => {
       const lost = probes.filter(({ outcome }) => outcome === "lost").length;
       const us = median(probes.slice(-30).map((probe) => (probe.outcome === "received" ? probe.rttUs : undefined)));
-      const half = withoutUnknown({
+      const half = omitUndefined({
         peerKey: peer,
         peer,
         startMs: probes[0]?.sentAtMs ?? nowMs,

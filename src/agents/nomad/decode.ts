@@ -6,7 +6,7 @@
  * nowhere else: decodeNodeAllocation(), decodeUsage() and a node's zone.
  */
 import { MAX_U32, recordable } from "../../beacon/records/fields.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import {
   array,
   count,
@@ -185,7 +185,7 @@ export function decodeStopsOnClient(value: unknown) {
       ? [{ atMs: timeMs(entry, "CreateTime"), stopMs: timeMs({ stopNs }, "stopNs") }]
       : [];
   });
-  return withoutUnknown({
+  return omitUndefined({
     /** When the newest was made, by the servers' clock. Absent if there are none. */
     newestAtMs: stops.length === 0 ? undefined : Math.max(...stops.map(({ atMs }) => atMs)),
     /** After how long each is stopped. */
@@ -358,7 +358,7 @@ function tasksOf(job: Json, taskGroup: unknown): Json[] {
 
 export function decodeTask(value: unknown) {
   const task = object(value, "task state");
-  return withoutUnknown({
+  return omitUndefined({
     /** `pending`, `running`, `dead`. */
     state: text(task, "State"),
     failed: task["Failed"] === true,
@@ -380,7 +380,7 @@ export function decodeEvent(entry: Json) {
   /** `Received`, `Driver Failure`, `Started`, … */
   const type = recordable(string(entry, "Type"));
   const hasEnded = type === "Terminated";
-  return withoutUnknown({
+  return omitUndefined({
     type,
     message: typeof DisplayMessage === "string" ? DisplayMessage : "",
     /** As exact as a double holds it: it orders the events of a task. */
@@ -446,7 +446,7 @@ export function decodeUsage(value: unknown) {
   // A counter of the kernel that wraps around gives a figure near 2^64.
   const whole = (figure: number | undefined, factor = 1) =>
     figure === undefined || figure * factor > Number.MAX_SAFE_INTEGER ? undefined : Math.round(figure * factor);
-  return withoutUnknown({
+  return omitUndefined({
     /** Millionths of a core. */
     cpuPpm: whole(cpu("Percent"), 1e4),
     memoryBytes: whole(memory("RSS") ?? memory("Usage")),

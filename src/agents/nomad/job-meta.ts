@@ -16,7 +16,7 @@ import {
   optional,
 } from "../../beacon/records/fields.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { json, lax, named } from "../json-fields.js";
 
 /** Begins the IDs of our jobs; the rest is made from the request ID. */
@@ -138,7 +138,7 @@ export interface JobMeta extends Of<typeof fields> {}
 const META = message(fields, undefined, META_PREFIX);
 
 export function metaOf(meta: JobMeta): Record<string, string> {
-  return withoutUnknown(META.write(meta) as Record<string, string>);
+  return omitUndefined(META.write(meta) as Record<string, string>);
 }
 
 /** Undefined if the job is not ours, whatever its name is. Everybody who may submit jobs can write this. */

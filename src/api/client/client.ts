@@ -4,7 +4,7 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { MethodDefinition } from "@grpc/grpc-js";
-import type { NodeView, SilentSource } from "../../beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import { judged } from "../../beacon/quality/judged.js";
 import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
@@ -53,7 +53,7 @@ export interface Listing {
   /** In the server's order, with scores computed here. */
   views: NodeView[];
   /** Those of the server, by its word. */
-  silent: SilentSource[];
+  silent: DependencyOutage[];
   /** SHA-256 of the scores as the server computed them, in hex; undefined where it does not say. */
   servedReputationSha256?: string;
 }

@@ -21,7 +21,7 @@ import {
   type NodeView,
   SILENCE_REASONS,
   NO_DATE,
-  type SilentSource,
+  type DependencyOutage,
   SOURCE_NAMES,
 } from "../../beacon/trust/node-view.js";
 import { recordable } from "../../beacon/records/fields.js";
@@ -113,7 +113,7 @@ function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMess
 }
 
 /** The sources that do not answer the server. Never throws. */
-export function silentSourcesOf({ silent_sources: silent }: NodesStateMessage): SilentSource[] {
+export function silentSourcesOf({ silent_sources: silent }: NodesStateMessage): DependencyOutage[] {
   return (silent ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
     const name = SOURCE_NAMES.find((known) => known === source);
     const why = SILENCE_REASONS.find((known) => known === reason) ?? "no-answer";

@@ -9,7 +9,7 @@ import {
   isCurrent,
   type NodeView,
   type Reputation,
-  type SilentSource,
+  type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
 import { encodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState, ProofReference, Workload } from "../../beacon/records/record.js";
@@ -27,11 +27,11 @@ const { NodesStateResponse } = cluster.services.api;
 type SilentSourceMessage = cluster.services.api.SilentSource.$Properties;
 
 /** With the hash of the reputation scores, which clients can compare with their own. */
-export function listMessageOf(views: readonly NodeView[], silent: readonly SilentSource[] = []): NodesStateMessage {
+export function listMessageOf(views: readonly NodeView[], silent: readonly DependencyOutage[] = []): NodesStateMessage {
   return { states: views.map(messageOf), ...restOf(views, silent) };
 }
 
-function restOf(views: readonly NodeView[], silent: readonly SilentSource[]): Omit<NodesStateMessage, "states"> {
+function restOf(views: readonly NodeView[], silent: readonly DependencyOutage[]): Omit<NodesStateMessage, "states"> {
   const believed = trustedRecords(views);
   return {
     ...(believed.states.length === 0 ? {} : { reputation_sha256: reputationHash(reputationsFrom(believed)) }),
@@ -43,7 +43,7 @@ function restOf(views: readonly NodeView[], silent: readonly SilentSource[]): Om
 const ENCODED = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
 
 /** The same list as bytes. A node is encoded again only if something in its view is new. */
-export function encodedListOf(views: readonly NodeView[], silent: readonly SilentSource[] = []): Buffer {
+export function encodedListOf(views: readonly NodeView[], silent: readonly DependencyOutage[] = []): Buffer {
   // Messages in a row are one message, with all their states.
   return Buffer.concat([...views.map(encodedNodeOf), NodesStateResponse.encode(restOf(views, silent)).finish()]);
 }
@@ -79,7 +79,7 @@ function isSame(a: object, b: object, isSmall = false): boolean {
   );
 }
 
-function silentMessage({ source, reason, detail, sinceMs, forMs }: SilentSource): SilentSourceMessage {
+function silentMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): SilentSourceMessage {
   return { source, reason, detail: detail ?? "", since_ms: sinceMs, for_ms: forMs };
 }
 

@@ -9,7 +9,7 @@ import { TLSSocket } from "node:tls";
 import { type Caller, CallerError, type CallerGuard } from "../guard/caller.js";
 import { identitiesOf } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
-import { type Answer, errorAnswer } from "./http-answer.js";
+import { type HttpResponse, errorResponse } from "./http-answer.js";
 
 const STATUS = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 
@@ -18,17 +18,17 @@ export async function admitChange(
   request: IncomingMessage,
   guard: CallerGuard,
   signal: AbortSignal,
-): Promise<{ caller: Caller } | { refusal: Answer }> {
+): Promise<{ caller: Caller } | { refusal: HttpResponse }> {
   const { origin, host, authorization } = request.headers;
   const site = request.headers["sec-fetch-site"];
   if (
     (origin !== undefined && !isOwnOrigin(origin, host)) ||
     (site !== undefined && site !== "same-origin" && site !== "none")
   ) {
-    return { refusal: errorAnswer(403, "web pages of other sites are not allowed to make changes") };
+    return { refusal: errorResponse(403, "web pages of other sites are not allowed to make changes") };
   }
   if (request.method === "POST" && !/^application\/json\s*(?:;|$)/i.test(request.headers["content-type"] ?? "")) {
-    return { refusal: errorAnswer(415, "the Content-Type must be application/json") };
+    return { refusal: errorResponse(415, "the Content-Type must be application/json") };
   }
   const nomadToken = request.headers["x-nomad-token"];
   try {
@@ -43,7 +43,7 @@ export async function admitChange(
     return { caller };
   } catch (error) {
     if (!(error instanceof CallerError)) throw error;
-    return { refusal: errorAnswer(STATUS[error.code], error.message) };
+    return { refusal: errorResponse(STATUS[error.code], error.message) };
   }
 }
 

@@ -1,12 +1,12 @@
 /** What the servers need from the sidecar: its nodes, and if it is ready. */
-import type { NodeView, SilentSource } from "../../beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { LeftOutItem } from "../../sidecar/self/left-out.js";
 
 export interface ClusterReader {
   /** All nodes in Consul, with or without a sidecar. Unknown values are absent. */
   list(options?: { signal?: AbortSignal }): Promise<NodeView[]>;
   /** Sources that do not answer now, so that the list may be out of date. */
-  silent?(): SilentSource[];
+  silent?(): DependencyOutage[];
 }
 
 export interface ReadyStatus {
@@ -16,7 +16,7 @@ export interface ReadyStatus {
   /** No Consul agent yet: it only knows its own node. */
   standalone: boolean;
   /** Absent while there is none. */
-  silent?: readonly SilentSource[];
+  silent?: readonly DependencyOutage[];
   /** What the sidecar skips because of an error. Absent while there is none. It does not affect `ready`. */
   leftOut?: readonly LeftOutItem[];
   /** Absent if no federation is configured. It does not affect `ready`. */

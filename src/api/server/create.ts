@@ -1,7 +1,7 @@
 /** Creates the sidecar's gRPC and HTTP servers. */
 import { hostname } from "node:os";
 import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import type { Agents } from "../../sidecar/self/agents.js";
@@ -29,7 +29,7 @@ const DRAIN_MS = 2_000;
 
 export interface PortsDeps {
   settings: SidecarSettings;
-  base: Base;
+  base: Runtime;
   agents: Agents;
   self: Self;
   tls: TlsFiles | undefined;
@@ -117,7 +117,7 @@ export function createPorts(deps: PortsDeps) {
   };
 }
 
-function namesOf({ node }: Self, { sources }: Agents): string[] {
+function namesOf({ node }: Self, { consulHealth: sources }: Agents): string[] {
   const { node: name, datacenter } = node ?? { node: hostname(), datacenter: "" };
   return ownNames({ hostname: hostname(), node: name, datacenter }, SERVICE_NAME, sources.dnsDomain);
 }
@@ -128,7 +128,7 @@ function namesOf({ node }: Self, { sources }: Agents): string[] {
  */
 function readyStatus(
   self: Self,
-  { sources, leftOut }: Agents,
+  { consulHealth: sources, leftOut }: Agents,
   network: { state: () => ReadyStatus["beaconNetwork"] },
 ): ReadyStatus {
   const silent = sources.silent();

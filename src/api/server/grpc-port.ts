@@ -18,7 +18,7 @@ import {
 } from "@grpc/grpc-js";
 import type { HealthImplementation } from "grpc-health-check";
 import type { Logger } from "pino";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import type { HostPort } from "../../runtime/settings.js";
 import { isLoopback } from "../../runtime/loopback.js";
@@ -126,7 +126,7 @@ export class GrpcPort {
     call: Asked,
     done: Done | undefined,
   ): Promise<void> {
-    const over = childOf(this.#closing.signal);
+    const over = childController(this.#closing.signal);
     const { signal } = over;
     call.once("cancelled", () => over.abort()); // grpc-js emits this at the end of each call
     const tell = async (answer: unknown) => {

@@ -1,5 +1,5 @@
 /** An HTTP answer before it is sent. JSON, except for metrics. */
-export interface Answer {
+export interface HttpResponse {
   status: number;
   body: string | Uint8Array;
   contentType?: string;
@@ -14,10 +14,10 @@ export interface Answer {
   failure?: unknown;
 }
 
-export function jsonAnswer(status: number, value: object): Answer {
+export function jsonResponse(status: number, value: object): HttpResponse {
   return { status, body: `${JSON.stringify(value)}\n`, contentType: "application/json; charset=utf-8" };
 }
 
-export function errorAnswer(status: number, error: string): Answer {
-  return jsonAnswer(status, { error });
+export function errorResponse(status: number, error: string): HttpResponse {
+  return jsonResponse(status, { error });
 }

@@ -16,8 +16,8 @@ import { servicesIn } from "../../features/placement/choose/service-nodes.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
-import { type Answer, errorAnswer, jsonAnswer } from "./http-answer.js";
-import type { Asked, Reading, RouteContext } from "./http-routes.js";
+import { type HttpResponse, errorResponse, jsonResponse } from "./http-answer.js";
+import type { HttpRequest, Reading, RouteContext } from "./http-routes.js";
 
 export interface PageSource {
   live: LiveView;
@@ -51,9 +51,9 @@ export function pageFile(name: string, contentType: string): Reading {
 }
 
 /** One state after the other, as long as the page is open. */
-export function live({ page }: RouteContext): Answer {
+export function live({ page }: RouteContext): HttpResponse {
   if (page === undefined) return NO_PAGE;
-  const follow: Answer["follow"] = async (send, sleep) => {
+  const follow: HttpResponse["follow"] = async (send, sleep) => {
     let last = "";
     do {
       const state = JSON.stringify(await page.live.state());
@@ -66,9 +66,9 @@ export function live({ page }: RouteContext): Answer {
 }
 
 /** `?a=node-1&b=node-2`: the link's last day. */
-export function day({ page }: RouteContext, { query }: Asked): Answer {
+export function day({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
   if (page === undefined) return NO_PAGE;
-  return jsonAnswer(200, {
+  return jsonResponse(200, {
     moments: page.history
       .band(query.get("a") ?? "", query.get("b") ?? "", page.nowMs())
       .map((moment) => moment ?? null),
@@ -76,15 +76,15 @@ export function day({ page }: RouteContext, { query }: Asked): Answer {
 }
 
 /** `?decision=ID&node=node-1`: why the workload is there, and what would move it. */
-export async function why({ page }: RouteContext, { query, signal }: Asked): Promise<Answer> {
+export async function why({ page }: RouteContext, { query, signal }: HttpRequest): Promise<HttpResponse> {
   if (page === undefined) return NO_PAGE;
   const id = query.get("decision") ?? "";
   const value = /^[0-9a-f]{32}$/.test(id) ? await page.stored.decision(id, { signal }) : undefined;
-  if (value === undefined) return errorAnswer(404, "this decision is not stored any more");
+  if (value === undefined) return errorResponse(404, "this decision is not stored any more");
   const opened = verifyDecision(id, value);
   const replayed = opened.ok ? await replay(opened.signed.record) : undefined;
   if (!opened.ok || replayed?.ok !== true)
-    return errorAnswer(409, "this decision cannot be computed again here. `hypercore cluster explain` can say more");
+    return errorResponse(409, "this decision cannot be computed again here. `hypercore cluster explain` can say more");
   const { decision } = replayed;
   const { record } = opened.signed;
   const node = query.get("node") ?? "";
@@ -92,7 +92,7 @@ export async function why({ page }: RouteContext, { query, signal }: Asked): Pro
     .all()
     .filter(({ candidate }) => candidate.node !== node)
     .map(({ candidate }) => ({ node: candidate.node, lacks: whatLacks(decision, candidate.node, node).join("; ") }));
-  return jsonAnswer(200, {
+  return jsonResponse(200, {
     why: whyChosen(decision, node, record.counts.eligible + record.counts.violating),
     moves: whatMoves(decision),
     others: [...others, ...record.leftOut.map(({ node: other, reason }) => ({ node: other, lacks: reason }))],
@@ -102,10 +102,10 @@ export async function why({ page }: RouteContext, { query, signal }: Asked): Pro
 }
 
 /** The body is a policy file. Nothing is stored, and nothing is placed. */
-export async function rank({ page, reader }: RouteContext, { body, signal }: Asked): Promise<Answer> {
+export async function rank({ page, reader }: RouteContext, { body, signal }: HttpRequest): Promise<HttpResponse> {
   if (page === undefined) return NO_PAGE;
   const read = readPolicy(body);
-  if (!read.ok) return jsonAnswer(200, { problems: read.problems.map(problemText), nodes: [] });
+  if (!read.ok) return jsonResponse(200, { problems: read.problems.map(problemText), nodes: [] });
   const policies = { spawn: new JsonEvaluator(read.file) };
   const names = servicesIn(policies);
   const [nodes, services] = await Promise.all([
@@ -115,7 +115,7 @@ export async function rank({ page, reader }: RouteContext, { body, signal }: Ask
   const decision = await decide({ nodes, policies, services, nowMs: page.nowMs() });
   const ranked = decision.all();
   const first = ranked[0]?.candidate.node;
-  return jsonAnswer(200, {
+  return jsonResponse(200, {
     problems: read.file.warnings.map(problemText),
     nodes: [
       ...ranked.map(({ place, status, scorePpm, candidate: { node } }) => ({
@@ -136,4 +136,4 @@ export async function rank({ page, reader }: RouteContext, { body, signal }: Ask
   });
 }
 
-const NO_PAGE = errorAnswer(404, "this server has no page. /list has the nodes");
+const NO_PAGE = errorResponse(404, "this server has no page. /list has the nodes");

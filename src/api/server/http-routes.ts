@@ -13,7 +13,7 @@ import { PlacementError } from "../../features/placement/placement-error.js";
 import { checkFields } from "../../features/placement/spawn-order.js";
 import type { Caller } from "../guard/caller.js";
 import { PLACEMENT_STATUS } from "../../features/placement/api/placement-status.js";
-import { type Answer, errorAnswer, jsonAnswer } from "./http-answer.js";
+import { type HttpResponse, errorResponse, jsonResponse } from "./http-answer.js";
 import type { Workloads } from "../../features/placement/workloads.js";
 import { day, live, type PageSource, pageFile, rank, why } from "./http-page.js";
 
@@ -28,12 +28,12 @@ export interface RouteContext {
   grpcPort?: () => number | undefined;
 }
 
-export interface Asked {
+export interface HttpRequest {
   body: Buffer;
   query: URLSearchParams;
   signal: AbortSignal;
 }
-export type Reading = (context: RouteContext, asked: Asked) => Answer | Promise<Answer>;
+export type Reading = (context: RouteContext, asked: HttpRequest) => HttpResponse | Promise<HttpResponse>;
 
 export type Method = "GET" | "HEAD" | "POST";
 
@@ -62,7 +62,7 @@ const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/stop", { methods: ["POST"], whyNot: CHANGES_BY_POST, change: "Stop" }],
   ["/logs", { methods: ["GET", "POST"], change: "Logs" }], // only for known callers, like changes
   ["/metrics", { methods: READ, read: metrics }],
-  ["/healthz", { methods: READ, read: () => jsonAnswer(200, { status: "alive" }) }],
+  ["/healthz", { methods: READ, read: () => jsonResponse(200, { status: "alive" }) }],
   ["/readyz", { methods: READ, read: ready }],
   messages("List"),
   messages("Workloads"),
@@ -78,28 +78,28 @@ export function isStream(path: string): boolean {
 }
 
 /** `path` is without the query. */
-export function routeFor(method: string, path: string): { route: Route } | { refusal: Answer } {
+export function routeFor(method: string, path: string): { route: Route } | { refusal: HttpResponse } {
   const route = ROUTES.get(path);
   if (route === undefined)
-    return { refusal: errorAnswer(404, `unknown path. Paths: ${[...ROUTES.keys()].join(", ")}`) };
+    return { refusal: errorResponse(404, `unknown path. Paths: ${[...ROUTES.keys()].join(", ")}`) };
   if (route.methods.some((allowed) => allowed === method)) return { route };
   const allow = route.methods.join(", ");
   const why = route.whyNot === undefined ? "" : `: ${route.whyNot}`;
-  return { refusal: { ...errorAnswer(405, `${path} needs ${allow}${why}`), allow } };
+  return { refusal: { ...errorResponse(405, `${path} needs ${allow}${why}`), allow } };
 }
 
 /** Never rejects. An error becomes a 400 with its message. */
-export async function attempt(answer: () => Answer | Promise<Answer>): Promise<Answer> {
+export async function attempt(answer: () => HttpResponse | Promise<HttpResponse>): Promise<HttpResponse> {
   try {
     return await answer();
   } catch (failure) {
     const text = failure instanceof Error ? failure.message : String(failure);
-    return { ...errorAnswer(400, text), failure };
+    return { ...errorResponse(400, text), failure };
   }
 }
 
-async function list({ reader }: RouteContext, { signal }: Asked): Promise<Answer> {
-  return jsonAnswer(200, { response: legacyJson(listMessageOf(await reader.list({ signal }), reader.silent?.())) });
+async function list({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
+  return jsonResponse(200, { response: legacyJson(listMessageOf(await reader.list({ signal }), reader.silent?.())) });
 }
 
 /** What the gRPC call answers, in the same bytes. The header says whose answer it is. */
@@ -107,7 +107,7 @@ function messages(name: "List" | "Workloads"): [string, Route] {
   const { path, requestDeserialize, responseSerialize } = ClusterCallsDefinition[name];
   const read: Reading = async (context, { body, signal }) => {
     const port = context.grpcPort?.();
-    if (port === undefined) return errorAnswer(404, "use gRPC for this call");
+    if (port === undefined) return errorResponse(404, "use gRPC for this call");
     const answer = await clusterCalls(context)[name](requestDeserialize(body), { signal });
     return {
       status: 200,
@@ -123,19 +123,19 @@ function messages(name: "List" | "Workloads"): [string, Route] {
 export async function answerChange(
   name: "Spawn" | "Stop" | "Logs",
   context: Parameters<typeof clusterCalls>[0],
-  { body, query, signal }: Asked,
+  { body, query, signal }: HttpRequest,
   caller: Caller,
-): Promise<Answer> {
+): Promise<HttpResponse> {
   try {
     const fields = fieldsOf(body);
     if (name === "Spawn") checkFields(fields);
     // Vistara Hypercore has those of the others in the query.
     const request = name === "Spawn" ? fields : { ...Object.fromEntries(query), ...fields };
     const answer = await clusterCalls(context)[name](request as never, { signal, ...caller });
-    return jsonAnswer(200, { response: legacyJson(answer) });
+    return jsonResponse(200, { response: legacyJson(answer) });
   } catch (error) {
-    if (error instanceof PlacementError) return errorAnswer(PLACEMENT_STATUS[error.code].http, error.message);
-    if (error instanceof SyntaxError) return errorAnswer(400, `the body is not JSON: ${error.message}`);
+    if (error instanceof PlacementError) return errorResponse(PLACEMENT_STATUS[error.code].http, error.message);
+    if (error instanceof SyntaxError) return errorResponse(400, `the body is not JSON: ${error.message}`);
     throw error;
   }
 }
@@ -148,11 +148,11 @@ function fieldsOf(body: Buffer): Record<string, unknown> {
   return value as Record<string, unknown>;
 }
 
-async function metrics({ registry }: RouteContext): Promise<Answer> {
+async function metrics({ registry }: RouteContext): Promise<HttpResponse> {
   return { status: 200, body: await registry.metrics(), contentType: registry.contentType };
 }
 
-function ready({ readiness }: RouteContext): Answer {
+function ready({ readiness }: RouteContext): HttpResponse {
   const status = readiness.status();
-  return jsonAnswer(status.ready ? 200 : 503, status);
+  return jsonResponse(status.ready ? 200 : 503, status);
 }

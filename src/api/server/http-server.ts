@@ -13,7 +13,7 @@ import {
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import type { Logger } from "pino";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import type { HostPort } from "../../runtime/settings.js";
 import { checkBind, listen } from "../guard/bind-address.js";
@@ -22,7 +22,7 @@ import type { CallerGuard } from "../guard/caller.js";
 import { admitChange, identitiesOfPeer } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import { hostnameOf, isOwnHost } from "../guard/host-guard.js";
-import { type Answer, errorAnswer } from "./http-answer.js";
+import { type HttpResponse, errorResponse } from "./http-answer.js";
 import { answerChange, attempt, isStream, type RouteContext, routeFor, routeName } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 
@@ -57,7 +57,7 @@ const UNLIMITED = new Set(["/healthz", "/readyz"]);
  * use.
  */
 const UNDER_ANY_NAME = new Set([...UNLIMITED, "/metrics"]);
-const OVER_LIMIT = errorAnswer(429, "too many calls from this client or in total: try again in a second");
+const OVER_LIMIT = errorResponse(429, "too many calls from this client or in total: try again in a second");
 
 export interface HttpApiOptions extends RouteContext {
   bind: HostPort;
@@ -131,7 +131,7 @@ export class HttpApi {
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { logger, onAnswer } = this.options;
-    const gone = childOf(this.#closing.signal);
+    const gone = childController(this.#closing.signal);
     response.once("close", () => gone.abort());
     response.once("error", (error) => logger.debug({ err: error }, "http client went away"));
     const path = (request.url ?? "").split("?", 1)[0] ?? "";
@@ -155,12 +155,12 @@ export class HttpApi {
     this.#send(request, response, answer);
   }
 
-  async #answer(request: IncomingMessage, path: string, signal: AbortSignal): Promise<Answer> {
+  async #answer(request: IncomingMessage, path: string, signal: AbortSignal): Promise<HttpResponse> {
     const { bind, hostNames = () => [] } = this.options;
     const { host } = request.headers;
     if (!UNDER_ANY_NAME.has(path) && !isOwnHost(host, [bind.host, ...hostNames()])) {
       const name = hostnameOf(host);
-      return errorAnswer(
+      return errorResponse(
         403,
         name === undefined
           ? "the Host header is missing or is not a host name"
@@ -182,10 +182,10 @@ export class HttpApi {
   /** A body is always read. Unread bytes would reset the connection before the client sees the answer. */
   async #afterBody(
     request: IncomingMessage,
-    answer: Answer | ((body: Buffer) => Answer | Promise<Answer>),
-  ): Promise<Answer> {
+    answer: HttpResponse | ((body: Buffer) => HttpResponse | Promise<HttpResponse>),
+  ): Promise<HttpResponse> {
     const body = await bodyOf(request, this.#limits.maxBodyBytes);
-    if (body === undefined) return errorAnswer(413, `the body is longer than ${this.#limits.maxBodyBytes} bytes`);
+    if (body === undefined) return errorResponse(413, `the body is longer than ${this.#limits.maxBodyBytes} bytes`);
     if (typeof answer !== "function") return answer;
     const { remoteAddress, remotePort } = request.socket;
     const clientsTurn = this.#connections.working(`${remoteAddress}:${remotePort}`);
@@ -199,8 +199,8 @@ export class HttpApi {
   /** A client that does not read for as long as a call may take is cut off. */
   async #follow(
     response: ServerResponse,
-    answer: Answer,
-    follow: NonNullable<Answer["follow"]>,
+    answer: HttpResponse,
+    follow: NonNullable<HttpResponse["follow"]>,
     gone: AbortSignal,
   ): Promise<void> {
     const clock = this.options.clock ?? systemClock;
@@ -225,7 +225,7 @@ export class HttpApi {
     }
   }
 
-  #send(request: IncomingMessage, response: ServerResponse, answer: Answer): void {
+  #send(request: IncomingMessage, response: ServerResponse, answer: HttpResponse): void {
     setHeaders(response, answer);
     if (answer.status === 429) response.setHeader("Retry-After", "1");
     if (answer.allow !== undefined) response.setHeader("Allow", answer.allow);
@@ -241,7 +241,7 @@ export class HttpApi {
 
 function setHeaders(
   response: ServerResponse,
-  { contentType = "text/plain; charset=utf-8", headers = {} }: Answer,
+  { contentType = "text/plain; charset=utf-8", headers = {} }: HttpResponse,
 ): void {
   const always = { "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "Content-Type": contentType };
   for (const [name, value] of Object.entries({ ...always, ...headers })) response.setHeader(name, value);

@@ -6,11 +6,11 @@ import { isSettled } from "../quality/judged.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
 import { beginningOf } from "./past.js";
 import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
-import { compareTrouble, pairOf, type Trouble } from "./trouble.js";
+import { compareTrouble, pairOf, type LinkIssue } from "./trouble.js";
 
 export interface Finding extends Omit<Place, "troubles"> {
   kind: FindingKind;
@@ -19,7 +19,7 @@ export interface Finding extends Omit<Place, "troubles"> {
   sinceMs?: number;
   /** How many faulty links it explains, and the worst of them. A host that is down can have none. */
   links: number;
-  worst?: Trouble;
+  worst?: LinkIssue;
   /** The share of the flows that is affected, or of the replies that are late: the median of its links. */
   shareRatio?: number;
   /** What the hosts say of themselves. It changes the advice only. */
@@ -38,7 +38,7 @@ export interface DiagnosisInputs {
   /** The links between the nodes that count. */
   links: readonly LinkView[];
   /** The worst fault of each of those links that has one. */
-  troubles: readonly Trouble[];
+  troubles: readonly LinkIssue[];
   nodes: ReadonlyMap<string, NodeView>;
 }
 
@@ -59,7 +59,7 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const { links, troubles, nodes } = inputs;
   if (troubles.length === 0) return [];
   const byPair = new Map(troubles.map((trouble) => [pairOf(trouble), trouble]));
-  const placesFor = (faulty: readonly Trouble[]): Place[] => {
+  const placesFor = (faulty: readonly LinkIssue[]): Place[] => {
     const [mildest] = faulty.toSorted(compareKinds).slice(-1);
     if (mildest === undefined) return [];
     // A link names its worst fault only, so a worse one can hide this kind, and a milder one cannot. A silent
@@ -102,13 +102,13 @@ export function compareFindings(a: Finding, b: Finding): number {
   );
 }
 
-function isBad({ level }: Trouble): boolean {
+function isBad({ level }: LinkIssue): boolean {
   return level === "bad";
 }
 
 /** `others`: the links that do not have this fault. */
 function evidenceFor(
-  faulty: readonly Trouble[],
+  faulty: readonly LinkIssue[],
   others: readonly LinkView[],
   nodes: DiagnosisInputs["nodes"],
 ): LinkEvidence {
@@ -154,7 +154,7 @@ function evidenceFor(
 const SCANNED_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
 
 /** A host keeps its worst place, which then also explains its links that have another fault. */
-function oneForEachHost(places: readonly Place[], troubles: readonly Trouble[]): Place[] {
+function oneForEachHost(places: readonly Place[], troubles: readonly LinkIssue[]): Place[] {
   const taken = new Set(places.flatMap(({ scope, troubles: own }) => (scope === "host" ? [] : own)));
   const badLinks = ({ troubles: own }: Place): number => own.filter(isBad).length;
   const hosts = new Map<string | undefined, Place>();
@@ -171,7 +171,7 @@ function oneForEachHost(places: readonly Place[], troubles: readonly Trouble[]):
 /** The first of the place's troubles has the kind by which the place was found. */
 function findingOf({ troubles, ...place }: Place, inputs: DiagnosisInputs): Finding {
   const alike = troubles.filter(({ kind }) => kind === troubles[0]?.kind).sort(compareTrouble);
-  const worst = alike[0] as Trouble;
+  const worst = alike[0] as LinkIssue;
   const [node = ""] = place.nodes;
   // One host's word cannot make another host bad.
   const level = place.scope === "host" && !isWitnessed(node, troubles, "bad") ? "degraded" : worst.level;
@@ -186,7 +186,7 @@ function findingOf({ troubles, ...place }: Place, inputs: DiagnosisInputs): Find
         ? "consul-port"
         : worst.kind;
   const shareRatio = median(alike.map((trouble) => trouble.shareRatio));
-  return withoutUnknown({ kind, level, ...place, sinceMs, links: troubles.length, worst, shareRatio, hint });
+  return omitUndefined({ kind, level, ...place, sinceMs, links: troubles.length, worst, shareRatio, hint });
 }
 
 export function isFailedInConsul(view: NodeView | undefined): boolean {
@@ -196,7 +196,7 @@ export function isFailedInConsul(view: NodeView | undefined): boolean {
 function hintOf(
   place: Omit<Place, "troubles">,
   kind: FindingKind,
-  troubles: readonly Trouble[],
+  troubles: readonly LinkIssue[],
   { links, nodes }: DiagnosisInputs,
 ): Hint | undefined {
   const sinceMs = troubles[0]?.sinceMs ?? 0;

@@ -6,11 +6,11 @@ import { isSettled, joinedLinks } from "../quality/judged.js";
 import { type LinkView, probeLoss } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
 import { endsOf } from "./places.js";
-import type { Trouble } from "./trouble.js";
+import type { LinkIssue } from "./trouble.js";
 import { verdictOf } from "./verdict.js";
 
 export interface HostDiagnosis {
@@ -19,7 +19,7 @@ export interface HostDiagnosis {
   /** The findings that name the host, and those of the whole cluster that it has a part in. The worst first. */
   findings: readonly Finding[];
   /** The host's faulty links, the worst first. */
-  troubles: readonly Trouble[];
+  troubles: readonly LinkIssue[];
 }
 
 export interface HostInputs {
@@ -77,7 +77,7 @@ function outerLinks({ name, state, alive }: NodeView, isOuter: (node: string) =>
     const [loss, ageMs] = [probeLoss(half), nowMs - half.endMs];
     if (loss === undefined || !isOuter(half.peer) || ageMs > state.record.validityMs) return [];
     return [
-      withoutUnknown({
+      omitUndefined({
         a: { name, publicKey: state.key.hex },
         b: { name: half.peer, publicKey: half.peerKey },
         state: "unconfirmed" as const,

@@ -4,14 +4,14 @@
  * Each kind is taken by itself, the worst first. The links that had it at one moment get their place by the same rules as
  * present faults (places.ts). A signed fault that no host, boundary or the cluster explains is a fault of its link.
  */
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import { compareKinds } from "./kinds.js";
 import { type Ends, endsOf, type Place, placesOf } from "./places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
-import { compareTrouble, type Trouble } from "./trouble.js";
+import { compareTrouble, type LinkIssue } from "./trouble.js";
 
 export interface PastFault
-  extends Omit<Trouble, "from" | "to" | "signers" | "sinceMs" | "untilMs">, Pick<Place, "scope" | "nodes" | "sides"> {
+  extends Omit<LinkIssue, "from" | "to" | "signers" | "sinceMs" | "untilMs">, Pick<Place, "scope" | "nodes" | "sides"> {
   /** The host that explains all of it, if one does. */
   node?: string;
   /** The worst link. */
@@ -141,7 +141,7 @@ function isAt(fault: SignedFault, { place, pairs }: Episode): boolean {
 
 /** Places the faults that all lasted at this moment. */
 function wideEpisodes(faults: readonly SignedFault[], atMs: number, { links, labelsOf }: SignedFaults): Episode[] {
-  const byLink = new Map<Trouble, SignedFault[]>(
+  const byLink = new Map<LinkIssue, SignedFault[]>(
     groupsOf(faults, ({ pair }) => pair).map((own) => [
       { ...(own[0] as SignedFault), signers: own.flatMap(({ signers }) => signers) },
       own,
@@ -152,7 +152,7 @@ function wideEpisodes(faults: readonly SignedFault[], atMs: number, { links, lab
   const others = [...links].flatMap(([pair, link]) =>
     pairs.has(pair) || link.ends.some((end) => down.includes(end)) ? [] : [link],
   );
-  const place = (faulty: readonly Trouble[], good: readonly { ends: Ends }[]): Place[] =>
+  const place = (faulty: readonly LinkIssue[], good: readonly { ends: Ends }[]): Place[] =>
     placesOf({ faulty, good: good.map(({ ends }) => ends), undecided: [], labelsOf });
   const all = [...byLink.keys()];
   const outages = down.map((node): Place => {
@@ -236,7 +236,7 @@ function pastFaultOf({ place, faults, pairs, sinceMs, untilMs }: Episode): PastF
     ...place,
     // A link has the direction of its worse end.
     ...(place.scope === "link" && { nodes: endsOf(first) }),
-    ...withoutUnknown({
+    ...omitUndefined({
       node: place.scope === "host" ? place.nodes[0] : undefined,
       isCutShort,
     }),

@@ -10,7 +10,7 @@
  * A link that is undecided is no evidence: it neither accuses its ends nor clears anything.
  */
 import type { Level } from "./kinds.js";
-import type { Trouble } from "./trouble.js";
+import type { LinkIssue } from "./trouble.js";
 
 export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
 export type Scope = (typeof SCOPES)[number];
@@ -36,11 +36,11 @@ export interface Place {
   /** The smaller side of a boundary comes first. */
   sides?: readonly [Side, Side];
   /** The faulty links that it explains. */
-  troubles: readonly Trouble[];
+  troubles: readonly LinkIssue[];
 }
 
 export interface LinkEvidence {
-  faulty: readonly Trouble[];
+  faulty: readonly LinkIssue[];
   good: readonly Ends[];
   undecided: readonly Ends[];
   labelsOf(node: string): HostLabels;
@@ -71,17 +71,17 @@ export function placesOf(evidence: LinkEvidence): Place[] {
 }
 
 /** The names of the other hosts that sign a fault of their link with `node`: with this level, or with any. */
-export function witnessesOf(node: string, troubles: readonly Trouble[], level?: Level): string[] {
+export function witnessesOf(node: string, troubles: readonly LinkIssue[], level?: Level): string[] {
   const signers = troubles.flatMap((trouble) => (endsOf(trouble).includes(node) ? trouble.signers : []));
   const others = signers.filter((signer) => signer.node !== node && signer.level === (level ?? signer.level));
   return [...new Set(others.map((signer) => signer.node))];
 }
 
-export function isWitnessed(node: string, troubles: readonly Trouble[], level: Level): boolean {
+export function isWitnessed(node: string, troubles: readonly LinkIssue[], level: Level): boolean {
   return witnessesOf(node, troubles, level).length >= MIN_WITNESSES;
 }
 
-export function endsOf({ from, to }: Pick<Trouble, "from" | "to">): Ends {
+export function endsOf({ from, to }: Pick<LinkIssue, "from" | "to">): Ends {
   return [from.name, to.name];
 }
 

@@ -1,6 +1,6 @@
 /** What a good verdict rests on: what was tested on each of its links. Pure. */
 import type { LinkView } from "../quality/links.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 
 export interface Tested {
   /** No link loses more than this, with 95 % confidence. */
@@ -38,5 +38,5 @@ export function testedOf(links: readonly LinkView[]): Tested | undefined {
     tested.tcp &&= scans.some(({ tcp }) => tcp);
   }
   if (tested.unscanned === links.length) return { ...tested, tcp: false };
-  return withoutUnknown({ ...tested, packetBytes, paths });
+  return omitUndefined({ ...tested, packetBytes, paths });
 }

@@ -4,7 +4,7 @@ import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
 import { type CoarseKind, coarseKindOf, compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
 
-export interface Trouble extends Omit<LinkFault, "what" | "sinceMs"> {
+export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
   level: Level;
   what: CoarseKind;
@@ -20,7 +20,7 @@ export interface Trouble extends Omit<LinkFault, "what" | "sinceMs"> {
 }
 
 /** A fault as one end signs it. */
-type Claim = Partial<Omit<LinkFault, "what">> & Pick<Trouble, "kind" | "level">;
+type Claim = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
 export interface TroubleOptions {
   /** The link's usual round trip, for ends of the first release, which do not judge. */
@@ -46,7 +46,7 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
 }
 
 /** Judges a link by the faults that its ends sign, or by its five-minute values if neither end reports faults. */
-export function troubleOf(link: LinkView, options: TroubleOptions = {}): Trouble | undefined {
+export function troubleOf(link: LinkView, options: TroubleOptions = {}): LinkIssue | undefined {
   const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return undefined;
   const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;
@@ -78,7 +78,7 @@ export function troubleOf(link: LinkView, options: TroubleOptions = {}): Trouble
 }
 
 /** A fault that `from` signed of its link with `to`. */
-export function troubleSigned({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): Trouble {
+export function troubleSigned({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
   const { kind, level } = MEANINGS[what];
   const signers = [{ node: from.name, level }];
   return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
@@ -121,7 +121,7 @@ function disputeOf({ reason }: LinkView): Claim | undefined {
 }
 
 /** Sorts the worst first. */
-export function compareTrouble(a: Trouble, b: Trouble): number {
+export function compareTrouble(a: LinkIssue, b: LinkIssue): number {
   return (
     compareKinds(a, b) ||
     (a.packetBytes ?? 0) - (b.packetBytes ?? 0) ||
@@ -132,6 +132,6 @@ export function compareTrouble(a: Trouble, b: Trouble): number {
 }
 
 /** The same for both directions of a link. */
-export function pairOf({ from, to }: Pick<Trouble, "from" | "to">): string {
+export function pairOf({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return from.name < to.name ? `${from.name} ${to.name}` : `${to.name} ${from.name}`;
 }

@@ -4,7 +4,7 @@
  * findings.ts makes the diagnosis, and this adds what Consul and the operator know of the hosts.
  */
 import { workloadName } from "../records/workload-name.js";
-import { isTrusted, type NodeFault, type NodeView, type SilentSource } from "../trust/node-view.js";
+import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
 import type { TrustState } from "../trust/registry.js";
 import { isSettled, joinedLinks, settlesInMs } from "../quality/judged.js";
 import type { LinkView } from "../quality/links.js";
@@ -14,7 +14,7 @@ import { type PastFault, pastFaults, silenceOf } from "./past.js";
 import { type Ends, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
 import { type Tested, testedOf } from "./tested.js";
-import { compareTrouble, pairOf, type Trouble, troubleOf } from "./trouble.js";
+import { compareTrouble, pairOf, type LinkIssue, troubleOf } from "./trouble.js";
 
 export type { PastFault };
 
@@ -46,15 +46,15 @@ export interface Verdict {
   hosts: number;
   /** Of them, those that Consul or the reader's own probes know to be up. */
   reached: number;
-  silent: readonly SilentSource[];
+  silent: readonly DependencyOutage[];
   /** Hosts that had a sidecar and do not answer. */
   missed: readonly MissedHost[];
   /** The hosts that a bad finding names, and that are not missed. The worst first. */
   suspects: readonly SuspectHost[];
   /** All bad links, the worst first. Those of missed hosts are not among them. */
-  bad: readonly Trouble[];
+  bad: readonly LinkIssue[];
   /** The same for the degraded links. */
-  degraded: readonly Trouble[];
+  degraded: readonly LinkIssue[];
   /** What the measured links were tested for. Absent if there is none. */
   tested?: Tested;
   /** Hosts whose key or record contradicts what is known of them. */
@@ -99,7 +99,7 @@ export interface MissedHost extends HostRecord {
 
 export interface SuspectHost extends HostRecord, Omit<Finding, "scope" | "level" | "nodes"> {
   node: string;
-  worst: Trouble;
+  worst: LinkIssue;
 }
 
 export interface KnownTrouble {
@@ -110,7 +110,7 @@ export interface KnownTrouble {
 
 export interface VerdictInputs {
   nodes: readonly NodeView[];
-  silent: readonly SilentSource[];
+  silent: readonly DependencyOutage[];
   nowMs: number;
   /** If the caller has them. */
   links?: readonly LinkView[];
@@ -228,7 +228,7 @@ export function verdictOf({
 }
 
 /** A signed fault keeps its worst value. While it lasts, the sentence has the same figure as the tables. */
-function withPresent(trouble: Trouble | undefined, { rtt, lossRatio = 1 }: LinkView): Trouble[] {
+function withPresent(trouble: LinkIssue | undefined, { rtt, lossRatio = 1 }: LinkView): LinkIssue[] {
   if (trouble === undefined) return [];
   if (trouble.untilMs !== undefined || lossRatio === 1) return [trouble];
   if (trouble.kind === "slow" && rtt !== undefined && rtt.p50Us > (trouble.usualUs ?? 0))
@@ -240,13 +240,13 @@ function withPresent(trouble: Trouble | undefined, { rtt, lossRatio = 1 }: LinkV
 export function troubledLinks({
   bad,
   degraded,
-}: Pick<Verdict, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => Trouble | undefined {
+}: Pick<Verdict, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => LinkIssue | undefined {
   const troubles = new Map([...bad, ...degraded].map((trouble) => [pairOf(trouble), trouble]));
   return ({ a, b }) => troubles.get(pairOf({ from: a, to: b }));
 }
 
 /** An agent that only refuses to say its own name still forwards what Consul's servers know. */
-export function hidesNodes({ source, reason }: SilentSource, all: readonly SilentSource[]): boolean {
+export function hidesNodes({ source, reason }: DependencyOutage, all: readonly DependencyOutage[]): boolean {
   const ofConsul = all.filter((one) => one.source !== "this-host");
   return source !== "this-host" && (source !== "consul-agent" || reason === "no-answer" || ofConsul.length > 1);
 }
@@ -311,7 +311,7 @@ function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boo
 }
 
 /** Consul's gossip fails at a host whose network is bad or whose gossip port is blocked, although its agent runs. */
-function explain(host: MissedHost, findings: readonly Finding[], troubles: readonly Trouble[]): void {
+function explain(host: MissedHost, findings: readonly Finding[], troubles: readonly LinkIssue[]): void {
   const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
   if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
   // Only some faults show that the host runs. The others may be from before it died.

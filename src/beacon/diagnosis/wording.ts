@@ -2,7 +2,7 @@
 import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
 import type { Place, Side } from "./places.js";
-import type { Trouble } from "./trouble.js";
+import type { LinkIssue } from "./trouble.js";
 
 interface KindWords {
   verbs: readonly [one: string, several: string];
@@ -54,7 +54,7 @@ export function findingText(finding: Finding): string {
 }
 
 /** `12 % loss`, `41 ms (usually 0.5 ms)`. */
-export function troubleText(trouble: Omit<Trouble, "from" | "to" | "signers" | "what" | "level">): string {
+export function troubleText(trouble: Omit<LinkIssue, "from" | "to" | "signers" | "what" | "level">): string {
   const { kind, lossRatio, rttUs = 0, usualUs = 0, shareRatio = 0, packetBytes = 0, interruptions = 0 } = trouble;
   switch (kind) {
     case "no-answer":

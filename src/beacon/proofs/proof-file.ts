@@ -5,7 +5,7 @@
  * pinned keys, and nothing else.
  */
 import { isDeepStrictEqual } from "node:util";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import { BEACON, keyIn, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
 import { type Field, int, list, matching, message, type Of, optional, RecordError } from "../records/fields.js";
 import { isIncluded } from "../merkle.js";
@@ -116,7 +116,7 @@ export function verdictOf<T extends object>(verify: () => T): ({ ok: true } & T)
   } catch (error) {
     if (!(error instanceof Fault)) throw error;
     const { step, chain, position, message: detail } = error;
-    return withoutUnknown({ ok: false as const, step, chain, position, detail });
+    return omitUndefined({ ok: false as const, step, chain, position, detail });
   }
 }
 
@@ -236,7 +236,7 @@ function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, tr
   const verdict = checkChain(opened);
   if (!verdict.ok) throw new Fault("chain", verdict.detail, verdict.position);
   const last = opened.at(-1) as Signed<ProofSegment>;
-  return withoutUnknown({
+  return omitUndefined({
     last,
     segments: opened.length,
     /** Hex, each in the order of its first segment. */

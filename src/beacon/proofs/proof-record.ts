@@ -5,7 +5,7 @@
  * docs/how-to/report-traffic.md. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import type { Purpose, Signed } from "../records/envelope.js";
 import {
   filled,
@@ -140,7 +140,7 @@ export function referenceTo({ record, hash, signature }: Signed<ProofSegment>): 
   const { issuedAtMs, driver, totals, spans } = record;
   const { cpuPpm, memoryBytes } = spans.at(-1) ?? {};
   const known = { hash, issuedAtMs, driver, totals, signature: Buffer.from(signature).toString("hex") };
-  return { ...known, ...withoutUnknown({ cpuPpm, memoryBytes }) };
+  return { ...known, ...omitUndefined({ cpuPpm, memoryBytes }) };
 }
 
 export function endOf(segment: { fromMs: number; spans: readonly ProofSpan[] }): number {
@@ -160,7 +160,7 @@ export function addSpans(
     traffic = addTraffic(traffic, carried);
     atMs = endMs;
   }
-  return withoutUnknown({ watchedMs, gapMs, traffic });
+  return omitUndefined({ watchedMs, gapMs, traffic });
 }
 
 export function addTraffic(a: Traffic | undefined, b: Traffic | undefined): Traffic | undefined {

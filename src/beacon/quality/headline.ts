@@ -10,10 +10,10 @@
  * is the link's loss and neither node's. A probe that got lost towards one peer only says nothing about the node.
  */
 import { binomialTail } from "../diagnosis/binomial.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import { median, type LinkSummary } from "./statistics.js";
 
-export interface Headline {
+export interface NodeSummary {
   peersProbed: number;
   peersAnswering: number;
   /** Median of the peers' p50. */
@@ -35,15 +35,15 @@ export function isSilent({ bursts }: Pick<LinkSummary, "bursts">): boolean {
 }
 
 /** `links`: one summary for each peer to whom probes were due and that is not known to be dead. */
-export function headlineOf(links: readonly LinkSummary[]): Headline {
+export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
   const probed = links.filter((link) => link.sent > 0);
   const silent = probed.filter(isSilent);
   const answering = probed.filter((link) => link.received > 0 && !isSilent(link));
-  const headline: Headline = { peersProbed: probed.length, peersAnswering: answering.length };
+  const headline: NodeSummary = { peersProbed: probed.length, peersAnswering: answering.length };
   if (answering.length === 0) return silent.length < 2 ? headline : { ...headline, lossRatio: 1 };
   if (answering.length < silent.length) return headline;
   const steady = answering.filter(({ bursts }) => bursts.longest < SILENT_PROBES);
-  return withoutUnknown({
+  return omitUndefined({
     ...headline,
     latencyUs: median(answering.map((link) => link.rtt?.p50Us)),
     jitterUs: median(answering.map((link) => link.jitterUs)),

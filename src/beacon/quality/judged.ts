@@ -8,7 +8,7 @@ import { withCapacities } from "./capacity.js";
 import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
 import { median } from "./statistics.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 
 /** Of fewer probes in its window, a link says nothing yet. */
 export const SETTLED_PROBES = 20;
@@ -76,7 +76,7 @@ export function withNetworks(views: readonly NodeView[], nowMs: number): NodeVie
 }
 
 function valuesOf(links: readonly LinkView[]): NetworkValues {
-  return withoutUnknown({
+  return omitUndefined({
     latencyUs: median(links.map(({ rtt }) => rtt?.p50Us)),
     jitterUs: median(links.map(({ jitterUs }) => jitterUs)),
     lossRatio: median(links.map(({ lossRatio }) => lossRatio)),

@@ -15,7 +15,7 @@ import { type TestedLink, testOf } from "./capacity.js";
 import { signedDistanceUs } from "./coordinate.js";
 import { type DisputeReason, isAccusation, type JoinedLink, type JoinedLoss, joinHalves } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;
@@ -245,7 +245,7 @@ function presentValues(fromA: LinkEnd | undefined, fromB: LinkEnd | undefined, f
       : lossRatio === fiveMinutes.lossRatio
         ? fiveMinutes
         : divided(lossRatio, fiveMinutes.aToBLossRatio ?? 0, fiveMinutes.bToALossRatio ?? 0);
-  return withoutUnknown({
+  return omitUndefined({
     rtt: isTimed ? { p50Us, p95Us } : undefined,
     jitterUs: lossRatio < 1 ? larger(a?.jitterUs, b?.jitterUs) : undefined,
     lossRatio,
@@ -272,7 +272,7 @@ function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): Lin
   if (isOutdated && other?.half.present !== undefined) return undefined;
   if (lasting.some(({ what }) => what === "no-answer")) return { lossRatio: 1 };
   const slowUs = lasting.find(({ what }) => what === "slow")?.rttUs;
-  return withoutUnknown({
+  return omitUndefined({
     lossRatio: lasting.find(({ what }) => what === "loss")?.lossRatio ?? end.loss.ratio,
     rtt: slowUs === undefined ? rtt : { p50Us: slowUs, p95Us: Math.max(slowUs, rtt?.p95Us ?? 0) },
     jitterUs,
@@ -286,7 +286,7 @@ function halfAbout({ isTwin, node }: Speaker, from: Speaker): LinkEnd | undefine
 }
 
 function withLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): LinkEnd {
-  return withoutUnknown({ half, ageMs, loss: probeLoss(half, joined), joined });
+  return omitUndefined({ half, ageMs, loss: probeLoss(half, joined), joined });
 }
 
 function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
@@ -299,7 +299,7 @@ function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   const bToA = larger(fromA?.loss?.back, fromB?.loss?.out);
   // One end may have lost much and not know where, and the other, with a few probes of its own, nothing.
   const isExplained = explains(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
-  return withoutUnknown({
+  return omitUndefined({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
     jitterUs: larger(a?.jitterUs, b?.jitterUs),
     lossRatio,

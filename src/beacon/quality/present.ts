@@ -9,7 +9,7 @@ import { type CountedProbe, isLost, MIN_PROBES } from "../diagnosis/detectors.js
 import type { ScanResult } from "../diagnosis/fault-log.js";
 import { isSlow } from "../diagnosis/trouble.js";
 import type { FaultCode, LinkFault, LinkPresent, SignedLinkHalf } from "../records/record.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 import { lossDirection } from "./direction.js";
 import { median, percentile } from "./statistics.js";
 
@@ -40,7 +40,7 @@ export function presentOf(
   const fault = lasting(faults, "loss", "slight-loss", "flapping");
   if (fault === undefined) return { lossRatio: usualLoss(probes, faults, scan?.counts), ...times };
   const { lossRatio, since } = lastingLoss(probes, fault, scan?.faults ?? []);
-  return withoutUnknown({ lossRatio, direction: directionOf(probes, since.length), ...times });
+  return omitUndefined({ lossRatio, direction: directionOf(probes, since.length), ...times });
 }
 
 /** Whether a fault that lasts has become much worse or much better than it was published. */
@@ -76,7 +76,7 @@ function roundTrips(
   const sorted = timesUs.toSorted((a, b) => a - b);
   // The jitter of RFC 3550 estimates this mean with a filter that needs a minute to forget a step.
   const stepsUs = timesUs.slice(1).map((us, i) => Math.abs(us - (timesUs[i] ?? us)));
-  return withoutUnknown({
+  return omitUndefined({
     rtt: { p50Us: percentile(sorted, 0.5), p95Us: percentile(sorted, 0.95) },
     jitterUs: stepsUs.length === 0 ? undefined : stepsUs.reduce((sum, us) => sum + us) / stepsUs.length,
   });

@@ -9,7 +9,7 @@ import { signedDocument, verifyDocument } from "../records/consul-documents.js";
 import type { Purpose, Signed, VerifiedStatement } from "../records/envelope.js";
 import { KEY_BYTES } from "../records/keys.js";
 import { reject, type Rejection, type RejectReason } from "../records/rejection.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 
 const wire = ibrl.v1;
 
@@ -180,14 +180,14 @@ export function editAllowList(
   const names = [...new Set([...was.keys(), ...is.keys()])].sort(byCode);
   const changes = names
     .filter((node) => was.get(node) !== is.get(node))
-    .map((node) => withoutUnknown({ node, before: was.get(node), after: is.get(node) }));
+    .map((node) => omitUndefined({ node, before: was.get(node), after: is.get(node) }));
   const expiresAtMs = edit.expiresAtMs === undefined ? before?.expiresAtMs : (edit.expiresAtMs ?? undefined);
   const nodes = names.flatMap((node) => {
     const publicKey = is.get(node);
     return publicKey === undefined ? [] : [{ node, publicKey }];
   });
   return {
-    list: withoutUnknown({ datacenter, serial: lastSerial + 1, issuedAtMs: nowMs, expiresAtMs, nodes }),
+    list: omitUndefined({ datacenter, serial: lastSerial + 1, issuedAtMs: nowMs, expiresAtMs, nodes }),
     changes,
     differs: before === undefined || changes.length > 0 || expiresAtMs !== before.expiresAtMs,
   };

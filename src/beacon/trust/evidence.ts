@@ -13,7 +13,7 @@ import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope
 import { hasFields, int, matching, name, optional, word } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareOrder, type NodeState } from "../records/record.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 
 export const CONTRADICTIONS = ["equivocation", "id-collision", "duplicate-process"] as const;
 export type ContradictionKind = (typeof CONTRADICTIONS)[number];
@@ -124,7 +124,7 @@ export function evidenceDocument({
   pinnedKey,
   records,
 }: Evidence): Record<string, unknown> {
-  return withoutUnknown({
+  return omitUndefined({
     v: 1,
     kind,
     node,
@@ -153,7 +153,7 @@ export function readEvidenceDocument(value: unknown): Evidence | null {
   if (Number.isNaN(seenAtMs) || !Array.isArray(records)) return null;
   const rows = (records as unknown[]).filter((each) => hasFields(row, each));
   if (rows.length < records.length) return null;
-  return withoutUnknown({
+  return omitUndefined({
     kind,
     node,
     datacenter,

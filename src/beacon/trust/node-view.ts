@@ -7,7 +7,7 @@ import type { Verified } from "../records/envelope.js";
 import type { Beacon, NodeState } from "../records/record.js";
 import type { TrustState } from "./registry.js";
 import type { Rotation } from "../records/rotation.js";
-import { withoutUnknown } from "../without-unknown.js";
+import { omitUndefined } from "../without-unknown.js";
 
 export interface Reputation {
   /** 0..1. */
@@ -31,7 +31,7 @@ export const SILENCE_REASONS = ["no-answer", "no-leader", "refused"] as const;
 export type SilenceReason = (typeof SILENCE_REASONS)[number];
 
 /** A source from which nothing new can be known at this moment. */
-export interface SilentSource {
+export interface DependencyOutage {
   source: SourceName;
   reason: SilenceReason;
   /** For people: the last failure. */
@@ -121,7 +121,7 @@ export function networkOf({
   const { latency, jitterUs, lossRatio } = beacon?.record ?? {};
   const own = beacon === undefined ? undefined : ("own" as const);
   const source = latency?.source === "estimated" ? latency.source : own;
-  return withoutUnknown({ latencyUs: latency?.us, jitterUs, lossRatio, source });
+  return omitUndefined({ latencyUs: latency?.us, jitterUs, lossRatio, source });
 }
 
 /** Whether the node's values are current. Otherwise they are its last. */

@@ -2,7 +2,7 @@
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
 import { messageOf } from "../../agents/typed-text.js";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import type { SettingSpec, SidecarSettings } from "../../runtime/settings.js";
@@ -99,7 +99,7 @@ export async function watch<T>(
   { intervalMs, read, show, failed, wait = systemClock.sleep }: Watch<T>,
   signal: AbortSignal,
 ): Promise<void> {
-  const ending = childOf(signal);
+  const ending = childController(signal);
   let succeeded = false;
   const turn = async (): Promise<void> => {
     const snapshot = await read(ending.signal);
@@ -111,5 +111,5 @@ export async function watch<T>(
     if (!succeeded) throw error;
     failed(error);
   };
-  await every({ sleep: wait }, intervalMs, turn, { ended })(ending.signal);
+  await every({ sleep: wait }, intervalMs, turn, { onResult: ended })(ending.signal);
 }

@@ -3,7 +3,13 @@
  * subclass brings the views. The verdict is of the whole cluster, whatever is selected. A terminal shows it first. With
  * a pipe it goes to stderr, if something is wrong or stderr is a terminal.
  */
-import { isCurrent, isRejected, isTrusted, type NodeView, type SilentSource } from "../../beacon/trust/node-view.js";
+import {
+  isCurrent,
+  isRejected,
+  isTrusted,
+  type NodeView,
+  type DependencyOutage,
+} from "../../beacon/trust/node-view.js";
 import type { Level } from "../../beacon/diagnosis/kinds.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { type TableOptions, textOptions } from "../terminal/columns.js";
@@ -29,7 +35,7 @@ interface Presentation<D> {
   /** Without the last newline. */
   text: (nodes: readonly NodeView[], options: TableOptions & { verdict: Verdict }) => string;
   /** `silent`: what does not answer the sidecar. */
-  document: (nodes: readonly NodeView[], silent: readonly SilentSource[], verdict: Verdict) => D;
+  document: (nodes: readonly NodeView[], silent: readonly DependencyOutage[], verdict: Verdict) => D;
 }
 
 /** What was read at one time. */
@@ -37,7 +43,7 @@ interface Snapshot {
   all: readonly NodeView[];
   /** Those that were asked for. */
   nodes: readonly NodeView[];
-  silent: readonly SilentSource[];
+  silent: readonly DependencyOutage[];
   verdict: Verdict;
 }
 

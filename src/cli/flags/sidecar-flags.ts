@@ -4,7 +4,7 @@ import { pemAt } from "../../agents/pem.js";
 import { tokenAt } from "../../agents/read-file.js";
 import { tokenPathOf, withLocalHost } from "../../agents/settings.js";
 import { hostPortIn, tokenOf, typed } from "../../agents/typed-text.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { UsageError } from "../command/failure.js";
 
@@ -76,7 +76,7 @@ function tlsOf(flags: SidecarFlags): ClientTls | undefined {
     throw new UsageError("--tls-cert and --tls-key must be used together");
   const pem = (name: "tls-ca" | "tls-cert" | "tls-key", what: Parameters<typeof pemAt>[2]) =>
     flags[name] === undefined ? undefined : pemAt(`--${name}`, flags[name], what);
-  const tls: ClientTls = withoutUnknown({
+  const tls: ClientTls = omitUndefined({
     ca: pem("tls-ca", "certificate"),
     cert: pem("tls-cert", "certificate"),
     key: pem("tls-key", "private key"),
@@ -110,5 +110,5 @@ export function callerTokens(
 /** The same as gRPC metadata. */
 export function callerHeaders(flags: CallerFlags, env?: NodeJS.ProcessEnv): Record<string, string> {
   const { apiToken, nomadToken } = callerTokens(flags, env);
-  return withoutUnknown({ authorization: apiToken && `Bearer ${apiToken}`, "x-nomad-token": nomadToken });
+  return omitUndefined({ authorization: apiToken && `Bearer ${apiToken}`, "x-nomad-token": nomadToken });
 }

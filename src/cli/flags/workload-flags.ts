@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
 import { typed } from "../../agents/typed-text.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
 import { readReference } from "../../features/placement/job/reference.js";
@@ -75,7 +75,7 @@ export async function spawnRequest(
   // An empty ID is most likely an unset variable. A new one for each attempt would start a second workload.
   if (flags["request-id"] === "") throw new UsageError("--request-id is empty. Is a variable not set?");
   const { policy } = flags;
-  const request = withoutUnknown({
+  const request = omitUndefined({
     image_ref: flags["image-ref"],
     ...cpuOf(flags.cpu),
     memory: flags.mem,

@@ -6,7 +6,7 @@
  */
 import { existsSync, lstatSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { makeStateFolder, namesIn } from "../../sidecar/disk/atomic-file.js";
@@ -51,8 +51,8 @@ export async function withHandedOver(
     } finally {
       lock.release();
     }
-    const running = childOf(signal);
-    const look = every(systemClock, LOOK_MS, () => arrived() && running.abort(), { ended: () => {} });
+    const running = childController(signal);
+    const look = every(systemClock, LOOK_MS, () => arrived() && running.abort(), { onResult: () => {} });
     await Promise.all([look(running.signal), run(running.signal).finally(() => running.abort())]);
     awaitKey(stateDir, undefined);
   }

@@ -1,7 +1,7 @@
 /** The run records in a sidecar's state directory, and the file that `proof export` makes of them. */
 import { verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { inclusionProof } from "../../beacon/merkle.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootPlace } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
@@ -46,7 +46,7 @@ function keptProof(folder: SeriesFolder<RunLog>, allocation: string): KeptProof 
   const last = segments.at(-1);
   if (last === undefined) return undefined;
   const opened = verifyStatement(PROOF, last);
-  if (opened.ok) return withoutUnknown({ allocation, segments, beacons, newest: opened.signed, decision });
+  if (opened.ok) return omitUndefined({ allocation, segments, beacons, newest: opened.signed, decision });
   throw new CommandError(
     "damaged-proof",
     `the newest run record of allocation ${allocation} fails verification: ${opened.reason}: ${opened.detail}`,
@@ -75,7 +75,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
         return opened.ok ? [opened.signed] : [];
       });
       const named = new Set(signed.map(({ record }) => record.beaconHash));
-      return withoutUnknown({
+      return omitUndefined({
         segments: segments.map(base64),
         beacons: beacons.length === named.size ? beacons.map(base64) : undefined,
         decision: decision && base64(decision),

@@ -5,7 +5,7 @@
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { PinStore } from "../../beacon/trust/pins.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { Registry } from "../../beacon/trust/registry.js";
 import { judged } from "../../beacon/quality/judged.js";
 import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js";
@@ -44,7 +44,7 @@ export async function readCluster(
     signal,
     onProgress = () => {},
   } = options;
-  const call = withoutUnknown({ signal, datacenter: wanted });
+  const call = omitUndefined({ signal, datacenter: wanted });
   onProgress("asking the Consul agent");
   const datacenter = wanted ?? (await consul.self(call)).datacenter;
   onProgress(`reading ${datacenter}`);

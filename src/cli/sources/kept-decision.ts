@@ -4,7 +4,7 @@
  */
 import type { Signed } from "../../beacon/records/envelope.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { DECISION_ID_RULE, verifyDecision } from "../../policy/decision/decision-document.js";
 import type { DecisionRecord, RecordedPolicy } from "../../policy/decision/decision-record.js";
 import { policyHash } from "../../policy/stored-policy.js";
@@ -43,7 +43,7 @@ export async function recordDecision(
   const { askToDecide } = await import("../../features/placement/api/policy-client.js");
   const call = { ...callerAt(options), quiet: true };
   const policy = await withSource(options, ({ stored }) => loadPolicy(what, stored));
-  const order = withoutUnknown({ policy: policy.bytes, name: policy.name, job: await jobIdOf(options) });
+  const order = omitUndefined({ policy: policy.bytes, name: policy.name, job: await jobIdOf(options) });
   const { name, value } = await askToDecide(order, call);
   const kept = verifiedDecision(name, value);
   const by = kept.signed.record.policies.find(({ role }) => role === "spawn");

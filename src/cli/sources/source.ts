@@ -3,7 +3,7 @@
  * so that `--help` is fast.
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Listing } from "../../api/client/client.js";
 import type { NodeRoom, ServiceNodes } from "../../policy/evaluate/candidates.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";
@@ -78,7 +78,7 @@ async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> 
   return {
     name: `the sidecar at ${address}`,
     read: (signal) => listCluster({ ...sidecar, signal }),
-    workloads: (id, signal) => workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_MS, ...withoutUnknown({ signal }) }),
+    workloads: (id, signal) => workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_MS, ...omitUndefined({ signal }) }),
     rooms: () => nodeRooms({ ...sidecar, timeoutMs: NOMAD_MS }).catch(() => []),
     stored: storedAt(sidecar),
     services: (names) => findServices(names, sidecar),

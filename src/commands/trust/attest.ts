@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { Args, Flags } from "@oclif/core";
 import { type Asked, ATTESTATION_TYPES, checkAttestation, NONCE_BYTES } from "../../beacon/trust/attestation.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { sidecarAt, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
@@ -45,7 +45,7 @@ export default class TrustAttest extends PlainCommand {
       import("../../api/client/grpc-log.js"),
     ]);
     silenceGrpcLog();
-    const asked: Asked = withoutUnknown({ ...askedBy(flags), audience: certificateHash(at.tls?.cert) });
+    const asked: Asked = omitUndefined({ ...askedBy(flags), audience: certificateHash(at.tls?.cert) });
     for (let attempt = 1; ; attempt += 1) {
       const { nodeId, sealed } = await askToAttest(asked, at);
       const view = (await listNodes(at)).find(({ id }) => id === nodeId);

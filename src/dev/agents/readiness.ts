@@ -1,6 +1,6 @@
 /** Waits until something is true. If it does not happen in time, the error has the last reason. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import { DevError, reasonOf } from "../dev-error.js";
 import type { ManagedProcess } from "./managed-process.js";
 
@@ -35,7 +35,7 @@ export async function waitFor<T>(
       const log = process ? `\nLast lines of the log of ${process.name}:\n${process.tail()}` : "";
       throw new DevError("not-ready", `${what}: not within ${timeoutMs / 1000} s${reason && ` (${reason})`}${log}`);
     }
-    const attempting = childOf(signal, Math.ceil(Math.min(leftMs, 10_000)));
+    const attempting = childController(signal, Math.ceil(Math.min(leftMs, 10_000)));
     try {
       const found = await attempt(attempting.signal);
       if (found !== undefined) return found;

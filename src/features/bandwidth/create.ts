@@ -6,7 +6,7 @@ import { readInterfaces } from "../../sidecar/measure/interfaces.js";
 import { Uplink } from "./uplink.js";
 import type { Probe } from "../../sidecar/probe/create.js";
 import type { Proofs } from "../run-records/create.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 import { receive } from "./receive.js";
 import { BandwidthSender } from "./sender.js";
 import { BandwidthTesting } from "./testing.js";
@@ -18,13 +18,13 @@ const MB = 1_000_000;
 /** Throws StateError. */
 export function createBandwidth({
   settings,
-  base,
+  runtime: base,
   agents,
   self,
   probe,
   proofs,
-}: Shared & { probe: Probe; proofs: Proofs }) {
-  const { health } = agents.sources;
+}: SidecarContext & { probe: Probe; proofs: Proofs }) {
+  const { health } = agents.consulHealth;
   const { port, peers, prober } = probe.pairs;
   const isOn = settings.bandwidthTestMb > 0;
   const uplink = new Uplink({ interfaces: readInterfaces, traffic: proofs.traffic, clock: base.clock });

@@ -5,7 +5,7 @@
  */
 import { TESTS_KEPT_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isPast, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";
@@ -19,7 +19,7 @@ import { DAY_MS, TestSchedule } from "./schedule.js";
 import type { BandwidthSender, SenderDeps, SentTest } from "./sender.js";
 import { WHOLE_MS } from "./wire.js";
 
-export interface TestingDeps extends Pick<Base, "clock" | "random" | "metrics" | "logger"> {
+export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "metrics" | "logger"> {
   self: Pick<Self, "key">;
   receive: typeof receive;
   sender(deps: SenderDeps): Pick<BandwidthSender, "listen" | "close">;
@@ -45,8 +45,8 @@ export interface TestingDeps extends Pick<Base, "clock" | "random" | "metrics" |
   kept: KeptTests;
   keep(all: KeptTests): void;
   /** Where other nodes can test this one, and where the results are kept. */
-  port: Pick<HealthLog, "ended">;
-  disk: Pick<HealthLog, "ended">;
+  port: Pick<HealthLog, "onResult">;
+  disk: Pick<HealthLog, "onResult">;
 }
 
 const LOOK_MS = 10_000;
@@ -113,9 +113,9 @@ export class BandwidthTesting {
     try {
       await sender.listen(at);
       this.#listening = { at, sender };
-      port.ended(undefined);
+      port.onResult(undefined);
     } catch (error) {
-      port.ended(error);
+      port.onResult(error);
     }
   }
 
@@ -207,9 +207,9 @@ export class BandwidthTesting {
     const { clock, keep, disk } = this.deps;
     try {
       keep({ tests: this.#tests, turns: this.#schedule.all(clock.nowMs()), transfers: this.#transfers });
-      disk.ended(undefined);
+      disk.onResult(undefined);
     } catch (error) {
-      disk.ended(error);
+      disk.onResult(error);
     }
   }
 }

@@ -1,7 +1,7 @@
 /** One connection to a federation: a stream of statements, and the list of nodes, which federation.ts verifies. */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { pemAt } from "../../agents/pem.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { Statement } from "./record.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
@@ -43,7 +43,7 @@ export function connectNetwork(
   const ca = file("--beacon-ca-file", caFile, "certificate");
   const cert = file("--beacon-cert-file", certFile, "certificate");
   const key = file("--beacon-key-file", keyFile, "private key");
-  const tls = url.protocol === "grpcs:" ? withoutUnknown({ ca, cert, key }) : undefined;
+  const tls = url.protocol === "grpcs:" ? omitUndefined({ ca, cert, key }) : undefined;
   return new NetworkClient(url.host, tls, signal);
 }
 

@@ -4,21 +4,21 @@
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { every } from "../../runtime/loops.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import { connectionTo, reachability } from "./endpoint.js";
 import { Federation } from "./federation.js";
 
 /** `url`: the endpoint; undefined if none is set. */
-export function createMembership(deps: Shared & { url: URL | undefined; attestor: Attestor }) {
-  const { url, base, agents } = deps;
+export function createMembership(deps: SidecarContext & { url: URL | undefined; attestor: Attestor }) {
+  const { url, runtime: base, agents } = deps;
   const { clock, metrics, backoff } = base;
   metrics.beaconConfigured.set(url !== undefined);
   metrics.beaconConnected.set(false);
   metrics.setFederatedNodes(0);
   if (url === undefined) return { state: () => undefined, views: () => [], loops: {} };
   const federation = url.protocol.startsWith("grpc") ? new Federation(deps) : undefined;
-  const health = agents.sources.health("beacon endpoint");
+  const health = agents.consulHealth.health("beacon endpoint");
   const own = backoff();
   const connected = () => {
     metrics.beaconConnected.set(true);
@@ -36,6 +36,6 @@ export function createMembership(deps: Shared & { url: URL | undefined; attestor
     state: () => connectionTo(health),
     /** Nodes of other clusters, without those whose names are in `local`. */
     views: (local: readonly NodeView[]) => federation?.views(local) ?? [],
-    loops: { federation: every(clock, 0, session, { backoff: own, ended }) },
+    loops: { federation: every(clock, 0, session, { backoff: own, onResult: ended }) },
   };
 }

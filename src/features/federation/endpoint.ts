@@ -4,7 +4,7 @@
  */
 import { once } from "node:events";
 import { createConnection } from "node:net";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { SettingsError } from "../../runtime/settings.js";
@@ -43,7 +43,7 @@ export async function reachability(
   signal: AbortSignal,
   connected: () => void,
 ): Promise<void> {
-  const reaching = childOf(signal, DEADLINE_MS);
+  const reaching = childController(signal, DEADLINE_MS);
   try {
     await reach(url, reaching.signal);
   } finally {

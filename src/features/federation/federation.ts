@@ -11,7 +11,7 @@ import { leafOf, NETWORK_ROOT, verifyMember, viewOf } from "./record.js";
 import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Beacon, isPast } from "../../beacon/records/record.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 
 /** Statements between two lists. */
 const LIST_EVERY = 3;
@@ -22,11 +22,11 @@ export class Federation {
   #nodes: readonly Verified<Beacon>[] = [];
   #networkKey: string | undefined;
 
-  constructor(private readonly deps: Shared & { attestor: Attestor }) {}
+  constructor(private readonly deps: SidecarContext & { attestor: Attestor }) {}
 
   /** Until the connection fails or the signal aborts. `connected` is called after each accepted statement. */
   async session(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
-    const { settings, base, self, attestor } = this.deps;
+    const { settings, runtime: base, self, attestor } = this.deps;
     const network = connectNetwork(url, settings.beaconTls, signal);
     try {
       let nonce = await network.send({});
@@ -49,7 +49,7 @@ export class Federation {
 
   /** Rejects if the root is not valid: nothing of that list is used. */
   async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
-    const { clock, metrics, logger } = this.deps.base;
+    const { clock, metrics, logger } = this.deps.runtime;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
     if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
@@ -77,7 +77,7 @@ export class Federation {
   /** Without nodes whose names are taken in this cluster. */
   views(local: readonly NodeView[]): NodeView[] {
     const names = new Set(local.map(({ name }) => name));
-    const nowMs = this.deps.base.clock.nowMs();
+    const nowMs = this.deps.runtime.clock.nowMs();
     return this.#nodes
       .filter(
         ({ record }) =>

@@ -148,7 +148,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     await runAll(
       {
         store: every(clock, 1_000, (until) => store.turn(until), {
-          ended: health.ended,
+          onResult: health.onResult,
           backoff: new Backoff(Math.random),
         }),
         "member lists": every(clock, 2_000, admit),

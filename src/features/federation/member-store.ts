@@ -12,7 +12,7 @@ import { type KeyPair, leafOf, type Member, NETWORK_ROOT, verifyMember, type Sta
 import { compareOrder } from "../../beacon/records/record.js";
 import type { RejectReason } from "../../beacon/records/rejection.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Place } from "../../sidecar/self/self.js";
+import type { NodeRef } from "../../sidecar/self/self.js";
 import type { Nonces } from "./nonces.js";
 
 /** `flood` is found by service.ts, all others here. */
@@ -48,7 +48,7 @@ const LIST_FOR_MS = 1_000;
 
 export class MemberStore {
   /** By the whole key's hex: the node that it signs for. */
-  #places: ReadonlyMap<string, Place> = new Map();
+  #places: ReadonlyMap<string, NodeRef> = new Map();
   readonly #members = new Map<string, Member>();
   #listed: { atMs: number; listing: ListedMembers } | undefined;
 
@@ -156,6 +156,6 @@ function refuse(reason: NetworkRefusal, detail: string): Accepted {
   return { ok: false, reason, detail };
 }
 
-function placeText({ datacenter, node }: Place): string {
+function placeText({ datacenter, node }: NodeRef): string {
   return `${datacenter}/${node}`;
 }

@@ -9,7 +9,7 @@ import { status } from "@grpc/grpc-js";
 import type { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import { registryHash } from "../../beacon/trust/node-view.js";
-import { Turns } from "../../runtime/turns.js";
+import { Semaphore } from "../../runtime/turns.js";
 import type { PolicyAnswer, PolicyQuestion, ProofAnswer, ProofQuestion } from "./query-worker.js";
 import type { NetworkDeps } from "./service.js";
 
@@ -57,7 +57,7 @@ export function queryCalls({
 /** A thread that answers one question after the other. It starts with the first one, and again after it ended. */
 class QueryThread<Q, A> {
   #thread: { worker: Worker; ended: AbortSignal } | undefined;
-  readonly #turns = new Turns(1);
+  readonly #turns = new Semaphore(1);
   #waiting = 0;
 
   constructor(private readonly work: string) {}
@@ -71,7 +71,7 @@ class QueryThread<Q, A> {
       throw new CallError(`too many ${this.work}: try again in a second`, status.RESOURCE_EXHAUSTED);
     this.#waiting += 1;
     try {
-      return await this.#turns.take(() => this.#exchange(question()));
+      return await this.#turns.run(() => this.#exchange(question()));
     } finally {
       this.#waiting -= 1;
     }

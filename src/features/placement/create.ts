@@ -51,7 +51,7 @@ export function createPlacement({
   answers,
 }: PlacementDeps) {
   const { consul, self, clock, logger } = policies.parts;
-  const { sources, leftOut } = agents;
+  const { consulHealth: sources, leftOut } = agents;
   // Nomad places only on this cluster's nodes.
   const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
   const outcomes = new PlacementOutcomes(
@@ -96,8 +96,8 @@ export function createPlacement({
       nomad: agents.nomad.eligibility,
       clock,
       logger,
-      onRound: sources.health("nomad eligibility").ended,
-      leads: () => (leader.isLeading ? self.place?.datacenter : undefined),
+      onRound: sources.health("nomad eligibility").onResult,
+      leads: () => (leader.isLeading ? self.nodeRef?.datacenter : undefined),
       stillLeads: (signal) => lock.stillHeld(signal),
       conditions: async () => {
         const views = await nodes();

@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type BackoffLimits } from "../../runtime/backoff.js";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
-import { follow, type Following } from "../../runtime/loops.js";
+import { watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import { type JobAllocation, NomadError, type NomadJobs } from "../../agents/nomad/api.js";
 import { PlacementError } from "./placement-error.js";
 import type { LogPart, LogQuery } from "./workloads.js";
@@ -57,7 +57,7 @@ export async function* followLogs(
   options: Pick<Budget, "signal" | "token">,
 ): AsyncGenerator<LogPart> {
   const task = taskOf(allocation, query.task);
-  const done = childOf(options.signal);
+  const done = childController(options.signal);
   const { signal } = done;
   const reader = { isBusy: false, lastMs: performance.now() };
   const end = untilEnded(nomad, allocation, { ...options, signal });
@@ -112,13 +112,13 @@ async function untilEnded(
   { jobId, id }: JobAllocation,
   { signal, token }: Pick<Budget, "signal" | "token">,
 ): Promise<{ hasLog?: boolean; error?: NomadError }> {
-  const polling = childOf(signal);
+  const polling = childController(signal);
   let end: Awaited<ReturnType<typeof untilEnded>> = {};
   const finish = (how: typeof end) => {
     end = how;
     polling.abort();
   };
-  const read = (at: Following) => nomad.jobAllocations(jobId, { ...at, waitMs: POLL_MS, token });
+  const read = (at: BlockingQueryOptions) => nomad.jobAllocations(jobId, { ...at, waitMs: POLL_MS, token });
   const take = ({ value }: { value: readonly JobAllocation[] }) => {
     const status = value.find((allocation) => allocation.id === id)?.clientStatus ?? "lost";
     if (ENDED.has(status)) finish({ hasLog: status !== "lost" });
@@ -126,7 +126,9 @@ async function untilEnded(
   const ended = (error: unknown) => {
     if (error instanceof NomadError && !error.transient) finish({ error });
   };
-  await follow(systemClock, () => 0, read, take, { ended, backoff: new Backoff(Math.random, RETRY) })(polling.signal);
+  await watchBlocking(systemClock, () => 0, read, take, { onResult: ended, backoff: new Backoff(Math.random, RETRY) })(
+    polling.signal,
+  );
   polling.abort();
   return end;
 }

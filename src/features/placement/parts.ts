@@ -6,7 +6,7 @@ import type { ConsulConnection } from "../../agents/consul/connect.js";
 import type { NomadJobs } from "../../agents/nomad/api.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import type { PlacementSettings } from "../../runtime/settings.js";
 import type { Self } from "../../sidecar/self/self.js";
@@ -19,9 +19,9 @@ import type { StoredRecords } from "./choose/stored-records.js";
 import type { JobPlacement } from "./job-placement.js";
 import type { JobLocks } from "./job/job-locks.js";
 import type { PlacementOutcomes } from "./move/placement-outcomes.js";
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 
-export interface Parts extends Base {
+export interface Parts extends Runtime {
   /**
    * `nomadDownAfterMs`: Nomad's servers report a client as down at the earliest so long after its last heartbeat.
    * `stopOnClientAfterMs`: after how long a client that lost the servers is to stop a workload, at the earliest.
@@ -63,7 +63,7 @@ export async function withBudget<T>(
   errorOf: (error: unknown, isLate: boolean) => unknown,
 ): Promise<T> {
   const leftMs = () => Math.max(0, endMs - nowMs());
-  const over = childOf(signal, leftMs());
+  const over = childController(signal, leftMs());
   try {
     return await act({ signal: over.signal, leftMs });
   } catch (error) {

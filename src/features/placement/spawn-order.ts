@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { typed } from "../../agents/typed-text.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { MAX_STORED_BYTES } from "../../policy/stored-policy.js";
 import { wholeReference } from "./job/reference.js";
 import { invalid } from "./placement-error.js";
@@ -92,7 +92,7 @@ export function readSpawn(raw: RawSpawn, newId: () => string) {
   const workloadPorts = [...order.ports.map(({ workload }) => workload), ...order.dynamicPorts];
   if (new Set(workloadPorts).size < workloadPorts.length)
     throw invalid("ports", "have a workload port twice; each can have only one host port");
-  return withoutUnknown({
+  return omitUndefined({
     ...order,
     policy: policyOf(raw.policy),
     /** For people. It is not part of what is asked for, so it is not in the order's hash. */

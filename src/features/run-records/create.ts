@@ -6,7 +6,7 @@ import type { Traffic } from "../../beacon/records/record.js";
 import type { Loops } from "../../runtime/loops.js";
 import { openOwn, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
 import type { Probe } from "../../sidecar/probe/create.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 import type { Watch } from "../../sidecar/watch/create.js";
 import { addressesOf, type PeerNode } from "./counters.js";
 import { ProofRecorder } from "./recorder.js";
@@ -14,7 +14,7 @@ import { TrafficMeter } from "./traffic-meter.js";
 import { UsageLedger } from "./usage-ledger.js";
 import { UsagePublisher } from "./usage-publisher.js";
 
-interface Deps extends Shared {
+interface Deps extends SidecarContext {
   watch: Watch;
   probe: Probe;
 }
@@ -41,7 +41,7 @@ export function createProofs(deps: Deps) {
 
 /** The traffic meter and the traffic reports. */
 function createTraffic(deps: Deps): TrafficMeter {
-  const { settings, base, agents, self, watch, probe } = deps;
+  const { settings, runtime: base, agents, self, watch, probe } = deps;
   const { clock, logger } = base;
   const keep = () => self.cadence.usagePeriods;
   const publisher = new UsagePublisher({
@@ -50,7 +50,7 @@ function createTraffic(deps: Deps): TrafficMeter {
     everyMs: () => self.cadence.publishIntervalMs,
     mayWrite: () => self.writes.tryTake(clock.monoMs()),
     keep,
-    health: agents.sources.health("usage statements"),
+    health: agents.consulHealth.health("usage statements"),
   });
   const folder = new SeriesFolder(settings.stateDir, TRAFFIC_REPORTS);
   let last: Signed<UsageStatement> | null = null;

@@ -8,7 +8,7 @@ import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
 import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
 import { storedIn } from "../placement/choose/stored-records.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 import { RUN_LOGS, type RunLog, SeriesFolder } from "./signed-series.js";
 import { AllocationChain, type Signing } from "./allocation-chain.js";
 import { runOf } from "./allocation-run.js";
@@ -25,7 +25,7 @@ export class ProofRecorder {
 
   /** Throws StateError. */
   constructor(
-    private readonly shared: Shared,
+    private readonly shared: SidecarContext,
     /** By allocation, since this process started. Empty if nothing is counted. Never rejects. */
     private readonly traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>,
   ) {
@@ -35,7 +35,7 @@ export class ProofRecorder {
 
   /** Until the signal aborts. Then the rest is signed. */
   async run(signal: AbortSignal): Promise<void> {
-    const { clock } = this.shared.base;
+    const { clock } = this.shared.runtime;
     await every(clock, this.shared.settings.proofIntervalMs, async () => {
       const signing = this.#signing;
       if (signing === undefined) return;
@@ -95,7 +95,7 @@ export class ProofRecorder {
     if (signing === undefined || signal.aborted) return;
     const traffic = since(this.#carried.get(allocation), counted);
     if (counted !== undefined) this.#carried.set(allocation, counted);
-    this.#change(allocation, chain, () => chain.see(run, usage, this.shared.base.clock.nowMs(), signing, traffic));
+    this.#change(allocation, chain, () => chain.see(run, usage, this.shared.runtime.clock.nowMs(), signing, traffic));
   }
 
   /** Throws if the log on disk cannot be continued. */
@@ -111,7 +111,7 @@ export class ProofRecorder {
   }
 
   #change(allocation: string, chain: AllocationChain, change: () => void): void {
-    const { metrics, clock } = this.shared.base;
+    const { metrics, clock } = this.shared.runtime;
     const [before, startedMs] = [chain.newest, clock.monoMs()];
     change();
     if (chain.newest !== before) {
@@ -136,7 +136,7 @@ export class ProofRecorder {
     const reason = error instanceof Error ? error.message : String(error);
     if (signal.aborted || this.#logged === reason) return;
     this.#logged = reason;
-    this.shared.base.logger.error({ reason }, "could not write run records");
+    this.shared.runtime.logger.error({ reason }, "could not write run records");
   }
 }
 

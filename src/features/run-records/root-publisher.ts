@@ -9,7 +9,7 @@ import { merkleRoot } from "../../beacon/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed-series.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 
 export class RootPublisher {
   /** By allocation, the hash of its newest segment on the disk. */
@@ -19,10 +19,10 @@ export class RootPublisher {
   #writtenAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly shared: Shared,
+    private readonly shared: SidecarContext,
     logs: SeriesFolder<RunLog>,
   ) {
-    this.#health = shared.agents.sources.health("proof root");
+    this.#health = shared.agents.consulHealth.health("proof root");
     this.#newest = new Map(logs.list().flatMap((allocation) => newestIn(logs, allocation)));
   }
 
@@ -38,7 +38,7 @@ export class RootPublisher {
 
   /** Never rejects. After an error, the next root is written instead. */
   async offer({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
-    const { settings, base, agents, self } = this.shared;
+    const { settings, runtime: base, agents, self } = this.shared;
     const monoMs = base.clock.monoMs();
     const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
     if (!isDue || !self.writes.tryTake(monoMs)) return;

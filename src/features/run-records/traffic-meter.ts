@@ -4,13 +4,13 @@
  * can be counted, traffic is unknown, not 0.
  */
 import type { Traffic } from "../../beacon/records/record.js";
-import { childOf } from "../../runtime/child-signal.js";
-import { every, follow, type Following } from "../../runtime/loops.js";
+import { childController } from "../../runtime/child-signal.js";
+import { every, watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { type Added, TrafficAccounts } from "./accounts.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
-import type { Shared } from "../../sidecar/inputs.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 import { trafficHealth } from "./traffic-telemetry.js";
 import type { UsageLedger } from "./usage-ledger.js";
 import type { UsagePublisher } from "./usage-publisher.js";
@@ -36,14 +36,14 @@ export class TrafficMeter {
   #changed = false;
 
   constructor(
-    private readonly shared: Shared,
+    private readonly shared: SidecarContext,
     private readonly peers: () => readonly PeerNode[],
     private readonly ledger: UsageLedger,
     private readonly publisher: UsagePublisher,
   ) {
-    const { self, agents, base } = shared;
+    const { self, agents, runtime: base } = shared;
     this.#table = new NftTable(`ibrl_${self.identity.beaconId}_${process.pid}`, process.env);
-    this.#health = trafficHealth(agents.sources.health("traffic meter"), base.logger);
+    this.#health = trafficHealth(agents.consulHealth.health("traffic meter"), base.logger);
   }
 
   /** By allocation, since this process started. */
@@ -60,7 +60,7 @@ export class TrafficMeter {
   }
 
   #loop(signal: AbortSignal): Promise<void> {
-    const { settings, base, self } = this.shared;
+    const { settings, runtime: base, self } = this.shared;
     const { proofIntervalMs: sampleMs, usagePeriodMs: periodMs } = settings;
     const pause = { sleep: (ms: number) => this.#sleep(ms, signal) };
     const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleMs, periodMs - (base.clock.nowMs() % periodMs)));
@@ -78,9 +78,9 @@ export class TrafficMeter {
 
   /** Wakes the loop when an allocation starts or ends, so that all its packets are counted. */
   #watch(signal: AbortSignal): Promise<void> {
-    const { settings, base, agents, self } = this.shared;
+    const { settings, runtime: base, agents, self } = this.shared;
     let isAway = false;
-    const ask = async (options: Following) => {
+    const ask = async (options: BlockingQueryOptions) => {
       const nodeId = self.nomadNode;
       if (nodeId === undefined) throw new Error("no Nomad client answers");
       return agents.nomad.allocations(nodeId, options);
@@ -97,7 +97,7 @@ export class TrafficMeter {
     // Other parts report that Nomad is away; counting continues.
     const ended = (error: unknown) => void (isAway = error !== undefined);
     const apartMs = () => (isAway ? Math.min(settings.proofIntervalMs, 5_000) : 200);
-    return follow(base.clock, apartMs, ask, take, { ended })(signal);
+    return watchBlocking(base.clock, apartMs, ask, take, { onResult: ended })(signal);
   }
 
   #read(signal: AbortSignal): Promise<void> {
@@ -106,7 +106,7 @@ export class TrafficMeter {
   }
 
   async #readOnce(signal: AbortSignal): Promise<void> {
-    const { clock } = this.shared.base;
+    const { clock } = this.shared.runtime;
     const own = this.shared.self.node;
     if (own === undefined) return; // it has not joined
     try {
@@ -132,7 +132,7 @@ export class TrafficMeter {
   }
 
   #report(added: readonly Added[], nowMs: number): void {
-    const { base, agents } = this.shared;
+    const { runtime: base, agents } = this.shared;
     for (const { of, bytesIn, bytesOut } of added) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
       base.metrics.carried("in", bytesIn);
@@ -161,10 +161,10 @@ export class TrafficMeter {
   }
 
   async #sleep(ms: number, signal: AbortSignal): Promise<void> {
-    const woken = childOf(signal);
+    const woken = childController(signal);
     this.#wake = () => woken.abort();
     if (this.#changed) woken.abort();
-    await this.shared.base.clock.sleep(ms, woken.signal);
+    await this.shared.runtime.clock.sleep(ms, woken.signal);
     woken.abort();
   }
 }

@@ -30,7 +30,7 @@ import {
   word,
 } from "../../beacon/records/fields.js";
 import { HASH_BYTES } from "../../beacon/merkle.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { UNITS } from "../file/values.js";
 
 /** A candidate whose complete entry does not fit. */
@@ -169,7 +169,7 @@ export function recordOf(decision: Decision, decider: Decider): DecisionRecord {
   const { table, applied, ranking, request } = decision;
   const order = [...ranking.order()];
   const shown = order[0] === undefined ? undefined : decision.reasonsAt(order[0]);
-  return withoutUnknown({
+  return omitUndefined({
     rules: RULES,
     ...decider,
     decidedAtMs: decision.nowMs,

@@ -12,7 +12,7 @@ import type {
   NomadNode,
 } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import { FollowedList } from "../../runtime/followed.js";
+import { WatchedList } from "../../runtime/followed.js";
 import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 
 export type LocalCalls = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
@@ -88,8 +88,8 @@ const UNENDING = new AbortController().signal;
 
 interface Followed {
   nodeId: string;
-  node: FollowedList<NomadNode>;
-  allocations: FollowedList<AllocationList>;
+  node: WatchedList<NomadNode>;
+  allocations: WatchedList<AllocationList>;
   /** When no evaluation waited for it. */
   noneWaitedAtMs?: number;
 }
@@ -136,7 +136,7 @@ export class SparingNomad implements LocalCalls {
     this.#followed?.node.forget();
     this.#followed?.allocations.forget();
     const follow = <T extends { index: string }>(ask: (options: NomadCallOptions) => Promise<T>) =>
-      new FollowedList(
+      new WatchedList(
         async (options) => {
           const value = await ask(options);
           return { value, index: value.index };

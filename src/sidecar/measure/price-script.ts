@@ -47,7 +47,7 @@ export class PriceScript implements PriceSource {
       onFailure();
       health.down(error);
     };
-    return every(clock, PERIOD_MS, ask, { ended })(signal);
+    return every(clock, PERIOD_MS, ask, { onResult: ended })(signal);
   }
 
   /** The last result. Does not run the program. */

@@ -9,9 +9,9 @@ import { measured, type NodeReader, type Reading, type Readings, unmeasured } fr
 import type { NomadApi } from "../../agents/nomad/api.js";
 import { capabilitiesOf } from "./capabilities.js";
 import { signedCoordinate } from "../../beacon/quality/coordinate.js";
-import type { Headline } from "../../beacon/quality/headline.js";
+import type { NodeSummary } from "../../beacon/quality/headline.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostPaths, type HostFindings, readHost } from "./host.js";
@@ -27,7 +27,7 @@ const COORDINATE_MS = 60_000;
 /** Short, because the agent has just answered. If it hangs now, the measurement does not wait. */
 const LOOK_MS = 1_000;
 
-export interface ThisNodeDeps {
+export interface LocalNodeReaderDeps {
   consul: Pick<ConsulApi, "coordinate" | "members" | "self">;
   nomad: NomadApi;
   price: PriceSource;
@@ -35,7 +35,7 @@ export interface ThisNodeDeps {
   hostPaths: HostPaths;
   extraCapabilities: readonly string[];
   /** What this node's probes measured; undefined while nothing is probed. */
-  headline: () => Headline | undefined;
+  headline: () => NodeSummary | undefined;
   /** 0: unknown. */
   bandwidthLimitMbit: number;
   uplink: Pick<Uplink, "used">;
@@ -52,13 +52,13 @@ interface Distance {
   estimate?: LatencyEstimate;
 }
 
-export class ThisNode implements NodeReader {
+export class LocalNodeReader implements NodeReader {
   #distance: { value: Distance; atMs: number } | undefined;
   #host: { value: HostFindings; atMs: number } | undefined;
   #queues: { value: AgentSelf["serfQueues"]; atMs: number } | undefined;
   readonly #nomad: SparingNomad;
 
-  constructor(private readonly deps: ThisNodeDeps) {
+  constructor(private readonly deps: LocalNodeReaderDeps) {
     this.#nomad = new SparingNomad(deps.nomad, deps.clock);
   }
 
@@ -100,7 +100,7 @@ export class ThisNode implements NodeReader {
     };
     for (const [reading, found] of Object.entries(all)) logger.debug({ reading, ...found }, "reading");
     logger.debug({ nomad: local.node.reason ?? "answers", ...detected }, "reading of capabilities");
-    return withoutUnknown({
+    return omitUndefined({
       capabilities: detected.names,
       ...this.#network(distance.value),
       queueDepth: queue.value?.total,
@@ -131,7 +131,7 @@ export class ThisNode implements NodeReader {
     if (headline !== undefined) this.deps.logger.debug({ reading: "probes", value: headline }, "reading");
     const us = headline === undefined ? estimate?.rttUs : headline.latencyUs;
     const source = headline === undefined ? "estimated" : "measured";
-    return withoutUnknown({
+    return omitUndefined({
       coordinate: own && signedCoordinate(own),
       latency: us === undefined ? undefined : ({ us: Math.round(us), source } as const),
       jitterUs: headline?.jitterUs === undefined ? undefined : Math.round(headline.jitterUs),
@@ -154,7 +154,7 @@ export class ThisNode implements NodeReader {
     this.#distance = undefined;
     if (own.value === undefined) return own;
     const estimate = isProbing ? undefined : (await readLatencyEstimate(consul, own.value, random, { signal })).value;
-    this.#distance = { value: withoutUnknown({ own: own.value, estimate }), atMs: clock.monoMs() };
+    this.#distance = { value: omitUndefined({ own: own.value, estimate }), atMs: clock.monoMs() };
     return measured(this.#distance.value);
   }
 

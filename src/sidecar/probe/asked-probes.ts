@@ -88,7 +88,7 @@ const STRANGER_MS = 60_000;
 export interface AskedProbesDeps {
   consul: Pick<ConsulApi, "members">;
   clock: Pick<Clock, "monoMs" | "sleep">;
-  self: Pick<Self, "place">;
+  self: Pick<Self, "nodeRef">;
   peerRecords: Pick<PeerRecords, "nodes">;
   port: Pick<ProbePort, "listening" | "scanMtu">;
   peers: Pick<KnownPeers, "all" | "invite" | "isGuest">;
@@ -198,7 +198,7 @@ export class AskedProbes {
       isKnown: peer !== undefined && prober.reach.of(peer.key).answeredAtMs !== undefined,
       isGuest: peers.isGuest(node),
     });
-    if (node === self.place?.node)
+    if (node === self.nodeRef?.node)
       return { refusal: port === 0 || port === own.listening.port ? "itself" : "other-port", host: seen() };
     if (!sidecars.has(node)) return { refusal: port === 0 ? "no-sidecar" : "other-port", host: seen() };
     const peer = peerOf(node) ?? (await this.#learn(node, peerOf, signal));

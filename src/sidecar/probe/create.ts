@@ -2,10 +2,10 @@
 import { ownDraws } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Shared } from "../inputs.js";
+import type { SidecarContext } from "../inputs.js";
 import { readHistory } from "./links/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
 import type { OwnLinks } from "../publish/record-signer.js";
@@ -49,15 +49,15 @@ const GREETING_PROBES = 17;
 export function createProbe({
   settings,
   inputs,
-  base,
+  runtime: base,
   agents,
   self,
   watch: { peerRecords },
-}: Shared & {
+}: SidecarContext & {
   watch: Watch;
 }): Probe {
   const { logger, clock } = base;
-  const { health } = agents.sources;
+  const { health } = agents.consulHealth;
   const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
   const telemetry = new ProbeTelemetry({ ...base, sharesKey: inputs.probeKey !== undefined });
@@ -103,7 +103,7 @@ export function createProbe({
     advertiseAddr: settings.advertiseAddr,
     readMtu: settings.probeScans ? hostMtu : undefined,
     peers: settings.probePeers,
-    usualUs: (peer) => history.usualUs(self.place?.node ?? "", peer),
+    usualUs: (peer) => history.usualUs(self.nodeRef?.node ?? "", peer),
     kept: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
     onJudged: (faults, nowMs) => faultLines.judged(faults, nowMs),
     portHealth: health("STAMP reflector"),
@@ -136,7 +136,7 @@ export function createProbe({
       const otherFaults = links.otherFaults(halves);
       return {
         ...(port.contact && { probe: port.contact, draws: ownDraws(secret, clock.nowMs()) }),
-        ...withoutUnknown({
+        ...omitUndefined({
           scanMtu: port.contact && port.scanMtu,
           stalledAtMs: links.stalledAtMs(),
           unknownSender: asked.unknownSender,

@@ -10,7 +10,7 @@
 import { isDrawn, OBSERVERS } from "../../beacon/quality/draw.js";
 import { signedDistanceUs } from "../../beacon/quality/coordinate.js";
 import type { NodeState, ProbeContact } from "../../beacon/records/record.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
@@ -39,7 +39,7 @@ export interface KnownPeersDeps {
   prober: Pick<Prober, "report" | "reach">;
   peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "list" | "read" | "retry" | "records" | "servers">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  self: Pick<Self, "place" | "newest" | "published">;
+  self: Pick<Self, "nodeRef" | "newest" | "published">;
   /** The keys of this node and of the named one, which has this probing key. */
   agree: (node: string, publicKey: string) => AgreedKeys | undefined;
   /** How many peers to probe. */
@@ -112,7 +112,7 @@ export class KnownPeers {
   /** By any of the subject's numbers, since those who are drawn next begin early. */
   observes(
     { name, draws = [] }: { name: string; draws?: readonly string[] | undefined },
-    observer = this.deps.self.place?.node ?? "",
+    observer = this.deps.self.nodeRef?.node ?? "",
   ): boolean {
     const size = this.deps.peerRecords.nodes?.size ?? 0;
     return [undefined, ...draws].some((draw) => isDrawn(observer, name, draw, size));
@@ -126,7 +126,7 @@ export class KnownPeers {
   /** Consul's servers always probe each other, because a fault between them takes the whole cluster down. */
   isFellowServer(node: string): boolean {
     const servers = this.deps.peerRecords.servers.map(({ name }) => name);
-    return servers.includes(node) && servers.includes(this.deps.self.place?.node ?? "");
+    return servers.includes(node) && servers.includes(this.deps.self.nodeRef?.node ?? "");
   }
 
   /** Reads the node's record too, for ten minutes. */
@@ -144,10 +144,10 @@ export class KnownPeers {
   get draw(): Draw {
     const { clock, self, peers: count, peerRecords } = this.deps;
     return {
-      self: self.place?.node ?? "",
+      self: self.nodeRef?.node ?? "",
       members: [...(peerRecords.nodes?.keys() ?? [])],
       count,
-      seed: self.place?.datacenter ?? "",
+      seed: self.nodeRef?.datacenter ?? "",
       epoch: Math.floor(clock.nowMs() / DRAW_MS),
     };
   }
@@ -222,7 +222,7 @@ export class KnownPeers {
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
     const own = this.deps.self.newest?.state.record.coordinate;
-    return withoutUnknown({
+    return omitUndefined({
       key,
       name: node,
       contact: probe,
@@ -237,7 +237,7 @@ export class KnownPeers {
   /** The nodes that this one may probe, and that may probe it. In a small cluster these are all. */
   #findRelated(): string[] {
     const { self, peerRecords } = this.deps;
-    const own = self.place?.node ?? "";
+    const own = self.nodeRef?.node ?? "";
     const others = [...(peerRecords.nodes ?? [])].filter(([name]) => name !== own);
     const drawn = others.length <= OBSERVERS ? undefined : relatives(this.draw);
     const me = { name: own, draws: self.published?.draws };

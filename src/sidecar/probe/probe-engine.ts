@@ -6,9 +6,9 @@
 import { isSilent } from "../../beacon/quality/headline.js";
 import type { LinkSummary } from "../../beacon/quality/statistics.js";
 import { ProbeWindow } from "../../beacon/quality/window.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
-import { childOf } from "../../runtime/child-signal.js";
-import { systemClock, untilBeat } from "../../runtime/clock.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
+import { childController } from "../../runtime/child-signal.js";
+import { systemClock, msUntilTick } from "../../runtime/clock.js";
 import { type ScanFigures, scanNow } from "./scan/asked-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 import { Scanner } from "./scan/scanner.js";
@@ -40,7 +40,7 @@ export class ProbeEngine {
   private readonly reflector: Reflector;
   private readonly scanNetwork: StampNetwork;
   private readonly scanner: Scanner;
-  private readonly stopping = childOf(undefined);
+  private readonly stopping = childController(undefined);
   private scanError: string | undefined;
   /** The IDs of the targets whose address family has no socket. */
   private skipped: string[] = [];
@@ -160,7 +160,7 @@ export class ProbeEngine {
         id,
         summary: windows.window.summary(atMs),
         link: windows.ofLink,
-        ...withoutUnknown({ exchanges, scan: scans.get(id) }),
+        ...omitUndefined({ exchanges, scan: scans.get(id) }),
       };
     });
     const { sender, reflector } = this;
@@ -174,7 +174,7 @@ export class ProbeEngine {
       reflector: reflector.counters,
       callers,
       receiving: reflector.receiving(),
-      scans: withoutUnknown({ error: this.scanError, ...this.scanNetwork.sent }),
+      scans: omitUndefined({ error: this.scanError, ...this.scanNetwork.sent }),
       ...(this.openError && { skipped: { ids: this.skipped, error: this.openError.message } }),
     };
   }
@@ -244,7 +244,7 @@ export class ProbeEngine {
   private scheduleReport(startedMs: number): void {
     const nowMs = performance.now();
     const soonMs = FIRST_REPORT_MS + (nowMs - startedMs) / 4;
-    const beatMs = untilBeat(nowMs + AHEAD_MS, this.settings.reportMs);
+    const beatMs = msUntilTick(nowMs + AHEAD_MS, this.settings.reportMs);
     this.cancelReport = systemTimers.after(Math.min(beatMs, soonMs), () => {
       this.clock.reanchor();
       const report = this.report();

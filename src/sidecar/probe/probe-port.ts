@@ -1,6 +1,6 @@
 /** Where this node answers probes: the reflector's address, and the one at which others reach it. */
 import type { ProbeContact } from "../../beacon/records/record.js";
-import { type Clock, clockSteps } from "../../runtime/clock.js";
+import { type Clock, clockStepDetector } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { type HostPort, isWildcard } from "../../runtime/setting-values.js";
 import { hostAddresses, isOnThisHost } from "./host-addresses.js";
@@ -19,7 +19,7 @@ export interface ProbePortDeps {
   advertiseAddr: string | undefined;
   /** Reads the MTU at the first of these addresses that the host has. Absent if scans are off. */
   readMtu?: ((addresses: readonly string[]) => number) | undefined;
-  portHealth: Pick<HealthLog, "ended">;
+  portHealth: Pick<HealthLog, "onResult">;
 }
 
 const REBIND_MS = 30_000;
@@ -45,7 +45,7 @@ export class ProbePort {
     /** It was bound anew. */
     private readonly onMoved: () => void,
   ) {
-    this.#isClockSet = clockSteps(deps.clock);
+    this.#isClockSet = clockStepDetector(deps.clock);
   }
 
   /** For the signed state; absent while no reflector listens. */
@@ -91,12 +91,12 @@ export class ProbePort {
         source: family === undefined ? {} : { [family]: host }, // a probe from another address is a stranger's
       });
       this.listening = { host: at?.address ?? host, port: at?.port ?? port };
-      portHealth.ended(undefined);
+      portHealth.onResult(undefined);
       problems.set("port", contact === undefined ? `only this host reaches ${host}. ${SET_ADDRESS}` : undefined);
       if (isAgain) this.onMoved();
     } catch (error) {
       this.#lookAgainMs = clock.monoMs() + REBIND_MS;
-      portHealth.ended(error);
+      portHealth.onResult(error);
       const code = (error as NodeJS.ErrnoException).code ?? String(error);
       problems.set(
         "port",

@@ -1,6 +1,6 @@
 /** Metrics and log lines about probing. */
 import type { Logger } from "pino";
-import type { Headline } from "../../beacon/quality/headline.js";
+import type { NodeSummary } from "../../beacon/quality/headline.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import type { ProbeReport, TargetSample } from "./prober-messages.js";
@@ -45,7 +45,7 @@ export class ProbeTelemetry {
   }
 
   /** `headline`: as it is signed; undefined while nothing is probed. */
-  reported(headline: Headline | undefined, links: ReturnType<SignedLinks["linked"]>, totals: ReflectorTotals): void {
+  reported(headline: NodeSummary | undefined, links: ReturnType<SignedLinks["linked"]>, totals: ReflectorTotals): void {
     const { metrics } = this.deps;
     const { peersProbed = 0, peersAnswering = 0, jitterUs, lossRatio } = headline ?? {};
     metrics.probePeers.set(peersProbed);

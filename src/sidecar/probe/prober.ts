@@ -9,7 +9,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import { Backoff } from "../../runtime/backoff.js";
 import { ReachHistory } from "./links/reach-history.js";
 import type { PingOptions, PingResult } from "./ping.js";
@@ -110,7 +110,7 @@ export class Prober {
    */
   ping(options: PingOptions, onSample: (sample: ProbeSample) => void, signal: AbortSignal): Promise<PingResult> {
     const { source, sourcePorts } = this.settings;
-    return this.#ask({ type: "ping", options: withoutUnknown({ source, sourcePorts, ...options }) }, onSample, signal);
+    return this.#ask({ type: "ping", options: omitUndefined({ source, sourcePorts, ...options }) }, onSample, signal);
   }
 
   /** Runs all tests of a scan now. It takes the place of a ping, and rejects like one. */

@@ -9,7 +9,7 @@
  *      └───────────── address changed, or clock was set ─────────────────┘   └──────────── about 1 s ───────────┘
  */
 import type { Logger } from "pino";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { every } from "../../runtime/loops.js";
@@ -31,7 +31,7 @@ export type ProbingDeps = ProbePortDeps &
     self: Parameters<typeof hasCopy>[0];
     peerRecords: Pick<PeerRecords, "addressOf" | "gossipEndpointOf">;
     /** Of the peers' records. */
-    recordsHealth: Pick<HealthLog, "ended">;
+    recordsHealth: Pick<HealthLog, "onResult">;
     logger: Pick<Logger, "debug">;
   };
 
@@ -70,9 +70,9 @@ export class Probing {
     let hasNews = false;
     try {
       hasNews = await this.peers.read(this.links.isTurnOver, signal);
-      recordsHealth.ended(undefined);
+      recordsHealth.onResult(undefined);
     } catch (error) {
-      if (!signal.aborted) recordsHealth.ended(error);
+      if (!signal.aborted) recordsHealth.onResult(error);
     }
     if (hasNews || this.links.isTurnOver) this.#choose();
     this.links.judge();
@@ -111,7 +111,7 @@ export class Probing {
     );
     peers.linked = keysOf(linked);
     const free = members.filter((peer) => !linked.includes(peer) && peers.observes(peer)).map(({ name }) => name);
-    const inTurn = links.observed.choose(self.place?.node ?? "", turn, free);
+    const inTurn = links.observed.choose(self.nodeRef?.node ?? "", turn, free);
     prober.setPeers({
       targets: known.flatMap(({ key: id, name, contact: { address, port }, keys }) =>
         peers.linked.has(id) || peers.dead.has(id) || inTurn.includes(name)
@@ -137,7 +137,7 @@ export class Probing {
     const { peerRecords } = this.deps;
     const { scanMtu: ownMtu } = this.port;
     if (scanMtu === undefined || ownMtu === undefined) return undefined;
-    return withoutUnknown({
+    return omitUndefined({
       id,
       address: contact.address,
       port: contact.port,

@@ -2,16 +2,16 @@
 import { hostname } from "node:os";
 import { unless } from "../../agents/agent-error.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
-import { every, type Loops, onBeat } from "../../runtime/loops.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
+import { every, type Loops, onTick } from "../../runtime/loops.js";
 import type { Bandwidth } from "../../features/bandwidth/create.js";
-import type { Comparisons } from "../../runtime/reconcilers.js";
+import type { Reconcilers } from "../../runtime/reconcilers.js";
 import { keepIdentity, readIdentity } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
 import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
-import type { Shared } from "../inputs.js";
+import type { SidecarContext } from "../inputs.js";
 import { defaultHostPaths } from "../measure/host.js";
-import { ThisNode } from "../measure/this-node.js";
+import { LocalNodeReader } from "../measure/this-node.js";
 import type { Policies } from "../../features/placement/choose/create.js";
 import type { Placement } from "../../features/placement/create.js";
 import type { Probe } from "../probe/create.js";
@@ -28,7 +28,7 @@ import { RecordSigner } from "./record-signer.js";
 /** Leaving Consul takes at most this long of the 10 s that a stop may take. */
 const LEAVE_MS = 4_000;
 
-export interface PublishDeps extends Shared {
+export interface PublishDeps extends SidecarContext {
   watch: Watch;
   probe: Probe;
   diagnosis: Pick<OwnDiagnosis, "current">;
@@ -54,14 +54,14 @@ export interface Publish {
   first(signal: AbortSignal): Promise<void>;
   /** Removes what this node published. Never rejects. */
   leave(): Promise<void>;
-  comparisons: Comparisons;
+  reconcilers: Reconcilers;
   loops: Loops;
 }
 
 export function createPublish({
   settings,
   inputs: { price, prices },
-  base,
+  runtime: base,
   agents,
   self,
   watch,
@@ -76,9 +76,9 @@ export function createPublish({
   formerKey,
 }: PublishDeps): Publish {
   const { clock, backoff, logger } = base;
-  const { consul, nomad, sources } = agents;
+  const { consul, nomad, consulHealth: sources } = agents;
   const { measureIntervalMs } = settings;
-  const reader = new ThisNode({
+  const reader = new LocalNodeReader({
     ...base,
     consul,
     price,
@@ -126,7 +126,7 @@ export function createPublish({
     signer: new RecordSigner(self, clock, settings.beaconReputation, proofs.proofOf),
     links: async () => ({
       ...(await probe.ownLinks()),
-      ...withoutUnknown({ policy: policies.context, version: base.version }),
+      ...omitUndefined({ policy: policies.context, version: base.version }),
       ...(Object.keys(prices).length > 0 && { prices }),
       workOutcomes: placement.outcomes(),
       bandwidthTests: bandwidth.tests(),
@@ -174,7 +174,7 @@ export function createPublish({
       );
       await Promise.all([left, metadata?.remove()]);
     },
-    comparisons: {
+    reconcilers: {
       "published records": (until) => publisher.writes.compare(until),
       "this host's key on disk": async () => {
         keepIdentity(settings.stateDir, self.identity);
@@ -184,8 +184,8 @@ export function createPublish({
     },
     loops: {
       publisher: (until) => publisher.run(until),
-      "key rotation": onBeat(clock, measureIntervalMs, (until) => rotator.look(until)),
-      "own address": onBeat(clock, measureIntervalMs, () => ownAddress.check(self.memberAddress)),
+      "key rotation": onTick(clock, measureIntervalMs, (until) => rotator.look(until)),
+      "own address": onTick(clock, measureIntervalMs, () => ownAddress.check(self.memberAddress)),
       price: (until) => price.run?.(until),
       "node metadata": metadata && every(clock, measureIntervalMs, (until) => metadata.offer(until)),
     },

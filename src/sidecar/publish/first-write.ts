@@ -6,7 +6,7 @@
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
 import { isPast } from "../../beacon/records/record.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
 /**
@@ -22,7 +22,7 @@ export const FIRST_WRITES_MS = (FIRST_WRITES * SPREAD * 1_000) / CLUSTER_WRITES_
 const MAX_NODES = 10_000;
 const ASKED = 8;
 
-export interface FirstWriteDeps extends Pick<Base, "clock" | "random"> {
+export interface FirstWriteDeps extends Pick<Runtime, "clock" | "random"> {
   consul: Pick<ConsulApi, "members" | "kvGet">;
 }
 

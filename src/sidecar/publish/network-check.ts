@@ -1,6 +1,6 @@
 /** What the check "Network" of this host's service says. Pure. */
 import { isWide } from "../../beacon/diagnosis/own-host.js";
-import type { Trouble } from "../../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../beacon/diagnosis/trouble.js";
 import { adviceText, findingText, percentText, timeText, troubleText } from "../../beacon/diagnosis/wording.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";
@@ -56,7 +56,7 @@ function checkOf(network: OwnNetwork | undefined, { latency, lossRatio }: Beacon
   return { ...passing, output, figures: { latencyUs: latency.us, lossRatio } };
 }
 
-function linkText(trouble: Trouble): string {
+function linkText(trouble: LinkIssue): string {
   return `${trouble.from.name} → ${trouble.to.name}, ${troubleText(trouble)}`;
 }
 

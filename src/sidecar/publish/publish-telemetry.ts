@@ -4,7 +4,7 @@
  */
 import type { HealthLog } from "../../runtime/health-log.js";
 import { WRITE_TARGETS, type WriteTarget } from "../../runtime/metrics.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { RecordHeader } from "../../beacon/records/record.js";
 import type { Readings } from "../measure/reading.js";
@@ -20,7 +20,7 @@ export class PublishTelemetry {
 
   /** `health`: of something that is reached through Consul. */
   constructor(
-    private readonly base: Pick<Base, "metrics" | "logger">,
+    private readonly base: Pick<Runtime, "metrics" | "logger">,
     health: (dependency: string) => HealthLog,
   ) {
     base.metrics.duplicateProcess.set(false);

@@ -9,12 +9,12 @@
 import { RecordError } from "../../beacon/records/fields.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
-import { onBeat } from "../../runtime/loops.js";
+import { onTick } from "../../runtime/loops.js";
 import type { NodeReader, Readings } from "../measure/reading.js";
 import type { SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import type { Sources } from "../self/sources.js";
+import type { ConsulHealth } from "../self/sources.js";
 import { cadenceFor } from "../self/cadence.js";
 import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";
@@ -23,7 +23,7 @@ import type { OwnLinks, RecordSigner } from "./record-signer.js";
 import { RecordWrites, type RecordWritesDeps } from "./record-writes.js";
 
 export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "advertiseAddr" | "isConsulHere"> {
-  sources: Pick<Sources, "look" | "refused">;
+  sources: Pick<ConsulHealth, "look" | "refused">;
   pin: Pick<OwnPin, "publish" | "recover" | "isOwn">;
   duplicates: DuplicateKeyGuard;
   signer: RecordSigner;
@@ -50,8 +50,8 @@ export class Publisher {
   async run(signal: AbortSignal): Promise<void> {
     const { clock, limits } = this.deps;
     await Promise.all([
-      onBeat(clock, limits.measureIntervalMs, (until) => this.publish(until))(signal),
-      onBeat(clock, limits.measureIntervalMs, (until) => this.writes.passTtl(until))(signal),
+      onTick(clock, limits.measureIntervalMs, (until) => this.publish(until))(signal),
+      onTick(clock, limits.measureIntervalMs, (until) => this.writes.passTtl(until))(signal),
     ]);
     await this.writes.ended();
   }

@@ -8,7 +8,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon, NodeState, RecordHeader } from "../../beacon/records/record.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { WriteTarget } from "../../runtime/metrics.js";
 import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
@@ -22,7 +22,7 @@ import { beaconMovement, type Moved, stateMoved } from "./significance.js";
 import { StateWriter } from "./state-writer.js";
 import { ThrottledWriter, type WriteOutcome, type WriteReason } from "./throttled-writer.js";
 
-export interface RecordWritesDeps extends Pick<Base, "clock" | "random" | "backoff"> {
+export interface RecordWritesDeps extends Pick<Runtime, "clock" | "random" | "backoff"> {
   consul: ConsulApi;
   self: Self;
   pin: Pick<OwnPin, "publish">;
@@ -204,7 +204,7 @@ export class RecordWrites {
 
   async #comparePin(signal: AbortSignal): Promise<void> {
     const { self, clock, pin, pins } = this.deps;
-    const { place } = self;
+    const { nodeRef: place } = self;
     if (place === undefined || clock.monoMs() < this.#pinAtMs) return;
     await this.#report("pin", signal, async () => {
       const own = await pin.publish(place, signal);

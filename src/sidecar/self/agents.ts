@@ -3,22 +3,22 @@ import { type ConsulConnection, connectConsul } from "../../agents/consul/connec
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOut } from "./left-out.js";
-import { Sources } from "./sources.js";
+import { ConsulHealth } from "./sources.js";
 
 export interface Agents {
   consul: ConsulConnection;
   nomad: NomadConnection;
-  sources: Sources;
+  consulHealth: ConsulHealth;
   problems: OwnProblems;
   leftOut: LeftOut;
 }
 
 /** Throws SettingsError. Opens no connection yet. */
-export function connectAgents(settings: SidecarSettings, { clock, logger, metrics }: Base): Agents {
+export function connectAgents(settings: SidecarSettings, { clock, logger, metrics }: Runtime): Agents {
   const leftOut = new LeftOut(logger, clock, metrics.leftOut);
   // A sidecar is in the datacenter of its agent. The variable is for commands that read another one.
   const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
@@ -28,7 +28,7 @@ export function connectAgents(settings: SidecarSettings, { clock, logger, metric
     onSkipped: (operation, { item, reason }) => leftOut.add("nomad", `${operation}: ${item}`, reason),
   });
   const problems = new OwnProblems(logger, clock);
-  const sources = new Sources({
+  const sources = new ConsulHealth({
     problems,
     consul,
     clock,
@@ -40,5 +40,5 @@ export function connectAgents(settings: SidecarSettings, { clock, logger, metric
     },
     onError: metrics.consulError,
   });
-  return { consul, nomad, sources, problems, leftOut };
+  return { consul, nomad, consulHealth: sources, problems, leftOut };
 }

@@ -2,7 +2,7 @@
  * Why this host is not in its cluster, or is not measured, each with what mends it. The log, /readyz and the first line
  * of the listings all say what is here.
  */
-import type { SilentSource } from "../../beacon/trust/node-view.js";
+import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 
 const OUT = "This host is not in the cluster:";
@@ -65,7 +65,7 @@ export class OwnProblems {
     return this.#found.has(name);
   }
 
-  list(): SilentSource[] {
+  list(): DependencyOutage[] {
     const nowMs = this.clock.monoMs();
     return [...this.#found.values()].map(({ text, atMs, monoMs }) => ({
       source: "this-host",

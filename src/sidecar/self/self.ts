@@ -3,7 +3,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import type { Rotation } from "../../beacon/records/rotation.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 import { makeStateFolder } from "../disk/atomic-file.js";
@@ -14,13 +14,13 @@ import { OwnProblems } from "./own-problems.js";
 import { type Cadence, cadenceFor, type CadenceLimits, TYPICAL_BEACON_BYTES } from "./cadence.js";
 
 /** A node's name in its cluster. */
-export interface Place {
+export interface NodeRef {
   node: string;
   datacenter: string;
 }
 
 /** What it takes to sign for the node. */
-export interface Signing extends Place {
+export interface SigningContext extends NodeRef {
   epoch: number;
   identity: Identity;
 }
@@ -101,17 +101,17 @@ export class Self {
   }
 
   /** Undefined before the node joined a cluster. */
-  get place(): Place | undefined {
+  get nodeRef(): NodeRef | undefined {
     return this.joined && this.node !== undefined
       ? { node: this.node.node, datacenter: this.node.datacenter }
       : undefined;
   }
 
   /** Undefined while this process may not sign for the node: it is in no cluster, or another process uses its key. */
-  get signing(): Signing | undefined {
-    return this.place === undefined || this.steppedDown
+  get signing(): SigningContext | undefined {
+    return this.nodeRef === undefined || this.steppedDown
       ? undefined
-      : { ...this.place, epoch: this.epoch.epoch, identity: this.identity };
+      : { ...this.nodeRef, epoch: this.epoch.epoch, identity: this.identity };
   }
 
   /** Its newest records, under the same condition. */
@@ -123,7 +123,7 @@ export class Self {
 /** Reads the state folder, or makes it. Throws StateError. */
 export function loadSelf(
   settings: Pick<SidecarSettings, "stateDir"> & CadenceLimits,
-  { logger }: Pick<Base, "logger">,
+  { logger }: Pick<Runtime, "logger">,
   problems?: OwnProblems,
 ): Self {
   const { stateDir } = settings;

@@ -5,7 +5,7 @@
  *
  * Each hangs on the one before it, so that one outage has one name and one log line.
  */
-import type { SilenceReason, SilentSource, SourceName } from "../../beacon/trust/node-view.js";
+import type { SilenceReason, DependencyOutage, SourceName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
@@ -39,7 +39,7 @@ interface Source {
   error: unknown;
 }
 
-export interface SourcesDeps {
+export interface ConsulHealthDeps {
   consul: Pick<ConsulApi, "self" | "serviceInstances">;
   clock: Clock;
   logger: HealthLogger;
@@ -51,7 +51,7 @@ export interface SourcesDeps {
   onError: (error: unknown) => void;
 }
 
-export class Sources {
+export class ConsulHealth {
   readonly #agent: Source;
   readonly #servers: Source;
   readonly #reads: Record<WatchedRead, Source>;
@@ -62,7 +62,7 @@ export class Sources {
   /** Its latest answer of any kind, a refusal too. */
   #agentSpokeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: SourcesDeps) {
+  constructor(private readonly deps: ConsulHealthDeps) {
     const { clock, logger } = deps;
     const source = (health: HealthLog): Source => ({
       health,
@@ -104,11 +104,11 @@ export class Sources {
   }
 
   /** What is silent at this moment, the cause first; empty while Consul can be believed, and others see this host. */
-  silent(): SilentSource[] {
+  silent(): DependencyOutage[] {
     return [...(this.deps.problems?.list() ?? []), ...this.#silentOfConsul()];
   }
 
-  #silentOfConsul(): SilentSource[] {
+  #silentOfConsul(): DependencyOutage[] {
     const agent = this.#silence("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
     // The agent last: of two refusals the one that takes knowledge away has to stay.
@@ -119,7 +119,7 @@ export class Sources {
       agent,
     ];
     return all
-      .filter((one): one is SilentSource => one !== undefined)
+      .filter((one): one is DependencyOutage => one !== undefined)
       .filter((one, i, rest) => rest.findIndex(({ reason }) => reason === one.reason) === i);
   }
 
@@ -235,7 +235,7 @@ export class Sources {
     source.health.down(error);
   }
 
-  #silence(name: SourceName, { heard, askedMs, error }: Source): SilentSource | undefined {
+  #silence(name: SourceName, { heard, askedMs, error }: Source): DependencyOutage | undefined {
     const nowMs = this.deps.clock.monoMs();
     const hasSpoken = name === "consul-agent" && askedMs !== undefined && this.#agentSpokeMs >= askedMs;
     const isOverdue = askedMs !== undefined && !hasSpoken && nowMs - askedMs > OVERDUE_MS;

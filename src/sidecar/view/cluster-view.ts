@@ -6,13 +6,13 @@
  */
 import { joinedLinks } from "../../beacon/quality/judged.js";
 import { isPast } from "../../beacon/records/record.js";
-import { isShown, type NodeFault, type NodeView, type SilentSource } from "../../beacon/trust/node-view.js";
+import { isShown, type NodeFault, type NodeView, type DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Registry, SidecarNodes } from "../../beacon/trust/registry.js";
-import type { Audience } from "../watch/audience.js";
+import type { OnDemandWatch } from "../watch/audience.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { Watcher } from "../watch/watcher.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { Cadence } from "../self/cadence.js";
@@ -21,7 +21,7 @@ import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
-import type { Sources } from "../self/sources.js";
+import type { ConsulHealth } from "../self/sources.js";
 import { FormerStates } from "./former-states.js";
 
 interface Snapshot {
@@ -63,7 +63,7 @@ export class ClusterView {
 
   constructor(
     private readonly deps: {
-      audience: Pick<Audience, "ask">;
+      audience: Pick<OnDemandWatch, "ask">;
       watcher: Pick<Watcher, "current" | "nodes" | "takeChanged">;
       peerRecords: Pick<PeerRecords, "records" | "servers">;
       registry: Registry;
@@ -71,7 +71,7 @@ export class ClusterView {
       states: StateStore;
       clock: Clock;
       self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
-      sources: Pick<Sources, "knowsNodes" | "look" | "silent">;
+      sources: Pick<ConsulHealth, "knowsNodes" | "look" | "silent">;
       reach: () => ReadonlyMap<string, PeerReach>;
       /** Ends the reads that are under way. */
       signal: AbortSignal;
@@ -131,7 +131,7 @@ export class ClusterView {
     this.#allReadMs = Number.NEGATIVE_INFINITY;
   }
 
-  silent(): SilentSource[] {
+  silent(): DependencyOutage[] {
     return this.deps.sources.silent();
   }
 
@@ -155,7 +155,7 @@ export class ClusterView {
     const { states, self } = this.deps;
     const stored = states.get(node);
     if (node !== self.node?.node || self.newest === undefined || self.steppedDown) return stored;
-    return withoutUnknown({ ok: true as const, verified: self.newest.state, knownUntilMs: stored?.knownUntilMs });
+    return omitUndefined({ ok: true as const, verified: self.newest.state, knownUntilMs: stored?.knownUntilMs });
   }
 
   async #read(datacenter: string): Promise<void> {

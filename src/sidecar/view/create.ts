@@ -2,9 +2,9 @@
 import { judged } from "../../beacon/quality/judged.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import { type Loops, onBeat } from "../../runtime/loops.js";
+import { type Loops, onTick } from "../../runtime/loops.js";
 import { writeHistory } from "../probe/links/history-file.js";
-import type { Shared } from "../inputs.js";
+import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { Watch } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
@@ -15,7 +15,7 @@ import { OwnDiagnosis } from "./own-diagnosis.js";
 /** How long the metrics keep their counts. A scrape each 15 s would be too much for a large cluster. */
 const COUNTED_PER_NODE_MS = 30;
 
-export interface ViewDeps extends Shared {
+export interface ViewDeps extends SidecarContext {
   watch: Watch;
   probe: Probe;
   /** Nodes of other clusters, without those whose names are in `local`. */
@@ -34,9 +34,9 @@ export interface View {
 }
 
 /** Throws StateError. */
-export function createView({ settings, base, agents, self, watch, probe, network, signal }: ViewDeps): View {
+export function createView({ settings, runtime: base, agents, self, watch, probe, network, signal }: ViewDeps): View {
   const { clock, logger, metrics } = base;
-  const { sources } = agents;
+  const { consulHealth: sources } = agents;
   const { registry, pins, states, watcher, audience } = watch;
   const showOwn = (own: NodeView["reputation"]) => {
     metrics.reputation.set(own?.score);
@@ -77,10 +77,10 @@ export function createView({ settings, base, agents, self, watch, probe, network
   const keeping: HistoryKeeperDeps = {
     history,
     clock,
-    own: () => ({ node: self.place?.node ?? "", halves: probe.halves() }),
+    own: () => ({ node: self.nodeRef?.node ?? "", halves: probe.halves() }),
     nodes: placer ? () => view.list() : undefined,
     keep: (all) => writeHistory(stateDir, all),
-    onKept: sources.health("link history on disk").ended,
+    onKept: sources.health("link history on disk").onResult,
   };
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords });
   const ownFindings = () => (diagnosis.current?.isKnown === false ? diagnosis.current.findings : []);
@@ -129,8 +129,8 @@ export function createView({ settings, base, agents, self, watch, probe, network
     }),
     loops: {
       "cluster view": (until) => audience.serve(forget, until),
-      "own diagnosis": onBeat(clock, settings.measureIntervalMs, (until) => diagnosis.update(until), {
-        ended: sources.health("consul records for the diagnosis").ended,
+      "own diagnosis": onTick(clock, settings.measureIntervalMs, (until) => diagnosis.update(until), {
+        onResult: sources.health("consul records for the diagnosis").onResult,
       }),
       "link history": (until) => keepHistory(keeping, until),
     },

@@ -5,7 +5,7 @@
 import { faultsByPeer } from "../../beacon/diagnosis/signed-faults.js";
 import type { NodeState, SignedLinkHalf } from "../../beacon/records/record.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 
 const DAY_MS = 86_400_000;
 /** The states of at most so many hosts are passed on, the newest ones. Each has a few kB. */
@@ -39,10 +39,10 @@ export class FormerStates {
 function faultsOnly(state: NodeState): NodeState {
   const { node, datacenter, epoch, sequence, issuedAtMs, validityMs, nodeId, address, zone, rack } = state;
   const header = { node, datacenter, epoch, sequence, issuedAtMs, validityMs, nodeId, address };
-  return withoutUnknown({ zone, rack, links: state.links?.map(linkOf), otherFaults: state.otherFaults, ...header });
+  return omitUndefined({ zone, rack, links: state.links?.map(linkOf), otherFaults: state.otherFaults, ...header });
 }
 
 function linkOf({ peerKey, peer, sent, faults, watchedSinceMs }: SignedLinkHalf): SignedLinkHalf {
   const unused = { startMs: 0, endMs: 0, received: 0, duplicates: 0, reordered: 0, longestBurst: 0 };
-  return withoutUnknown({ peerKey, peer, sent, faults, watchedSinceMs, ...unused });
+  return omitUndefined({ peerKey, peer, sent, faults, watchedSinceMs, ...unused });
 }

@@ -14,13 +14,13 @@ import {
   NO_DATE,
   type NodeFault,
   type NodeView,
-  type SilentSource,
+  type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
 import type { ContradictionKind, Evidence } from "../../beacon/trust/evidence.js";
 import type { TrustState } from "../../beacon/trust/registry.js";
 import { bandwidthKbit, type Coordinate, freeBandwidthKbit } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LinkHistory } from "../probe/links/link-history.js";
 import { momentOf } from "../probe/links/link-history.js";
@@ -70,14 +70,14 @@ export interface LiveState {
   /** The node of this sidecar. */
   self: string;
   verdict: Verdict;
-  silent: SilentSource[];
+  silent: DependencyOutage[];
   nodes: LiveNode[];
   links: LiveLink[];
 }
 
 export interface LiveViewDeps {
   nodes: () => Promise<NodeView[]>;
-  silent: () => SilentSource[];
+  silent: () => DependencyOutage[];
   history: LinkHistory;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
@@ -140,10 +140,10 @@ export class LiveView {
 }
 
 function liveLink(link: LinkView, places: ReadonlyMap<string, number>): LiveLink {
-  return withoutUnknown({
+  return omitUndefined({
     ends: [link.fromA, link.fromB].map((end) => {
       const { sent = 0, received = 0, rtt } = end?.half ?? {};
-      return withoutUnknown({ sent, received, ageMs: end?.ageMs, p50Us: rtt?.p50Us });
+      return omitUndefined({ sent, received, ageMs: end?.ageMs, p50Us: rtt?.p50Us });
     }),
     ...link,
     reason: undefined,
@@ -165,7 +165,7 @@ function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
   const state = shown ? view.state?.record : undefined;
   const bandwidth = shown ? bandwidthOf(view) : {};
   const network = shown ? networkOf(view) : {};
-  return withoutUnknown({
+  return omitUndefined({
     name,
     datacenter,
     address,
@@ -185,7 +185,7 @@ function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
     queueDepth: record?.queueDepth,
     priceMicroUsdPerGb: record?.isDefaultPrice === true ? undefined : record?.priceMicroUsdPerGb,
     reputation: beacon === undefined ? undefined : reputation,
-    bandwidth: withoutUnknown({
+    bandwidth: omitUndefined({
       limitKbit: bandwidthKbit(bandwidth),
       freeKbit: freeBandwidthKbit(bandwidth),
       usedKbit: bandwidth.bandwidthUsedKbit,
@@ -196,7 +196,7 @@ function liveNode(view: NodeView, evidence: readonly Evidence[]): LiveNode {
     capabilities: record?.capabilities,
     coordinate: state?.coordinate,
     workloads: state?.workloads?.map(({ id, job, status, source }) =>
-      withoutUnknown({ id, job, name: workloadName({ job, source }), status, decisionId: source?.decisionId }),
+      omitUndefined({ id, job, name: workloadName({ job, source }), status, decisionId: source?.decisionId }),
     ),
   });
 }

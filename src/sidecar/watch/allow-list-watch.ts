@@ -7,7 +7,7 @@ import { allowListKey } from "../../beacon/records/consul-documents.js";
 import type { Backoff } from "../../runtime/backoff.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog, HealthLogger } from "../../runtime/health-log.js";
-import { follow, type Following } from "../../runtime/loops.js";
+import { watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
@@ -35,8 +35,8 @@ export class AllowListWatch {
       metrics: Pick<Metrics, "allowListSerial" | "allowListExpiry">;
       logger: HealthLogger;
       /** Of reading KV. */
-      health: Pick<HealthLog, "ended">;
-      self: { place: Self["place"]; cadence: Pick<Cadence, "catalogReadMs"> };
+      health: Pick<HealthLog, "onResult">;
+      self: { nodeRef: Self["nodeRef"]; cadence: Pick<Cadence, "catalogReadMs"> };
     },
   ) {}
 
@@ -44,19 +44,19 @@ export class AllowListWatch {
   run(signal: AbortSignal): Promise<void> {
     const { consul, clock, backoff, disk, file, health, self } = this.deps;
     let datacenter = "";
-    const ask = (options: Following) => {
+    const ask = (options: BlockingQueryOptions) => {
       const before = datacenter;
-      datacenter = self.place?.datacenter ?? "";
+      datacenter = self.nodeRef?.datacenter ?? "";
       if (before !== datacenter) this.#offerRead("disk", () => textBytes(disk.read()), datacenter);
       this.#offerRead("file", file, datacenter);
       return consul.kvGet(allowListKey(datacenter), { ...options, consistency: "stale" });
     };
-    return follow(
+    return watchBlocking(
       clock,
       () => self.cadence.catalogReadMs,
       ask,
       ({ value }) => this.#offer("kv", value?.value ?? null, datacenter),
-      { backoff, ended: health.ended },
+      { backoff, onResult: health.onResult },
     )(signal);
   }
 

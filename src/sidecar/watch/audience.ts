@@ -2,12 +2,12 @@
  * Whether somebody asks this sidecar for the whole cluster: a listing, a page, a decision. Only then it is read from
  * Consul, and for some minutes after. All sidecars together would otherwise read the square of the cluster's size.
  */
-import { childOf } from "../../runtime/child-signal.js";
+import { childController } from "../../runtime/child-signal.js";
 import type { Clock } from "../../runtime/clock.js";
 
 const STAYS_MS = 300_000;
 
-export class Audience {
+export class OnDemandWatch {
   #askedMs = Number.NEGATIVE_INFINITY;
   #waiting: (() => void)[] = [];
 
@@ -27,7 +27,7 @@ export class Audience {
     for (;;) {
       if (this.#leavesInMs <= 0 && !signal.aborted) await new Promise<void>((resolve) => this.#waiting.push(resolve));
       if (signal.aborted) return;
-      const attending = childOf(signal);
+      const attending = childController(signal);
       await Promise.all([attend(attending.signal), this.#leaves(signal).then(() => attending.abort())]);
     }
   }

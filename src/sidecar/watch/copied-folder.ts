@@ -7,7 +7,7 @@ import { pinKey, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Place, Self } from "../self/self.js";
+import type { NodeRef, Self } from "../self/self.js";
 import type { PeerRecords } from "./peer-records.js";
 import { readStored } from "./received-records.js";
 import { RotationReader } from "./rotation-reader.js";
@@ -20,7 +20,7 @@ export class CopiedFolder {
     private readonly deps: {
       consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">;
       clock: Pick<Clock, "nowMs">;
-      self: Pick<Self, "identity" | "node" | "place" | "problems">;
+      self: Pick<Self, "identity" | "node" | "nodeRef" | "problems">;
       peerRecords: Pick<PeerRecords, "list" | "nodes" | "isAlive">;
     },
   ) {}
@@ -31,7 +31,7 @@ export class CopiedFolder {
    */
   async original(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { self, peerRecords } = this.deps;
-    const { place, identity, node: own } = self;
+    const { nodeRef: place, identity, node: own } = self;
     if (place === undefined || identity.created || this.#clearedAs === place.node) return undefined;
     try {
       await peerRecords.list(signal);
@@ -57,7 +57,7 @@ export class CopiedFolder {
    * Nodes that rotated this key away, such as after the image was made: readers still take it for theirs. Only a node
    * without a pin asks.
    */
-  async #rotatedBy({ node, datacenter }: Place, signal: AbortSignal): Promise<string[]> {
+  async #rotatedBy({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
     const { consul, self } = this.deps;
     if ((await consul.kvGet(pinKey(datacenter, node), { signal })).value !== null) return [];
     const key = Buffer.from(self.identity.publicKey).toString("hex");
@@ -66,7 +66,7 @@ export class CopiedFolder {
   }
 
   /** The node's record, if it has not expired, and is by this key or may be by any. */
-  async #current(place: Place, byAny: boolean, signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
+  async #current(place: NodeRef, byAny: boolean, signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { consul, clock, self } = this.deps;
     const { value } = await consul.kvGet(stateKey(place.node), { signal });
     const opened = readStored(value, place, clock.nowMs());

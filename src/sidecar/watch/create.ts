@@ -13,25 +13,25 @@ import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import { PinStore } from "../../beacon/trust/pins.js";
 import { Registry, TRUST_STATES, type TrustState } from "../../beacon/trust/registry.js";
 import { TrustPolicy } from "../../beacon/trust/trust-policy.js";
-import { type Loops, onBeat } from "../../runtime/loops.js";
-import type { Comparisons } from "../../runtime/reconcilers.js";
+import { type Loops, onTick } from "../../runtime/loops.js";
+import type { Reconcilers } from "../../runtime/reconcilers.js";
 import { readPrivate, removeLeftovers, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
 import { RUN_LOGS, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
-import type { Shared } from "../inputs.js";
+import type { SidecarContext } from "../inputs.js";
 import { DuplicateKeyGuard } from "./duplicate-key-guard.js";
 import { ClockTelemetry } from "./clock-telemetry.js";
 import type { PublishTelemetry } from "../publish/publish-telemetry.js";
 import { WatchTelemetry } from "./watch-telemetry.js";
 import { EvidenceStore } from "./evidence-store.js";
 import { ALLOW_LIST_FILE, AllowListWatch } from "./allow-list-watch.js";
-import { Audience } from "./audience.js";
+import { OnDemandWatch } from "./audience.js";
 import { learnPinOf } from "./catalog.js";
 import { ClockWatch } from "./clock-watch.js";
 import { CopiedFolder } from "./copied-folder.js";
 import { eventFeed, tellingEvents } from "./event-feed.js";
-import { OwnPlace } from "./own-place.js";
+import { SelfCheck } from "./own-place.js";
 import { PeerRecords } from "./peer-records.js";
 import { RecordIntake } from "./record-intake.js";
 import { RotationReader } from "./rotation-reader.js";
@@ -43,16 +43,16 @@ export interface Watch {
   pins: PinStore;
   trust: TrustPolicy;
   states: StateStore;
-  audience: Audience;
+  audience: OnDemandWatch;
   peerRecords: PeerRecords;
   duplicates: DuplicateKeyGuard;
   evidence: EvidenceStore;
   watcher: Watcher;
-  comparisons: Comparisons;
+  reconcilers: Reconcilers;
   loops: Loops;
 }
 
-export interface WatchDeps extends Shared {
+export interface WatchDeps extends SidecarContext {
   telemetry: Pick<PublishTelemetry, "duplicate">;
   /** Ends what is under way. */
   signal: AbortSignal;
@@ -67,7 +67,7 @@ const SWEEP_UNWATCHED_MS = 5_000;
 export function createWatch({
   settings,
   inputs,
-  base,
+  runtime: base,
   agents,
   self,
   telemetry: { duplicate },
@@ -75,7 +75,7 @@ export function createWatch({
 }: WatchDeps): Watch {
   const { stateDir } = settings;
   const { clock, logger, metrics, backoff, random } = base;
-  const { consul, sources } = agents;
+  const { consul, consulHealth: sources } = agents;
   const telemetry = new WatchTelemetry(base, sources);
 
   const pinFile = new PinFile(stateDir);
@@ -136,9 +136,9 @@ export function createWatch({
       timed(beacon);
     },
   });
-  const ownPlace = new OwnPlace({ consul, clock, self, peerRecords, intake, learnPin });
+  const ownPlace = new SelfCheck({ consul, clock, self, peerRecords, intake, learnPin });
 
-  const audience = new Audience(clock);
+  const audience = new OnDemandWatch(clock);
   let hasAudience = false;
   const watcher = new Watcher({
     consul,
@@ -164,7 +164,8 @@ export function createWatch({
       onEvent: ({ payload }) => {
         sources.read("events", undefined);
         // Anybody in the gossip pool can send events, and they belong to no node.
-        if (self.place !== undefined) intake.accept(payload, { carrier: "event", datacenter: self.place.datacenter });
+        if (self.nodeRef !== undefined)
+          intake.accept(payload, { carrier: "event", datacenter: self.nodeRef.datacenter });
       },
       onGap: () => {
         metrics.eventGaps.inc();
@@ -214,7 +215,7 @@ export function createWatch({
   };
   /** Until the agent has answered once: before, nobody knows the datacenter. */
   const joined = async (until: AbortSignal): Promise<void> => {
-    while (self.place === undefined && !until.aborted) await clock.sleep(200, until);
+    while (self.nodeRef === undefined && !until.aborted) await clock.sleep(200, until);
   };
   const hasEditedPins = (): boolean => {
     try {
@@ -238,7 +239,7 @@ export function createWatch({
     duplicates,
     evidence,
     watcher,
-    comparisons: {
+    reconcilers: {
       "pinned keys on disk": async () => {
         if (pinFile.isBehind) pinFile.write(pins.all());
       },
@@ -249,13 +250,13 @@ export function createWatch({
       },
     },
     loops: {
-      sources: onBeat(
+      sources: onTick(
         clock,
         () => sources.pauseMs,
         (until) => sources.look(until),
       ),
-      "own place": onBeat(clock, settings.measureIntervalMs, (until) => ownPlace.look(until), {
-        ended: sources.health("consul own record").ended,
+      "own place": onTick(clock, settings.measureIntervalMs, (until) => ownPlace.look(until), {
+        onResult: sources.health("consul own record").onResult,
       }),
       watcher: (until) =>
         audience.serve(async (attending) => {
@@ -266,7 +267,7 @@ export function createWatch({
           hasAudience = false;
         }, until),
       events: (until) => joined(until).then(() => events(until)),
-      sweep: onBeat(clock, () => (hasAudience ? SWEEP_MS : SWEEP_UNWATCHED_MS), sweep),
+      sweep: onTick(clock, () => (hasAudience ? SWEEP_MS : SWEEP_UNWATCHED_MS), sweep),
       "allow-list": lists.hasOperator ? (until) => joined(until).then(() => allowList.run(until)) : undefined,
     },
   };

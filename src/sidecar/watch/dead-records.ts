@@ -67,14 +67,14 @@ export async function removeAsLeader(
   deps: {
     consul: Kv & Pick<ConsulApi, "self">;
     clock: Pick<Clock, "nowMs">;
-    self: Pick<Self, "place" | "problems">;
+    self: Pick<Self, "nodeRef" | "problems">;
     leader: { readonly isLeading: boolean };
     logger: { info(fields: object, message: string): void; debug(fields: object, message: string): void };
   },
   signal: AbortSignal,
 ): Promise<void> {
   const { consul, clock, self, leader, logger } = deps;
-  const { place, problems } = self;
+  const { nodeRef: place, problems } = self;
   if (place === undefined || !leader.isLeading || problems.has("clock")) return;
   try {
     if ((await consul.self({ signal })).hasAcls) return;

@@ -7,7 +7,7 @@ import type { ConsulApi, UserEvent } from "../../agents/consul/api.js";
 import { BEACON, keyIn } from "../../beacon/records/envelope.js";
 import type { Backoff } from "../../runtime/backoff.js";
 import type { Clock } from "../../runtime/clock.js";
-import { follow, type Loop } from "../../runtime/loops.js";
+import { watchBlocking, type Loop } from "../../runtime/loops.js";
 
 /** The last events of all names that a Consul agent keeps (agent/agent.go, eventBuf). */
 export const RING_SIZE = 256;
@@ -44,7 +44,7 @@ export function eventFeed(
       onError(error);
     }
   };
-  return follow(
+  return watchBlocking(
     clock,
     intervalMs,
     (options) => consul.events("", options),
@@ -53,7 +53,7 @@ export function eventFeed(
       if (gap) handle(onGap);
       for (const event of choose(fresh.filter((each) => each.name === name))) handle(() => onEvent(event));
     },
-    { backoff, ended: (error) => void (error === undefined || onError(error)) },
+    { backoff, onResult: (error) => void (error === undefined || onError(error)) },
   );
 }
 

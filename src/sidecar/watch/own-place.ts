@@ -13,13 +13,13 @@ import type { RecordIntake } from "./record-intake.js";
 export interface OwnPlaceDeps {
   consul: Pick<ConsulApi, "localService" | "serviceInstances" | "nodes">;
   clock: Pick<Clock, "monoMs">;
-  self: Pick<Self, "place" | "identity" | "cadence">;
+  self: Pick<Self, "nodeRef" | "identity" | "cadence">;
   peerRecords: Pick<PeerRecords, "nodes">;
   intake: RecordIntake;
   learnPin: (of: { node: string; datacenter: string }, signal: AbortSignal) => Promise<void>;
 }
 
-export class OwnPlace {
+export class SelfCheck {
   #askedServersMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: OwnPlaceDeps) {}
@@ -29,7 +29,7 @@ export class OwnPlace {
     const {
       consul,
       clock,
-      self: { place, identity, cadence },
+      self: { nodeRef: place, identity, cadence },
       peerRecords,
       intake,
       learnPin,

@@ -32,7 +32,7 @@ interface Held {
 export interface PeerRecordsDeps {
   consul: Pick<ConsulApi, "kvKeys" | "members">;
   clock: Pick<Clock, "monoMs">;
-  self: Pick<Self, "place">;
+  self: Pick<Self, "nodeRef">;
   states: Pick<StateStore, "readNode" | "get" | "lastGood">;
   trust: Pick<TrustPolicy, "trustOf" | "firstUse">;
   /** Compares the node's pinned key with the one in KV. Rejects with ConsulError. */
@@ -142,7 +142,7 @@ export class PeerRecords {
 
   /** The living peers that sign a fault of their link with this node, by the last list. */
   accusers(): string[] {
-    const own = peerId(this.deps.self.place?.node ?? "");
+    const own = peerId(this.deps.self.nodeRef?.node ?? "");
     return [...this.#held.keys()].filter(
       (node) => this.#digests?.get(node)?.faults?.includes(own) && this.isAlive(node),
     );
@@ -157,7 +157,7 @@ export class PeerRecords {
     signal: AbortSignal,
   ): Promise<{ records: Verified<NodeState>[]; knownUntilMs: number | undefined }> {
     const { self, states } = this.deps;
-    const { place } = self;
+    const { nodeRef: place } = self;
     if (place === undefined) return { records: [], knownUntilMs: undefined };
     const read = (node: string) => states.readNode(node, place.datacenter, { consistency: "stale", signal });
     const peers = [...new Set(nodes)].filter((node) => this.#usable(node) !== undefined);
@@ -218,7 +218,7 @@ export class PeerRecords {
 
   async #read(node: string, signal: AbortSignal): Promise<void> {
     const { clock, self, states, trust, learnPin } = this.deps;
-    const [digest, datacenter] = [this.#digests?.get(node), self.place?.datacenter];
+    const [digest, datacenter] = [this.#digests?.get(node), self.nodeRef?.datacenter];
     if (digest === undefined || datacenter === undefined) return;
     await states.readNode(node, datacenter, { consistency: "stale", signal });
     const state = states.get(node);

@@ -23,7 +23,7 @@ export interface RecordIntakeObserver {
   untimely?(signed: Signed<Beacon>): void;
 }
 
-export interface Place {
+export interface RecordOrigin {
   carrier: Carrier;
   datacenter: string;
   /** Whose place it is; events have none. */
@@ -52,7 +52,7 @@ export class RecordIntake {
   }
 
   /** Undefined if the record at this place is the one that was accepted there before. */
-  accept(bytes: Uint8Array, place: Place): Admission | undefined {
+  accept(bytes: Uint8Array, place: RecordOrigin): Admission | undefined {
     const { carrier, node, meta } = place;
     const [records, at] =
       node === undefined
@@ -68,7 +68,7 @@ export class RecordIntake {
     return result;
   }
 
-  #verify(bytes: Uint8Array, place: Place): Admission {
+  #verify(bytes: Uint8Array, place: RecordOrigin): Admission {
     const { registry, clock, observer } = this;
     const checked = verifyRecord(BEACON, bytes, { nowMs: clock.nowMs(), ...place });
     if (!checked.ok) {

@@ -25,7 +25,7 @@ import { expiry, orderFault, STATE, type Verified, verifyRecord } from "../../be
 import type { NodeState } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import { NO_DATE } from "../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/without-unknown.js";
 import type { Clock } from "../../runtime/clock.js";
 import { ReceivedRecords } from "./received-records.js";
 
@@ -68,7 +68,7 @@ export class StateStore {
     const result = this.#held.get(node)?.result;
     const over = result?.ok === true ? expiry(result.verified.record, this.clock.nowMs()) : undefined;
     if (over === undefined || result?.ok !== true) return result;
-    return withoutUnknown({ ...(result.fault ?? over), knownUntilMs: result.knownUntilMs });
+    return omitUndefined({ ...(result.fault ?? over), knownUntilMs: result.knownUntilMs });
   }
 
   /** Also if it has expired since, or KV has lost it: a peer that answers is probed while Consul is away. */

@@ -2,9 +2,9 @@
 import type { Followed } from "../../beacon/trust/pins.js";
 import type { Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
-import type { Base } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/base.js";
 import type { RecordIntakeObserver } from "./record-intake.js";
-import type { Sources } from "../self/sources.js";
+import type { ConsulHealth } from "../self/sources.js";
 import { RefusalLog } from "./refusal-log.js";
 
 /** Rejections that an operator has to look at. The others are normal in an open network. */
@@ -22,8 +22,8 @@ export class WatchTelemetry {
   readonly #refusals: RefusalLog;
 
   constructor(
-    private readonly base: Base,
-    private readonly sources: Pick<Sources, "read">,
+    private readonly base: Runtime,
+    private readonly sources: Pick<ConsulHealth, "read">,
   ) {
     this.#refusals = new RefusalLog(base);
     base.metrics.keysWaiting.set(0);

@@ -9,7 +9,7 @@ import type { Registry } from "../../beacon/trust/registry.js";
 import type { Backoff } from "../../runtime/backoff.js";
 import { learnPins, readInstances, takeIn } from "./catalog.js";
 import type { Clock } from "../../runtime/clock.js";
-import { follow, type Following } from "../../runtime/loops.js";
+import { watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { WatchTelemetry } from "./watch-telemetry.js";
@@ -21,7 +21,7 @@ import {
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import { NO_INDEX, requireComplete } from "../../agents/consul/complete-read.js";
-import { type Ask, FollowedList } from "../../runtime/followed.js";
+import { type BlockingQuery, WatchedList } from "../../runtime/followed.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { RotationReader } from "./rotation-reader.js";
 
@@ -54,7 +54,7 @@ export class Watcher {
   /** By node: the beacon in its metadata whose key was compared with its pin. */
   readonly #looked = new Map<string, string>();
 
-  readonly #nodes: FollowedList<readonly CatalogNode[]>;
+  readonly #nodes: WatchedList<readonly CatalogNode[]>;
   #watching = AbortSignal.abort();
 
   constructor(
@@ -67,12 +67,12 @@ export class Watcher {
       rotations: RotationReader;
       intake: RecordIntake;
       observer: WatchTelemetry["watcher"];
-      self: { place: Self["place"]; cadence: Pick<Cadence, "catalogReadMs" | "publishIntervalMs"> };
+      self: { nodeRef: Self["nodeRef"]; cadence: Pick<Cadence, "catalogReadMs" | "publishIntervalMs"> };
     },
   ) {
-    const read: Ask<readonly CatalogNode[]> = (options) =>
+    const read: BlockingQuery<readonly CatalogNode[]> = (options) =>
       requireComplete(deps.consul.nodes({ ...options, consistency: "stale" }), "catalog.nodes", "node:read");
-    this.#nodes = new FollowedList(read, deps.clock, () => {});
+    this.#nodes = new WatchedList(read, deps.clock, () => {});
   }
 
   /** Every Consul node, followed while this runs. Rejects with ConsulError. */
@@ -111,7 +111,7 @@ export class Watcher {
     const { clock, backoff, observer, registry } = this.deps;
     this.#watching = signal;
     this.#rests = 1;
-    const read = (options: Following) => {
+    const read = (options: BlockingQueryOptions) => {
       this.#askedMs = clock.monoMs();
       return this.#readCatalog(options);
     };
@@ -127,7 +127,7 @@ export class Watcher {
     // After a failure there is no rest.
     const restMs = () => (this.#askedMs === undefined ? (registry.sidecars?.size ?? 0) * REST_PER_NODE_MS : 0);
     const apartMs = () => Math.max(this.#leastMs, restMs());
-    return follow(clock, apartMs, read, take, { backoff, ended: observer.catalogRead })(signal);
+    return watchBlocking(clock, apartMs, read, take, { backoff, onResult: observer.catalogRead })(signal);
   }
 
   /** Reads everything again, after a gap in the events or an edit of this reader's pins. Rejects only if aborted. */
@@ -141,7 +141,7 @@ export class Watcher {
     return this.deps.self.cadence.catalogReadMs * this.#rests;
   }
 
-  async #reread(following: Following): Promise<void> {
+  async #reread(following: BlockingQueryOptions): Promise<void> {
     const { signal } = following;
     const { clock, observer } = this.deps;
     try {
@@ -157,13 +157,13 @@ export class Watcher {
 
   async #take(instances: readonly ServiceInstance[], signal: AbortSignal): Promise<void> {
     const { self, registry, intake, clock } = this.deps;
-    const datacenter = self.place?.datacenter;
+    const datacenter = self.nodeRef?.datacenter;
     if (datacenter === undefined) return;
     await this.#learnPins(datacenter, instances, signal);
     await takeIn(instances, datacenter, registry, intake, clock.nowMs());
   }
 
-  async #readCatalog({ signal, index, waitMs = 0 }: Following): Promise<Read<ServiceInstance[]>> {
+  async #readCatalog({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<Read<ServiceInstance[]>> {
     const plain = { consistency: "stale", signal } as const;
     if (index === undefined) return readInstances(this.deps.consul, plain);
     const read = await readInstances(this.deps.consul, {

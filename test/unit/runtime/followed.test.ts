@@ -1,10 +1,10 @@
 /** Lists that are read once and then followed (src/runtime/followed.ts). */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { FollowedList } from "../../../src/runtime/followed.js";
+import { WatchedList } from "../../../src/runtime/followed.js";
 
 test("after two first reads at once, one query follows the list, and none after it is forgotten", async () => {
   let waiting = 0;
-  const list = new FollowedList(
+  const list = new WatchedList(
     async ({ signal, index }) => {
       if (index === undefined) return { value: "all", index: "7" };
       waiting += 1;

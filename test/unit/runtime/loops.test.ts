@@ -6,7 +6,14 @@ import { getEventListeners } from "node:events";
 import { pino } from "pino";
 import { Backoff } from "../../../src/runtime/backoff.js";
 import { systemClock } from "../../../src/runtime/clock.js";
-import { every, follow, type Following, type LoopError, onBeat, runAll } from "../../../src/runtime/loops.js";
+import {
+  every,
+  watchBlocking,
+  type BlockingQueryOptions,
+  type LoopError,
+  onTick,
+  runAll,
+} from "../../../src/runtime/loops.js";
 import { VirtualTime } from "../../harness/virtual-time.js";
 
 const silent = pino({ level: "silent" });
@@ -58,7 +65,7 @@ describe("onBeat", () => {
     await time.pass(startMs);
     const clock = { monoMs: () => time.monoMs(), sleep: (ms: number) => time.sleep(ms - earlyMs, stop.signal) };
     const beganMs: number[] = [];
-    const running = onBeat(clock, 100, () => {
+    const running = onTick(clock, 100, () => {
       beganMs.push(time.monoMs());
       return time.sleep(turnMs, stop.signal);
     })(stop.signal);
@@ -94,7 +101,7 @@ describe("every", () => {
       if (fails(beganMs.length)) throw new Error("no disk");
     };
     const ended = (error: unknown) => void said.push(error instanceof Error ? error.message : error);
-    const running = every(clock, 100, act, { ended, ...options })(stop.signal);
+    const running = every(clock, 100, act, { onResult: ended, ...options })(stop.signal);
     await clock.pass(1_000);
     stop.abort();
     await running;
@@ -132,7 +139,7 @@ describe("follow", () => {
     const taken: string[] = [];
     // The servers were restored: the index goes back. "0" is no index to wait with.
     const answers = ["7", "18446744073709551615", undefined, "9", "3", "0", "4"];
-    const ask = async ({ index, waitMs }: Following) => {
+    const ask = async ({ index, waitMs }: BlockingQueryOptions) => {
       asked.push([clock.monoMs(), index, waitMs]);
       if (index !== undefined) await clock.sleep(700);
       const answer = answers.shift();
@@ -140,7 +147,7 @@ describe("follow", () => {
       return { index: answer };
     };
     const take = ({ index }: { index: string }) => void taken.push(index);
-    const running = follow(clock, () => 1_000, ask, take, { ended: () => {} })(stop.signal);
+    const running = watchBlocking(clock, () => 1_000, ask, take, { onResult: () => {} })(stop.signal);
     await clock.pass(6_500);
     stop.abort();
     await running;
@@ -159,7 +166,7 @@ describe("follow", () => {
   test("asks at once when a long wait has an answer, and once more for one that could not be used", async () => {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
     const asked: [atMs: number, index: string | undefined][] = [];
-    const ask = async ({ index }: Following) => {
+    const ask = async ({ index }: BlockingQueryOptions) => {
       asked.push([clock.monoMs(), index]);
       if (index !== undefined) await clock.sleep(5_000);
       return { index: "5" };
@@ -167,7 +174,7 @@ describe("follow", () => {
     const take = () => {
       if (asked.length === 2) throw new Error("no disk");
     };
-    const running = follow(clock, () => 1_000, ask, take, { ended: () => {} })(stop.signal);
+    const running = watchBlocking(clock, () => 1_000, ask, take, { onResult: () => {} })(stop.signal);
     await clock.pass(6_500);
     stop.abort();
     await clock.pass(5_000);

@@ -3,7 +3,13 @@
  * schemas/cluster-list.schema.json. Unknown is null, never 0. New fields can be added without a new
  * schemaVersion. Existing fields stay and keep their meaning.
  */
-import { isTrusted, isCurrent, isShown, type NodeView, type SilentSource } from "../../../beacon/trust/node-view.js";
+import {
+  isTrusted,
+  isCurrent,
+  isShown,
+  type NodeView,
+  type DependencyOutage,
+} from "../../../beacon/trust/node-view.js";
 import { valuesOf } from "../../../beacon/records/beacon-codec.js";
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import { figuresOf } from "../../terminal/figures.js";
@@ -11,11 +17,15 @@ import { known, pick } from "../../terminal/printable.js";
 import type { NotRunning } from "./workload-listing.js";
 import { documentHead } from "./silence.js";
 
-export function metricsDocument(nodes: readonly NodeView[], silent: readonly SilentSource[] = []) {
+export function metricsDocument(nodes: readonly NodeView[], silent: readonly DependencyOutage[] = []) {
   return { ...documentHead(silent), nodes: nodes.map(metricsNode) };
 }
 
-export function listDocument(nodes: readonly NodeView[], silent: readonly SilentSource[] = [], others?: NotRunning) {
+export function listDocument(
+  nodes: readonly NodeView[],
+  silent: readonly DependencyOutage[] = [],
+  others?: NotRunning,
+) {
   return {
     ...documentHead(silent),
     nodes: nodes.map(listNode),

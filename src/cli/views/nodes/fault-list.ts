@@ -4,7 +4,7 @@ import type { Level } from "../../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../../beacon/diagnosis/past.js";
 import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { findingText, troubleText } from "../../../beacon/diagnosis/wording.js";
-import type { SilentSource } from "../../../beacon/trust/node-view.js";
+import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
 import { endedFaults, figuresJson, sidesJson } from "./faults.js";
 import { lostText, pastText, silentText } from "./verdict.js";
@@ -46,7 +46,7 @@ export function concerns({ scope, nodes }: ListedFault, node: string): boolean {
 
 const LASTING = { sides: null, untilMs: null, cutShort: false, figures: figuresJson(), worst: "" } as const;
 
-function ofSilent(one: SilentSource): ListedFault {
+function ofSilent(one: DependencyOutage): ListedFault {
   return {
     kind: one.source === "this-host" ? one.source : `consul-${one.reason}`,
     scope: "cluster",

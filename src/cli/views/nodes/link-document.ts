@@ -1,13 +1,13 @@
 /** The JSON of `cluster links`: schemas/cluster-links.schema.json. Unknown is null, never 0. As documents.ts. */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import type { LinkEnd, LinkNode, LinkValues, LinkView } from "../../../beacon/quality/links.js";
-import type { SilentSource } from "../../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import { known } from "../../terminal/printable.js";
 import { hasNoAnswer, linkLatency } from "./link-list.js";
 import { documentHead } from "./silence.js";
 
-export function linksDocument(links: readonly LinkView[], silent: readonly SilentSource[] = [], unprobed = 0) {
+export function linksDocument(links: readonly LinkView[], silent: readonly DependencyOutage[] = [], unprobed = 0) {
   return {
     ...documentHead(silent),
     links: links.map(linkJson),
@@ -25,7 +25,7 @@ function linkJson(link: LinkView) {
     reason: link.reason,
     probedBy: link.probedBy,
     ageMs: link.ageMs,
-    ...valuesJson(withoutUnknown({ state, estimateUs, ...fiveMinutes })),
+    ...valuesJson(omitUndefined({ state, estimateUs, ...fiveMinutes })),
     /** What tables show and policies use. The three fields above are of five minutes. */
     present: { noAnswer: hasNoAnswer(link), ...valuesJson(link) },
     estimate: timeJson(estimateUs),

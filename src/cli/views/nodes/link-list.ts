@@ -4,7 +4,7 @@
  */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, plainState } from "../../../beacon/quality/links.js";
-import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
+import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/trouble.js";
 import { troubledLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -18,7 +18,7 @@ const MARKED_KINDS: ReadonlySet<string | undefined> = new Set([undefined, "no-an
 const time = (us: number | undefined): string => shown(us, (known) => milliseconds(known / 1_000));
 
 /** A link, and what is wrong with it. */
-type LinkRow = LinkView & { trouble: Trouble["kind"] | undefined };
+type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined };
 
 export const LINK_COLUMNS: Columns<LinkRow> = {
   node: { cell: ({ a }) => a.name, isLeft: true, shrink: 1 },
@@ -122,7 +122,7 @@ export function linkList(
 export function worstFirst(links: readonly LinkView[], verdict: Pick<Verdict, "bad" | "degraded">): LinkView[] {
   const troubleOf = troubledLinks(verdict);
   const found = links.map((link) => ({ link, trouble: troubleOf(link) }));
-  const worse = (x: Trouble | undefined, y: Trouble | undefined): number =>
+  const worse = (x: LinkIssue | undefined, y: LinkIssue | undefined): number =>
     x === undefined || y === undefined ? Number(x === undefined) - Number(y === undefined) : compareTrouble(x, y);
   const silence = ({ isUnanswered }: LinkView): number => Number(isUnanswered === true);
   return found

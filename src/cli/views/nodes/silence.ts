@@ -6,7 +6,7 @@ import {
   NO_DATE,
   type NodeFault,
   type NodeView,
-  type SilentSource,
+  type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
 import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
 import { sinceText } from "../../../policy/wording.js";
@@ -14,7 +14,7 @@ import { known, pick, printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";
 
 /** How every JSON document begins that lists nodes. `silentSources`: the values are as old as they are silent. */
-export function documentHead(silent: readonly SilentSource[]) {
+export function documentHead(silent: readonly DependencyOutage[]) {
   return {
     schemaVersion: 1,
     silentSources: silent.map((one) => known(pick(one, "source", "reason", "detail", "sinceMs", "forMs"))),
@@ -25,7 +25,7 @@ export function documentHead(silent: readonly SilentSource[]) {
  * For the top of a listing: one line for each source that does not answer, and one on what that means. Empty if all
  * answer.
  */
-export function silenceLines(silent: readonly SilentSource[], nowMs: number): string[] {
+export function silenceLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
   if (silent.length === 0) return [];
   const blind = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
   return [
@@ -42,7 +42,7 @@ export function silenceLines(silent: readonly SilentSource[], nowMs: number): st
 }
 
 /** What to do about a source of Consul that is silent. The sidecar's own advice names the setting that is wrong. */
-export function consulAdvice({ source, reason, detail = "" }: SilentSource): string {
+export function consulAdvice({ source, reason, detail = "" }: DependencyOutage): string {
   const { advice } = splitAdvice(detail);
   if (advice !== undefined) return advice;
   if (reason === "refused") return "Look at the sidecar's Consul token.";
@@ -96,7 +96,7 @@ export function undatedWarnings(nodes: readonly NodeView[]): string[] {
     .map(({ name }) => printable(`warning: ${name}: ${UNDATED}`));
 }
 
-function sentence({ source, reason, detail = "" }: SilentSource, when: string): string {
+function sentence({ source, reason, detail = "" }: DependencyOutage, when: string): string {
   // Without the name of the call that failed.
   const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");

@@ -6,7 +6,7 @@ import { stripVTControlCharacters } from "node:util";
 import { listedLinks, withUnanswered } from "../../../beacon/diagnosis/unanswered.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
 import type { Verdict } from "../../../beacon/diagnosis/verdict.js";
-import type { NodeView, SilentSource } from "../../../beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { SORT_KEYS, type SortKey, sortNodes } from "../../flags/choose-nodes.js";
 import { UNLIMITED } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -34,7 +34,7 @@ export const FIRST: Top = { tab: "nodes", sort: "name", filter: "", isTyping: fa
 
 export interface Cluster {
   nodes: readonly NodeView[];
-  silent: readonly SilentSource[];
+  silent: readonly DependencyOutage[];
   verdict: Verdict;
   nowMs: number;
 }

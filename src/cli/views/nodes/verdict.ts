@@ -5,7 +5,7 @@
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { Level } from "../../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../../beacon/diagnosis/past.js";
-import { compareTrouble, type Trouble } from "../../../beacon/diagnosis/trouble.js";
+import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/trouble.js";
 import {
   adviceText,
   findingText,
@@ -15,7 +15,7 @@ import {
   troubleText,
 } from "../../../beacon/diagnosis/wording.js";
 import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
-import type { NodeView, SilentSource } from "../../../beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { clockText, sinceText } from "../../../policy/wording.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -63,7 +63,7 @@ export function headLines(
     silent,
     verdict,
     nowMs,
-  }: { nodes: readonly NodeView[]; silent: readonly SilentSource[]; verdict: Verdict; nowMs: number },
+  }: { nodes: readonly NodeView[]; silent: readonly DependencyOutage[]; verdict: Verdict; nowMs: number },
   { columns, color }: TableOptions,
 ): string[] {
   const { look, advice, basis } = sentenceOf(verdict, nowMs);
@@ -324,7 +324,7 @@ export function lostText(host: MissedHost): string {
 }
 
 /** `Consul has no leader.` */
-export function silentText({ source, reason, detail }: SilentSource): string {
+export function silentText({ source, reason, detail }: DependencyOutage): string {
   return source === "this-host" ? (detail ?? "") : `Consul ${SILENT[reason].now}.`;
 }
 
@@ -337,17 +337,17 @@ function suspectText(suspects: Verdict["suspects"]): string {
   return `${namesOf(suspects)} ${verbs[isOne ? 0 : 1]}.`;
 }
 
-function wayText({ from, to }: Pick<Trouble, "from" | "to">): string {
+function wayText({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return `${from.name} → ${to.name}`;
 }
 
-function commonText(bad: readonly Trouble[]): Text {
+function commonText(bad: readonly LinkIssue[]): Text {
   const [first, ...others] = bad.map(({ from, to }) => [from.name, to.name]);
   const common = first?.find((name) => others.every((ends) => ends.includes(name)));
   return common && `${bad.length === 2 ? "Both" : "All"} have ${common} at one end.`;
 }
 
-function worstText([worst]: readonly Trouble[] = [], nowMs: number): Text {
+function worstText([worst]: readonly LinkIssue[] = [], nowMs: number): Text {
   return worst && `Worst: ${wayText(worst)}, ${troubleText(worst)}${sinceOf(worst, nowMs)}.`;
 }
 
@@ -454,7 +454,7 @@ function workText(hosts: readonly { workloads: readonly string[] }[], verb: "run
   return names.length > 3 ? `${what}.` : `${what}: ${names.join(", ")}.`;
 }
 
-function sinceOf({ sinceMs }: Trouble, nowMs: number): string {
+function sinceOf({ sinceMs }: LinkIssue, nowMs: number): string {
   return sinceMs === undefined ? "" : ` ${sinceText(sinceMs, nowMs)}`;
 }
 

@@ -3,7 +3,7 @@
  * only if it ran. schemas/probe.schema.json describes the JSON.
  */
 import { coarseKindOf, type FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import type { Trouble } from "../../../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../../beacon/diagnosis/trouble.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import type { ProbedHost } from "../../../api/messages/tables.js";
 import type { ScanFigures } from "../../../sidecar/probe/scan/asked-scan.js";
@@ -186,7 +186,7 @@ function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): Check {
 /** One host's scan cannot tell which end is at fault, so the advice is that for a link. */
 function adviceFor(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
   const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
-  const worst: Trouble = {
+  const worst: LinkIssue = {
     kind,
     level: "bad",
     what: coarseKindOf(kind),

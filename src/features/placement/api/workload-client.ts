@@ -1,7 +1,7 @@
 /** Spawn, Stop and Logs of a sidecar, for the command line. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MethodDefinition, ServiceError } from "@grpc/grpc-js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import type { cluster } from "../../../proto/messages.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
@@ -34,7 +34,7 @@ export interface ClientCredentials {
 /** Every call rejects with PlacementError if the sidecar refuses, or with ApiError. */
 export class WorkloadClient extends GrpcConnection {
   constructor(address: string, { apiToken, nomadToken, tls }: ClientCredentials) {
-    const headers = withoutUnknown({
+    const headers = omitUndefined({
       authorization: apiToken === undefined ? undefined : `Bearer ${apiToken}`,
       "x-nomad-token": nomadToken,
     });

@@ -1,5 +1,5 @@
 import type { CallOptions } from "../../../agents/consul/api.js";
-import type { Shared } from "../../../sidecar/inputs.js";
+import type { SidecarContext } from "../../../sidecar/inputs.js";
 import { wasmObserver } from "./policy-telemetry.js";
 import type { ClusterView } from "../../../sidecar/view/cluster-view.js";
 import { storeUsed } from "./cluster-policy.js";
@@ -14,11 +14,11 @@ export type Policies = ReturnType<typeof createPolicies>;
 export function createPolicies({
   settings,
   inputs,
-  base,
+  runtime: base,
   agents,
   self,
   view,
-}: Shared & {
+}: SidecarContext & {
   view: ClusterView;
 }) {
   const { logger } = base;

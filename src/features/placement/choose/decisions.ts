@@ -50,7 +50,7 @@ export class Decisions {
     options: CallOptions = {},
   ): Promise<{ decision: Decision; sealed: SealedDecision }> {
     const { clock, metrics, logger, clusterPolicy, consul } = this.deps;
-    const { identity, place } = this.deps.self;
+    const { identity, nodeRef: place } = this.deps.self;
     if (clusterPolicy?.fault !== undefined) throw new PlacementError("unavailable", clusterPolicy.fault);
     if (place === undefined)
       throw new PlacementError(

@@ -23,7 +23,7 @@ import type { Budget, Parts } from "../parts.js";
 import type { CopyStop } from "../job/client-stops.js";
 import { nodeLoads, type NomadLoads } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
-import { Turns } from "../../../runtime/turns.js";
+import { Semaphore } from "../../../runtime/turns.js";
 
 export interface SelectionRequest extends Resources {
   job: string;
@@ -67,7 +67,7 @@ export class NodeSelection {
   #nomad: { atMs: number; read: Promise<NomadLoads> } | undefined;
   #warned: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
   /** Two queues, so that a failover does not wait behind spawns. */
-  readonly #turns = { spawn: new Turns(1), move: new Turns(1) };
+  readonly #turns = { spawn: new Semaphore(1), move: new Semaphore(1) };
 
   constructor(
     private readonly deps: Pick<Parts, "nodes" | "nomad" | "reservations" | "decisions" | "stored" | "clock">,
@@ -78,7 +78,7 @@ export class NodeSelection {
    * and one move at a time. Rejects with PlacementError `no-match`, with NomadError and with ConsulError.
    */
   select(request: SelectionRequest, { signal }: Pick<Budget, "signal">): Promise<Choice | undefined> {
-    return this.#turns[request.move === undefined ? "spawn" : "move"].take(async () => {
+    return this.#turns[request.move === undefined ? "spawn" : "move"].run(async () => {
       for (;;) {
         if (signal.aborted) throw new PlacementError("unavailable", "nobody waits for it any more");
         const result = await this.#select(request, signal);

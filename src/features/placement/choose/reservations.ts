@@ -44,7 +44,7 @@ export class ReservationStore {
   /** Never rejects: without the right to read or write there, placements go on, and count each other later. */
   async read(signal: AbortSignal): Promise<Reservations> {
     const { consul, clock, self, health } = this.deps;
-    const key = `${placementPrefix(self.place?.datacenter ?? "")}reservations`;
+    const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}reservations`;
     try {
       const { value } = await consul.kvGet(key, { signal, consistency: "consistent" });
       const nowMs = clock.nowMs();

@@ -9,7 +9,7 @@ import { MAX_STORED_BYTES, policyBytesKey, policyNameKey } from "../../../policy
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
-import { Turns } from "../../../runtime/turns.js";
+import { Semaphore } from "../../../runtime/turns.js";
 
 export interface StoredDocument {
   name: string;
@@ -84,7 +84,7 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
 /** For expensive reads that any client can request: they run one after another, and equal requests share one answer. */
 export class OneAtATime<T> {
   readonly #asked = new Map<string, { answer: Promise<T>; by: (AbortSignal | undefined)[] }>();
-  readonly #turns = new Turns(1);
+  readonly #turns = new Semaphore(1);
 
   /**
    * Requests with the same `what` are equal. A read is not started if all its callers have aborted. Rejects as `read`
@@ -98,7 +98,7 @@ export class OneAtATime<T> {
     }
     const by = [signal];
     const answer = this.#turns
-      .take(() => {
+      .run(() => {
         for (const one of by) if (one?.aborted !== true) return read();
         throw new Error("all callers have aborted");
       })

@@ -69,7 +69,7 @@ export class EligibilityKeeper {
   async run(signal: AbortSignal): Promise<void> {
     const { clock, mode, onRound } = this.deps;
     const round = (until: AbortSignal) => this.#round(mode, until);
-    await every(clock, () => this.#pauseMs, round, { ended: onRound })(signal);
+    await every(clock, () => this.#pauseMs, round, { onResult: onRound })(signal);
     await this.#releaseAll();
   }
 

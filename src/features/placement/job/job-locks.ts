@@ -7,7 +7,7 @@
  */
 import { randomUUID } from "node:crypto";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import { childOf } from "../../../runtime/child-signal.js";
+import { childController } from "../../../runtime/child-signal.js";
 import type { Budget, Parts } from "../parts.js";
 
 /** The shortest that Consul allows. */
@@ -22,7 +22,7 @@ export class JobLocks {
   /** Rejects with ConsulError, and with what `act` rejects with. */
   async hold<T>(jobId: string, budget: Budget, act: (budget: Budget) => Promise<T>): Promise<T> {
     const { consul, self } = this.deps;
-    const key = `${placementPrefix(self.place?.datacenter ?? "")}jobs/${jobId}`;
+    const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}jobs/${jobId}`;
     const session = await consul.createSession(
       { name: `ibrl ${jobId} ${randomUUID()}`, ttlMs: SESSION_MS, lockDelayMs: 0 },
       budget,
@@ -30,7 +30,7 @@ export class JobLocks {
     let held: AbortController | undefined;
     try {
       while (!(await consul.acquireLock(key, session, "", budget))) await this.#untilFree(key, session, budget);
-      held = childOf(budget.signal, WITHIN_MS);
+      held = childController(budget.signal, WITHIN_MS);
       return await act({ ...budget, signal: held.signal });
     } finally {
       held?.abort();

@@ -5,7 +5,7 @@
  * client/heartbeatstop.go). Nomad's servers do not say when the last heartbeat was. But they report a node as down only
  * after a minimum time, and they record when they did and when each allocation was made.
  */
-import { childOf } from "../../../runtime/child-signal.js";
+import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { unless } from "../../../agents/agent-error.js";
 import type { Budget, Parts } from "../parts.js";
@@ -116,7 +116,7 @@ export class ClientDisconnects {
    */
   async change(ms: number, signal: AbortSignal): Promise<void> {
     const { nomad, clock } = this.deps;
-    const over = childOf(signal);
+    const over = childController(signal);
     const until = over.signal;
     const watched = [...this.#up].slice(0, MAX_WATCHED);
     this.#up.clear();

@@ -7,7 +7,7 @@ import type { JobAllocation, NomadJob } from "../../../agents/nomad/api.js";
 import type { Budget, Parts } from "../parts.js";
 import { lastEnd } from "../workload-status.js";
 import { ClientDisconnects } from "./client-disconnects.js";
-import { type NodeLife, type Verdict, verdictOf } from "./move-rules.js";
+import { type NodeLife, type MoveDecision, decideMove } from "./move-rules.js";
 import type { LeaderLock } from "./leader-lock.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
@@ -21,7 +21,7 @@ export interface PlacedJob {
 
 /** It should leave its node, now or later. */
 export interface Leaving extends PlacedJob {
-  verdict: Exclude<Verdict, { state: "fine" }>;
+  verdict: Exclude<MoveDecision, { state: "fine" }>;
   /** Its node has another Nomad client than before. */
   isReplaced: boolean;
 }
@@ -83,7 +83,7 @@ export class JobChecks {
         "dry run: a rebalance would move this workload",
       );
     }
-    const verdict = verdictOf({
+    const verdict = decideMove({
       placed,
       allowOverlap: source.allowOverlap,
       batch,

@@ -27,7 +27,7 @@ export async function readWithoutNode(
   options: { signal: AbortSignal },
 ): Promise<ReadonlyMap<string, string>> {
   try {
-    const { value } = await consul.kvGet(keyOf(self.place?.datacenter ?? ""), options);
+    const { value } = await consul.kvGet(keyOf(self.nodeRef?.datacenter ?? ""), options);
     const { withoutNode = [] } = JSON.parse(Buffer.from(value?.value ?? "{}").toString("utf8")) as {
       withoutNode?: [string, string][];
     };
@@ -55,7 +55,7 @@ export class LeaderLock {
    */
   async hold(signal: AbortSignal): Promise<boolean> {
     const { consul, clock, self } = this.deps;
-    const who = self.place;
+    const who = self.nodeRef;
     if (who === undefined) return false;
     const key = keyOf(who.datacenter);
     if (!this.#held) {
@@ -82,7 +82,7 @@ export class LeaderLock {
    * ConsulError.
    */
   async note(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
-    const who = this.deps.self.place;
+    const who = this.deps.self.nodeRef;
     if (!this.#held || this.#session === undefined || who === undefined) return;
     const value = JSON.stringify({
       node: who.node,
@@ -97,7 +97,7 @@ export class LeaderLock {
 
   async stillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#renew(signal);
-    const who = this.deps.self.place;
+    const who = this.deps.self.nodeRef;
     if (!this.#held || who === undefined) return false;
     // KV may have been deleted or restored since, and another sidecar may have the lock.
     const { value } = await this.deps.consul.kvGet(keyOf(who.datacenter), { signal });

@@ -48,18 +48,18 @@ export interface Situation {
  * copies to stop at the same time, and Nomad before 1.10.2 stops neither. So the next copy there needs another time.
  * `moves` and `tried` are for the job's meta.
  */
-export type Verdict =
+export type MoveDecision =
   | { state: "fine" }
   | { state: "stuck"; cause: MoveCause }
   | { state: "wait"; cause: MoveCause; forMs?: number; needsOwnStop?: true }
   | ({ state: "move"; cause: MoveCause; atOnce: boolean } & Pick<Placed, "moves" | "tried">);
 
-export function needsOwnStop(verdict: Verdict): boolean {
+export function needsOwnStop(verdict: MoveDecision): boolean {
   return verdict.state === "wait" && verdict.needsOwnStop === true;
 }
 
 /** Its client may never stop the old copy. */
-export function mayStillRun(verdict: Verdict): boolean {
+export function mayStillRun(verdict: MoveDecision): boolean {
   return verdict.state === "wait" && verdict.forMs === Infinity;
 }
 
@@ -80,7 +80,7 @@ const FIRST_BACKOFF_MS = 1_000;
  */
 const SLACK_MS = 2_000;
 
-export function verdictOf(situation: Situation): Verdict {
+export function decideMove(situation: Situation): MoveDecision {
   const { placed, allowOverlap, disconnect, nowMs } = situation;
   const cause = causeOf(situation);
   if (cause === undefined) return { state: "fine" };

@@ -7,7 +7,7 @@ import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob } from "../../../agents/nomad/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { forEachOf } from "../../../agents/for-each-of.js";
-import { type Ask, FollowedList } from "../../../runtime/followed.js";
+import { type BlockingQuery, WatchedList } from "../../../runtime/followed.js";
 import { type PlacedJob, placedJob } from "./job-check.js";
 import type { NodeLife } from "./move-rules.js";
 import type { Parts } from "../parts.js";
@@ -16,10 +16,10 @@ import { newestVersion } from "../workload-status.js";
 const READS_AT_ONCE = 8;
 
 export class Overview {
-  readonly #listed: FollowedList<ListedJob[]>;
-  readonly #allocations: FollowedList<JobAllocation[]>;
-  readonly #nodes: FollowedList<ReadonlySet<string>>;
-  readonly #failed: FollowedList<readonly string[]>;
+  readonly #listed: WatchedList<ListedJob[]>;
+  readonly #allocations: WatchedList<JobAllocation[]>;
+  readonly #nodes: WatchedList<ReadonlySet<string>>;
+  readonly #failed: WatchedList<readonly string[]>;
   readonly #jobs = new Map<string, NomadJob>();
   /** Nodes that are not in Consul's catalog: since when, on the monotonic clock. */
   readonly #goneAtMs = new Map<string, number>();
@@ -31,7 +31,7 @@ export class Overview {
     private readonly onFailure: (jobId: string, error: unknown) => void,
   ) {
     const { nomad, consul, clock } = deps;
-    const followed = <T>(ask: Ask<T>) => new FollowedList(ask, clock, onChange);
+    const followed = <T>(ask: BlockingQuery<T>) => new WatchedList(ask, clock, onChange);
     this.#listed = followed((options) => nomad.jobs(JOB_PREFIX, options));
     this.#allocations = followed((options) => nomad.allocationsOf(JOB_PREFIX, options));
     this.#nodes = followed(async (options) => {

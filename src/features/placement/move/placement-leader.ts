@@ -14,10 +14,10 @@
  * Each check makes the verdicts anew. Only who is moving or searching is kept here. All else that must be known of a
  * workload is in its job's meta, so any other sidecar can continue.
  */
-import { childOf } from "../../../runtime/child-signal.js";
+import { childController } from "../../../runtime/child-signal.js";
 import { Backoff, type BackoffLimits } from "../../../runtime/backoff.js";
 import { every } from "../../../runtime/loops.js";
-import { Turns } from "../../../runtime/turns.js";
+import { Semaphore } from "../../../runtime/turns.js";
 import { JobChecks, type LeaderDeps, type Leaving } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
 import { isUnderWay, mayStillRun, needsOwnStop } from "./move-rules.js";
@@ -50,7 +50,7 @@ export class PlacementLeader {
   /** By job ID. */
   readonly #moving = new Map<string, Promise<void>>();
   readonly #searches = new Map<string, Search>();
-  readonly #turns = new Turns(MOVES_AT_ONCE);
+  readonly #turns = new Semaphore(MOVES_AT_ONCE);
   /** When a workload that has to wait may move. */
   #nextMs = CHECK_MS;
   /** Something has changed since the last check began. */
@@ -85,13 +85,13 @@ export class PlacementLeader {
       pause,
       () => this.#nextMs,
       (until) => this.#turn(until),
-      { ended: health.ended },
+      { onResult: health.onResult },
     );
     const policies = every(
       clock,
       () => (this.isLeading ? POLICIES_MS : CHECK_MS),
       (until) => this.#checkPolicies(until),
-      { ended: (error) => error && logger.debug({ err: error }, "could not check the nodes against the policies") },
+      { onResult: (error) => error && logger.debug({ err: error }, "could not check the nodes against the policies") },
     );
     await Promise.all([workloads(signal), policies(signal)]);
     await Promise.all(this.#moving.values());
@@ -101,7 +101,7 @@ export class PlacementLeader {
 
   /** Ends early if something changes. */
   async #pause(ms: number, signal?: AbortSignal): Promise<void> {
-    const pause = childOf(signal);
+    const pause = childController(signal);
     await Promise.race([this.#changed, this.#checks.disconnects.change(ms, pause.signal)]);
     pause.abort();
   }
@@ -194,7 +194,7 @@ export class PlacementLeader {
   /** Each move is a task of its own, so that one that is slow or fails delays no other. */
   #begin({ id, verdict }: Leaving, signal: AbortSignal): void {
     const move = this.#turns
-      .take(() => this.#within(signal, (budget) => this.#moves.move(id, !this.#searches.has(id), budget, signal)))
+      .run(() => this.#within(signal, (budget) => this.#moves.move(id, !this.#searches.has(id), budget, signal)))
       .catch((error: unknown) => {
         this.#failed(id, error);
         // After an outage, the next check tries again.

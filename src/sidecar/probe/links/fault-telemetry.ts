@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import { MEANINGS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 
 interface Entry extends PeerFault {
   /** When it began, also if it has come back since. */
@@ -91,7 +91,7 @@ function fieldsOf(entries: readonly Entry[]) {
   const sinceMs = Math.min(...entries.map((entry) => entry.sinceMs));
   const untilMs = Math.max(...faults.map((fault) => fault.untilMs ?? Infinity));
   const isInterruption = what === "interruption";
-  return withoutUnknown({
+  return omitUndefined({
     kind: isInterruption ? what : MEANINGS[what].kind,
     // pino has a field `level` of its own.
     severity: isInterruption ? "info" : MEANINGS[what].level,

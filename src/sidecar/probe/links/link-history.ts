@@ -6,7 +6,7 @@
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkHalf } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 
@@ -131,12 +131,12 @@ export function keepHistory(
     ]);
     keep(history.all());
   };
-  return every(clock, 2_000, turn, { ended: onKept })(signal);
+  return every(clock, 2_000, turn, { onResult: onKept })(signal);
 }
 
 export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
   const { rtt, lossRatio = 0, aToBLossRatio, bToALossRatio } = fiveMinutes;
-  return withoutUnknown({
+  return omitUndefined({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,
     toLossRatio: aToBLossRatio ?? lossRatio,
@@ -146,7 +146,7 @@ export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
 
 function momentOfHalf({ rtt, sent, received, direction }: SignedLinkHalf): LinkMoment {
   const lost = sent - received;
-  return withoutUnknown({
+  return omitUndefined({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,
     toLossRatio: (direction?.forwardLost ?? lost) / sent,
@@ -196,7 +196,7 @@ function lossOf(byte: number): number {
 
 function momentIn([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkMoment | undefined {
   if (p50 === 0) return undefined;
-  return withoutUnknown({
+  return omitUndefined({
     p50Us: timeOf(p50),
     p95Us: timeOf(p95),
     toLossRatio: lossOf(isBack ? from : to),

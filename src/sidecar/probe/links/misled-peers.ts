@@ -8,7 +8,11 @@ import type { PeerRecords } from "../../watch/peer-records.js";
 
 /** Whether another host has published a record by this node's key, as of the last list. */
 export function hasCopy(
-  { place, identity, memberAddress }: Pick<Self, "place" | "memberAddress"> & { identity: { beaconId: string } },
+  {
+    nodeRef: place,
+    identity,
+    memberAddress,
+  }: Pick<Self, "nodeRef" | "memberAddress"> & { identity: { beaconId: string } },
   peerRecords: Pick<PeerRecords, "nodes" | "addressOf">,
 ): boolean {
   // A renamed host has the same address as before.

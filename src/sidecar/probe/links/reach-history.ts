@@ -4,7 +4,7 @@
  */
 import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
 import { SILENT_PROBES } from "../../../beacon/quality/headline.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import type { TargetSample } from "../prober-messages.js";
 
 /**
@@ -65,7 +65,7 @@ export class ReachHistory {
   /** Without a value if it is not probed. */
   of(id: string): PeerReach {
     const { answeredAtMs, unansweredSinceMs, unanswered = 0 } = this.#heard.get(id) ?? {};
-    return withoutUnknown({ answeredAtMs, silentSinceMs: unanswered < SILENT_PROBES ? undefined : unansweredSinceMs });
+    return omitUndefined({ answeredAtMs, silentSinceMs: unanswered < SILENT_PROBES ? undefined : unansweredSinceMs });
   }
 
   /** By target. */

@@ -2,7 +2,7 @@
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
-import { type Headline, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
+import { type NodeSummary, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
 import { presentOf } from "../../../beacon/quality/present.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
 import {
@@ -12,7 +12,7 @@ import {
   type PeerFault,
   type SignedLinkHalf,
 } from "../../../beacon/records/record.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
 import type { Observed } from "../../disk/observation-file.js";
@@ -40,7 +40,7 @@ export interface SignedLinksDeps {
   kept: Observed & { write: (observed: Observed) => void };
   /** Called with the last day's faults, each time that the links were judged. */
   onJudged?: (faults: readonly PeerFault[], nowMs: number) => void;
-  diskHealth: Pick<HealthLog, "ended">;
+  diskHealth: Pick<HealthLog, "onResult">;
 }
 
 /** So many probes a peer gets in its turn. */
@@ -62,7 +62,7 @@ export class SignedLinks {
   #stalledAtMs: number | undefined;
   #turn = 0;
   /** The last headline that has values. */
-  #measured: { headline: Headline; monoMs: number } | undefined;
+  #measured: { headline: NodeSummary; monoMs: number } | undefined;
 
   constructor(
     private readonly deps: SignedLinksDeps,
@@ -104,7 +104,7 @@ export class SignedLinks {
    * Undefined while nothing is probed: then, and only then, an estimate may stand in. Without values if this process
    * stood still.
    */
-  headline(): Headline | undefined {
+  headline(): NodeSummary | undefined {
     const links = this.linked();
     if (links.every(({ measured }) => measured.summary.sent === 0)) return undefined;
     // The gossip pool has lost the node, and it does not answer probes. If only its Consul agent is down, it counts.
@@ -151,7 +151,7 @@ export class SignedLinks {
     );
     const isProbed = new Set(probed.map(({ peer }) => peer));
     const halves: SignedLinkHalf[] = probed.map(({ peer: { key, name }, measured }) =>
-      withoutUnknown({
+      omitUndefined({
         ...halfOf(measured, name),
         outgoing: newestChunks(measured.exchanges, chunks),
         incoming: incoming.get(key),
@@ -247,9 +247,9 @@ export class SignedLinks {
           .all(this.#judgedPeers(), untilMs)
           .map(({ peer, fault }) => ({ peer, fault: cutShort(fault, untilMs) })),
       });
-      diskHealth.ended(undefined);
+      diskHealth.onResult(undefined);
     } catch (error) {
-      diskHealth.ended(error);
+      diskHealth.onResult(error);
     }
   }
 
@@ -279,7 +279,7 @@ export class SignedLinks {
 
 function halfOf({ id, link, exchanges }: OutgoingLink, peer: string): SignedLinkHalf {
   const { startMs, endMs, sent, received, duplicates, reordered, bursts, direction, rtt, jitterUs, pdv } = link;
-  return withoutUnknown({
+  return omitUndefined({
     peerKey: id,
     peer,
     startMs: Math.round(startMs),

@@ -3,7 +3,7 @@
  * measures. The command judges the figures, and nothing of them is signed or changes the link's own scans.
  */
 import { median } from "../../../beacon/quality/statistics.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, badPathsIn } from "./bad-paths.js";
 import { largestPacket, testTcp } from "./path-tests.js";
@@ -78,14 +78,14 @@ class AskedScan {
 
     const rounds = this.#results.length;
     const replies = Array.from({ length: NEW_FLOWS + 1 }, (_, at) => this.#results.filter((round) => round[at]).length);
-    const figures: ScanFigures = withoutUnknown({ rounds, replies, mtu, tcpPort: gossip?.port, ...found });
+    const figures: ScanFigures = omitUndefined({ rounds, replies, mtu, tcpPort: gossip?.port, ...found });
     if (flow === undefined) return figures;
     if (1 - (replies[flow] ?? 0) / rounds > MAX_CONTROL_LOSS) {
       if (figures.packetBytes !== mtu) delete figures.packetBytes;
       if (figures.tcp === "blocked") figures.tcp = "unknown";
     }
     const hasNewFlows = replies.findLastIndex((count) => count > 0) > STEADY_FLOW;
-    return withoutUnknown({ badPaths: hasNewFlows ? badPathsIn(this.#results) : undefined, ...figures });
+    return omitUndefined({ badPaths: hasNewFlows ? badPathsIn(this.#results) : undefined, ...figures });
   }
 
   get #isOver(): boolean {
@@ -127,7 +127,7 @@ class AskedScan {
       this.#repeat(() => largestPacket(network, target, { flow, bytes: target.mtu }), undefined),
       target.gossip === undefined ? this.#handshake() : this.#repeat(() => testTcp(network, target), "unknown"),
     ]);
-    return withoutUnknown({ rttUs, packetBytes, tcp });
+    return omitUndefined({ rttUs, packetBytes, tcp });
   }
 
   async #roundTripUs(flow: number): Promise<number | undefined> {

@@ -8,7 +8,7 @@
  */
 import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { FaultCode, LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
-import { withoutUnknown } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/without-unknown.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, badPathsIn } from "./bad-paths.js";
 import { LinkLoss } from "./link-loss.js";
@@ -62,7 +62,7 @@ export class LinkScan {
 
   result(): ScanResult {
     const faults = [...this.#faults.values(), this.loss.fault, this.#pathFault()];
-    return withoutUnknown({
+    return omitUndefined({
       faults: faults.filter((fault) => fault !== undefined),
       coverage: this.#coverage,
       counts: this.loss.counts,
@@ -93,7 +93,7 @@ export class LinkScan {
     ]);
     if (tcp === "blocked") this.#found({ what: "tcp", sinceMs });
     else if (tcp !== "unknown") this.#faults.delete("tcp");
-    this.#coverage = withoutUnknown({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
+    this.#coverage = omitUndefined({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
     return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
   }
 

@@ -3,7 +3,7 @@
  * identifier, so the peer reflects them without a session (stamp/scan-packet.ts). Round trips are not timed.
  */
 import { connect } from "node:net";
-import { childOf } from "../../../runtime/child-signal.js";
+import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { openSourceSocket } from "../stamp/source-socket.js";
@@ -84,7 +84,7 @@ export class StampNetwork implements ScanNetwork {
     if (signal.aborted || startMs < this.#pausedUntilMs)
       return { started: Promise.resolve(), replies: Promise.resolve(undefined) };
     const replies = probes.map(() => false);
-    const complete = childOf(signal);
+    const complete = childController(signal);
     let isValid = true;
     let onStarted = (): void => {};
     const started = new Promise<void>((resolve) => (onStarted = resolve));
@@ -124,7 +124,7 @@ export class StampNetwork implements ScanNetwork {
   async handshake({ address, port }: ProbeEndpoint): Promise<Handshake> {
     const { clock, signal } = this.deps;
     if (signal.aborted) return "unknown";
-    const settled = childOf(signal);
+    const settled = childController(signal);
     let result: Handshake = "blocked";
     const settle = (found: Handshake): void => {
       if (!settled.signal.aborted) result = found;

@@ -5,17 +5,17 @@
  */
 import type { PinStore } from "../../../beacon/trust/pins.js";
 import { verifyRotation, type Rotation, signRotation } from "../../../beacon/records/rotation.js";
-import type { Base } from "../../../runtime/base.js";
+import type { Runtime } from "../../../runtime/base.js";
 import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";
-import type { Place, Self } from "../../self/self.js";
+import type { NodeRef, Self } from "../../self/self.js";
 
 export class KeyRotator {
   #problem = "";
 
   constructor(
-    private readonly deps: Pick<Base, "clock" | "logger"> & {
+    private readonly deps: Pick<Runtime, "clock" | "logger"> & {
       stateDir: string;
       self: Self;
       pins: PinStore;
@@ -41,7 +41,7 @@ export class KeyRotator {
     }
   }
 
-  async #step(place: Place, signal: AbortSignal): Promise<void> {
+  async #step(place: NodeRef, signal: AbortSignal): Promise<void> {
     const { stateDir, self, pin, pins, rekey, logger } = this.deps;
     const { epoch } = self;
     const renamed = this.#renamed();
@@ -79,7 +79,7 @@ export class KeyRotator {
     return signed;
   }
 
-  #sign(next: Identity, { node, datacenter }: Place): Rotation {
+  #sign(next: Identity, { node, datacenter }: NodeRef): Rotation {
     const { stateDir, self, clock } = this.deps;
     const sealed = signRotation(
       { node, datacenter, epoch: self.epoch.epoch + 1, issuedAtMs: clock.nowMs() },

@@ -10,7 +10,7 @@ import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { type Rotation, rotationDocument } from "../../../beacon/records/rotation.js";
 import { unless } from "../../../agents/agent-error.js";
 import { type CatalogNode, type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
-import type { Place, Self } from "../../self/self.js";
+import type { NodeRef, Self } from "../../self/self.js";
 
 export interface OwnPinDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
@@ -53,7 +53,7 @@ export class OwnPin {
   }
 
   /** Whether this sidecar's key is the node's already: in its stored pins, or in KV. Rejects with ConsulError. */
-  async isOwn(node: Place, signal: AbortSignal): Promise<boolean> {
+  async isOwn(node: NodeRef, signal: AbortSignal): Promise<boolean> {
     if (this.#confirmed(node) !== undefined) return true;
     const pinned = (await unless("permission", this.#read(node, signal)))?.found?.publicKey;
     return pinned !== undefined && this.deps.self.isOwnKey(pinned);
@@ -63,7 +63,7 @@ export class OwnPin {
    * One read if nothing differs. The pin, if it was written; undefined if it was there already or has another key.
    * Rejects with ConsulError.
    */
-  async publish({ node, datacenter }: Place, signal: AbortSignal): Promise<Pin | undefined> {
+  async publish({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<Pin | undefined> {
     const { consul, self } = this.deps;
     const pin: Pin = { node, datacenter, publicKey: self.key, origin: "cluster" };
     const { key, value, found } = await this.#read(pin, signal);
@@ -88,12 +88,12 @@ export class OwnPin {
   }
 
   /** Who says that this key is the node's. */
-  #confirmed(record: Place): KeyStanding["by"] {
+  #confirmed(record: NodeRef): KeyStanding["by"] {
     const { self, trust } = this.deps;
     return trust.trustOf({ record, key: { hex: self.key } }).by;
   }
 
-  async #read({ node, datacenter }: Place, signal: AbortSignal) {
+  async #read({ node, datacenter }: NodeRef, signal: AbortSignal) {
     const key = pinKey(datacenter, node);
     const { value } = await this.deps.consul.kvGet(key, { signal });
     return { key, value, found: value && parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter }) };

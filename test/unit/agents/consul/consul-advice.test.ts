@@ -14,7 +14,7 @@ import { failureOf } from "../../../../src/cli/command/failure.js";
 import { silenceLines } from "../../../../src/cli/views/nodes/silence.js";
 import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { Sources, type SourcesDeps } from "../../../../src/sidecar/self/sources.js";
+import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/sources.js";
 import { TestCa } from "../../../harness/certificates.js";
 
 const folder = mkdtempSync(join(tmpdir(), "ibrl-advice-"));
@@ -39,12 +39,15 @@ afterAll(() => {
   rmSync(folder, { recursive: true });
 });
 
-function sourcesOf(consul: SourcesDeps["consul"]) {
+function sourcesOf(consul: ConsulHealthDeps["consul"]) {
   const logged: (string | undefined)[] = [];
   const log = ({ advice }: { advice?: string }) => void logged.push(advice);
   const logger = { info: log, warn: log, error: log };
   const observers = { onLook: () => {}, onError: () => {} };
-  return { logged, sources: new Sources({ consul, clock: systemClock, logger, measureIntervalMs: 0, ...observers }) };
+  return {
+    logged,
+    sources: new ConsulHealth({ consul, clock: systemClock, logger, measureIntervalMs: 0, ...observers }),
+  };
 }
 
 test.each<[string, () => Record<string, string>, RegExp]>([

@@ -1,6 +1,6 @@
 /** Which links are bad. */
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { compareTrouble, type Trouble, troubleOf } from "../../../../src/beacon/diagnosis/trouble.js";
+import { compareTrouble, type LinkIssue, troubleOf } from "../../../../src/beacon/diagnosis/trouble.js";
 
 const end = (name: string) => ({ name, publicKey: name });
 const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => ({
@@ -16,7 +16,7 @@ const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => (
 });
 const { rtt: _, ...unanswered } = link("n1", "n2", { lossRatio: 1, aToBLossRatio: 1 });
 
-test.each<[string, LinkView, number | undefined, Partial<Trouble> | undefined]>([
+test.each<[string, LinkView, number | undefined, Partial<LinkIssue> | undefined]>([
   ["good", link("n1", "n2"), 400, undefined],
   ["a little loss", link("n1", "n2", { lossRatio: 0.01 }), 400, undefined],
   [
@@ -53,7 +53,7 @@ test.each<[string, LinkView, number | undefined, Partial<Trouble> | undefined]>(
   else expect(found).toMatchObject(expected);
 });
 
-const loss = (from: string, to: string, lossRatio = 0.12): Trouble => ({
+const loss = (from: string, to: string, lossRatio = 0.12): LinkIssue => ({
   kind: "loss",
   level: "bad",
   what: "loss",
@@ -65,7 +65,7 @@ const loss = (from: string, to: string, lossRatio = 0.12): Trouble => ({
 });
 
 test("no answer is worse than loss, and much loss worse than little", () => {
-  const all: Trouble[] = [
+  const all: LinkIssue[] = [
     { ...loss("a", "b"), kind: "disputed" },
     loss("a", "b", 0.05),
     loss("a", "c", 0.5),

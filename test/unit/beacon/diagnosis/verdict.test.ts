@@ -2,7 +2,7 @@
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
 import { type VerdictInputs, verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
-import type { NodeView, SilentSource } from "../../../../src/beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
 import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
 
@@ -34,7 +34,7 @@ interface Cluster {
   sent?: (pair: string) => number;
   /** By number. */
   nodes?: Record<number, Partial<NodeView>>;
-  silent?: SilentSource[];
+  silent?: DependencyOutage[];
 }
 
 /** Each host has a link with each other one. */
@@ -80,7 +80,7 @@ const said = (of: Cluster | VerdictInputs) => {
   return sentenceOf(verdictOf(inputs), inputs.nowMs);
 };
 const all = (fault: Partial<LinkFault>, ...pairs: string[]) => Object.fromEntries(pairs.map((pair) => [pair, fault]));
-const noLeader = (time: string): SilentSource => ({
+const noLeader = (time: string): DependencyOutage => ({
   source: "consul-servers",
   reason: "no-leader",
   sinceMs: at(time),
@@ -284,7 +284,7 @@ test("a sidecar that reaches nobody is told to look at its own host", () => {
 });
 
 test("an agent that only refuses to say who it is hides nothing", () => {
-  const refused: SilentSource = { source: "consul-agent", reason: "refused", sinceMs: SINCE_MS, forMs: 60_000 };
+  const refused: DependencyOutage = { source: "consul-agent", reason: "refused", sinceMs: SINCE_MS, forMs: 60_000 };
   expect(said({ silent: [refused] }).look).toBe("good");
   expect(said({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
 });

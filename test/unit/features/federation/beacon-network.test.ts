@@ -198,7 +198,7 @@ describe("a member", () => {
     const metrics = createMetrics({ defaults: false });
     const federation = new Federation({
       inputs: { networkKeys: new Set(networkKeys) },
-      base: { clock: { nowMs: () => NOW_MS }, metrics, logger: { info: () => {} } },
+      runtime: { clock: { nowMs: () => NOW_MS }, metrics, logger: { info: () => {} } },
     } as never);
     return { federation, metrics };
   }

@@ -17,7 +17,7 @@ import { exportProofs, keptProofs } from "../../../../src/cli/local/kept-proofs.
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { createMetrics } from "../../../../src/runtime/metrics.js";
 import { openOwn, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
-import type { Shared } from "../../../../src/sidecar/inputs.js";
+import type { SidecarContext } from "../../../../src/sidecar/inputs.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
 import type { Added } from "../../../../src/features/run-records/accounts.js";
@@ -99,10 +99,10 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
   const sealed = Buffer.alloc(171);
   const shared = {
     settings: { stateDir, proofIntervalMs: 30_000 },
-    base: { clock, logger, metrics: createMetrics({ defaults: false }) },
+    runtime: { clock, logger, metrics: createMetrics({ defaults: false }) },
     agents: {
       nomad: { allocations: async () => ({ value: allocations }), usage: async () => decodeUsage(stats) },
-      sources: { health: () => ({}) },
+      consulHealth: { health: () => ({}) },
       leftOut,
     },
     self: {
@@ -113,7 +113,7 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
       cadence: { publishIntervalMs: 100_000 },
       writes: { tryTake: () => false },
     },
-  } as unknown as Shared;
+  } as unknown as SidecarContext;
   const recorder = new ProofRecorder(shared, async () => new Map());
   await recorder.run(stop.signal);
   return { recorder, leftOut: leftOut.list() };

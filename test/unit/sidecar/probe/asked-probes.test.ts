@@ -47,7 +47,7 @@ async function inLargeCluster() {
     consul: AGENT,
     // Time passes for the node while its record is waited for.
     clock: { monoMs: () => performance.now(), sleep: async () => node.pass(1_000) },
-    self: { place: { node: "node-0", datacenter: "dc1" } },
+    self: { nodeRef: { node: "node-0", datacenter: "dc1" } },
     peerRecords: {
       nodes: new Map(
         (await AGENT.members()).map(({ name }) => [name, { keyId: "", contact: "", ports: "", draws: [] }]),

@@ -1,4 +1,4 @@
-import type { Trouble } from "../../../../src/beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../../../src/beacon/diagnosis/trouble.js";
 import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, digestsIn, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";
@@ -9,8 +9,8 @@ import { identity, verifiedState } from "../../../harness/records.js";
 const beacon = (us: number, lossRatio = 0) => ({ latency: { us, source: "measured" }, lossRatio }) as Beacon;
 const GOOD: OwnNetwork = { node: "a", state: "good", findings: [], troubles: [], isKnown: false, atMs: 0 };
 const lossy = (lossRatio: number, peer = "b") =>
-  ({ kind: "loss", level: "bad", from: { name: peer }, to: { name: "a" }, lossRatio }) as Trouble;
-const named = (worst: Trouble, level: "bad" | "degraded" = "bad"): OwnNetwork => ({
+  ({ kind: "loss", level: "bad", from: { name: peer }, to: { name: "a" }, lossRatio }) as LinkIssue;
+const named = (worst: LinkIssue, level: "bad" | "degraded" = "bad"): OwnNetwork => ({
   ...GOOD,
   state: level,
   findings: [{ kind: "loss", scope: "host", level, nodes: ["a"], links: 2, worst }],

@@ -17,9 +17,9 @@ import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
 import { Publisher } from "../../../../src/sidecar/publish/publisher.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import { loadSelf } from "../../../../src/sidecar/self/self.js";
-import { OwnPlace } from "../../../../src/sidecar/watch/own-place.js";
+import { SelfCheck } from "../../../../src/sidecar/watch/own-place.js";
 import { RecordIntake } from "../../../../src/sidecar/watch/record-intake.js";
-import { Sources } from "../../../../src/sidecar/self/sources.js";
+import { ConsulHealth } from "../../../../src/sidecar/self/sources.js";
 import { observation } from "../../../harness/observers.js";
 import { ModelConsul } from "../../../harness/model-consul.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
@@ -72,7 +72,7 @@ class WritingNode {
       pins,
       duplicates,
       backoff: () => new Backoff(random),
-      sources: new Sources({ consul, clock, logger, measureIntervalMs, onLook: nothing, onError: nothing }),
+      sources: new ConsulHealth({ consul, clock, logger, measureIntervalMs, onLook: nothing, onError: nothing }),
       peerRecords: { nodes: undefined },
       pin: new OwnPin({ consul, self, trust: pins }),
       reader: { read: async () => ({ capabilities: [], priceMicroUsdPerGb: 10_000 }) },
@@ -93,7 +93,7 @@ class WritingNode {
       advertiseAddr: undefined,
       grpcPort: () => 0,
     });
-    const ownPlace = new OwnPlace({
+    const ownPlace = new SelfCheck({
       consul,
       clock,
       self,
@@ -102,7 +102,7 @@ class WritingNode {
       learnPin: async () => {},
     });
     void publisher.run(signal);
-    void every(clock, measureIntervalMs, (until) => ownPlace.look(until), { ended: nothing })(signal);
+    void every(clock, measureIntervalMs, (until) => ownPlace.look(until), { onResult: nothing })(signal);
   }
 
   /** Consul holds writes from now on. */

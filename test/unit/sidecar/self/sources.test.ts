@@ -7,7 +7,7 @@ import {
   type ServiceInstance,
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
-import { Sources } from "../../../../src/sidecar/self/sources.js";
+import { ConsulHealth } from "../../../../src/sidecar/self/sources.js";
 
 const SELF = { nodeName: "n1", nodeId: "id", datacenter: "dc1" } as AgentSelf;
 const STARTED_AT_MS = Date.UTC(2026, 0, 1);
@@ -38,7 +38,7 @@ function fixture() {
   };
   const log = (fields: object, message: string) =>
     void lines.push(`${(fields as { dependency: string }).dependency}: ${message}`);
-  const sources = new Sources({
+  const sources = new ConsulHealth({
     consul,
     clock,
     measureIntervalMs: 5_000,

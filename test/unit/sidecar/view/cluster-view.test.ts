@@ -1,6 +1,6 @@
 /** The listing while Consul's answers fail to come, and after its catalog lost a node. */
 import { stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
-import type { SilentSource } from "../../../../src/beacon/trust/node-view.js";
+import type { DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { sidecarNodes } from "../../../../src/sidecar/watch/catalog.js";
 import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
@@ -71,7 +71,7 @@ function fixture() {
         return state.knowsNodes;
       },
       look: async () => undefined,
-      silent: (): SilentSource[] => [],
+      silent: (): DependencyOutage[] => [],
     },
     reach: () => reach,
     signal: new AbortController().signal,

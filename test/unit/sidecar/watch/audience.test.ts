@@ -1,6 +1,6 @@
 /** The whole cluster is read while somebody asks for it, and for some minutes after. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Audience } from "../../../../src/sidecar/watch/audience.js";
+import { OnDemandWatch } from "../../../../src/sidecar/watch/audience.js";
 
 test("reading begins with a question, goes on while there are more, and ends some minutes after the last", async () => {
   const sleeping: { atMs: number; wake: () => void }[] = [];
@@ -18,7 +18,7 @@ test("reading begins with a question, goes on while there are more, and ends som
     }
     await nextTurn();
   };
-  const audience = new Audience(clock);
+  const audience = new OnDemandWatch(clock);
   const ending = new AbortController();
   const log: string[] = [];
   const attend = async (signal: AbortSignal): Promise<void> => {
@@ -49,7 +49,7 @@ test("reading begins with a question, goes on while there are more, and ends som
 test("if nobody ever asks, it ends with the sidecar, and nothing begins", async () => {
   const ending = new AbortController();
   let begun = 0;
-  const serving = new Audience({ monoMs: () => 0, sleep: async () => {} }).serve(
+  const serving = new OnDemandWatch({ monoMs: () => 0, sleep: async () => {} }).serve(
     async () => void (begun += 1),
     ending.signal,
   );

@@ -33,7 +33,7 @@ async function look(
     consul: kv,
     clock: { nowMs: () => NOW_MS },
     self: {
-      place: own,
+      nodeRef: own,
       problems,
       node: { ...own, nodeId: HERE, address: "" },
       identity: {
@@ -75,7 +75,7 @@ test.each([
   ["all have keys of their own", { node: "other", by: 4, address: "10.0.0.9" }, false],
 ])("whether peers of the first release can take a copy for this host, if %s", (_, { node, by, address }, expected) => {
   const own = verifiedState({ node: "node-1" }, identity(1));
-  const self = { place: own.record, identity: own, memberAddress: "10.0.0.1" };
+  const self = { nodeRef: own.record, identity: own, memberAddress: "10.0.0.1" };
   const nodes = digestsIn([own, verifiedState({ node }, identity(by))].map(digestKey));
   expect(hasCopy(self, { nodes, addressOf: () => address })).toBe(expected);
 });

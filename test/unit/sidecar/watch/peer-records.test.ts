@@ -37,7 +37,7 @@ function cluster() {
         [...members].map(([name, status]) => ({ name, address: addresses.get(name) ?? "192.0.2.1", status })),
     },
     clock,
-    self: { place: { node: "n0", datacenter: "dc1" } },
+    self: { nodeRef: { node: "n0", datacenter: "dc1" } },
     states,
     trust: pins,
     learnPin: async (of) => void (await learnPinOf(consul, of, { pins, rotations })),
@@ -249,7 +249,7 @@ test("a token that may not read members still finds the nodes", async () => {
   const records = new PeerRecords({
     consul: { kvKeys: store.kvKeys.bind(store), members: refused },
     clock: { monoMs: () => 0 },
-    self: { place: undefined },
+    self: { nodeRef: undefined },
     states: undefined as never,
     trust: undefined as never,
     learnPin: async () => {},

@@ -4,7 +4,7 @@ import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { takeIn } from "../../../../src/sidecar/watch/catalog.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import type { KvEntry, ServiceInstance } from "../../../../src/agents/consul/api.js";
-import { RecordIntake, type Place } from "../../../../src/sidecar/watch/record-intake.js";
+import { RecordIntake, type RecordOrigin } from "../../../../src/sidecar/watch/record-intake.js";
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
 import { listing } from "../../../harness/kv-store.js";
 import {
@@ -39,8 +39,8 @@ function reader() {
   return { clock, registry, intake, counts };
 }
 
-const meta: Place = { carrier: "meta", datacenter: "dc1", node: beacon().node };
-const event: Place = { carrier: "event", datacenter: "dc1" };
+const meta: RecordOrigin = { carrier: "meta", datacenter: "dc1", node: beacon().node };
+const event: RecordOrigin = { carrier: "event", datacenter: "dc1" };
 
 test("the same bytes at the same place are opened once, at another place again", () => {
   const { intake, counts } = reader();

@@ -153,8 +153,8 @@ describe("allow-lists", () => {
       file: () => (file === null ? null : Buffer.from(file)),
       metrics: createMetrics({ defaults: false }),
       logger: { info: say, warn: say, error: say },
-      health: { ended: (error) => void (error === undefined || seen.push((error as ConsulError).code)) },
-      self: { place: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 0 } },
+      health: { onResult: (error) => void (error === undefined || seen.push((error as ConsulError).code)) },
+      self: { nodeRef: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 0 } },
     }).run(ending.signal);
     return { seen, serial: lists.held?.record.serial, kept: kept.document };
   }

@@ -114,7 +114,7 @@ function watching(cluster: Cluster) {
     intake,
     rotations: new RotationReader(),
     backoff: new Backoff(() => 0),
-    self: { place: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 1_000, publishIntervalMs: 100_000 } },
+    self: { nodeRef: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 1_000, publishIntervalMs: 100_000 } },
     observer: {
       catalogRead: (error) => (error === undefined ? onRead() : told.push("catalog")),
 

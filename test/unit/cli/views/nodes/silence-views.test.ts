@@ -4,12 +4,16 @@ import { listing } from "../../../../../src/cli/views/nodes/listing.js";
 import { aliveText, awayLines, silenceLines } from "../../../../../src/cli/views/nodes/silence.js";
 import { table } from "../../../../../src/cli/terminal/table.js";
 import { workloadListing } from "../../../../../src/cli/views/nodes/workload-listing.js";
-import type { NodeView, SilentSource } from "../../../../../src/beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 
 const NOW_MS = Date.UTC(2026, 0, 1, 9, 14, 45);
 const sinceMs = Date.UTC(2026, 0, 1, 9, 12, 40);
-const silent = (source: SilentSource["source"], reason: SilentSource["reason"], detail?: string): SilentSource => ({
+const silent = (
+  source: DependencyOutage["source"],
+  reason: DependencyOutage["reason"],
+  detail?: string,
+): DependencyOutage => ({
   source,
   reason,
   sinceMs,

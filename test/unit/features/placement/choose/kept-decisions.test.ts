@@ -36,7 +36,7 @@ function someDecisions({ joined = true } = {}) {
           store.delete(key);
         },
       },
-      self: { identity: identity(1), place: joined ? { node: "node-1", datacenter: "dc1" } : undefined },
+      self: { identity: identity(1), nodeRef: joined ? { node: "node-1", datacenter: "dc1" } : undefined },
       stateDir: folder,
       nomad: {
         job: async (job) => {
@@ -91,11 +91,11 @@ test("a decision that was made is signed, and is nowhere until it is kept: then 
 
 test("after a key rotation, decisions and stored policies are signed with the new key", async () => {
   const store = new Map<string, string>();
-  const self = { identity: identity(1), place: { node: "node-1", datacenter: "dc1" }, problems: new Map() };
+  const self = { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" }, problems: new Map() };
   const policies = createPolicies({
     settings: { stateDir: folder },
     inputs: { clusterPolicy: undefined },
-    base: { clock: { monoMs: () => 0, nowMs: () => NOW_MS }, metrics: createMetrics({ defaults: false }) },
+    runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS }, metrics: createMetrics({ defaults: false }) },
     agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
     self,
     view: {},

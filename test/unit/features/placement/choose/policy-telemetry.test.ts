@@ -24,7 +24,7 @@ function sidecar() {
   const decisions = new Decisions(
     someParts({
       consul: { kvPut: async () => true, kvDelete: async () => {} },
-      self: { identity: identity(1), place: { node: "node-1", datacenter: "dc1" } },
+      self: { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" } },
       stateDir: "", // nothing is kept
 
       clock: { monoMs: () => (monoMs += 2), nowMs: () => NOW_MS },

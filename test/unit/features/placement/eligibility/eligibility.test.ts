@@ -1,6 +1,6 @@
 /** --nomad-eligibility in virtual time. */
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
-import type { NodeView, SilentSource } from "../../../../../src/beacon/trust/node-view.js";
+import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { limitOf } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
 import { conditionsOf } from "../../../../../src/features/placement/eligibility/host-conditions.js";
 import { ledgerKey } from "../../../../../src/features/placement/eligibility/ledger.js";
@@ -465,7 +465,7 @@ describe("eligibility: moving allocations", () => {
 
 describe("conditionsOf", () => {
   let network: SimulatedNetwork;
-  const conditions = (change: Partial<NodeView> = {}, silent: SilentSource[] = []) => {
+  const conditions = (change: Partial<NodeView> = {}, silent: DependencyOutage[] = []) => {
     const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));
     const all = conditionsOf(nodes, verdictOf({ nodes, silent, nowMs: network.time.nowMs() }));
     return all && [...all.values()].map(({ condition }) => condition);

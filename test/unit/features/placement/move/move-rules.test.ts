@@ -8,7 +8,7 @@ import {
   LASTING_MS,
   MAX_MOVES,
   type Situation,
-  verdictOf,
+  decideMove,
 } from "../../../../../src/features/placement/move/move-rules.js";
 
 const NOW_MS = 1_000_000_000;
@@ -35,7 +35,7 @@ const allocation = (clientStatus: string): JobAllocation => ({
   tasks: new Map(),
 });
 const verdict = (more: Partial<Situation> = {}) =>
-  verdictOf({
+  decideMove({
     placed,
     allowOverlap: false,
     batch: undefined,

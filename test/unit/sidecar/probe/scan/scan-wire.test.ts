@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import fc from "fast-check";
-import { childOf } from "../../../../../src/runtime/child-signal.js";
+import { childController } from "../../../../../src/runtime/child-signal.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/runtime/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
@@ -74,7 +74,7 @@ async function loopbackLink() {
       if (reply !== undefined) listener.send(reply, from);
     },
   });
-  const ending = childOf(undefined);
+  const ending = childController(undefined);
   const settings = { source: SOURCE, timeoutMs: PATIENT_MS };
   const network: StampNetwork = new StampNetwork({
     settings,
