@@ -7,7 +7,7 @@ import { TlsFiles } from "./api/guard/tls-files.js";
 import { createPorts } from "./api/server/create.js";
 import { createMembership } from "./features/federation/create.js";
 import { parseBeaconEndpoint } from "./features/federation/endpoint.js";
-import { createRuntime } from "./runtime/base.js";
+import { createRuntime } from "./runtime/runtime.js";
 import { runAll } from "./runtime/loops.js";
 import type { SidecarSettings } from "./runtime/settings.js";
 import { connectAgents } from "./sidecar/self/agents.js";

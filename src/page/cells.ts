@@ -1,9 +1,9 @@
 /** What each cell of the matrix says: the links from the hosts of its row to those of its column. */
 import { signedDistanceUs } from "../beacon/quality/coordinate.js";
 import { SETTLED_PROBES } from "../beacon/quality/judged.js";
-import { isLossy } from "../beacon/diagnosis/trouble.js";
+import { isLossy } from "../beacon/diagnosis/link-issue.js";
 import type { Level } from "../beacon/diagnosis/kinds.js";
-import type { LinkIssue } from "../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { Band } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
 import { isOf, justOver, type Measure, missed, nameAt, nodeAt, troubleBetween } from "./state.js";

@@ -6,7 +6,7 @@ import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Level } from "../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../beacon/diagnosis/past.js";
-import { isLossy, isSlow } from "../beacon/diagnosis/trouble.js";
+import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
 import { USUAL_LINKS, type Verdict } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkMoment } from "../sidecar/probe/links/link-history.js";

@@ -1,7 +1,7 @@
 /** What the page knows and shows: the cluster as the sidecar sends it, and what the user has chosen. */
 import { computed, signal } from "@preact/signals";
 import { isInterruption } from "../beacon/diagnosis/past.js";
-import type { LinkIssue } from "../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { PastFault } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import { sharedBeginning } from "../cli/views/nodes/fold.js";

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import type { Logger } from "pino";
 import type { Prices } from "../beacon/records/prices.js";
 import { NAME_RULE } from "../beacon/records/record.js";
-import type { Runtime } from "../runtime/base.js";
+import type { Runtime } from "../runtime/runtime.js";
 import { type KeyFile, readKeyFile, readOperatorKeys, readPublicKeys } from "../runtime/key-files.js";
 import { mistypedVariables, SettingsError, type SidecarSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";

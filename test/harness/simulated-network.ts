@@ -8,7 +8,7 @@ import { median } from "../../src/beacon/quality/statistics.js";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
 import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { omitUndefined } from "../../src/beacon/without-unknown.js";
+import { omitUndefined } from "../../src/beacon/omit-undefined.js";
 import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "../../src/sidecar/probe/scan/scan-network.js";

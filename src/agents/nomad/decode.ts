@@ -6,7 +6,7 @@
  * nowhere else: decodeNodeAllocation(), decodeUsage() and a node's zone.
  */
 import { MAX_U32, recordable } from "../../beacon/records/fields.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import {
   array,
   count,

@@ -16,7 +16,7 @@ import {
   optional,
 } from "../../beacon/records/fields.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { json, lax, named } from "../json-fields.js";
 
 /** Begins the IDs of our jobs; the rest is made from the request ID. */

@@ -9,7 +9,7 @@ import { TLSSocket } from "node:tls";
 import { type Caller, CallerError, type CallerGuard } from "../guard/caller.js";
 import { identitiesOf } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
-import { type HttpResponse, errorResponse } from "./http-answer.js";
+import { type HttpResponse, errorResponse } from "./http-response.js";
 
 const STATUS = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 

@@ -1,7 +1,7 @@
 /** Creates the sidecar's gRPC and HTTP servers. */
 import { hostname } from "node:os";
 import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import type { Agents } from "../../sidecar/self/agents.js";

@@ -16,7 +16,7 @@ import { servicesIn } from "../../features/placement/choose/service-nodes.js";
 import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
-import { type HttpResponse, errorResponse, jsonResponse } from "./http-answer.js";
+import { type HttpResponse, errorResponse, jsonResponse } from "./http-response.js";
 import type { HttpRequest, Reading, RouteContext } from "./http-routes.js";
 
 export interface PageSource {

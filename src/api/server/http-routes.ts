@@ -13,7 +13,7 @@ import { PlacementError } from "../../features/placement/placement-error.js";
 import { checkFields } from "../../features/placement/spawn-order.js";
 import type { Caller } from "../guard/caller.js";
 import { PLACEMENT_STATUS } from "../../features/placement/api/placement-status.js";
-import { type HttpResponse, errorResponse, jsonResponse } from "./http-answer.js";
+import { type HttpResponse, errorResponse, jsonResponse } from "./http-response.js";
 import type { Workloads } from "../../features/placement/workloads.js";
 import { day, live, type PageSource, pageFile, rank, why } from "./http-page.js";
 

@@ -22,7 +22,7 @@ import type { CallerGuard } from "../guard/caller.js";
 import { admitChange, identitiesOfPeer } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import { hostnameOf, isOwnHost } from "../guard/host-guard.js";
-import { type HttpResponse, errorResponse } from "./http-answer.js";
+import { type HttpResponse, errorResponse } from "./http-response.js";
 import { answerChange, attempt, isStream, type RouteContext, routeFor, routeName } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 

@@ -4,7 +4,7 @@
  */
 import { type DiscardedProbe, type LostProbe, median, percentile, type ReceivedProbe } from "../quality/statistics.js";
 import type { LinkFault } from "../records/record.js";
-import { isSlow } from "./trouble.js";
+import { isSlow } from "./link-issue.js";
 
 /** Each probe once. `isLate`: its reply came after the timeout. */
 export type CountedProbe = ReceivedProbe | DiscardedProbe | (LostProbe & { isLate?: true });

@@ -6,7 +6,7 @@
  * faults are held back for a minute, unless a scan confirms them, and their links are undecided meanwhile. If the cause
  * is the node, the other ends do not wait.
  */
-import { SILENT_PROBES } from "../quality/headline.js";
+import { SILENT_PROBES } from "../quality/node-summary.js";
 import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../records/link-codec.js";
 import { type FaultCode, isPast, type LinkFault, type PeerFault, type ScanCoverage } from "../records/record.js";
 import {

@@ -6,11 +6,11 @@ import { isSettled } from "../quality/judged.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
 import { beginningOf } from "./past.js";
 import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
-import { compareTrouble, pairOf, type LinkIssue } from "./trouble.js";
+import { compareTrouble, pairOf, type LinkIssue } from "./link-issue.js";
 
 export interface Finding extends Omit<Place, "troubles"> {
   kind: FindingKind;

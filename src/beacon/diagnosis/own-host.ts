@@ -6,11 +6,11 @@ import { isSettled, joinedLinks } from "../quality/judged.js";
 import { type LinkView, probeLoss } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
 import { endsOf } from "./places.js";
-import type { LinkIssue } from "./trouble.js";
+import type { LinkIssue } from "./link-issue.js";
 import { verdictOf } from "./verdict.js";
 
 export interface HostDiagnosis {

@@ -4,11 +4,11 @@
  * Each kind is taken by itself, the worst first. The links that had it at one moment get their place by the same rules as
  * present faults (places.ts). A signed fault that no host, boundary or the cluster explains is a fault of its link.
  */
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import { compareKinds } from "./kinds.js";
 import { type Ends, endsOf, type Place, placesOf } from "./places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
-import { compareTrouble, type LinkIssue } from "./trouble.js";
+import { compareTrouble, type LinkIssue } from "./link-issue.js";
 
 export interface PastFault
   extends Omit<LinkIssue, "from" | "to" | "signers" | "sinceMs" | "untilMs">, Pick<Place, "scope" | "nodes" | "sides"> {

@@ -10,7 +10,7 @@
  * A link that is undecided is no evidence: it neither accuses its ends nor clears anything.
  */
 import type { Level } from "./kinds.js";
-import type { LinkIssue } from "./trouble.js";
+import type { LinkIssue } from "./link-issue.js";
 
 export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
 export type Scope = (typeof SCOPES)[number];

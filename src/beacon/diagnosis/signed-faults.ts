@@ -5,7 +5,7 @@
 import type { LinkFault, NodeState } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Ends, HostLabels } from "./places.js";
-import { pairOf, type LinkIssue, troubleSigned, withoutExplained } from "./trouble.js";
+import { pairOf, type LinkIssue, troubleSigned, withoutExplained } from "./link-issue.js";
 
 /** One end's fault. `from` signed it. If it lasts, `untilMs` is now. */
 export interface SignedFault extends LinkIssue {

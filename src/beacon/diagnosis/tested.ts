@@ -1,6 +1,6 @@
 /** What a good verdict rests on: what was tested on each of its links. Pure. */
 import type { LinkView } from "../quality/links.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 
 export interface Tested {
   /** No link loses more than this, with 95 % confidence. */

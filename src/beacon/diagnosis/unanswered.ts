@@ -5,7 +5,7 @@
 import { joinedLinks } from "../quality/judged.js";
 import { linksOfNode, type LinkView } from "../quality/links.js";
 import type { NodeView } from "../trust/node-view.js";
-import { pairOf } from "./trouble.js";
+import { pairOf } from "./link-issue.js";
 import type { Verdict } from "./verdict.js";
 
 type Losses = Pick<Verdict, "missed" | "known">;

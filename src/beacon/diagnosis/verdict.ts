@@ -14,7 +14,7 @@ import { type PastFault, pastFaults, silenceOf } from "./past.js";
 import { type Ends, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
 import { type Tested, testedOf } from "./tested.js";
-import { compareTrouble, pairOf, type LinkIssue, troubleOf } from "./trouble.js";
+import { compareTrouble, pairOf, type LinkIssue, troubleOf } from "./link-issue.js";
 
 export type { PastFault };
 

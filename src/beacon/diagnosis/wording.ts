@@ -2,7 +2,7 @@
 import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
 import type { Place, Side } from "./places.js";
-import type { LinkIssue } from "./trouble.js";
+import type { LinkIssue } from "./link-issue.js";
 
 interface KindWords {
   verbs: readonly [one: string, several: string];

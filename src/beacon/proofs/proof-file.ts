@@ -5,7 +5,7 @@
  * pinned keys, and nothing else.
  */
 import { isDeepStrictEqual } from "node:util";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import { BEACON, keyIn, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
 import { type Field, int, list, matching, message, type Of, optional, RecordError } from "../records/fields.js";
 import { isIncluded } from "../merkle.js";

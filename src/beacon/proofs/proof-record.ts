@@ -5,7 +5,7 @@
  * docs/how-to/report-traffic.md. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import type { Purpose, Signed } from "../records/envelope.js";
 import {
   filled,

@@ -8,7 +8,7 @@ import { withCapacities } from "./capacity.js";
 import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
 import { median } from "./statistics.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 
 /** Of fewer probes in its window, a link says nothing yet. */
 export const SETTLED_PROBES = 20;

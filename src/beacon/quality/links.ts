@@ -15,7 +15,7 @@ import { type TestedLink, testOf } from "./capacity.js";
 import { signedDistanceUs } from "./coordinate.js";
 import { type DisputeReason, isAccusation, type JoinedLink, type JoinedLoss, joinHalves } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;

@@ -7,9 +7,9 @@
  */
 import { type CountedProbe, isLost, MIN_PROBES } from "../diagnosis/detectors.js";
 import type { ScanResult } from "../diagnosis/fault-log.js";
-import { isSlow } from "../diagnosis/trouble.js";
+import { isSlow } from "../diagnosis/link-issue.js";
 import type { FaultCode, LinkFault, LinkPresent, SignedLinkHalf } from "../records/record.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import { lossDirection } from "./direction.js";
 import { median, percentile } from "./statistics.js";
 

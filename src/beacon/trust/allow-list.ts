@@ -9,7 +9,7 @@ import { signedDocument, verifyDocument } from "../records/consul-documents.js";
 import type { Purpose, Signed, VerifiedStatement } from "../records/envelope.js";
 import { KEY_BYTES } from "../records/keys.js";
 import { reject, type Rejection, type RejectReason } from "../records/rejection.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 
 const wire = ibrl.v1;
 

@@ -13,7 +13,7 @@ import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope
 import { hasFields, int, matching, name, optional, word } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareOrder, type NodeState } from "../records/record.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 
 export const CONTRADICTIONS = ["equivocation", "id-collision", "duplicate-process"] as const;
 export type ContradictionKind = (typeof CONTRADICTIONS)[number];

@@ -7,7 +7,7 @@ import type { Verified } from "../records/envelope.js";
 import type { Beacon, NodeState } from "../records/record.js";
 import type { TrustState } from "./registry.js";
 import type { Rotation } from "../records/rotation.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 
 export interface Reputation {
   /** 0..1. */

@@ -4,7 +4,7 @@ import { pemAt } from "../../agents/pem.js";
 import { tokenAt } from "../../agents/read-file.js";
 import { tokenPathOf, withLocalHost } from "../../agents/settings.js";
 import { hostPortIn, tokenOf, typed } from "../../agents/typed-text.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { UsageError } from "../command/failure.js";
 

@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
 import { typed } from "../../agents/typed-text.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
 import { readReference } from "../../features/placement/job/reference.js";

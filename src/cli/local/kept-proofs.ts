@@ -1,7 +1,7 @@
 /** The run records in a sidecar's state directory, and the file that `proof export` makes of them. */
 import { verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { inclusionProof } from "../../beacon/merkle.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootPlace } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";

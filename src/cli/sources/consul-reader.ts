@@ -5,7 +5,7 @@
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { PinStore } from "../../beacon/trust/pins.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { Registry } from "../../beacon/trust/registry.js";
 import { judged } from "../../beacon/quality/judged.js";
 import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js";

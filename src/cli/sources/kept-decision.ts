@@ -4,7 +4,7 @@
  */
 import type { Signed } from "../../beacon/records/envelope.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { DECISION_ID_RULE, verifyDecision } from "../../policy/decision/decision-document.js";
 import type { DecisionRecord, RecordedPolicy } from "../../policy/decision/decision-record.js";
 import { policyHash } from "../../policy/stored-policy.js";

@@ -3,7 +3,7 @@
  * so that `--help` is fast.
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Listing } from "../../api/client/client.js";
 import type { NodeRoom, ServiceNodes } from "../../policy/evaluate/candidates.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";

@@ -4,7 +4,7 @@
  * in brackets are the last ones of a node that does not answer. In a pipe, `--format table` has the columns that
  * programs know from before.
  */
-import { isLossy } from "../../beacon/diagnosis/trouble.js";
+import { isLossy } from "../../beacon/diagnosis/link-issue.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "../views/nodes/node-state.js";
 import { trustText } from "../views/nodes/silence.js";

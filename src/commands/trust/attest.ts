@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { Args, Flags } from "@oclif/core";
 import { type Asked, ATTESTATION_TYPES, checkAttestation, NONCE_BYTES } from "../../beacon/trust/attestation.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { sidecarAt, sidecarFlags } from "../../cli/flags/sidecar-flags.js";

@@ -5,7 +5,7 @@
  */
 import { TESTS_KEPT_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isPast, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";

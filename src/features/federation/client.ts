@@ -1,7 +1,7 @@
 /** One connection to a federation: a stream of statements, and the list of nodes, which federation.ts verifies. */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { pemAt } from "../../agents/pem.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { Statement } from "./record.js";
 import type { ClientTls } from "../../api/client/client-tls.js";

@@ -9,7 +9,7 @@ import { status } from "@grpc/grpc-js";
 import type { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import { registryHash } from "../../beacon/trust/node-view.js";
-import { Semaphore } from "../../runtime/turns.js";
+import { Semaphore } from "../../runtime/semaphore.js";
 import type { PolicyAnswer, PolicyQuestion, ProofAnswer, ProofQuestion } from "./query-worker.js";
 import type { NetworkDeps } from "./service.js";
 

@@ -6,7 +6,7 @@ import type { ConsulConnection } from "../../agents/consul/connect.js";
 import type { NomadJobs } from "../../agents/nomad/api.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import type { PlacementSettings } from "../../runtime/settings.js";
 import type { Self } from "../../sidecar/self/self.js";

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { typed } from "../../agents/typed-text.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { MAX_STORED_BYTES } from "../../policy/stored-policy.js";
 import { wholeReference } from "./job/reference.js";
 import { invalid } from "./placement-error.js";

@@ -30,7 +30,7 @@ import {
   word,
 } from "../../beacon/records/fields.js";
 import { HASH_BYTES } from "../../beacon/merkle.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { UNITS } from "../file/values.js";
 
 /** A candidate whose complete entry does not fit. */

@@ -12,7 +12,7 @@ import type {
   NomadNode,
 } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import { WatchedList } from "../../runtime/followed.js";
+import { WatchedList } from "../../runtime/watched-list.js";
 import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 
 export type LocalCalls = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;

@@ -2,7 +2,7 @@
 import { ownDraws } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import type { SidecarContext } from "../inputs.js";

@@ -3,10 +3,10 @@
  * off the main thread; `hypercore probe` and tests may run it where they are. Samples are handed on
  * as they come, reports every `reportMs` and on demand.
  */
-import { isSilent } from "../../beacon/quality/headline.js";
+import { isSilent } from "../../beacon/quality/node-summary.js";
 import type { LinkSummary } from "../../beacon/quality/statistics.js";
 import { ProbeWindow } from "../../beacon/quality/window.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock, msUntilTick } from "../../runtime/clock.js";
 import { type ScanFigures, scanNow } from "./scan/asked-scan.js";

@@ -1,6 +1,6 @@
 /** Metrics and log lines about probing. */
 import type { Logger } from "pino";
-import type { NodeSummary } from "../../beacon/quality/headline.js";
+import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import type { ProbeReport, TargetSample } from "./prober-messages.js";

@@ -9,7 +9,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { Backoff } from "../../runtime/backoff.js";
 import { ReachHistory } from "./links/reach-history.js";
 import type { PingOptions, PingResult } from "./ping.js";

@@ -9,7 +9,7 @@
  *      └───────────── address changed, or clock was set ─────────────────┘   └──────────── about 1 s ───────────┘
  */
 import type { Logger } from "pino";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { every } from "../../runtime/loops.js";

@@ -2,7 +2,7 @@
 import { hostname } from "node:os";
 import { unless } from "../../agents/agent-error.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { every, type Loops, onTick } from "../../runtime/loops.js";
 import type { Bandwidth } from "../../features/bandwidth/create.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
@@ -11,7 +11,7 @@ import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
 import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
 import type { SidecarContext } from "../inputs.js";
 import { defaultHostPaths } from "../measure/host.js";
-import { LocalNodeReader } from "../measure/this-node.js";
+import { LocalNodeReader } from "../measure/local-node-reader.js";
 import type { Policies } from "../../features/placement/choose/create.js";
 import type { Placement } from "../../features/placement/create.js";
 import type { Probe } from "../probe/create.js";

@@ -6,7 +6,7 @@
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
 import { isPast } from "../../beacon/records/record.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
 /**

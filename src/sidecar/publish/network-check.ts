@@ -1,6 +1,6 @@
 /** What the check "Network" of this host's service says. Pure. */
 import { isWide } from "../../beacon/diagnosis/own-host.js";
-import type { LinkIssue } from "../../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { adviceText, findingText, percentText, timeText, troubleText } from "../../beacon/diagnosis/wording.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";

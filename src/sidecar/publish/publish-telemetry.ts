@@ -4,7 +4,7 @@
  */
 import type { HealthLog } from "../../runtime/health-log.js";
 import { WRITE_TARGETS, type WriteTarget } from "../../runtime/metrics.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { RecordHeader } from "../../beacon/records/record.js";
 import type { Readings } from "../measure/reading.js";

@@ -14,7 +14,7 @@ import type { NodeReader, Readings } from "../measure/reading.js";
 import type { SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import type { ConsulHealth } from "../self/sources.js";
+import type { ConsulHealth } from "../self/consul-health.js";
 import { cadenceFor } from "../self/cadence.js";
 import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";

@@ -8,7 +8,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon, NodeState, RecordHeader } from "../../beacon/records/record.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { WriteTarget } from "../../runtime/metrics.js";
 import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";

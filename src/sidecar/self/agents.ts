@@ -3,11 +3,11 @@ import { type ConsulConnection, connectConsul } from "../../agents/consul/connec
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOut } from "./left-out.js";
-import { ConsulHealth } from "./sources.js";
+import { ConsulHealth } from "./consul-health.js";
 
 export interface Agents {
   consul: ConsulConnection;

@@ -3,7 +3,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import type { Rotation } from "../../beacon/records/rotation.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { SidecarSettings } from "../../runtime/settings.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 import { makeStateFolder } from "../disk/atomic-file.js";

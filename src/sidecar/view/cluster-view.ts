@@ -9,10 +9,10 @@ import { isPast } from "../../beacon/records/record.js";
 import { isShown, type NodeFault, type NodeView, type DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { Registry, SidecarNodes } from "../../beacon/trust/registry.js";
-import type { OnDemandWatch } from "../watch/audience.js";
+import type { OnDemandWatch } from "../watch/on-demand-watch.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { Watcher } from "../watch/watcher.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { Cadence } from "../self/cadence.js";
@@ -21,7 +21,7 @@ import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
 import type { StateStore, StateResult } from "../watch/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
-import type { ConsulHealth } from "../self/sources.js";
+import type { ConsulHealth } from "../self/consul-health.js";
 import { FormerStates } from "./former-states.js";
 
 interface Snapshot {

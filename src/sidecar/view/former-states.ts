@@ -5,7 +5,7 @@
 import { faultsByPeer } from "../../beacon/diagnosis/signed-faults.js";
 import type { NodeState, SignedLinkHalf } from "../../beacon/records/record.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 
 const DAY_MS = 86_400_000;
 /** The states of at most so many hosts are passed on, the newest ones. Each has a few kB. */

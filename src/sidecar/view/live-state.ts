@@ -20,7 +20,7 @@ import type { ContradictionKind, Evidence } from "../../beacon/trust/evidence.js
 import type { TrustState } from "../../beacon/trust/registry.js";
 import { bandwidthKbit, type Coordinate, freeBandwidthKbit } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LinkHistory } from "../probe/links/link-history.js";
 import { momentOf } from "../probe/links/link-history.js";

@@ -25,7 +25,7 @@ import { expiry, orderFault, STATE, type Verified, verifyRecord } from "../../be
 import type { NodeState } from "../../beacon/records/record.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import { NO_DATE } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { ReceivedRecords } from "./received-records.js";
 

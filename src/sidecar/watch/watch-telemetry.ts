@@ -2,9 +2,9 @@
 import type { Followed } from "../../beacon/trust/pins.js";
 import type { Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
-import type { Runtime } from "../../runtime/base.js";
+import type { Runtime } from "../../runtime/runtime.js";
 import type { RecordIntakeObserver } from "./record-intake.js";
-import type { ConsulHealth } from "../self/sources.js";
+import type { ConsulHealth } from "../self/consul-health.js";
 import { RefusalLog } from "./refusal-log.js";
 
 /** Rejections that an operator has to look at. The others are normal in an open network. */

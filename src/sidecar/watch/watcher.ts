@@ -21,7 +21,7 @@ import {
   type ServiceInstance,
 } from "../../agents/consul/api.js";
 import { NO_INDEX, requireComplete } from "../../agents/consul/complete-read.js";
-import { type BlockingQuery, WatchedList } from "../../runtime/followed.js";
+import { type BlockingQuery, WatchedList } from "../../runtime/watched-list.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { RotationReader } from "./rotation-reader.js";
 

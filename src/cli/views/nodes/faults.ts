@@ -5,7 +5,7 @@
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { coarseKindOf } from "../../../beacon/diagnosis/kinds.js";
 import type { Tested } from "../../../beacon/diagnosis/tested.js";
-import type { LinkIssue } from "../../../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../policy/wording.js";

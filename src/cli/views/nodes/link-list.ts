@@ -4,7 +4,7 @@
  */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, plainState } from "../../../beacon/quality/links.js";
-import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/trouble.js";
+import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { troubledLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";

@@ -5,7 +5,7 @@
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { Level } from "../../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../../beacon/diagnosis/past.js";
-import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/trouble.js";
+import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import {
   adviceText,
   findingText,

@@ -3,7 +3,7 @@
  * only if it ran. schemas/probe.schema.json describes the JSON.
  */
 import { coarseKindOf, type FindingKind } from "../../../beacon/diagnosis/kinds.js";
-import type { LinkIssue } from "../../../beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import type { ProbedHost } from "../../../api/messages/tables.js";
 import type { ScanFigures } from "../../../sidecar/probe/scan/asked-scan.js";

@@ -23,7 +23,7 @@ import type { Budget, Parts } from "../parts.js";
 import type { CopyStop } from "../job/client-stops.js";
 import { nodeLoads, type NomadLoads } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
-import { Semaphore } from "../../../runtime/turns.js";
+import { Semaphore } from "../../../runtime/semaphore.js";
 
 export interface SelectionRequest extends Resources {
   job: string;

@@ -9,7 +9,7 @@ import { MAX_STORED_BYTES, policyBytesKey, policyNameKey } from "../../../policy
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../eligibility/ledger.js";
-import { Semaphore } from "../../../runtime/turns.js";
+import { Semaphore } from "../../../runtime/semaphore.js";
 
 export interface StoredDocument {
   name: string;

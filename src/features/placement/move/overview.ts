@@ -7,7 +7,7 @@ import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob } from "../../../agents/nomad/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { forEachOf } from "../../../agents/for-each-of.js";
-import { type BlockingQuery, WatchedList } from "../../../runtime/followed.js";
+import { type BlockingQuery, WatchedList } from "../../../runtime/watched-list.js";
 import { type PlacedJob, placedJob } from "./job-check.js";
 import type { NodeLife } from "./move-rules.js";
 import type { Parts } from "../parts.js";

@@ -17,7 +17,7 @@
 import { childController } from "../../../runtime/child-signal.js";
 import { Backoff, type BackoffLimits } from "../../../runtime/backoff.js";
 import { every } from "../../../runtime/loops.js";
-import { Semaphore } from "../../../runtime/turns.js";
+import { Semaphore } from "../../../runtime/semaphore.js";
 import { JobChecks, type LeaderDeps, type Leaving } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
 import { isUnderWay, mayStillRun, needsOwnStop } from "./move-rules.js";

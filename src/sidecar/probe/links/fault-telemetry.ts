@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import { MEANINGS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
 interface Entry extends PeerFault {
   /** When it began, also if it has come back since. */

@@ -6,7 +6,7 @@
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkHalf } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 

@@ -3,8 +3,8 @@
  * back for half a minute: a peer that died would still seem to answer.
  */
 import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
-import { SILENT_PROBES } from "../../../beacon/quality/headline.js";
-import { omitUndefined } from "../../../beacon/without-unknown.js";
+import { SILENT_PROBES } from "../../../beacon/quality/node-summary.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { TargetSample } from "../prober-messages.js";
 
 /**

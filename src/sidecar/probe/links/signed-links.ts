@@ -2,7 +2,7 @@
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
-import { type NodeSummary, headlineOf, isSilent } from "../../../beacon/quality/headline.js";
+import { type NodeSummary, headlineOf, isSilent } from "../../../beacon/quality/node-summary.js";
 import { presentOf } from "../../../beacon/quality/present.js";
 import { observationOf } from "../../../beacon/quality/reputation.js";
 import {
@@ -12,7 +12,7 @@ import {
   type PeerFault,
   type SignedLinkHalf,
 } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/health-log.js";
 import type { Observed } from "../../disk/observation-file.js";

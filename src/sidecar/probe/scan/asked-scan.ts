@@ -3,7 +3,7 @@
  * measures. The command judges the figures, and nothing of them is signed or changes the link's own scans.
  */
 import { median } from "../../../beacon/quality/statistics.js";
-import { omitUndefined } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, badPathsIn } from "./bad-paths.js";
 import { largestPacket, testTcp } from "./path-tests.js";

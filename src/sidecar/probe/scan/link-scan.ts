@@ -8,7 +8,7 @@
  */
 import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { FaultCode, LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/without-unknown.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BadPaths, badPathsIn } from "./bad-paths.js";
 import { LinkLoss } from "./link-loss.js";

@@ -5,7 +5,7 @@
  */
 import type { PinStore } from "../../../beacon/trust/pins.js";
 import { verifyRotation, type Rotation, signRotation } from "../../../beacon/records/rotation.js";
-import type { Runtime } from "../../../runtime/base.js";
+import type { Runtime } from "../../../runtime/runtime.js";
 import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";

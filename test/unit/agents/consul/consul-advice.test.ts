@@ -14,7 +14,7 @@ import { failureOf } from "../../../../src/cli/command/failure.js";
 import { silenceLines } from "../../../../src/cli/views/nodes/silence.js";
 import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/sources.js";
+import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
 import { TestCa } from "../../../harness/certificates.js";
 
 const folder = mkdtempSync(join(tmpdir(), "ibrl-advice-"));

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { headlineOf } from "../../../../src/beacon/quality/headline.js";
+import { headlineOf } from "../../../../src/beacon/quality/node-summary.js";
 import { ProbeWindow } from "../../../../src/beacon/quality/window.js";
 import { seededRandom } from "../../../harness/seeded-random.js";
 import { percentile, summarizeProbes, type ProbeSample } from "../../../../src/beacon/quality/statistics.js";

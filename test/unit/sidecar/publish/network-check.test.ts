@@ -1,4 +1,4 @@
-import type { LinkIssue } from "../../../../src/beacon/diagnosis/trouble.js";
+import type { LinkIssue } from "../../../../src/beacon/diagnosis/link-issue.js";
 import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, digestsIn, faultsKey, peerId } from "../../../../src/beacon/records/record-digest.js";

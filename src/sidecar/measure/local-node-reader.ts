@@ -9,9 +9,9 @@ import { measured, type NodeReader, type Reading, type Readings, unmeasured } fr
 import type { NomadApi } from "../../agents/nomad/api.js";
 import { capabilitiesOf } from "./capabilities.js";
 import { signedCoordinate } from "../../beacon/quality/coordinate.js";
-import type { NodeSummary } from "../../beacon/quality/headline.js";
+import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
-import { omitUndefined } from "../../beacon/without-unknown.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostPaths, type HostFindings, readHost } from "./host.js";

@@ -1,6 +1,6 @@
-/** Lists that are read once and then followed (src/runtime/followed.ts). */
+/** Lists that are read once and then followed (src/runtime/watched-list.ts). */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { WatchedList } from "../../../src/runtime/followed.js";
+import { WatchedList } from "../../../src/runtime/watched-list.js";
 
 test("after two first reads at once, one query follows the list, and none after it is forgotten", async () => {
   let waiting = 0;

@@ -1,6 +1,6 @@
 /** Which links are bad. */
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { compareTrouble, type LinkIssue, troubleOf } from "../../../../src/beacon/diagnosis/trouble.js";
+import { compareTrouble, type LinkIssue, troubleOf } from "../../../../src/beacon/diagnosis/link-issue.js";
 
 const end = (name: string) => ({ name, publicKey: name });
 const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => ({

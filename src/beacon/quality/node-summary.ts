@@ -10,7 +10,7 @@
  * is the link's loss and neither node's. A probe that got lost towards one peer only says nothing about the node.
  */
 import { binomialTail } from "../diagnosis/binomial.js";
-import { omitUndefined } from "../without-unknown.js";
+import { omitUndefined } from "../omit-undefined.js";
 import { median, type LinkSummary } from "./statistics.js";
 
 export interface NodeSummary {

@@ -1,6 +1,6 @@
 /** The whole cluster is read while somebody asks for it, and for some minutes after. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { OnDemandWatch } from "../../../../src/sidecar/watch/audience.js";
+import { OnDemandWatch } from "../../../../src/sidecar/watch/on-demand-watch.js";
 
 test("reading begins with a question, goes on while there are more, and ends some minutes after the last", async () => {
   const sleeping: { atMs: number; wake: () => void }[] = [];

@@ -7,7 +7,7 @@ import {
   type ServiceInstance,
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
-import { ConsulHealth } from "../../../../src/sidecar/self/sources.js";
+import { ConsulHealth } from "../../../../src/sidecar/self/consul-health.js";
 
 const SELF = { nodeName: "n1", nodeId: "id", datacenter: "dc1" } as AgentSelf;
 const STARTED_AT_MS = Date.UTC(2026, 0, 1);
