@@ -162,7 +162,7 @@ test("a host from a machine image says so, and costs the one whose key it has no
   await image.agent.stop();
 }, 400_000);
 
-test("if the image has the first release, hosts of this one still measure the innocent one, and none blames it", async () => {
+test("if the image has the first release, hosts of this one still measure the innocent one, and none of their links with it is bad", async () => {
   const [one, , three, , five] = running() as [Host, Host, Host, Host, Host];
   const image = lab.hosts[7] as Host;
   await startImage(image, five);
@@ -171,7 +171,11 @@ test("if the image has the first release, hosts of this one still measure the in
   const linksNow = async () => {
     for (const reader of [one, five])
       for (const { from, to, what } of (await pageOf(reader)).verdict.bad)
-        if ([from.name, to.name].includes(five.name)) blamed.add(`${reader.name}: ${from.name} ${to.name} ${what}`);
+        if (
+          [from.name, to.name].includes(five.name) &&
+          [one, three].some(({ name }) => [from.name, to.name].includes(name))
+        )
+          blamed.add(`${reader.name}: ${from.name} ${to.name} ${what}`);
     return (await one.json<LinksDocument>("cluster", "links")).links;
   };
   await eventually(async () => {
@@ -185,18 +189,6 @@ test("if the image has the first release, hosts of this one still measure the in
     );
     expect(found.map(({ state }) => state)).toEqual(["agreed", "agreed"]);
   }, MEASURED);
-  // Hosts of the first release probe the copy, and do not answer the innocent one. No alert goes by that.
-  const alerts = await (await five.sidecar.request("/metrics")).text();
-  expect(alerts.match(/^hypercore_ibrl_link_fault\{.*no-answer.* [01]$/gm)?.map((line) => line.at(-1))).toEqual([
-    "0",
-    "0",
-  ]);
-  await eventually(async () => {
-    const withOld = (await linksNow()).filter(
-      ({ a, b }) => [a.node, b.node].includes(five.name) && /[246]/.test(a.node + b.node),
-    );
-    expect(withOld.filter(({ probedBy }) => probedBy !== null)).toEqual([]);
-  }, WITHIN);
   await image.sidecar.stop();
   await image.agent.stop();
   expect([...blamed]).toEqual([]);

@@ -29,8 +29,6 @@ export interface ProbePeer {
   estimateUs?: number;
   /** Numbers that draw who observes it. */
   draws?: readonly string[];
-  /** Of its sidecar. The first release signs none. */
-  version?: string;
   /** Its MTU. Absent if it takes no scans. */
   scanMtu?: number;
 }
@@ -52,10 +50,7 @@ export interface KnownPeersDeps {
  */
 const LIST_MIN_MS = 15_000;
 const LIST_PER_NODE_MS = 1_500;
-/**
- * Sooner if a stranger probes this node: it may have joined. And if a peer of the first release falls silent: it may
- * have found a copy of this node (links/misled-peers.ts), which has to be known before that silence is a fault.
- */
+/** Sooner if a stranger probes this node: it may have joined. */
 const STRANGER_MIN_MS = 2_000;
 const STRANGER_PER_NODE_MS = 50;
 /** Peers are drawn again, a quarter of them, this often; the same on every machine whose clock is about right. */
@@ -80,8 +75,6 @@ export class KnownPeers {
   readonly #guests = new Map<string, number>();
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #strangers = 0;
-  /** Keys of the peers of the first release that were silent at the last list, and have been since. */
-  #silent: readonly string[] = [];
 
   constructor(private readonly deps: KnownPeersDeps) {}
 
@@ -97,16 +90,6 @@ export class KnownPeers {
   /** Those whose reputation is also made from what this node observes. */
   observed(): ProbePeer[] {
     return this.all().filter((peer) => this.deps.peerRecords.isAlive(peer.name) && this.observes(peer));
-  }
-
-  silentOfFirstRelease(): ProbePeer[] {
-    const { reach } = this.deps.prober;
-    return this.all().filter(({ key, version }) => version === undefined && reach.of(key).silentSinceMs !== undefined);
-  }
-
-  /** One of them has fallen silent since the last list, which would show if a copy of this node is the reason. */
-  get hasNewSilence(): boolean {
-    return this.silentOfFirstRelease().some(({ key }) => !this.#silent.includes(key));
   }
 
   /** By any of the subject's numbers, since those who are drawn next begin early. */
@@ -161,12 +144,9 @@ export class KnownPeers {
     const size = peerRecords.nodes?.size ?? 0;
     const { "unknown-peer": unknown = 0, "bad-hmac": otherKey = 0 } = prober.report?.reflector.dropped ?? {};
     const hasStranger = unknown + otherKey !== this.#strangers;
-    const silent = this.silentOfFirstRelease().map(({ key }) => key);
-    this.#silent = this.#silent.filter((key) => silent.includes(key));
-    const waitMs =
-      hasStranger || this.hasNewSilence
-        ? Math.max(STRANGER_MIN_MS, size * STRANGER_PER_NODE_MS)
-        : Math.max(LIST_MIN_MS, size * LIST_PER_NODE_MS);
+    const waitMs = hasStranger
+      ? Math.max(STRANGER_MIN_MS, size * STRANGER_PER_NODE_MS)
+      : Math.max(LIST_MIN_MS, size * LIST_PER_NODE_MS);
     if (clock.monoMs() - this.#listedAtMs < waitMs) {
       if (isNewTurn) this.#related = this.#findRelated();
       const hasNews = await this.#readRecords(signal);
@@ -175,16 +155,12 @@ export class KnownPeers {
     }
     this.#listedAtMs = clock.monoMs();
     this.#strangers = unknown + otherKey;
-    try {
-      await peerRecords.list(signal);
-      if (hasStranger) peerRecords.retry();
-      this.#related = this.#findRelated();
-      await this.#readRecords(signal);
-      this.#take();
-      return true;
-    } finally {
-      this.#silent = silent; // also without Consul: faults do not wait for it
-    }
+    await peerRecords.list(signal);
+    if (hasStranger) peerRecords.retry();
+    this.#related = this.#findRelated();
+    await this.#readRecords(signal);
+    this.#take();
+    return true;
   }
 
   #readRecords(signal: AbortSignal): Promise<boolean> {
@@ -217,7 +193,7 @@ export class KnownPeers {
 
   #peerOf(
     key: string,
-    { node, probe, coordinate, draws, version, scanMtu }: NodeState,
+    { node, probe, coordinate, draws, scanMtu }: NodeState,
     before?: ProbePeer,
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
@@ -229,7 +205,6 @@ export class KnownPeers {
       keys: before?.contact.publicKey === probe.publicKey ? before.keys : this.deps.agree(node, probe.publicKey),
       estimateUs: own && coordinate && signedDistanceUs(own, coordinate),
       draws,
-      version,
       scanMtu,
     });
   }

@@ -16,7 +16,6 @@ import { every } from "../../runtime/loops.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { choosePeers } from "./choose-peers.js";
 import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./known-peers.js";
-import { hasCopy } from "./links/misled-peers.js";
 import { SignedLinks, type SignedLinksDeps } from "./links/signed-links.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import { ProbePort, type ProbePortDeps } from "./probe-port.js";
@@ -28,8 +27,7 @@ export type ProbingDeps = ProbePortDeps &
   SignedLinksDeps & {
     prober: Pick<Prober, "setPeers">;
     clock: Clock;
-    self: Parameters<typeof hasCopy>[0];
-    peerRecords: Pick<PeerRecords, "addressOf" | "gossipEndpointOf">;
+    peerRecords: Pick<PeerRecords, "gossipEndpointOf">;
     /** Of the peers' records. */
     recordsHealth: Pick<HealthLog, "onResult">;
     logger: Pick<Logger, "debug">;
@@ -94,8 +92,7 @@ export class Probing {
       return scan?.faults.some(({ what }) => what === "dead-paths") === true;
     };
     const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || answers(peer));
-    const misled = hasCopy(self, peerRecords) ? peers.silentOfFirstRelease() : [];
-    const members = (alive.length > 0 ? alive : known).filter((peer) => !misled.includes(peer));
+    const members = alive.length > 0 ? alive : known;
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
     const before = peers.linked;
     peers.dead = keysOf(

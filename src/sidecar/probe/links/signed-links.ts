@@ -191,7 +191,7 @@ export class SignedLinks {
     if (judged === this.#judged) return;
     this.#judged = judged;
     const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
-    const canJudge = !this.standstill.isLong(clock.monoMs()) && !this.known.hasNewSilence;
+    const canJudge = !this.standstill.isLong(clock.monoMs());
     for (const keys of [linked, dead]) {
       const links = [...keys].flatMap((key) => {
         const peer = this.known.get(key)?.name;

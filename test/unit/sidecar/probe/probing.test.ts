@@ -34,61 +34,12 @@ test.each([
 const probed = () => node.probing.halves().filter(({ sent }) => sent > 0);
 const faults = () => probed().flatMap(({ peer, faults: all = [] }) => all.map(({ what }) => `${peer} ${what}`));
 
-/** `afterMs`: after a list of who is there, which is made every 15 s, or every minute among 40. */
 test.each([
-  { peers: 4, silent: [1], afterMs: 0 },
-  { peers: 4, silent: [1, 2, 3], afterMs: 1_000 },
-  { peers: 4, silent: [1, 2, 3, 4], afterMs: 11_000 },
-  { peers: 40, silent: [7], afterMs: 3_000 },
-])(
-  "of $peers peers, $silent find a copy before this node does: no link with them, and no fault, until they answer",
-  async ({ peers, silent, afterMs }) => {
-    await started(peers);
-    for (const { lists } = node; node.lists === lists;) await node.pass(100);
-    await node.pass(afterMs);
-    node.copyJoins();
-    kill(...silent);
-    for (let second = 0; second < 90; second += 1) {
-      await node.pass(1_000);
-      expect(faults()).toEqual([]);
-    }
-    expect(node.probing.headline()?.lossRatio).toBe(silent.length === peers ? undefined : 0);
-    expect(probed()).toHaveLength(peers - silent.length);
-    node.unreachable.clear();
-    await node.pass(20_000);
-    expect(probed()).toHaveLength(peers);
-  },
-);
-
-test.each([
-  ["there is a copy", true, false, false],
-  ["there is none", false, false, true],
-  ["Consul is away", false, true, true],
-])(
-  "among 400 hosts the next list is 20 s away: an old peer's silence waits for it, and %s",
-  async (_, isCopied, isAway, isFault) => {
-    node = new ProbingNode(400, 8);
-    await node.pass(30_000);
-    node.strangers += 1;
-    for (const { lists } = node; node.lists === lists;) await node.pass(100);
-    const peer = probed()[0]?.peer ?? "";
-    if (isCopied) node.copyJoins();
-    node.consulAway = isAway;
-    kill(Number(peer.slice(5)));
-    const seen = new Set<string>();
-    for (let second = 0; second < 25; second += 1) {
-      await node.pass(1_000);
-      for (const fault of faults()) seen.add(fault);
-    }
-    expect([...seen]).toEqual(isFault ? [`${peer} no-answer`] : []);
-  },
-);
-
-test.each([
-  ["the first release, and there is no copy", undefined, false, 1],
-  ["a later release, and there is no copy", "0.2.0", false, 0],
-  ["a later release, also if there is a copy", "0.2.0", true, 0],
-])("the silence of a peer is a fault if it has %s", async (_, version, isCopied, listsMore) => {
+  ["release 0.1, and there is no copy", undefined, false],
+  ["release 0.1, also if there is a copy", undefined, true],
+  ["a later release, and there is no copy", "0.2.0", false],
+  ["a later release, also if there is a copy", "0.2.0", true],
+])("the silence of a peer is a fault if it has %s", async (_, version, isCopied) => {
   node = new ProbingNode(40, 8);
   for (let n = 1; n <= 40; n += 1) node.publish(n, n, 8862, version);
   if (isCopied) node.copyJoins();
@@ -97,7 +48,7 @@ test.each([
   kill(Number(peer.slice(5)));
   await node.pass(45_000);
   expect(faults()).toEqual([`${peer} no-answer`]);
-  expect(node.lists - lists).toBe(listsMore);
+  expect(node.lists - lists).toBe(0);
 });
 
 test("while strangers probe it all the time, a peer's death is still taken from Consul within seconds", async () => {

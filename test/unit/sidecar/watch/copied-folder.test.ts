@@ -8,7 +8,6 @@ import { type Rotation, rotationDocument } from "../../../../src/beacon/records/
 import type { Identity } from "../../../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
 import { CopiedFolder } from "../../../../src/sidecar/watch/copied-folder.js";
-import { hasCopy } from "../../../../src/sidecar/probe/links/misled-peers.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
@@ -67,15 +66,4 @@ test.each([
   ["any host, if the key is new", {}, { created: true }],
 ] as const)("not %s", async (_, other, more) => {
   expect(await look(other, more)).toBeUndefined();
-});
-
-test.each([
-  ["another host has its key", { node: "copy", by: 1, address: "10.0.0.9" }, true],
-  ["it had another name before", { node: "before", by: 1, address: "10.0.0.1" }, false],
-  ["all have keys of their own", { node: "other", by: 4, address: "10.0.0.9" }, false],
-])("whether peers of the first release can take a copy for this host, if %s", (_, { node, by, address }, expected) => {
-  const own = verifiedState({ node: "node-1" }, identity(1));
-  const self = { nodeRef: own.record, identity: own, memberAddress: "10.0.0.1" };
-  const nodes = digestsIn([own, verifiedState({ node }, identity(by))].map(digestKey));
-  expect(hasCopy(self, { nodes, addressOf: () => address })).toBe(expected);
 });
