@@ -4,7 +4,7 @@ import { FAULTS } from "../cli/views/nodes/silence.js";
 import { type Sentence, sentenceOf } from "../cli/views/nodes/verdict.js";
 import { KIND_WORDS, troubleText } from "../beacon/diagnosis/wording.js";
 import type { Verdict } from "../beacon/diagnosis/verdict.js";
-import { clockText, sinceText } from "../policy/wording.js";
+import { clockText, sinceText } from "../beacon/time-text.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
 import type { Measure } from "./state.js";
 

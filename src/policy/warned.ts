@@ -6,7 +6,7 @@ import { PAUSE_MS } from "../beacon/diagnosis/fault-log.js";
 import { verdictOf } from "../beacon/diagnosis/verdict.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
-import { sinceText } from "./wording.js";
+import { sinceText } from "../beacon/time-text.js";
 
 /** By name: what is wrong with the host, in words. Without those that are down: no policy takes them. */
 export function warnedHosts(nodes: readonly NodeView[], nowMs: number): Map<string, string> {

@@ -60,17 +60,6 @@ export function problemText({ path, message }: Problem): string {
   return path === "" ? `the file ${message}` : `${path}: ${message}`;
 }
 
-/** In UTC, as logs have it. */
-export function sinceText(atMs: number, nowMs: number): string {
-  return `since ${clockText(atMs, nowMs)} UTC`;
-}
-
-/** With the date if that was more than a day ago. */
-export function clockText(atMs: number, nowMs: number): string {
-  const time = new Date(atMs).toISOString();
-  return `${nowMs - atMs >= 86_400_000 ? `${time.slice(0, 10)} ` : ""}${time.slice(11, 19)}`;
-}
-
 /** At most six decimals, without trailing zeros. */
 function decimal(value: number): string {
   return String(Number(value.toFixed(6)));

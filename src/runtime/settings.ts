@@ -8,7 +8,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { GENERAL_VARIABLES } from "../agents/settings.js";
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
-import { nearest } from "../policy/file/read-fields.js";
+import { nearest } from "../beacon/nearest-name.js";
 import {
   type Found,
   type HostPort,

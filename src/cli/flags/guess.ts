@@ -1,5 +1,5 @@
 /** What a mistyped command or flag probably means. No text repeats a flag's value: it could be a secret. */
-import { nearest } from "../../policy/file/read-fields.js";
+import { nearest } from "../../beacon/nearest-name.js";
 
 type KnownFlags = ReadonlyMap<string, { hidden?: boolean | undefined }>;
 

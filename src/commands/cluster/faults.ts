@@ -10,7 +10,7 @@ import { iso } from "../../cli/terminal/wording.js";
 import { concerns, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHead } from "../../cli/views/nodes/silence.js";
 import { ActionList, actionTable } from "../../cli/views/work/eligibility-actions.js";
-import { clockText } from "../../policy/wording.js";
+import { clockText } from "../../beacon/time-text.js";
 import { timeGiven } from "./usage.js";
 
 export default class ClusterFaults extends ReadingCommand {

@@ -3,7 +3,8 @@
  * to choose nodes, but are misspelled or in the wrong place, and have no effect.
  */
 import { VERSION_1, VERSION_2 } from "./policy-fields.js";
-import { isObject, nearest } from "./read-fields.js";
+import { nearest } from "../../beacon/nearest-name.js";
+import { isObject } from "./read-fields.js";
 
 const LABELS = ["$schema", "name", "description", "tags"];
 

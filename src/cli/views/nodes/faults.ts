@@ -8,7 +8,7 @@ import type { Tested } from "../../../beacon/diagnosis/tested.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
-import { clockText } from "../../../policy/wording.js";
+import { clockText } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
 import { lostText, pastText, sentenceOf, silentText } from "./verdict.js";
 

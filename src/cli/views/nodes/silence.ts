@@ -9,7 +9,7 @@ import {
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
 import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
-import { sinceText } from "../../../policy/wording.js";
+import { sinceText } from "../../../beacon/time-text.js";
 import { known, pick, printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";
 

@@ -16,7 +16,7 @@ import {
 } from "../../../beacon/diagnosis/wording.js";
 import type { MissedHost, PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
-import { clockText, sinceText } from "../../../policy/wording.js";
+import { clockText, sinceText } from "../../../beacon/time-text.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
