@@ -1,12 +1,12 @@
 /**
- * The nodes for a job, the best first, and the job's registration there. A spawn (placer.ts) and a failover
+ * Finds nodes for a job, the best first, and registers the job on one of them. A spawn (placer.ts) and a failover
  * (move/job-move.ts) both take these steps:
  *
- *   select and reserve → check the node again → Nomad's plan → keep the decision → register the job
- *         ▲                          rejected │
- *         └──────────── the others ───────────┘
+ *   select and reserve → recheck the node → Nomad's plan → store the decision → register the job
+ *         ▲                        rejected │
+ *         └────────── next node ────────────┘
  *
- * Which node is the best is decided in choose/node-selection.ts alone.
+ * Only choose/node-selection.ts decides which node is the best.
  */
 import { unless } from "../../agents/agent-error.js";
 import type { JobDocument } from "../../agents/nomad/api.js";
@@ -20,11 +20,13 @@ import { policyHash } from "../../policy/stored-policy.js";
 import { problemText } from "../../policy/wording.js";
 
 export interface JobToPlace extends SelectionRequest {
-  /** How many nodes are tried. */
+  /** The search ends after this many nodes were tried. */
   maxNodes: number;
-  /** If no second copy may run, the node's Nomad client must be able to stop its copy by itself. */
+  /**
+   * If this is false, the workload must never run twice, so the node's Nomad client must be able to stop it by itself.
+   */
   allowOverlap: boolean;
-  /** The nodes that cannot run it, and why. They are not chosen. */
+  /** These nodes cannot run the job and are not chosen. The list grows during the search. */
   rejected: PassedOver[];
 }
 
@@ -38,8 +40,9 @@ export class JobPlacement {
   ) {}
 
   /**
-   * Opens the policy of a request, for choices(), and says in words what has no effect in it. `isInUse`: as openPolicy()
-   * has it. Throws PlacementError `invalid`.
+   * Parses a request's policy for choices(), and returns warnings about parts that have no effect. If `isInUse` is
+   * true, a running job has this policy, so it is accepted even if only an earlier release would accept it. Throws
+   * PlacementError `invalid`.
    */
   open(policy: Uint8Array | undefined, isInUse: boolean): Pick<JobToPlace, "policy"> & { warnings: string[] } {
     if (policy === undefined) return { warnings: [] };
@@ -52,9 +55,9 @@ export class JobPlacement {
   }
 
   /**
-   * One node after another that can run the job. The caller adds to `rejected` why it does not run there, and gets the
-   * next one, or it leaves the loop. What is reserved is given back if Nomad does not have the job then. Rejects as
-   * NodeSelection.select() and Recheck.check() do.
+   * Yields nodes that can run the job, the best first. The caller either leaves the loop, or adds to `rejected` why the
+   * job does not run there and gets the next node. The reservation is released unless the job ends up registered.
+   * Rejects as NodeSelection.select() and Recheck.check() do.
    */
   async *choices(job: JobToPlace, budget: Budget): AsyncGenerator<Choice, void, undefined> {
     const { selection, reservations, logger } = this.deps;
@@ -65,7 +68,7 @@ export class JobPlacement {
     try {
       for (let tried = 0; tried < job.maxNodes; tried++) {
         choice = await selection.select({ ...job, mayTake }, budget).catch((error: unknown) => {
-          // The reasons of the nodes that were tried say more.
+          // After the first attempt, the reasons why nodes were rejected tell the caller more than "no match".
           if (tried > 0 && error instanceof PlacementError && error.code === "no-match") return undefined;
           throw error;
         });
@@ -74,7 +77,7 @@ export class JobPlacement {
         const problem = await this.recheck.check(choice, job, budget);
         if (problem === undefined) yield choice;
         else job.rejected.push({ node: choice.node.name, reason: problem });
-        choice.isRegistered = false; // it does not run there
+        choice.isRegistered = false; // The caller asked for another node, so the job does not run on this one.
         logger.info({ job: job.job, ...job.rejected.at(-1) }, "node rejected");
       }
     } finally {
@@ -83,8 +86,8 @@ export class JobPlacement {
   }
 
   /**
-   * Nomad's plan of the job there, as a JSON value. The decision is then kept, before anything is done by it. Undefined
-   * if Nomad would not run the job: then the node is in `rejected`.
+   * Asks Nomad to plan the job on the chosen node. If the job fits, it stores the decision and returns the plan as a
+   * JSON value. Otherwise it adds the node to `rejected` and returns undefined.
    */
   async plan({ rejected }: JobToPlace, choice: Choice, document: JobDocument, budget: Budget) {
     const { nomad, decisions } = this.deps;
@@ -95,8 +98,8 @@ export class JobPlacement {
   }
 
   /**
-   * `from`: the job's index in Nomad as it was read, 0 if there was no job. Resolves with the new index, or with
-   * undefined if somebody else has changed the job.
+   * Registers the job if its modify index in Nomad is still `expectedIndex` (0 for a new job). Resolves with the new
+   * index, or with undefined if somebody else has changed the job.
    */
   async register(choice: Choice, document: JobDocument, from: number, budget: Budget): Promise<number | undefined> {
     const { nomad, locks } = this.deps;

@@ -1,7 +1,4 @@
-/**
- * Reads the logs of a workload's task: their end, or everything until the workload ends. A slow reader slows the source
- * down.
- */
+/** Reads the tail of a task's log, or streams the log until the workload ends. A slow reader causes backpressure. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Backoff, type BackoffLimits } from "../../runtime/backoff.js";
 import { childController } from "../../runtime/child-signal.js";
@@ -12,19 +9,19 @@ import { PlacementError } from "./placement-error.js";
 import type { LogPart, LogQuery } from "./workloads.js";
 import type { Budget } from "./parts.js";
 
-/** Of each stream, if the log is not followed. */
+/** A log that is not followed is read up to this size per stream, counted from its end. */
 const LAST_BYTES = 256 * 1024;
 const FOLLOW_FROM_BYTES = 8 * 1024;
 /**
- * After the workload has ended, Nomad may still send the rest of its log. It is complete if nothing comes for this
- * long.
+ * Nomad may still send the rest of a log after the workload has ended. The log counts as complete once nothing has
+ * arrived for this long.
  */
 const DRAIN_MS = 1_000;
 const DRAIN_POLL_MS = 100;
-/** Many proxies end a connection that is quiet for 60 s, and the log would end with it. */
+/** The wait is well below 60 s, because many proxies close a connection that is idle for that long. */
 const POLL_MS = 30_000;
 const RETRY: BackoffLimits = { initialMs: 250, maxMs: 5_000 };
-/** If Nomad closes a log because its task has ended, its servers report that end within this time. */
+/** If Nomad closes a log because its task has ended, Nomad's servers report the task's end within this time. */
 const END_REPORTED_MS = 2_000;
 const ENDED: ReadonlySet<string> = new Set(["complete", "failed", "lost"]);
 
@@ -61,7 +58,7 @@ export async function* followLogs(
   const { signal } = done;
   const reader = { isBusy: false, lastMs: performance.now() };
   const end = untilEnded(nomad, allocation, { ...options, signal });
-  // Nomad's stream does not end with the task. It is ended when all of the log was read.
+  // Nomad keeps the stream open after the task has ended, so it is closed here once the whole log has been read.
   const drained = end
     .then(async ({ error }) => {
       while (error === undefined && !signal.aborted && (reader.isBusy || performance.now() - reader.lastMs < DRAIN_MS))
@@ -91,21 +88,21 @@ export async function* followLogs(
       reader.lastMs = performance.now();
     }
   } catch (error) {
-    if (!signal.aborted || options.signal.aborted) throw error; // otherwise `done` has ended it
+    if (!signal.aborted || options.signal.aborted) throw error; // An abort by `done` is the normal end.
   } finally {
     done.abort();
     await drained;
   }
   const { error, hasLog } = await end;
   if (error !== undefined) throw error;
-  // A stream without a byte is empty, or Nomad was slow to begin it. A read that has an end tells which.
+  // A stream that sent nothing is either empty, or Nomad was slow to start it. A read without `follow` tells which.
   for (const log of hasLog === true ? [...unread].map(logOf) : [])
     for await (const bytes of await nomad.logs({ ...log, follow: false, lastBytes }, options)) yield { ...log, bytes };
 }
 
 /**
- * Resolves when the allocation has ended, or the signal aborts. `hasLog`: its client still has its log. A failed poll is
- * repeated. `error`: Nomad refused one, and would refuse it again. Never rejects.
+ * Resolves when the allocation has ended or the signal aborts, and never rejects. `hasLog` is true if the client still
+ * has the log. A failed poll is retried, unless Nomad would refuse it again: then `error` has the refusal.
  */
 async function untilEnded(
   nomad: NomadJobs,
@@ -149,7 +146,7 @@ function taskOf({ tasks, id }: JobAllocation, wanted: string | undefined): strin
   );
 }
 
-/** Merges sources, in the order in which items arrive. At most one item of each source waits. */
+/** Merges the sources in the order in which their items arrive. It buffers at most one item per source. */
 export async function* merged<T>(sources: readonly AsyncGenerator<T>[]): AsyncGenerator<T> {
   const next = (source: AsyncGenerator<T>) => source.next().then((result) => ({ source, result }));
   const waiting = new Map(sources.map((source) => [source, next(source)]));
@@ -159,13 +156,13 @@ export async function* merged<T>(sources: readonly AsyncGenerator<T>[]): AsyncGe
       if (result.done === true) waiting.delete(source);
       else {
         const item = next(source);
-        item.catch(() => {}); // it can fail while the reader is slow; the race above throws it then
+        item.catch(() => {}); // The read can fail while the consumer is slow. The race above then throws the error.
         waiting.set(source, item);
         yield result.value;
       }
     }
   } finally {
-    // A source that still waits for an item ends with its signal. How it ends does not matter.
+    // A source that still waits for an item ends when its signal aborts. Its result is not needed.
     for (const [source, item] of waiting) void item.catch(() => {}).then(() => source.return(undefined));
   }
 }

@@ -1,16 +1,16 @@
-/** How Spawn, Stop, Logs and requests about policies fail. features/placement/api/placement-status.ts maps the codes to gRPC and HTTP status. */
+/** Defines the errors of Spawn, Stop, Logs and policy requests. api/placement-status.ts maps them to gRPC and HTTP. */
 import { AgentError } from "../../agents/agent-error.js";
 
 export type PlacementErrorCode =
-  | "invalid" // a field of the request; the message names it and its range
-  | "not-found" // IBRL has placed no such workload
-  | "not-a-placer" // this sidecar was started without --enable-placement
-  | "no-match" // no node satisfies the policy, or there is no node
-  | "nobody-runs-it" // every node that was chosen was then rejected
-  | "conflict" // the request ID belongs to another request, or to a workload that was stopped
-  | "refused" // Nomad does not accept the job
-  | "denied" // the Nomad token lacks the permission
-  | "unavailable"; // Nomad or Consul does not answer in time, or has no leader: send the same request again
+  | "invalid" // A field of the request is invalid. The message names the field and its range.
+  | "not-found" // IBRL has placed no such workload.
+  | "not-a-placer" // This sidecar was started without --enable-placement.
+  | "no-match" // No node satisfies the policy, or there is no node.
+  | "nobody-runs-it" // Every node that was chosen was then rejected.
+  | "conflict" // The request ID belongs to another request, or to a workload that was stopped.
+  | "refused" // Nomad does not accept the job.
+  | "denied" // The Nomad token lacks the permission.
+  | "unavailable"; // Nomad or Consul timed out or has no leader. The caller can repeat the request.
 
 export class PlacementError extends Error {
   override readonly name = "PlacementError";
@@ -23,12 +23,12 @@ export class PlacementError extends Error {
   }
 }
 
-/** `field`: its name in the request. `problem` contains the valid range. */
+/** Creates the error for an invalid request field. `problem` completes the sentence and states the valid range. */
 export function invalid(field: string, problem: string): PlacementError {
   return new PlacementError("invalid", `${field} ${problem}`);
 }
 
-/** An error of Nomad or Consul as the caller sees it. */
+/** Converts an error of Nomad or Consul to a PlacementError, and returns any other error unchanged. */
 export function placementErrorOf(error: unknown, isLate = false): unknown {
   if (!(error instanceof AgentError)) return error;
   const text = isLate ? `no answer before the call's deadline: ${error.message}` : error.message;
@@ -37,7 +37,7 @@ export function placementErrorOf(error: unknown, isLate = false): unknown {
 
 const OUTAGES: ReadonlySet<string> = new Set(["unreachable", "aborted", "no-leader", "rate-limited"]);
 
-/** Nomad or Consul does not answer, so the request itself is not at fault. */
+/** Returns true if Nomad or Consul is unavailable, which means that the request itself is not at fault. */
 export function isOutage(error: unknown): boolean {
   return error instanceof AgentError && OUTAGES.has(error.code);
 }

@@ -1,6 +1,6 @@
 /**
- * Spawn: starts a workload on the best node that can run it. The job's ID is made from the request's ID. So a request
- * can be sent again at any time, to any sidecar that places, and never starts a second copy.
+ * Handles Spawn: starts a workload on the best node that can run it. The job ID is derived from the request ID, so a
+ * client can repeat a request at any time, on any sidecar with placement, without starting the workload twice.
  */
 import { passedOverIn, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJob } from "../../agents/nomad/api.js";
@@ -19,24 +19,27 @@ import { type Driver, readReference, type Reference } from "./job/reference.js";
 
 const MAX_NODES = 5;
 const KBIT = 1_000;
-/** A program that ends at once on two nodes most likely does so on all. What a node lacks, another one may have. */
+/**
+ * A program that exits at once on two nodes most likely does so on all, so the search ends there. Other start failures
+ * can be specific to a node and do not count toward this limit.
+ */
 const MAX_ENDED = 2;
 const LAST_LINES = 10;
 const LAST_CHARACTERS = 2_000;
 
-/** What an earlier request with the same ID has left. */
+/** Describes what an earlier request with the same ID has left in Nomad. */
 interface Left {
-  /** Of the job in Nomad; 0 if there is none. */
+  /** This is the job's modify index in Nomad, or 0 if there is no job. */
   index: number;
-  /** Of the next copy. */
+  /** The next registration of the job gets this generation number. */
   generation: number;
-  /** It runs, or may still start. */
+  /** The field is present if the workload is running or may still start. */
   started?: Pick<Spawned, "url" | "node" | "status" | "allocationId" | "decisionId">;
-  /** Otherwise: where it has failed. */
+  /** The list names the node on which the earlier attempt failed, if it did. */
   rejected: PassedOver[];
 }
 
-/** A batch program that ran and failed has not failed to start: the caller gets its exit code. */
+/** A batch program that ran and exited with an error has started successfully: the caller gets its exit code. */
 function hasFailed<S extends Start>({ batch }: SpawnOrder, start: S): start is Extract<S, { state: "failed" }> {
   return start.state === "failed" && !(batch && start.exitCode !== undefined);
 }
@@ -58,7 +61,7 @@ export class Placer {
         `the driver ${driver} is not allowed here; --job-drivers allows ${settings.jobDrivers.join(", ")}`,
       );
 
-    // Read: the same request may have been sent before, or at the same time.
+    // Look for the job first, because the same request may have been sent before or at the same time.
     const id = jobIdOf(requestId);
     const job = await nomad.job(id, budget);
     const left: Left =
@@ -68,7 +71,7 @@ export class Placer {
     const answer = { id, requestId, passedOver: rejected, policyWarnings: warnings };
     if (started !== undefined) return { ...answer, ...started };
 
-    // Decide and reserve: the best node, then the others.
+    // Try the nodes in order, the best first. Each one is reserved while it is tried.
     let { index, generation } = left;
     const failedOn = rejected.map(({ node }) => node);
     const ended: JobAllocation[] = [];
@@ -91,14 +94,14 @@ export class Placer {
       const decision = decisionOf(choice);
       if (dryRun) return { ...answer, url: "", node, status: "planned", decisionId, decision, plan };
 
-      // Register. If another sidecar has done that in between, the answer is what became of it.
+      // Register the job. If another sidecar has registered it in the meantime, start over to report that result.
       const earlier = index === 0 ? [] : (await nomad.jobAllocations(id, budget)).value.map((one) => one.id);
       const registered = await placement.register(choice, document, index, budget);
       if (registered === undefined) return await this.spawn(order, budget);
       index = registered;
       logger.info({ job: id, node, decision: decisionId, generation }, "workload placed");
 
-      // Wait until it has started, as the caller does.
+      // Wait for the start, so that a failure can be retried on the next node before the caller gets a response.
       const start = await waitForStart(nomad, id, earlier, budget);
       if (!hasFailed(order, start)) {
         if (start.state !== "pending") outcomes.ran(node, failedOn);
@@ -129,7 +132,7 @@ export class Placer {
       throw new PlacementError("conflict", `Nomad has another job with the ID ${job.id}, which was not placed here`);
     const { source, placed } = meta;
     const left = { index: job.modifyIndex, generation: source.generation + 1, rejected: [] };
-    // Then it was stopped because it started nowhere, and only its log is left.
+    // Such a job was stopped because it started on no node, and is kept only for its log. Its request ID can be reused.
     if (job.stopped && (await nomad.jobAllocations(job.id, budget)).value[0]?.clientStatus === "failed") return left;
     if (meta.orderHash !== orderHash(order))
       throw new PlacementError(
@@ -151,7 +154,10 @@ export class Placer {
       : { ...left, rejected: [{ node: placed.node, reason: start.reason }] };
   }
 
-  /** Stops the job, unless it was changed in between. It stays in Nomad for its log, if its program failed. */
+  /**
+   * Stops the job unless somebody else has changed it, and throws the reason why no node ran it. A job whose program
+   * failed is not purged, so that its log stays readable.
+   */
   async #giveUp(
     jobId: string,
     index: number,
@@ -180,7 +186,7 @@ export class Placer {
     );
   }
 
-  /** Of both streams; empty if they cannot be read. */
+  /** Returns the last lines of stdout and stderr, or an empty string if they cannot be read. */
   async #lastLines(allocation: JobAllocation, budget: Budget): Promise<string> {
     const parts = await readLogs(this.deps.nomad, allocation, { id: allocation.id }, budget).catch(() => []);
     const lines = parts.flatMap(({ bytes }) => Buffer.from(bytes).toString().trimEnd().split("\n"));
@@ -231,7 +237,7 @@ export class Placer {
   }
 }
 
-/** As clients get it: the stored document, and the order of all nodes. */
+/** Returns the decision as API clients get it: the stored document plus the ranking of all nodes. */
 function decisionOf({ sealed, decision }: Choice): object {
   return {
     ...(JSON.parse(sealed.document) as object),

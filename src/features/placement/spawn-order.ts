@@ -1,4 +1,6 @@
-/** Checks a spawn request from protobuf, JSON or the command line. Each error names the field and its valid range. */
+/**
+ * Validates a spawn request from protobuf, JSON or the command line. Each error names the field and its valid range.
+ */
 import { createHash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { typed } from "../../agents/typed-text.js";
@@ -7,6 +9,7 @@ import { MAX_STORED_BYTES } from "../../policy/stored-policy.js";
 import { wholeReference } from "./job/reference.js";
 import { invalid } from "./placement-error.js";
 
+/** A spawn request after validation, with defaults filled in. */
 export interface SpawnOrder extends ReturnType<typeof readSpawn> {}
 
 const FIELDS = [
@@ -35,18 +38,18 @@ export const SPAWN_LIMITS = {
   envBytes: 32_768,
   policyBytes: MAX_STORED_BYTES,
 } as const;
-/** Nomad counts in MHz. A core counts as this many on every machine. A template can use {{cores}} instead. */
+/** Nomad reserves CPU in MHz, and a core counts as this many on every machine. A template can use {{cores}} instead. */
 export const MHZ_PER_CORE = 1_000;
 const MIN_CPU_MHZ = 10;
-/** The smallest that Nomad accepts. */
+/** Nomad accepts no smaller memory limit. */
 const MIN_MEMORY_MB = 10;
 const ENV_NAME = /^[A-Za-z_][A-Za-z0-9_]*$/;
-/** Names that have a special meaning for a JavaScript object. */
+/** These names are refused as environment variables, because they have a special meaning in a JavaScript object. */
 const NO_NAMES: ReadonlySet<string> = new Set(["__proto__", "constructor", "prototype"]);
 
 /**
- * For a request in JSON, where a mistyped field would be ignored, and an unset variable makes an empty ID. Throws
- * PlacementError `invalid`.
+ * Rejects unknown fields and an empty request ID in a JSON request. A mistyped field would otherwise be ignored, and an
+ * empty ID usually comes from an unset variable. Throws PlacementError `invalid`.
  */
 export function checkFields(raw: Readonly<Record<string, unknown>>): void {
   const unknown = Object.keys(raw).find((name) => !FIELDS.some((field) => field === name));
@@ -58,35 +61,39 @@ export function checkFields(raw: Readonly<Record<string, unknown>>): void {
   if (raw["request_id"] === "") throw invalid("request_id", "is empty. Leave it out to get a new one");
 }
 
-/** Throws PlacementError `invalid`. `newId` is used if the request has no ID. */
+/**
+ * Validates the request and fills in defaults. It calls `newId` if the request has no ID. Throws PlacementError
+ * `invalid`.
+ */
 export function readSpawn(raw: RawSpawn, newId: () => string) {
-  /** See placement/job/reference.ts. */
   const imageRef = imageRefOf(raw.image_ref);
   const cores = integer("cores", raw.cores, 1, SPAWN_LIMITS.cores);
   const order = {
     imageRef,
     cores,
-    /** What is reserved of the node's CPU. 0 is how protobuf writes an absent number. */
+    /**
+     * Nomad reserves this much CPU. A request with 0 gets the default, because protobuf encodes an absent number as 0.
+     */
     cpuMhz:
       (raw.cpu_mhz ?? 0) === 0
         ? cores * MHZ_PER_CORE
         : integer("cpu_mhz", raw.cpu_mhz, MIN_CPU_MHZ, SPAWN_LIMITS.cores * MHZ_PER_CORE),
     memoryMb: integer("memory", raw.memory, MIN_MEMORY_MB, SPAWN_LIMITS.memoryMb, " (megabytes)"),
-    /** Outgoing bandwidth that is kept for it. 0: none. */
+    /** This much outgoing bandwidth is reserved for the workload. 0 reserves none. */
     bandwidthMbit: integer("bandwidth_mbit", raw.bandwidth_mbit ?? 0, 0, MAX_BANDWIDTH_MBIT, " (Mbit/s)"),
-    /** Sorted by host port. */
+    /** The ports are sorted by host port. */
     ports: portsOf(raw.ports),
-    /** Workload ports for which Nomad chooses the host port. Sorted. */
+    /** Nomad chooses the host port for each of these workload ports. The list is sorted. */
     dynamicPorts: list("dynamic_ports", raw.dynamic_ports, SPAWN_LIMITS.ports)
       .map((port) => integer("dynamic_ports", port, 1, 65_535))
       .sort((a, b) => a - b),
     env: envOf(raw.env),
     dryRun: flag("dry_run", raw.dry_run),
-    /** Requests with the same ID are the same workload. */
+    /** Requests with the same ID refer to the same workload. */
     requestId: requestIdOf(raw.request_id, newId),
-    /** While the workload is moved, a second copy may run for a while. */
+    /** If this is true, the old and the new allocation may both run for a while during a move. */
     allowOverlap: flag("allow_overlap", raw.allow_overlap),
-    /** A program that ends: it is run once, and not started again. */
+    /** If this is true, the program runs once to its end and is not restarted. */
     batch: flag("batch", raw.batch),
   };
   const workloadPorts = [...order.ports.map(({ workload }) => workload), ...order.dynamicPorts];
@@ -95,12 +102,12 @@ export function readSpawn(raw: RawSpawn, newId: () => string) {
   return omitUndefined({
     ...order,
     policy: policyOf(raw.policy),
-    /** For people. It is not part of what is asked for, so it is not in the order's hash. */
+    /** The name is only a label for people, so it is not part of the request's hash. */
     name: nameOf(raw.name),
   });
 }
 
-/** Two requests with the same hash ask for the same workload. Hex SHA-256. */
+/** Returns the SHA-256 of the request in hex. Two requests with the same hash ask for the same workload. */
 export function orderHash({
   imageRef,
   cores,
@@ -166,7 +173,7 @@ function nameOf(value: unknown): string | undefined {
   );
 }
 
-/** An object: host port to workload port. Its keys are decimal numbers. */
+/** Parses an object that maps host ports, as decimal strings, to workload ports. */
 function portsOf(value: unknown) {
   const ports = value ?? {};
   if (typeof ports !== "object" || Array.isArray(ports))
@@ -214,8 +221,8 @@ function policyOf(value: unknown): Uint8Array | undefined {
 }
 
 /**
- * In JSON, bytes are base64. The text of a policy file begins with {, which base64 does not have. Undefined for the name of
- * a stored policy, which can be base64 too, but not of a policy file or a module.
+ * Decodes a policy that JSON carries either as text or as base64. The text begins with "{", which base64 never
+ * contains. Returns undefined for anything else, such as the name of a stored policy.
  */
 function policyIn(text: string): Uint8Array | undefined {
   if (text.trimStart().startsWith("{")) return Buffer.from(text);

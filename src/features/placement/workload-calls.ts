@@ -1,5 +1,5 @@
 /**
- * Spawn, Stop, Logs and Workloads, as the API calls them: finds the job of an ID, and keeps the deadline of the call.
+ * Implements Spawn, Stop, Logs and Workloads for the API: resolves an ID to its job, and enforces the call's deadline.
  */
 import { isTrusted, isInService } from "../../beacon/trust/node-view.js";
 import { JOB_PREFIX, readMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
@@ -15,14 +15,14 @@ import type { Placer } from "./placer.js";
 import { type Budget, type Parts, withBudget } from "./parts.js";
 import { readWithoutNode } from "./move/leader-lock.js";
 
-/** The capability of a node whose sidecar has --enable-placement. */
+/** A node advertises this capability if its sidecar runs with --enable-placement. */
 export const PLACER_CAPABILITY = "placer";
-/** For a list of all workloads. Anybody can ask for it, so one is read at a time. */
+/** This timeout applies to reading a list of all workloads or nodes. Several callers can share one such read. */
 const LIST_MS = 10_000;
 const DEFAULT_BUDGET_MS = 60_000;
-/** Kept for the answer itself. */
+/** Work ends this long before the caller's deadline, so that the response still arrives in time. */
 const ANSWER_MS = 300;
-/** The beginning of an allocation ID, as Nomad's command line shows it. */
+/** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
 
 export class WorkloadCalls implements Workloads {
@@ -93,13 +93,13 @@ export class WorkloadCalls implements Workloads {
     });
   }
 
-  /** All who ask at the same time share the answer. */
+  /** Concurrent callers share one read, because it is expensive and anybody can request it. */
   rooms(call: WorkloadCall): Promise<NodeRoom[]> {
     const read = () => this.deps.selection.rooms(AbortSignal.timeout(LIST_MS));
     return this.#within(call, ({ signal }) => this.#rooms.ask("", read, signal));
   }
 
-  /** Within the deadline of the call. Errors of Nomad and Consul become PlacementErrors. */
+  /** Runs `act` within the call's deadline, and converts errors of Nomad and Consul to PlacementError. */
   #within<T>({ signal, deadlineMs, nomadToken: token }: WorkloadCall, act: (budget: Budget) => Promise<T>) {
     const nowMs = () => this.deps.clock.nowMs();
     const endMs = (deadlineMs ?? nowMs() + DEFAULT_BUDGET_MS) - ANSWER_MS;
@@ -130,7 +130,9 @@ export class WorkloadCalls implements Workloads {
     return allocation;
   }
 
-  /** `id`: a job's, its name, or the beginning of an allocation's ID. Finds that allocation, or the job's newest. */
+  /**
+   * Resolves a job ID, a workload name or an allocation ID prefix. `allocation` is the one named, or the job's newest.
+   */
   async #find(
     id: string,
     budget: Budget,
@@ -153,7 +155,9 @@ export class WorkloadCalls implements Workloads {
     return { job, allocations, allocation: found && { ...found, tasks: inOrder(found.tasks, job.tasks) } };
   }
 
-  /** The ID of the job with this name. One that was stopped counts only if no other has it. */
+  /**
+   * Returns the ID of the job with this name, or "" if there is none. A running job takes precedence over stopped ones.
+   */
   async #named(name: string, budget: Budget): Promise<string> {
     const named = (await this.deps.nomad.jobs(JOB_PREFIX, budget)).value.filter((job) => job.name === name);
     const active = named.filter(({ stopped }) => !stopped);
@@ -172,7 +176,7 @@ export class WorkloadCalls implements Workloads {
   }
 }
 
-/** Nomad returns an allocation's tasks in a different order each time. */
+/** Sorts the tasks as the job lists them, because Nomad returns them in a different order each time. */
 function inOrder(tasks: JobAllocation["tasks"], names: readonly string[]): JobAllocation["tasks"] {
   return new Map([...tasks].sort(([a], [b]) => names.indexOf(a) - names.indexOf(b)));
 }

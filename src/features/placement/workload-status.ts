@@ -1,7 +1,6 @@
 /**
- * What became of the workloads that IBRL placed, by Nomad. A node's signed record has only those that run or start
- * there. The others are here too, with the reason: those that failed, that were lost with their node, or that wait for
- * one.
+ * Reads the status of IBRL's workloads from Nomad. A node's signed record lists only workloads that run or start there.
+ * This file also covers those that failed, were lost with their node or wait for a node, and gives the reason.
  */
 import { JOB_PREFIX, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
@@ -13,18 +12,20 @@ export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "los
 
 export interface WorkloadStatus {
   id: string;
-  /** What lists call it. Absent from an older sidecar. */
+  /** Lists show the workload under this name. A sidecar of release 0.1 does not send it. */
   name?: string;
-  /** The newest; undefined if Nomad has made none. */
+  /** This is the ID of the newest allocation, or undefined if Nomad has created none. */
   allocationId: string | undefined;
-  /** Consul's name of the node that it was placed on. */
+  /** The workload was placed on the node with this name in Consul. */
   node: string;
-  /** `waiting`: for a node, or for Nomad. `ended`: by itself, with exit code 0. */
+  /** `waiting`: the workload waits for a node or for Nomad. `ended`: its program exited by itself with code 0. */
   status: (typeof WORKLOAD_STATES)[number];
-  /** Why it does not run, or why it ended before. Empty if nothing is wrong. */
+  /** The text says why the workload does not run, or why it last exited. It is empty if nothing is wrong. */
   reason: string;
   sinceMs: number;
-  /** Of its program, if that has ended. After a signal it is 128 and the signal's number, as in a shell. */
+  /**
+   * The code is undefined until the program exits. After a signal it is 128 plus the signal's number, as in a shell.
+   */
   exitCode: number | undefined;
   decisionId: string;
   passedOver: readonly PassedOver[];
@@ -33,7 +34,7 @@ export interface WorkloadStatus {
 const MAX_LISTED = 200;
 const READS_AT_ONCE = 8;
 
-/** `allocations`: the newest first. Undefined if the job is not ours. */
+/** Returns undefined if IBRL did not place the job. `allocations` must be sorted newest first. */
 export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): WorkloadStatus | undefined {
   const meta = readMeta(job.meta);
   if (meta === undefined) return undefined;
@@ -74,7 +75,10 @@ export function newestVersion(allocations: readonly JobAllocation[]): JobAllocat
   return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
 
-/** All that should run and do not. At most 200. A job that cannot be read is left out. Rejects with NomadError. */
+/**
+ * Lists up to 200 workloads that should be running but are not. It skips a job that cannot be read. Rejects with
+ * NomadError.
+ */
 export async function notRunning(
   { nomad, leftOut }: Pick<Parts, "nomad" | "leftOut">,
   budget: Pick<Budget, "signal">,
@@ -107,17 +111,17 @@ export async function notRunning(
   return found.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** Events of a task that could not be started. */
+/** Nomad reports one of these event types for a task that could not be started. */
 export const NEVER_RAN = ["Driver Failure", "Setup Failure", "Failed Validation", "Failed Artifact Download"];
 
-/** One that starts for the first time is all right. */
+/** Returns true if the workload should be running but is not. A first start that is still in progress is no problem. */
 export function isWrong({ status, reason }: WorkloadStatus): boolean {
   return status === "starting" ? reason !== "" : ["waiting", "failed", "lost"].includes(status);
 }
 
 /**
- * How a task ended last, in words. Undefined if none has. If one failed, Nomad ends the others, and how they end says
- * nothing.
+ * Describes the latest exit or start failure of the allocation's tasks, or returns undefined if there was none. If one
+ * task failed, only failed tasks count, because Nomad then kills the others.
  */
 export function lastEnd({
   tasks,

@@ -1,45 +1,50 @@
-/** Spawn, Stop, Logs and Workloads, as the gRPC and HTTP servers offer them. Every call rejects with PlacementError. */
+/**
+ * Declares Spawn, Stop, Logs and Workloads as the gRPC and HTTP servers offer them. Each call rejects with
+ * PlacementError.
+ */
 import type { PassedOver } from "../../agents/nomad/job-meta.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import type { SpawnOrder } from "./spawn-order.js";
 import type { WorkloadStatus } from "./workload-status.js";
 
 export interface WorkloadCall {
-  /** The caller's Nomad token. It is used instead of the sidecar's. */
+  /** The caller's Nomad token is used instead of the sidecar's. */
   nomadToken?: string;
-  /** Unix milliseconds. */
+  /** The call must end by this Unix time in milliseconds. */
   deadlineMs?: number;
   signal?: AbortSignal;
 }
 
 export interface Spawned {
-  /** Workload ID, for Stop and Logs. */
+  /** Stop and Logs take this workload ID. */
   id: string;
   requestId: string;
-  /** For its first port; empty if it has none, or none yet. */
+  /** The URL points to the workload's first port. It is empty if the workload has no port, or none yet. */
   url: string;
-  /** Consul's name of the node. */
+  /** The workload was placed on the node with this name in Consul. */
   node: string;
   allocationId?: string;
   /**
-   * `planned`: a dry run, nothing was started. `pending`: it has not started yet, for example because its image is
-   * being fetched. `ended`: a batch program that has run already.
+   * `planned`: the request was a dry run and nothing was started. `pending`: the workload has not started yet, for
+   * example because its image is being pulled. `ended`: a batch program has already finished.
    */
   status: "running" | "pending" | "ended" | "planned";
   decisionId: string;
-  /** The decision as a JSON value. Absent if an earlier call placed the workload. */
+  /** The field has the placement decision as a JSON value. It is absent if an earlier call placed the workload. */
   decision?: unknown;
-  /** If its host fails, it runs elsewhere after at most this time. Absent as `decision`. */
+  /**
+   * If its node fails, the workload runs elsewhere within this time. The field is absent if an earlier call placed it.
+   */
   failoverMs?: number;
-  /** Nomad's plan, for a dry run. */
+  /** A dry run returns Nomad's plan here. */
   plan?: unknown;
-  /** Better nodes that were rejected, and why. */
+  /** These nodes ranked higher but were rejected, each for the given reason. */
   passedOver: readonly PassedOver[];
-  /** In words: what has no effect in the policy of the request. */
+  /** Each sentence names a part of the request's policy that has no effect. */
   policyWarnings: readonly string[];
 }
 
-/** A node as Consul lists it. */
+/** Identifies a node as Consul's catalog lists it. */
 export interface WorkloadNode {
   id: string;
   address: string;
@@ -47,13 +52,13 @@ export interface WorkloadNode {
 }
 
 export interface LogQuery {
-  /** Workload ID or allocation ID. The first eight characters of an allocation ID are enough. */
+  /** The ID is that of a workload or of an allocation. The first eight characters of an allocation ID are enough. */
   id: string;
-  /** Default: the first. */
+  /** The default is the job's first task. */
   task?: string;
-  /** Default: both. */
+  /** The default is both streams. */
   stream?: "stdout" | "stderr";
-  /** Follow from the beginning. Default: from the last lines. */
+  /** If this is true, a followed log starts at its beginning instead of at its last lines. */
   whole?: boolean;
 }
 
@@ -66,14 +71,14 @@ export interface LogPart {
 
 export interface Workloads {
   spawn(order: SpawnOrder, call: WorkloadCall): Promise<Spawned>;
-  /** Resolves with the node that it ran on, also if it was stopped before. */
+  /** Stops the workload and resolves with the node that it ran on, even if it was already stopped. */
   stop(id: string, call: WorkloadCall): Promise<WorkloadNode>;
-  /** The end of the log. */
+  /** Returns the tail of the log. */
   logs(query: LogQuery, call: WorkloadCall): Promise<LogPart[]>;
-  /** Follows the log until the workload ends or the signal aborts. A slow reader slows the source down. */
+  /** Streams the log until the workload ends or the signal aborts. A slow reader causes backpressure. */
   follow(query: LogQuery, call: WorkloadCall): AsyncIterable<LogPart>;
-  /** What became of one workload, or without an ID of all that should run and do not. */
+  /** Returns the status of one workload or, without an ID, of all workloads that should be running but are not. */
   status(id: string | undefined, call: WorkloadCall): Promise<WorkloadStatus[]>;
-  /** What each node has free for one more. Absent in a server that places nothing. */
+  /** Returns each node's free capacity for another workload. A server that places nothing lacks this method. */
   rooms?(call: WorkloadCall): Promise<NodeRoom[]>;
 }

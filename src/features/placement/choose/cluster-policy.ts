@@ -1,6 +1,7 @@
 /**
- * The cluster's policy, from --cluster-policy. It is read at the start and applies to every decision of this sidecar,
- * beside the request's policy. Its name and hash are published, so that a node with another one is noticed.
+ * Loads the cluster's policy from --cluster-policy at start-up. It applies to every decision of this sidecar, in
+ * addition to the request's policy. The sidecar publishes its name and hash, so that a node with a different policy is
+ * noticed.
  */
 import { basename, join } from "node:path";
 import type { PolicyContext } from "../../../beacon/records/record.js";
@@ -19,17 +20,19 @@ import type { StoredDocument } from "./stored-records.js";
 
 export interface ClusterPolicy {
   evaluator: Evaluator;
+  /** The node record publishes this summary of the policy. */
   context: PolicyContext;
-  /** Its bytes, for clients that ask for them. A module is named after its file. */
+  /** Clients can request the policy's bytes. A WebAssembly module is named after its file. */
   document: StoredDocument;
   warnings: readonly string[];
-  /** Why nothing may be placed by it; undefined: it is valid. */
+  /** The text says why the policy is invalid, which blocks all placement. It is undefined for a valid policy. */
   fault: string | undefined;
 }
 
 /**
- * Undefined if none is set. Throws SettingsError if it is not valid, or if a rule or weight in it has no effect: such a
- * sidecar must not start. One that an earlier release started with the same file does, and places nothing.
+ * Returns undefined if `path` is empty. Throws SettingsError if the policy is invalid or has a rule or weight without
+ * effect. The exception is a file for which `wasUsed` returns true: a sidecar that ran with it before an upgrade still
+ * starts, but places nothing.
  */
 export function readClusterPolicy(
   path: string,
@@ -57,7 +60,9 @@ export function readClusterPolicy(
   };
 }
 
-/** In the state directory: the hash of the file with which the sidecar started last, empty without one. */
+/**
+ * This file in the state directory has the hash of the cluster policy of the last start. It is empty if there was none.
+ */
 export const USED_FILE = "cluster-policy.sha256";
 
 /** Earlier releases, which read files that are refused now, have not stored the hash. */

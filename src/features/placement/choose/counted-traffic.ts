@@ -1,24 +1,24 @@
 /**
- * Where the traffic of a workload went, as its node counted it, so that a move does not lead to where the same traffic
- * costs more.
+ * Reads where a workload's traffic went from its node's traffic reports, so that a move does not choose a node on which
+ * the same traffic costs more.
  */
 import { verifyStatement } from "../../../beacon/records/envelope.js";
 import { sealedUsageIn, USAGE } from "../../../beacon/proofs/usage-record.js";
 import type { TrafficPart } from "../../../policy/file/policy.js";
 import type { StoredRecords } from "./stored-records.js";
 
-/** Two periods by default. */
+/** The window covers two reporting periods of the default length. */
 const LAST_MS = 7_200_000;
-/** Less says nothing. */
+/** A smaller sample says nothing about where the traffic goes. */
 const LEAST_BYTES = 1_000_000;
-/** This only improves a choice, so a workload without a node does not wait longer for it. */
+/** The timeout is short because the reports only improve a choice, while the workload may be down. */
 const WAIT_MS = 1_000;
-/** The largest parts; the rest is small. */
+/** Only the largest destinations are kept, because the rest hardly affects the cost. */
 const MAX_PARTS = 8;
 
 /**
- * By the reports of `node`, if they are signed with `publicKey`. Undefined if there are none, or if they cannot be read
- * soon. Never rejects.
+ * Returns the job's bytes per destination from the reports of `node` that are signed with `publicKey`. Returns
+ * undefined if there is too little traffic, or if the reports cannot be read in time. Never rejects.
  */
 export async function countedTraffic(
   stored: Pick<StoredRecords, "usage">,

@@ -1,4 +1,4 @@
-/** The decisions that this node has stored in Consul KV, oldest first. It deletes old ones. */
+/** Lists on disk the decisions that this node has stored in Consul KV, oldest first, so that it can delete old ones. */
 import { join } from "node:path";
 import { hasFields, matching, type Of, optional, text } from "../../../beacon/records/fields.js";
 import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.js";
@@ -7,13 +7,14 @@ export const DECISION_LIST_FILE = "decisions.json";
 
 const listed = {
   id: matching(/^[0-9a-f]{32}$/),
-  /** Its Nomad job; absent if it placed nothing. */
+  /** The decision placed this Nomad job. The field is absent if it placed nothing. */
   job: optional(text),
 };
 export interface ListedDecision extends Of<typeof listed> {}
 
 /**
- * Empty if the file is not such a list: its decisions then stay in KV. Throws StateError if the file cannot be read.
+ * Returns an empty list if the file is malformed, which leaves its decisions in KV. Throws StateError if the file
+ * cannot be read.
  */
 export function readDecisionList(stateDir: string): ListedDecision[] {
   const read = ({ decisions }: Record<string, unknown>) =>
@@ -21,7 +22,7 @@ export function readDecisionList(stateDir: string): ListedDecision[] {
   return readDocument(join(stateDir, DECISION_LIST_FILE), read) ?? [];
 }
 
-/** Throws StateError. */
+/** Throws StateError if the file cannot be written. */
 export function writeDecisionList(stateDir: string, decisions: readonly ListedDecision[]): void {
   writeDocument(join(stateDir, DECISION_LIST_FILE), { decisions });
 }

@@ -1,10 +1,10 @@
 /**
- * Makes this sidecar's decisions, signs them, and keeps them in Consul KV under their own IDs. A decision must be kept
- * before anything is done by it. How nodes are ranked is in policy/decide.ts.
+ * Makes placement decisions, signs them, and stores them in Consul KV under their IDs. A decision must be stored before
+ * anything acts on it. policy/decide.ts ranks the nodes.
  *
  *   const { decision, sealed } = await decisions.make({ nodes, spawn, request }, { signal });
  *   const [first] = requireMatch(decision).best(1);
- *   await decisions.keep(sealed, { signal });
+ *   await decisions.store(sealed, { signal });
  */
 import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
@@ -19,12 +19,12 @@ import type { Parts } from "../parts.js";
 import { readMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
- * The last ones of this node, beside older ones that a job names. Each has about 2 KiB plus 200 bytes for each
- * candidate, at most 430 KiB.
+ * A node keeps this many of its newest decisions in KV, plus older ones that a job still refers to. Each takes about 2
+ * KiB plus 200 bytes per candidate, and at most 430 KiB.
  */
 export const KEPT_DECISIONS = 100;
 /**
- * So many older ones are checked with each new one. With more than one, their number goes down if they can be deleted.
+ * Each new decision triggers a check of this many old ones for deletion. It is more than one so that a backlog shrinks.
  */
 const CHECKED = 2;
 
@@ -37,8 +37,8 @@ export class Decisions {
   ) {}
 
   /**
-   * Decides by the cluster's policy and that of the request, `spawn`. Signs the decision, but does not keep it. Rejects
-   * with PlacementError `unavailable`, ConsulError, RecordError or RecordSizeError, and with WasmPolicyError.
+   * Ranks the nodes by the cluster's policy and the request's policy `spawn`. It signs the decision, but does not store
+   * it. Rejects with PlacementError `unavailable`, ConsulError, RecordError, RecordSizeError or WasmPolicyError.
    */
   async make(
     {
@@ -90,7 +90,7 @@ export class Decisions {
       logger.warn({ ...told, node: first.node }, "every node violates the permissive policy: chose the best of them");
   }
 
-  /** Rejects with ConsulError. Then nothing may be done by this decision. */
+  /** Writes the decision to KV and prunes old ones. If it rejects with ConsulError, nothing may act on the decision. */
   async keep({ id, key, document, signed }: SealedDecision, options: CallOptions = {}): Promise<void> {
     const { job } = signed.record;
     this.#change((all) => [...all.filter((other) => other.id !== id), { id, ...(job === undefined ? {} : { job }) }]);
@@ -103,10 +103,10 @@ export class Decisions {
     const decisionOf = async (job: string) =>
       readMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
     for (const old of readDecisionList(stateDir).slice(0, -KEPT_DECISIONS).slice(0, CHECKED)) {
-      // If the job cannot be read, it may still name the decision. One such entry must not block the others.
+      // A job that cannot be read may still refer to the decision. One such entry must not block the others.
       const isNamed = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
       if (!isNamed) await consul.kvDelete(decisionKey(old.id), options);
-      // One that stays moves behind the other old ones, and is checked again after them.
+      // A decision that stays moves behind the other old ones, and is checked again after them.
       this.#change((all) => {
         const others = all.filter(({ id }) => id !== old.id);
         return isNamed ? others.toSpliced(-KEPT_DECISIONS, 0, old) : others;
@@ -115,8 +115,8 @@ export class Decisions {
   }
 
   /**
-   * A decision is added before it is written to KV and removed after it is deleted there, so the list is always
-   * complete.
+   * Updates the list on disk. Callers add a decision before they write it to KV and remove it after they delete it
+   * there, so the list never misses one.
    */
   #change(of: (all: readonly ListedDecision[]) => ListedDecision[]): void {
     const { stateDir } = this.deps;
@@ -127,7 +127,7 @@ export class Decisions {
     }
   }
 
-  /** Nothing depends on that. */
+  /** A failed cleanup is only logged, because no placement depends on it. */
   #stale(error: unknown): void {
     this.deps.logger.warn({ err: error }, "could not delete an old decision from Consul KV");
   }

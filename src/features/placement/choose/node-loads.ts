@@ -1,19 +1,19 @@
-/** What each node runs and has free, as Nomad reports it and with what was placed a moment ago. */
+/** Computes each node's jobs and free capacity from Nomad's allocations and the reservations of recent placements. */
 import { bandwidthOf, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { bandwidthFacts, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
 import type { Resources, ReservedWork } from "../../../agents/nomad/api.js";
 import type { Reservation } from "./reservations.js";
 
 export interface NomadLoads {
-  /** By ID of the Nomad client. */
+  /** The map is keyed by Nomad client ID. */
   capacities: ReadonlyMap<string, Resources>;
-  /** Undefined if Nomad could not list it. What is free is unknown then. */
+  /** The field is undefined if Nomad could not list the allocations. Free capacity is unknown then. */
   work: readonly ReservedWork[] | undefined;
 }
 
 /**
- * `job`: the workload that is to be placed. Copies and reservations of an earlier attempt do not count. Free bandwidth
- * orders the nodes only for a workload that asks for some.
+ * Returns each node's load as seen by `job`, the workload to be placed: its own allocations and reservations do not
+ * count. Free bandwidth affects the ranking only if the workload asks for bandwidth.
  */
 export function nodeLoads(
   nodes: readonly NodeView[],
@@ -30,8 +30,8 @@ export function nodeLoads(
       const { name, trust, state } = view;
       const nodeId = state?.record.nomadNodeId ?? "";
       const running = byClient.get(nodeId) ?? [];
-      // Nomad leaves out namespaces that the token may not read. The node's signed record has them, and for a while also
-      // what has ended. What a sidecar has placed is in no such namespace.
+      // Nomad omits namespaces that the token may not read, so those jobs are taken from the node's signed record. That
+      // record also lists ended work for a while. Jobs that a sidecar has placed are never in such a namespace.
       const signed = (isTrusted(trust) ? (state?.record.workloads ?? []) : []).filter(
         (one) =>
           one.source === undefined &&

@@ -1,7 +1,7 @@
 /**
- * Which node is to run a workload. Spawn and failover both ask here, and nowhere else. So this is the place to change
- * how a placement judges nodes: select() has them as they were published, before the policies rank them, and the
- * ranking after that. Each selection sees the ones before it, also those of other sidecars (reservations.ts).
+ * Selects the node for a workload. Spawn and failover both call select(), so this is the one place to change how
+ * placement judges nodes, before or after the policies rank them. Each selection takes earlier ones into account,
+ * including those of other sidecars (reservations.ts).
  *
  * A node must be trusted, healthy in Consul and eligible in Nomad, and must satisfy the cluster's policy and the
  * request's.
@@ -27,46 +27,48 @@ import { Semaphore } from "../../../runtime/semaphore.js";
 
 export interface SelectionRequest extends Resources {
   job: string;
-  /** Outgoing kbit/s that it is to be promised. 0: it can run anywhere. */
+  /** This much outgoing bandwidth is to be reserved for the job, in kbit/s. 0 reserves none. */
   promisedKbit: number;
-  /** Nothing is reserved, because the job will not be placed. */
+  /** A dry run reserves nothing, because the job will not be placed. */
   dryRun: boolean;
-  /** `rank` after a failure: rules of the policies then only order the nodes. */
+  /** A failover passes `rank`, which turns the policies' limits into preferences. */
   limits?: Limits;
   move?: MoveReason;
   driver: Driver;
   /**
-   * The policy of the request, beside the cluster's. It is closed after each use, so that no worker of a module waits
-   * until the job has started.
+   * The request's policy applies in addition to the cluster's. It is closed after each use, so that the worker thread
+   * of a WebAssembly policy does not idle until the job has started.
    */
   policy?: Evaluator | undefined;
-  /** Ports of the host that it needs. */
+  /** The job needs these static ports on the host. */
   hostPorts?: readonly number[];
-  /** False for a node that ranks with the others but is not selected. Default: true. */
+  /**
+   * Returns false for a node that is ranked with the others but must not be selected. By default every node is allowed.
+   */
   mayTake?: (node: string) => boolean;
 }
 
-/** The node that was chosen for a job, and why. It is the same value until the job runs there. */
+/** The node that was chosen for a job, with the decision behind it. The later steps of a placement fill in the rest. */
 export interface Choice {
   node: NodeView;
-  /** Of its Nomad client. */
+  /** This is the ID of the node's Nomad client. */
   nomadNodeId: string;
   decision: Decision;
-  /** The decision, signed. It must be kept before anything is done by it. */
+  /** The signed decision must be stored in KV before anything acts on it. */
   sealed: SealedDecision;
-  /** How the client stops the workload if it loses the servers. Absent if a second copy may run. */
+  /** The field says how the client stops the workload if it loses the servers. It is absent if overlap is allowed. */
   stop?: CopyStop;
-  /** Nomad has the job there. Otherwise it is only reserved. */
+  /** The flag is true once Nomad has the job for this node. Until then the node is only reserved. */
   isRegistered?: boolean;
 }
 
-/** What Nomad runs, and which hosts are bad, is read at most this often. What was placed since then is reserved. */
+/** Nomad's allocations and the list of faulty nodes are cached for this long. Reservations cover newer placements. */
 const LOADS_MS = 1_000;
 
 export class NodeSelection {
   #nomad: { atMs: number; read: Promise<NomadLoads> } | undefined;
   #warned: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
-  /** Two queues, so that a failover does not wait behind spawns. */
+  /** Spawns and moves have separate mutexes, so that a failover does not wait behind spawns. */
   readonly #turns = { spawn: new Semaphore(1), move: new Semaphore(1) };
 
   constructor(
@@ -74,8 +76,8 @@ export class NodeSelection {
   ) {}
 
   /**
-   * The best node, which is reserved for the job. Undefined: none is left that `mayTake` allows. Selects for one spawn
-   * and one move at a time. Rejects with PlacementError `no-match`, with NomadError and with ConsulError.
+   * Selects the best node and reserves it for the job. Resolves with undefined if `mayTake` allows none of the matching
+   * nodes. Rejects with PlacementError `no-match`, NomadError or ConsulError.
    */
   select(request: SelectionRequest, { signal }: Pick<Budget, "signal">): Promise<Choice | undefined> {
     return this.#turns[request.move === undefined ? "spawn" : "move"].run(async () => {
@@ -87,7 +89,9 @@ export class NodeSelection {
     });
   }
 
-  /** `outdated`: another sidecar has placed something meanwhile. */
+  /**
+   * Resolves with `outdated` if another sidecar has made a reservation in the meantime, so the caller must try again.
+   */
   async #select(request: SelectionRequest, signal: AbortSignal): Promise<Choice | undefined | "outdated"> {
     const { job, driver, cpuMhz, memoryMb, promisedKbit, limits, move, hostPorts = [], mayTake = () => true } = request;
     const { views, nomad, reserved, loads } = await this.#read(request, signal);
@@ -102,7 +106,7 @@ export class NodeSelection {
       );
     const unable = (view: NodeView) => problemOf(view, driver, nomad.capacities);
     const full = ({ name }: NodeView) => lackOfBandwidth(promisedKbit, loads.get(name)?.freeBandwidthKbit);
-    // After a failure, work that runs with less bandwidth is better than work that does not run.
+    // In a failover the bandwidth requirement is waived if no node meets it: running slowly is better than not running.
     const isWaived = limits === "rank" && views.every((view) => (unable(view) ?? full(view)) !== undefined);
     const among = new Set<string>();
     const leftOut: LeftOut[] = [];
@@ -151,7 +155,7 @@ export class NodeSelection {
     return request.dryRun || (await reserved.add(reservation)) ? { node, nomadNodeId, decision, sealed } : "outdated";
   }
 
-  /** All nodes, and what each runs and has free for this job. */
+  /** Reads all nodes, and computes the jobs and free capacity of each as this job sees them. */
   async #read(asked: Pick<SelectionRequest, "job" | "promisedKbit">, signal: AbortSignal) {
     const [views, nomad, reserved] = await Promise.all([
       this.deps.nodes(),
@@ -161,7 +165,7 @@ export class NodeSelection {
     return { views, nomad, reserved, loads: nodeLoads(views, asked, nomad, reserved.all) };
   }
 
-  /** With the sidecar's own token: all requests share the answer. */
+  /** Reads with the sidecar's own Nomad token, because all requests share the cached result. */
   #readNomad(signal: AbortSignal): Promise<NomadLoads> {
     const { nomad, clock } = this.deps;
     if (this.#nomad === undefined || clock.monoMs() - this.#nomad.atMs >= LOADS_MS) {
@@ -175,7 +179,10 @@ export class NodeSelection {
     return this.#nomad.read;
   }
 
-  /** Joining all links takes long in a large cluster, so a burst of spawns shares the answer. */
+  /**
+   * Returns the nodes with a recent network fault. The result is cached, because the diagnosis is slow in a large
+   * cluster.
+   */
   #warnedOf(nodes: readonly NodeView[]): ReadonlyMap<string, string> {
     const { clock } = this.deps;
     if (this.#warned === undefined || clock.monoMs() - this.#warned.atMs >= LOADS_MS)
@@ -183,7 +190,7 @@ export class NodeSelection {
     return this.#warned.hosts;
   }
 
-  /** What a spawn would go by now, for each node. Rejects with NomadError. */
+  /** Returns each node's load and availability as a spawn would see them now. Rejects with NomadError. */
   async rooms(signal: AbortSignal): Promise<NodeRoom[]> {
     const { views, nomad, loads } = await this.#read({ job: "", promisedKbit: 0 }, signal);
     return views.map((view) => ({
@@ -193,7 +200,7 @@ export class NodeSelection {
     }));
   }
 
-  /** IDs of the Nomad clients that trusted nodes sign as theirs, by node name. */
+  /** Returns, by node name, the Nomad client ID that each trusted node reports in its signed record. */
   async clients(): Promise<ReadonlyMap<string, string>> {
     const views = await this.deps.nodes();
     return new Map(
@@ -212,7 +219,7 @@ function lackOfBandwidth(askedKbit: number, freeKbit: number | undefined): strin
     : `has ${valueText(freeKbit, "kbps")} of bandwidth left, and ${asked} are asked for`;
 }
 
-/** Why the node is not even a candidate; undefined if it is one. */
+/** Returns why the node is not a candidate at all, or undefined if it is one. */
 function problemOf(
   view: NodeView,
   driver: Driver | undefined,

@@ -1,6 +1,7 @@
 /**
- * Answers which policy applies: this sidecar's, the one that a node publishes, or the one by which a workload was
- * placed. All answers come from signed records that were verified. The policy's bytes are read with stored-records.ts.
+ * Looks up which policy applies: this sidecar's, the one that a node publishes, or the one that placed a workload.
+ * Results about other nodes and workloads come from verified signed records. stored-records.ts reads the policy's
+ * bytes.
  */
 import { isTrusted } from "../../../beacon/trust/node-view.js";
 import type { PolicyContext } from "../../../beacon/records/record.js";
@@ -13,9 +14,9 @@ import type { Parts } from "../parts.js";
 
 export interface PolicyQuestion {
   node?: string;
-  /** ID of a Nomad job or an allocation. Its last decision counts. */
+  /** The ID is that of a Nomad job or an allocation. The workload's latest decision is used. */
   workload?: string;
-  /** A workload can have two policies. Default: the one that gave the score. */
+  /** The role selects the cluster's or the request's policy. The default is the one that scored the nodes. */
   role?: Role;
 }
 
@@ -32,7 +33,10 @@ export class PolicyQueryError extends Error {
 export class PolicyQueries {
   constructor(private readonly deps: Pick<Parts, "clusterPolicy" | "nodes" | "stored">) {}
 
-  /** Rejects with PolicyQueryError or ConsulError. */
+  /**
+   * Returns the policy of the workload or node, or this sidecar's if the query names neither. Rejects with
+   * PolicyQueryError or ConsulError.
+   */
   async answer({ node, workload, role }: PolicyQuestion, options: CallOptions = {}): Promise<PolicyContext> {
     if (workload !== undefined) return this.#ofWorkload(workload, role, options);
     if (node === undefined) return found(this.deps.clusterPolicy?.context, "this sidecar has no cluster policy");

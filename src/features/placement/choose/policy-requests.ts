@@ -1,6 +1,6 @@
 /**
- * Answers clients' requests about policies: ranks the cluster's nodes by a policy, or stores a policy in KV. This node
- * signs both. It places nothing. Who may ask is checked in api/guard/caller.ts.
+ * Handles clients' policy requests: ranks the cluster's nodes by a policy, or stores a policy in KV. This node signs
+ * both results, and places nothing. api/guard/caller.ts checks who may call.
  */
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
@@ -22,12 +22,12 @@ import type { Parts } from "../parts.js";
 
 export interface DecideOrder {
   policy: Uint8Array;
-  /** For a module, which has no name of its own. */
+  /** A WebAssembly module gets this name, because it contains none. */
   name: string;
   job?: string;
 }
 
-/** In words: what has no effect in the policy that was sent. */
+/** Each warning names a part of the submitted policy that has no effect. */
 export interface Warned {
   warnings: readonly string[];
 }
@@ -36,7 +36,7 @@ export class PolicyRequests {
   constructor(private readonly deps: Pick<Parts, "consul" | "decisions" | "self" | "nodes" | "clock" | "wasm">) {}
 
   /**
-   * Decides, signs the decision and keeps it. Rejects with PlacementError, WasmPolicyError or ConsulError.
+   * Ranks the nodes, then signs and stores the decision. Rejects with PlacementError, WasmPolicyError or ConsulError.
    */
   async decide({ policy, name, job }: DecideOrder, options: CallOptions = {}): Promise<SealedDecision & Warned> {
     const { decisions, nodes, wasm } = this.deps;
@@ -51,7 +51,8 @@ export class PolicyRequests {
   }
 
   /**
-   * Writes the bytes before the name, so that no name is without its policy. Rejects with PlacementError or ConsulError.
+   * Stores a policy under a name. It writes the bytes first, so that a name never points to a missing policy. Rejects
+   * with PlacementError or ConsulError.
    */
   async put(
     { name, bytes, putBy }: { name: string; bytes: Uint8Array; putBy: string },

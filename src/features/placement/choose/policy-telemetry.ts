@@ -1,4 +1,4 @@
-/** Metrics about WebAssembly policies. */
+/** Records metrics about the evaluation of WebAssembly policies. */
 import type { WasmHostObserver } from "../../../policy/wasm/wasm-host.js";
 import type { Metrics } from "../../../runtime/metrics.js";
 

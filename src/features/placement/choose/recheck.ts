@@ -1,7 +1,7 @@
 /**
- * The last check of a selected node, just before work is sent there. A node list can be some seconds old, so Consul's
- * catalog and the signed node record are read again with `consistent`. If this sidecar has a certificate, the node's
- * own sidecar must answer too.
+ * Checks a selected node once more, just before work is sent there. The node list can be a few seconds old, so Consul's
+ * catalog and the signed node record are read again in `consistent` mode. If this sidecar has a certificate, the node's
+ * own sidecar must respond too.
  */
 import { NETWORK_CHECK_ID, parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { verifyRecord, STATE, type Verified } from "../../../beacon/records/envelope.js";
@@ -16,8 +16,8 @@ import type { Driver } from "../job/reference.js";
 import type { Choice } from "./node-selection.js";
 
 /**
- * Why a node's sidecar does not answer with the key of its node record; undefined if it does, or if this cannot be
- * known. Never rejects.
+ * Asks a node's sidecar to prove that it has the key of its node record. Resolves with the reason if it fails to, and
+ * with undefined if it succeeds or the result is inconclusive. Never rejects.
  */
 export type PeerAnswers = (
   at: HostPort,
@@ -26,15 +26,14 @@ export type PeerAnswers = (
 ) => Promise<string | undefined>;
 
 export class Recheck {
-  /** `answers`: undefined if this sidecar has no certificate to show. */
   constructor(
     private readonly deps: Pick<Parts, "consul" | "nomad" | "clock" | "settings">,
     private readonly answers: PeerAnswers | undefined,
   ) {}
 
   /**
-   * Why the chosen node cannot run the workload now; undefined if it can. If no second copy may run, the choice then has
-   * how its client stops this one. Rejects with ConsulError and NomadError.
+   * Returns why the chosen node cannot run the workload now, or undefined if it can. If overlap is forbidden, it also
+   * sets `choice.stop`. Rejects with ConsulError or NomadError.
    */
   async check(
     choice: Choice,
@@ -47,8 +46,8 @@ export class Recheck {
     if (problem !== undefined) return problem;
     const client = await unless("not-found", nomad.node(nomadNodeId, budget));
     if (client === undefined) return `Nomad no longer has its client ${nomadNodeId}`;
-    // The client is the one whose ID the node signed. Any client can claim to run beside this Consul node, so that alone
-    // is never enough.
+    // The node has signed this client's ID, and the client must name the node in return. The client's claim alone is
+    // never enough, because any client can claim to run beside this Consul node.
     const beside = client.attributes.get("unique.consul.name");
     if (beside !== node.name)
       return `its Nomad client ${nomadNodeId} runs beside ${beside === undefined ? "no Consul agent" : `the Consul node ${beside}`}`;
@@ -62,7 +61,10 @@ export class Recheck {
     return undefined;
   }
 
-  /** Why the node cannot be used now; undefined if it can. Rejects with ConsulError. */
+  /**
+   * Returns why the node cannot be used according to Consul and its sidecar, or undefined if it can. Rejects with
+   * ConsulError.
+   */
   async problem(view: NodeView, signal: AbortSignal): Promise<string | undefined> {
     const { consul, clock } = this.deps;
     const options = { consistency: "consistent", signal } as const;
@@ -73,7 +75,8 @@ export class Recheck {
     const instance = instances.find(({ node }) => node === view.name);
     if (instance === undefined) return "its sidecar is no longer in Consul's catalog";
     if (instance.excessive === true) return "it has more entries in Consul's catalog than are read of one node";
-    // The selection has judged the node's network by signed records, and takes a bad host if no other is left.
+    // The network check is ignored: the selection has already judged the network, and takes a bad node if no other is
+    // left.
     const failing = instance.checks.find(({ id, status }) => status !== "passing" && id !== NETWORK_CHECK_ID);
     if (failing !== undefined) return `Consul's check ${failing.id} is ${failing.status}`;
     const document = entry === null ? null : parseSignedDocument(entry.value);

@@ -1,8 +1,8 @@
 /**
- * What was placed a moment ago counts at once, also for the other sidecars that place. Nomad and the nodes' signed
- * records show a new workload only after a moment. Until then it is in one small document in KV, which each placement
- * reads before it decides and writes after. If another sidecar was faster, Consul refuses the write, and the decision
- * is made again.
+ * Makes a new placement count at once, for all sidecars with placement. Nomad and the nodes' signed records show a new
+ * workload only after a delay. Until then it is listed in one small KV document, which each placement reads before it
+ * decides and then writes with check-and-set. If another sidecar was faster, the write fails and the decision is made
+ * again.
  */
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { int, list, type Of, optional, text } from "../../../beacon/records/fields.js";
@@ -12,36 +12,42 @@ import type { Parts } from "../parts.js";
 
 const fields = {
   job: text,
-  /** Consul's name. */
+  /** The job was placed on the node with this name in Consul. */
   node: text,
   cpuMhz: int(),
   memoryMb: int(),
-  /** Outgoing kbit/s. Absent in those of older versions. */
+  /** The job reserves this much outgoing bandwidth, in kbit/s. An absent value counts as 0. */
   promisedKbit: optional(int()),
   atMs: int(),
 };
 export interface Reservation extends Of<typeof fields> {}
-/** A row that is not one is left out. */
+/** The codec reads the KV document, and yields undefined for each malformed row. */
 const ROWS = lax(json(list(lax(named(fields)))));
 
+/** The reservations as they were read from KV. `add` and `remove` succeed only if nobody has written since. */
 export interface Reservations {
   all: readonly Reservation[];
-  /** Adds one. False: another sidecar was faster, and `all` is out of date. */
+  /** Adds a reservation. Resolves with false if another sidecar has written first, which makes `all` out of date. */
   add: (reservation: Omit<Reservation, "atMs">) => Promise<boolean>;
-  /** As add(). */
+  /** Removes the job's reservation. Resolves with false if another sidecar has written first. */
   remove: (job: string) => Promise<boolean>;
 }
 
-/** By then Nomad has the allocation, and every sidecar has read it. */
+/** A reservation expires after this time, by which Nomad has the allocation and every sidecar has read it. */
 const KEPT_MS = 15_000;
 const RELEASE_MS = 5_000;
-/** A burst of a thousand; more would be over Consul's limit of a value. */
+/**
+ * The limit is enough for a burst of a thousand spawns, and keeps the document below Consul's size limit for a value.
+ */
 const MAX_KEPT = 2_000;
 
 export class ReservationStore {
   constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self" | "health">) {}
 
-  /** Never rejects: without the right to read or write there, placements go on, and count each other later. */
+  /**
+   * Never rejects. If KV cannot be read or written, placement continues without reservations until Nomad shows the
+   * jobs.
+   */
   async read(signal: AbortSignal): Promise<Reservations> {
     const { consul, clock, self, health } = this.deps;
     const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}reservations`;
@@ -71,7 +77,7 @@ export class ReservationStore {
     }
   }
 
-  /** For a job that was stopped: its successor must not find its place taken. Never rejects. */
+  /** Removes the reservation of a stopped job, so that its successor can use the capacity. Never rejects. */
   async release(job: string, signal = AbortSignal.timeout(RELEASE_MS)): Promise<void> {
     while (!signal.aborted && !(await (await this.read(signal)).remove(job)));
   }

@@ -1,4 +1,4 @@
-/** On which nodes the services run that policies name. Instances with a critical check do not count. */
+/** Finds the nodes that run the Consul services named in a policy. Instances with a critical check do not count. */
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
@@ -17,7 +17,9 @@ export function servicesIn(policies: Policies): string[] {
   ];
 }
 
-/** Rejects with ConsulError, also if the token may not read a service: that does not mean that it runs nowhere. */
+/**
+ * Rejects with ConsulError, also if the token may not read a service, so that a hidden service is not taken as absent.
+ */
 export async function serviceNodes(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
   names: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * Reads decisions, policies and traffic reports from Consul KV as bytes. The reader must verify them. Used by the
- * sidecar, which serves them, and by the command line with --consul.
+ * Reads decisions, policies and traffic reports from Consul KV as bytes, which the caller must verify. The sidecar uses
+ * it to serve them, and the command line uses it with --consul.
  */
 import { DECISIONS_PREFIX, POLICY_NAMES_PREFIX, USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
 import { isAskedFor, placeOfUsage, type UsageQuery } from "../../../beacon/proofs/usage-record.js";
@@ -16,22 +16,23 @@ export interface StoredDocument {
   value: Uint8Array;
 }
 
-/** Undefined: there is no such record. */
+/** Reads stored documents without verifying them. A method resolves with undefined if there is no such document. */
 export interface StoredRecords {
   decision(id: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
-  /** The newest for this Nomad job, under its ID. */
+  /** Returns the newest decision for this Nomad job. The document's name is the decision's ID. */
   decisionFor(job: string, options?: ReadOptions): Promise<StoredDocument | undefined>;
-  /** The signed record of a name. `policies` returns all, ordered by name. */
+  /** Returns the signed record of the policy with this name. */
   policy(name: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
+  /** Returns the signed records of all policies, ordered by name. */
   policies(options?: ReadOptions): Promise<StoredDocument[]>;
   policyBytes(hash: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
-  /** Traffic reports, with their keys in KV. */
+  /** Returns the matching traffic reports, each named by its KV key. */
   usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
-  /** The ledger of --nomad-eligibility, with its key in KV. It is not signed. Empty if there is none. */
+  /** Returns the unsigned ledger of --nomad-eligibility, named by its KV key. The list is empty if there is none. */
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
 
-/** Every call rejects with ConsulError. `at` applies to all calls. */
+/** Every method rejects with ConsulError. The options in `defaults` apply to all reads. */
 export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOptions = {}): StoredRecords {
   const get = async (key: string, options?: ReadOptions) =>
     (await consul.kvGet(key, { ...at, ...options })).value?.value;
@@ -54,7 +55,7 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
       },
       signal,
     );
-  /** Under their names, without the prefix. */
+  /** Lists a KV prefix, and strips the prefix from each document's name. */
   const named = async (prefix: string, options?: ReadOptions) =>
     (await list(prefix, options)).map(({ name, value }) => ({ name: name.slice(prefix.length), value }));
   return {
@@ -81,14 +82,16 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
   };
 }
 
-/** For expensive reads that any client can request: they run one after another, and equal requests share one answer. */
+/**
+ * Runs expensive reads one at a time, and lets equal concurrent requests share one result. Any client can trigger them.
+ */
 export class OneAtATime<T> {
   readonly #asked = new Map<string, { answer: Promise<T>; by: (AbortSignal | undefined)[] }>();
   readonly #turns = new Semaphore(1);
 
   /**
-   * Requests with the same `what` are equal. A read is not started if all its callers have aborted. Rejects as `read`
-   * does.
+   * Queues `read`, or joins a pending read with the same `key`. The read is skipped if all its callers have aborted.
+   * Rejects as `read` does.
    */
   ask(what: string, read: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     const same = this.#asked.get(what);

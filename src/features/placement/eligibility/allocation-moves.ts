@@ -1,5 +1,5 @@
 /**
- * Finds the next allocation to move off an ineligible host, and follows the one that is being moved. It only reads from
+ * Finds the next allocation to move off an ineligible node, and tracks the move that is in progress. It only reads from
  * Nomad: eligibility-keeper.ts writes the ledger and stops the allocation.
  */
 import { unless } from "../../../agents/agent-error.js";
@@ -10,20 +10,22 @@ import { progressOf, reasonToStay } from "./allocation-rules.js";
 import type { Action, Move, Note } from "./ledger.js";
 
 export interface MoveStep {
-  /** The ledger's next `move`. */
+  /** This value replaces the ledger's `move`. It is absent if no move is in progress. */
   move?: Move;
   actions?: Action[];
-  /** The allocation of `move` is to be stopped, once the ledger is written. */
+  /** If this is set, the caller stops the allocation of `move` after it has written the ledger. */
   shouldStop?: true;
 }
 
-/** An allocation that had to stay is considered again after this time, because a plan is work for Nomad's leader. */
+/**
+ * A job whose allocations had to stay is checked again only after this time, because each plan loads Nomad's leader.
+ */
 const RETRY_MS = 30_000;
 
 export class AllocationMoves {
-  /** By job, on the monotonic clock. */
+  /** The map holds, for each job, the monotonic time before which it is not checked again. */
   readonly #retryAtMs = new Map<string, number>();
-  /** The allocations that a dry run has reported. */
+  /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reported = new Set<string>();
 
   constructor(
@@ -34,7 +36,7 @@ export class AllocationMoves {
     },
   ) {}
 
-  /** Rejects with NomadError. */
+  /** Checks how far the move has come, and returns what to write to the ledger. Rejects with NomadError. */
   async follow(move: Move, signal: AbortSignal): Promise<MoveStep> {
     const { nomad, clock } = this.deps;
     const job = await unless("not-found", nomad.job(move, { signal }));
@@ -45,7 +47,10 @@ export class AllocationMoves {
     return progress === "over" ? {} : { move };
   }
 
-  /** `notes`: those of the hosts to move off. `avoided`: see reasonToStay(). Rejects with NomadError. */
+  /**
+   * Picks the next allocation to move off the nodes of `notes`. Allocations on the `avoided` clients do not count as
+   * healthy. Rejects with NomadError.
+   */
   async next(notes: readonly Note[], avoided: ReadonlySet<string>, signal: AbortSignal): Promise<MoveStep> {
     const { nomad, clock, onStay } = this.deps;
     if (notes.length === 0) {
@@ -67,7 +72,7 @@ export class AllocationMoves {
     return {};
   }
 
-  /** Lets the other jobs go first, after Nomad has refused to stop the allocation. */
+  /** Skips the job for `forMs`, so that other jobs go first after Nomad has refused to stop its allocation. */
   postpone({ namespace, jobId }: JobName, forMs: number): void {
     this.#retryAtMs.set(JSON.stringify({ namespace, jobId }), this.deps.clock.monoMs() + forMs);
   }

@@ -1,14 +1,17 @@
-/** Decides whether an allocation can leave an ineligible host, and when its move is over. Pure. */
+/** Decides whether an allocation can leave an ineligible node, and when its move is over. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/eligibility.js";
 import { CALL_MS, type Move } from "./ledger.js";
 
 const MIN_HEALTHY_ELSEWHERE = 2;
-/** Nomad's default `progress_deadline`. A replacement that is not healthy by then holds up only its own group. */
+/**
+ * This is Nomad's default `progress_deadline`. After it, an unhealthy replacement stops blocking moves in other groups.
+ */
 const MOVE_DEADLINE_MS = 600_000;
 
 /**
- * Why the allocation must stay, apart from room for its replacement. `all`: the allocations of its job. `count`: how
- * many copies its group should have. `avoided`: the clients whose copies do not count as healthy.
+ * Returns why the allocation must stay, or undefined if it can move. The caller checks for free capacity. `all` has the
+ * allocations of its job, and `count` is the desired size of its group. Allocations on the `avoided` clients do not
+ * count as healthy.
  */
 export function reasonToStay(
   allocation: GroupAllocation,
@@ -25,8 +28,8 @@ export function reasonToStay(
 }
 
 /**
- * `noted`: Nomad does not show the stop yet. `stopped`: it does, for the first time. `replacing`: the group is not whole
- * yet. `over`: the next move can begin.
+ * Returns the phase of a move. `requested`: Nomad does not show the stop yet. `stopped`: Nomad shows it for the first
+ * time. `replacing`: the group is not complete and healthy yet. `over`: the next move can begin.
  */
 export function progressOf(
   move: Move,

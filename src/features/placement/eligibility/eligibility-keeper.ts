@@ -1,7 +1,7 @@
 /**
- * The loop of --nomad-eligibility, which acts only on the placement leader. Each round reads the ledger, the cluster and
- * Nomad, lets eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If a read fails, the round does
- * nothing.
+ * Runs the loop of --nomad-eligibility, which acts only on the placement leader. Each round reads the ledger, the
+ * cluster and Nomad, lets eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If a read fails,
+ * the round does nothing.
  */
 import type { Logger } from "pino";
 import { unless } from "../../../agents/agent-error.js";
@@ -21,17 +21,17 @@ export interface KeeperDeps {
   nomad: NomadEligibility;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   logger: Pick<Logger, "info" | "warn">;
-  /** Called after each round: undefined, or why it failed. */
+  /** The keeper calls this after each round, with the error if the round failed and otherwise with undefined. */
   onRound: (error: unknown) => void;
-  /** The datacenter if this sidecar was the leader at the last check, otherwise undefined. */
+  /** Returns the datacenter if this sidecar was the placement leader at the last check, otherwise undefined. */
   leads: () => string | undefined;
-  /** Asks Consul whether it still is. */
+  /** Asks Consul whether this sidecar still holds the leader lock. */
   stillLeads: (signal: AbortSignal) => Promise<boolean>;
-  /** Undefined while Consul does not answer. */
+  /** Resolves with each node's condition by name, or with undefined during a Consul outage. */
   conditions: () => Promise<ReadonlyMap<string, HostCondition> | undefined>;
 }
 
-/** The ledger as it is in KV. */
+/** The ledger as it was read from KV, with the index for a check-and-set. */
 interface Stored {
   datacenter: string;
   ledger: Ledger;
@@ -39,7 +39,7 @@ interface Stored {
 }
 
 const ROUND_MS = 5_000;
-/** The round after a call records its result. */
+/** After a call to Nomad, the next round follows this soon to record the result. */
 const CONFIRM_MS = 1_000;
 const STOP_MS = 4_000;
 const READS_AT_ONCE = 4;
@@ -54,7 +54,6 @@ const MESSAGES: Readonly<Record<string, readonly [done: string, dryRun: string]>
 
 export class EligibilityKeeper {
   #conditions = NO_CONDITIONS;
-  /** The ledger had nothing to finish or undo when this sidecar last read it as the leader. */
   #isIdle = false;
   #pauseMs = ROUND_MS;
   readonly #warned = new Set<string>();
@@ -65,7 +64,7 @@ export class EligibilityKeeper {
     this.#moves = new AllocationMoves({ nomad: deps.nomad, clock: deps.clock, onStay });
   }
 
-  /** Ends when the signal aborts; never rejects. */
+  /** Runs until the signal aborts, and then makes the nodes eligible again. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, mode, onRound } = this.deps;
     const round = (until: AbortSignal) => this.#round(mode, until);
@@ -73,11 +72,12 @@ export class EligibilityKeeper {
     await this.#releaseAll();
   }
 
-  /** This may be the last placing sidecar, and without one nothing would make the hosts eligible again. */
+  /** Makes all nodes eligible again at shutdown, because no other sidecar with placement may be left to do it. */
   async #releaseAll(): Promise<void> {
     const signal = AbortSignal.timeout(STOP_MS);
     try {
-      // One round can confirm a call that was under way, one releases, and one records that.
+      // The first round can confirm a call that was in flight, the second releases the nodes, and the third records
+      // that.
       for (let round = 0; round < 3 && !this.#isIdle; round++) await this.#round("stopping", signal);
     } catch (error) {
       this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
@@ -107,7 +107,7 @@ export class EligibilityKeeper {
     if (!(await this.#keepClients(mode, stored, signal))) await this.#keepAllocations(mode, stored, signal);
   }
 
-  /** Returns true if it had something to write. */
+  /** Changes the eligibility of Nomad clients as the rules decide. Returns true if there was something to change. */
   async #keepClients(mode: Mode, stored: Stored, signal: AbortSignal): Promise<boolean> {
     const { nomad, clock } = this.deps;
     const known = { mode, ...stored, hosts: this.#conditions.hosts, nowMs: clock.nowMs() };
@@ -118,7 +118,7 @@ export class EligibilityKeeper {
     }
     const listed = await nomad.clients({ signal });
     const clients = new Map<string, NomadClient>();
-    // A host can sign any text as its client's ID, so only IDs that Nomad lists are asked for.
+    // A node can sign any text as its client's ID, so only IDs that Nomad lists are requested.
     const existing = listed.filter(({ id }) => ids.includes(id));
     await forEachOf(existing, READS_AT_ONCE, async ({ id }) => {
       const client = await unless("not-found", nomad.client(id, { signal }));
@@ -150,7 +150,7 @@ export class EligibilityKeeper {
   async #moveStep(mode: Mode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
     if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.follow(move, signal);
     const { hosts } = this.#conditions;
-    // A host that has become good again keeps what still runs there.
+    // A node that has become good again keeps the allocations that still run there.
     const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && hosts.get(node)?.condition === "bad");
     const avoided = [...hosts.values()].flatMap(({ condition, clientId }) =>
       condition === "bad" || condition === "silent" ? (clientId ?? []) : [],
@@ -158,14 +158,17 @@ export class EligibilityKeeper {
     return this.#moves.next(leaving, new Set(avoided), signal);
   }
 
-  /** Returns false if another sidecar leads or has written the ledger meanwhile. Nothing may be done then. */
+  /**
+   * Writes the ledger and logs the actions. Returns false if another sidecar leads or has written the ledger in the
+   * meantime. The caller must not call Nomad then.
+   */
   async #write(mode: Mode, stored: Stored, ledger: Ledger, actions: readonly Action[], signal: AbortSignal) {
     const { consul, logger, stillLeads } = this.deps;
-    // A sidecar that stops gives up its lock at the same time.
+    // The lock is not checked at shutdown, because the sidecar releases it at the same time.
     if (mode !== "stopping" && !(await stillLeads(signal))) return false;
     this.#isIdle = false;
     const value = encodeLedger(ledger);
-    // A call that is repeated needs no new note.
+    // Repeating a call to Nomad does not change the ledger, so nothing needs to be written.
     if (value === encodeLedger(stored.ledger)) return true;
     if (!(await consul.kvPut(ledgerKey(stored.datacenter), value, { cas: stored.index, signal }))) return false;
     for (const { what, node, reason, isDryRun } of actions)

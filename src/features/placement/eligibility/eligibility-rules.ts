@@ -1,9 +1,9 @@
 /**
- * Decides which Nomad clients become ineligible, and which eligible again. Pure. The state is the ledger's notes and the
- * durations of host-conditions.ts. A note goes through these phases:
+ * Decides which Nomad clients become ineligible, and which become eligible again. It does no I/O: its state is the
+ * ledger's entries and the durations from node-conditions.ts. An entry goes through the phases of `EntryPhase`:
  *
- *   bad for 2 min ─► disabling ─► ineligible ─► enabling ─► (no note)
- *                        └────────────┴────────────┴─► operator ─► (no note, once the host was good for 5 min)
+ *   bad for 2 min ─► disabling ─► ineligible ─► enabling ─► (deleted)
+ *                        └────────────┴────────────┴─► operator ─► (deleted once the node has been good for 5 min)
  *
  * A phase ends only when Nomad shows the result of its call. So a crash, a lost response and a change of leader take the
  * same path as a call that succeeds.
@@ -12,7 +12,10 @@ import type { ListedClient, NomadClient } from "../../../agents/nomad/eligibilit
 import type { TimedCondition } from "./host-conditions.js";
 import { type Action, CALL_MS, type Ledger, type Note } from "./ledger.js";
 
-/** `stopping`: the leader's sidecar is shutting down, and cannot know whether another one takes over. */
+/**
+ * The mode is the value of --nomad-eligibility, or `stopping` while the leader's sidecar shuts down and cannot know
+ * whether another sidecar will take over.
+ */
 export type Mode = "off" | "dry-run" | "on" | "stopping";
 
 export interface Situation {
@@ -21,34 +24,36 @@ export interface Situation {
   datacenter: string;
   ledger: Ledger;
   hosts: ReadonlyMap<string, TimedCondition>;
-  /** All of Nomad's clients. */
+  /** This list has all of Nomad's clients. */
   listed: readonly ListedClient[];
-  /** The clients of `clientsToRead()`, by ID. One that is absent here is unknown to Nomad. */
+  /**
+   * The map has the details of the clients from `clientsToRead()`, by ID. Nomad does not know a client that is missing.
+   */
   clients: ReadonlyMap<string, NomadClient>;
 }
 
 export interface Decision {
-  /** They must be in KV before any call is made. */
+  /** These entries replace those in the ledger. They must be written to KV before any of the `calls` is made. */
   notes: Note[];
-  /** What has happened since the last decision. */
+  /** These actions are appended to the ledger's history. */
   actions: Action[];
   calls: { clientId: string; isEligible: boolean }[];
-  /** Bad hosts that stay eligible, and why. */
+  /** These bad nodes stay eligible, each for the given reason. */
   skipped: { node: string; reason: string }[];
 }
 
 const BAD_MS = 120_000;
 const GOOD_MS = 300_000;
-/** A sidecar that restarts is silent for a shorter time. */
+/** A sidecar restarts in less time than this, so a restart does not make its node eligible again. */
 const SILENT_MS = 30_000;
 const LEADER_STOPS = "The placement leader stopped.";
 
-/** How many of so many hosts can be ineligible. */
+/** Returns how many nodes can be ineligible at once in a cluster of this size. */
 export function limitOf(hosts: number): number {
   return hosts < 3 ? 0 : Math.max(1, Math.floor(hosts / 10));
 }
 
-/** The IDs of the clients about which there can be something to decide. */
+/** Returns the IDs of the Nomad clients that decideEligibility() needs: those in the ledger and those of bad nodes. */
 export function clientsToRead(situation: Pick<Situation, "mode" | "nowMs" | "ledger" | "hosts">): string[] {
   const noted = situation.ledger.notes.map(({ clientId }) => clientId);
   return [...new Set([...noted, ...dueHosts(situation).map(({ clientId }) => clientId)])];
@@ -56,7 +61,8 @@ export function clientsToRead(situation: Pick<Situation, "mode" | "nowMs" | "led
 
 export function decide(situation: Situation): Decision {
   const decision: Decision = { notes: [], actions: [], calls: [], skipped: [] };
-  // A host that is silent for a moment still counts for those that are ineligible, but allows no new one.
+  // A node that has only just become unresponsive still counts toward the limit for keeping nodes ineligible, but not
+  // toward the limit for adding one.
   const unread = [...situation.hosts.values()].filter(
     (host) => host.condition === "silent" && !isSilent(host) && host.clientId === undefined,
   );
@@ -95,7 +101,7 @@ export function decide(situation: Situation): Decision {
   return decision;
 }
 
-/** The next state of one note. Without `note`, it is deleted. */
+/** One step in the life of a ledger entry. If `note` is absent, the entry is deleted. */
 interface Step {
   note?: Note;
   action?: Pick<Action, "what" | "reason">;
@@ -126,7 +132,7 @@ function advance(note: Note, situation: Situation, release: string | undefined):
     return changes.some(({ atMs }) => atMs > note.atMs + CALL_MS)
       ? leaveToOperator(note, situation, "An operator has made it ineligible.")
       : confirm(note);
-  // The call has had no effect so far. The note stays for as long as a call can be under way.
+  // The call has had no effect so far. The entry stays for as long as the call can still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
   const isWanted = release === undefined && isDue(note.node, situation) && verifiedClient(note, situation) === client;
   if (!isWanted) return ageMs > CALL_MS ? {} : { note };
@@ -141,7 +147,7 @@ function leaveToOperator(note: Note, { nowMs }: Situation, reason: string): Step
   return { note: { ...note, phase: "operator", atMs: nowMs, reason }, action: { what: "left-to-operator", reason } };
 }
 
-/** Why the host must be eligible again. Undefined if it can stay ineligible. */
+/** Returns why the node must become eligible again, or undefined if it can stay ineligible. */
 function releaseReason(note: Note, { mode, hosts }: Situation, isOverLimit: boolean): string | undefined {
   if (mode === "stopping") return LEADER_STOPS;
   if (mode === "off" || (mode === "dry-run" && !note.isDryRun)) return `--nomad-eligibility is ${mode}.`;
@@ -152,7 +158,7 @@ function releaseReason(note: Note, { mode, hosts }: Situation, isOverLimit: bool
   return isOverLimit ? "Too few other hosts take work." : undefined;
 }
 
-/** The hosts without a note that have been bad for long enough, the longest first. */
+/** Returns the nodes that have been bad for long enough and are not in the ledger yet, the longest first. */
 function dueHosts(situation: Pick<Situation, "mode" | "nowMs" | "ledger" | "hosts">) {
   const noted = new Set(situation.ledger.notes.map(({ node }) => node));
   return [...situation.hosts]
@@ -165,14 +171,14 @@ function dueHosts(situation: Pick<Situation, "mode" | "nowMs" | "ledger" | "host
 function isDue(node: string, { mode, nowMs, ledger, hosts }: Pick<Situation, "mode" | "nowMs" | "ledger" | "hosts">) {
   const host = hosts.get(node);
   if (host?.condition !== "bad" || mode === "off" || mode === "stopping") return false;
-  // A host that was released only because the last leader stopped has had its two minutes.
+  // A node that became eligible only because the last leader stopped has already been bad for two minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
   return host.forMs >= BAD_MS || (last?.reason === LEADER_STOPS && nowMs - last.atMs < BAD_MS);
 }
 
 /**
- * A host can sign any client ID, and a client can claim any Consul node. Only a pair that names each other counts.
- * Returns the client, or why it must not be changed.
+ * Returns the node's Nomad client, or the reason why it must not be changed. A node can sign any client ID, and a
+ * client can claim any Consul node, so both must name each other.
  */
 function verifiedClient(
   { node, clientId }: { node: string; clientId: string },
@@ -185,7 +191,10 @@ function verifiedClient(
   return client.isReady ? client : "Its Nomad client is not ready.";
 }
 
-/** Counts the hosts that take work, or would without IBRL. Two hosts that name one client count once. */
+/**
+ * Counts the nodes that accept work, or would if IBRL had not made them ineligible. Two nodes that name the same client
+ * count once.
+ */
 function countHosts({ hosts, listed, ledger }: Situation, counts: (host: TimedCondition) => boolean): number {
   const named = new Set([...hosts.values()].filter(counts).map(({ clientId }) => clientId));
   const ours = new Set(ledger.notes.filter(({ phase }) => phase !== "operator").map(({ clientId }) => clientId));

@@ -1,48 +1,53 @@
-/** The condition of each host by the verdict, and for how long the placement leader has seen it. Pure. */
+/** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
 import { hidesNodes, type Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 
 export interface HostCondition {
   /**
-   * `bad`: a bad finding of scope host names it. `good`: it is measured, and no finding of scope host names it.
-   * `unclear`: it is degraded or not measured. `silent`: its sidecar does not publish, or it has left the cluster.
+   * `bad`: the diagnosis blames the node itself for a bad fault. `good`: the node is measured and the diagnosis blames
+   * it for nothing. `unclear`: the node is degraded, not measured or in maintenance. `unresponsive`: its sidecar does
+   * not publish, or the node has left the cluster.
    */
   condition: "bad" | "good" | "unclear" | "silent";
-  /** The Nomad client that the host signs as its own. Nothing has checked that yet. */
+  /** The node reports this Nomad client as its own. The claim is signed, but not yet checked against Nomad. */
   clientId?: string | undefined;
-  /** The finding of a bad host, as a sentence. */
+  /** A bad node has its fault here, as a sentence for the operator. */
   finding?: string;
 }
 
+/** `forMs` is how long the placement leader has seen the node in this condition without interruption. */
 export type TimedCondition = HostCondition & { forMs: number };
 
 export interface Conditions {
-  /** By node name. */
+  /** The map is keyed by node name. */
   hosts: ReadonlyMap<string, TimedCondition>;
-  /** When they were observed, on the monotonic clock. */
+  /** The conditions were observed at this time on the monotonic clock. */
   atMs: number;
-  /** A later attempt to observe them has failed. */
+  /** The flag is true if a later attempt to observe the nodes has failed. */
   isStale: boolean;
 }
 
 export const NO_CONDITIONS: Conditions = { hosts: new Map(), atMs: Number.NEGATIVE_INFINITY, isStale: true };
 
-/** After a longer time without an observation, all durations start again at 0. */
+/** If two observations are further apart than this, all durations restart at 0. */
 const MAX_GAP_MS = 60_000;
+/** A node with no fault, or with one of these, still publishes its records. */
 const PUBLISHING_FAULTS: ReadonlySet<string | undefined> = new Set([undefined, "unhealthy", "no-answer"]);
 
-/** Undefined while Consul does not answer, because the views are old then. */
+/**
+ * Returns each node's condition by name, or undefined during a Consul outage, because the node views are stale then.
+ */
 export function conditionsOf(nodes: readonly NodeView[], verdict: Verdict): Map<string, HostCondition> | undefined {
   if (verdict.silent.some((source) => hidesNodes(source, verdict.silent))) return undefined;
   const ofHosts = verdict.findings.filter(({ scope }) => scope === "host");
-  // The verdict has no findings for these hosts, whatever their network does.
+  // The diagnosis reports nothing about these nodes, however bad their network is.
   const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): HostCondition => {
     const clientId = state?.record.nomadNodeId;
     if (!isTrusted(trust) || alive !== true || !PUBLISHING_FAULTS.has(fault?.what) || state === undefined)
       return { condition: "silent", clientId };
-    // The worst finding is the first.
+    // The findings are sorted worst first.
     const finding = ofHosts.find(({ nodes: [node] }) => node === name);
     if (finding?.level === "bad") return { condition: "bad", clientId, finding: findingText(finding) };
     const isUnclear = finding !== undefined || unjudged.has(name) || fault?.isMaintenance === true;
@@ -52,8 +57,9 @@ export function conditionsOf(nodes: readonly NodeView[], verdict: Verdict): Map<
 }
 
 /**
- * Adds an observation, or with undefined a failed one. Only the time between two successful observations counts.
- * `noted`: hosts that count as silent if the observation does not have them.
+ * Returns the conditions after one more observation. `seen` is undefined if the observation failed. Only the time
+ * between two successful observations adds to a duration. A node of `inLedger` that is missing from `seen` counts as
+ * unresponsive.
  */
 export function observe(
   before: Conditions,

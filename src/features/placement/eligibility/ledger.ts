@@ -1,7 +1,7 @@
 /**
- * The ledger: one JSON value in Consul KV with what the placement leader does to Nomad's clients, and its last actions.
- * The leader writes it with check-and-set before each call to Nomad, so that any later leader can finish or undo the
- * action. Times are Unix milliseconds.
+ * The ledger is one JSON value in Consul KV. It records which Nomad clients the placement leader is changing, and its
+ * recent actions. The leader writes it with check-and-set before each call to Nomad, so that any later leader can
+ * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import { count, type Json, list, object, ShapeError, string, text } from "../../../agents/json.js";
@@ -14,21 +14,25 @@ const PHASES = [
   "operator", // An operator has taken over. IBRL leaves the client alone until the fault is over.
 ] as const;
 
+/** An entry tracks one node whose eligibility IBRL is changing or has changed. */
 export interface Note {
   node: string;
   clientId: string;
   phase: (typeof PHASES)[number];
-  /** When the phase began. */
+  /** The current phase began at this time. */
   atMs: number;
-  /** Why it began, for people. */
+  /** This sentence tells the operator why the phase began. */
   reason: string;
-  /** The client's `index` and `lastDrain` before IBRL changed it. They reveal what an operator did since. */
+  /**
+   * `clientIndex` and `lastDrain` are the client's values before IBRL changed it. A difference shows that an operator
+   * has changed or drained the client since.
+   */
   clientIndex: number;
   lastDrain: string;
   isDryRun: boolean;
 }
 
-/** The one allocation that is being moved. */
+/** An allocation that is being moved off an ineligible node. Only one is moved at a time. */
 export interface Move {
   node: string;
   namespace: string;
@@ -36,16 +40,17 @@ export interface Move {
   group: string;
   allocationId: string;
   atMs: number;
-  /** Nomad has accepted the stop. */
+  /** The flag is true once Nomad shows the allocation as stopped. */
   isStopped: boolean;
 }
 
+/** One line of the history that the ledger keeps for the operator. */
 export interface Action {
   atMs: number;
   node: string;
-  /** `ineligible`, `eligible`, `left-to-operator` or `moved`. Later releases can add others. */
+  /** The value is `ineligible`, `eligible`, `left-to-operator` or `moved`. Later releases can add others. */
   what: string;
-  /** For people. */
+  /** This sentence tells the operator why the action was taken. */
   reason: string;
   isDryRun: boolean;
 }
@@ -53,11 +58,11 @@ export interface Action {
 export interface Ledger {
   notes: readonly Note[];
   move?: Move | undefined;
-  /** Oldest first. */
+  /** The oldest action comes first. */
   actions: readonly Action[];
 }
 
-/** A call to Nomad that has had no effect after this time never arrived. */
+/** A call to Nomad that shows no effect after this time is assumed to be lost. */
 export const CALL_MS = 60_000;
 const MAX_ACTIONS = 200;
 const VERSION = 1;
@@ -72,7 +77,7 @@ export function ledgerKey(datacenter: string): string {
   return `${placementPrefix(datacenter)}eligibility`;
 }
 
-/** For readers that do not know the datacenter's name. */
+/** A reader that does not know the datacenter's name lists this KV prefix to find the ledger. */
 export const LEDGERS_PREFIX = placementPrefix("").slice(0, -1);
 
 export function isLedgerKey(key: string): boolean {
@@ -83,7 +88,9 @@ export function withActions(ledger: Ledger, actions: readonly Action[]): Ledger 
   return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_ACTIONS) };
 }
 
-/** `index` is for the check-and-set of the next write. Rejects with ConsulError or LedgerError. */
+/**
+ * Returns the ledger and the `index` for the check-and-set of the next write. Rejects with ConsulError or LedgerError.
+ */
 export async function readLedger(
   consul: Pick<ConsulApi, "kvGet">,
   datacenter: string,
@@ -95,7 +102,7 @@ export async function readLedger(
   return { ledger: parseLedger(key, entry.value), index: entry.modifyIndex };
 }
 
-/** Throws LedgerError. */
+/** Throws LedgerError if the value is not a valid ledger. */
 export function parseLedger(key: string, value: Uint8Array): Ledger {
   try {
     return decodeLedger(JSON.parse(Buffer.from(value).toString("utf8")));

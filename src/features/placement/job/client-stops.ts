@@ -1,33 +1,39 @@
 /**
- * How a Nomad client that has lost its servers stops a workload by itself, if no second copy may run. By version of
- * Nomad:
+ * Configures a Nomad client to stop a workload by itself when it loses contact with the servers. Workloads that must
+ * never run twice rely on this. The behaviour depends on Nomad's version:
  *
- *   1.0 to 1.9     it knows the group's `stop_after_client_disconnect`
- *   from 1.8       it knows the group's `disconnect { stop_on_client_after }`
- *                  A version ignores a setting that it does not know, without an error. Then both copies would run.
- *   before 1.10.2  it checks every 5 s. If two workloads are due at the same check, it stops neither, then or later
- *                  (hashicorp/nomad#25946). So on such a client each one has a time of its own.
- *   from 1.10.2    it first waits for the shorter times of others, then it begins ours again. That takes less than twice our time.
+ *   1.0 to 1.9     The client knows the group's `stop_after_client_disconnect`.
+ *   from 1.8       The client knows the group's `disconnect { stop_on_client_after }`.
+ *   before 1.10.2  The client checks every 5 s. If two workloads are due at the same check, it never stops either
+ *                  (hashicorp/nomad#25946). So each workload on such a client gets a different stop timeout.
+ *   from 1.10.2    The client first waits for shorter timeouts of other workloads, and then restarts this one's.
+ *                  In total that takes less than twice this workload's timeout.
+ *
+ * Nomad ignores a setting that it does not know without an error, and the old and the new allocation would both run.
  */
 import { unless } from "../../../agents/agent-error.js";
 import type { NomadCallOptions, NomadJobs, NomadNode } from "../../../agents/nomad/api.js";
 import type { JsonObject } from "./job-template.js";
 
 const NS_PER_MS = 1_000_000;
+/** A Nomad client before 1.10.2 checks at this interval which allocations it must stop. */
 const CHECK_MS = 5_000;
-/** Longer than CHECK_MS, so that no two are due at the same check. */
+/** Stop timeouts differ by more than the client's check interval, so that no two are due at the same check. */
 const APART_MS = 6_000;
 
+/** Describes how a Nomad client stops a workload by itself after it has lost contact with the servers. */
 export interface CopyStop {
+  /** The job is given this stop timeout. */
   afterMs: number;
-  /** When the client begins to stop it, at the latest. */
+  /** The client begins to stop the workload at most this long after it has lost contact. */
   withinMs: number;
+  /** These fields set the timeout in the job's task group. */
   clause: JsonObject;
 }
 
 /**
- * How this client will stop its copy, `leastMs` or more after it lost the servers. A text: why it would not. Rejects
- * with NomadError.
+ * Chooses a stop timeout of at least `minMs` for a new workload on this client. Returns a string with the reason if the
+ * client could not be relied on to stop the workload. Rejects with NomadError.
  */
 export async function copyStopOn(
   nomad: Pick<NomadJobs, "serverVersions" | "stopsOnClient">,
@@ -48,7 +54,9 @@ export async function copyStopOn(
   return `nothing would stop the workload there if the node is cut off: its Nomad client is ${version || "of an unknown version"}, the servers are ${servers.join(", ") || "of an unknown version"}. Use --allow-overlap, or one version of Nomad`;
 }
 
-/** The setting that all these versions know; undefined if there is none. */
+/**
+ * Returns the task group fields for a stop timeout that all these Nomad versions know, or undefined if there are none.
+ */
 export function stopClause(versions: readonly string[], afterMs: number): JsonObject | undefined {
   if (versions.length === 0 || !versions.every((version) => isAtLeast(version, "1.0.0"))) return undefined;
   if (versions.every((version) => isAtLeast(version, "1.8.0")))
@@ -59,8 +67,8 @@ export function stopClause(versions: readonly string[], afterMs: number): JsonOb
 }
 
 /**
- * The shortest time from `leastMs` on at which the client has nothing else to stop. `givenMs`: the times of all
- * allocations that it was given, including those that have ended.
+ * Returns the shortest stop timeout from `minMs` on that collides with none in `takenMs`. That list has the timeouts of
+ * all allocations on the client, including those that have ended.
  */
 export function ownStopMs(leastMs: number, givenMs: readonly number[]): number {
   return givenMs
@@ -69,8 +77,8 @@ export function ownStopMs(leastMs: number, givenMs: readonly number[]): number {
 }
 
 /**
- * When a client without servers begins to stop its copy, at the latest. Infinity: maybe never. `givenMs` includes the
- * copy's own time.
+ * Returns the longest time that a disconnected client needs before it begins to stop an allocation, or Infinity if it
+ * may never do so. `takenMs` has the timeouts of all its allocations, including this one.
  */
 export function stopsWithinMs(version: string, stopMs: number, givenMs: readonly number[]): number {
   if (endsAll(version)) return givenMs.some((otherMs) => otherMs < stopMs) ? 2 * stopMs : stopMs;
@@ -79,7 +87,8 @@ export function stopsWithinMs(version: string, stopMs: number, givenMs: readonly
 }
 
 /**
- * Whether the client also stops workloads that are due together. The Enterprise releases of 1.8 and 1.9 were fixed too.
+ * Returns true if this Nomad version stops allocations that are due at the same check (hashicorp/nomad#25946). The
+ * Enterprise releases of 1.8 and 1.9 have the fix too.
  */
 export function endsAll(version: string): boolean {
   const fixed = [
@@ -89,7 +98,7 @@ export function endsAll(version: string): boolean {
   return isAtLeast(version, fixed ?? "1.10.2");
 }
 
-/** Without what follows the three numbers, such as `+ent`. */
+/** Compares the three numbers of a version, and ignores a suffix such as `+ent`. */
 function isAtLeast(version: string, least: string): boolean {
   const [numbers] = /^\d+\.\d+\.\d+/.exec(version) ?? [];
   return numbers !== undefined && numbers.localeCompare(least, "en", { numeric: true }) >= 0;

@@ -1,16 +1,16 @@
 /**
- * A Consul lock for each job, so that only one sidecar changes a job at a time. Nomad's EnforceIndex is not enough:
- * Nomad compares the index before it writes, not while it writes. Two registrations at the same moment both pass, and
- * the second one replaces what the first has started. So a sidecar holds the job's lock from reading the job to writing
- * it. If the sidecar dies, the lock ends with its session. It cannot write after that, because it must finish well
- * within the session's time.
+ * Takes a Consul lock per job, so that only one sidecar changes a job at a time. Nomad's EnforceIndex is not enough,
+ * because Nomad does not compare and write atomically: two simultaneous registrations both pass, and the second
+ * replaces what the first has started. A sidecar therefore holds the lock from reading the job until it has written it.
+ * If the sidecar dies, the lock expires with its session. A holder cannot write after that, because its timeout is well
+ * below the session's TTL.
  */
 import { randomUUID } from "node:crypto";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { childController } from "../../../runtime/child-signal.js";
 import type { Budget, Parts } from "../parts.js";
 
-/** The shortest that Consul allows. */
+/** Consul allows no shorter session TTL. */
 const SESSION_MS = 10_000;
 const WITHIN_MS = 6_000;
 const AGAIN_MS = 100;
@@ -19,7 +19,7 @@ const LEAVE_MS = 2_000;
 export class JobLocks {
   constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
 
-  /** Rejects with ConsulError, and with what `act` rejects with. */
+  /** Runs `act` while holding the job's lock. Rejects with ConsulError, or with the error of `act`. */
   async hold<T>(jobId: string, budget: Budget, act: (budget: Budget) => Promise<T>): Promise<T> {
     const { consul, self } = this.deps;
     const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}jobs/${jobId}`;
@@ -34,17 +34,18 @@ export class JobLocks {
       return await act({ ...budget, signal: held.signal });
     } finally {
       held?.abort();
-      await consul.destroySession(session, { timeoutMs: LEAVE_MS }).catch(() => {}); // otherwise its time ends it
+      // If this fails, the session's TTL releases the lock.
+      await consul.destroySession(session, { timeoutMs: LEAVE_MS }).catch(() => {});
     }
   }
 
-  /** Waits by reading: each attempt to take a lock is a Raft write, also if it fails. */
+  /** Waits with blocking queries, because each attempt to acquire a lock is a Raft write, even if it fails. */
   async #untilFree(key: string, session: string, budget: Budget): Promise<void> {
     const { consul, clock } = this.deps;
     await clock.sleep(AGAIN_MS, budget.signal);
     let lock = await consul.kvGet(key, budget);
     while (lock.value !== null) {
-      await consul.renewSession(session, budget); // no Raft write
+      await consul.renewSession(session, budget); // A renewal is not a Raft write.
       lock = await consul.kvGet(key, { ...budget, index: lock.index, waitMs: SESSION_MS / 2 });
     }
   }

@@ -1,7 +1,7 @@
 /**
- * Job templates: Nomad's job JSON, one file for each driver (nomad/templates/docker.json, …). An operator can replace
- * each of them. A string that is exactly `{{name}}` is replaced by that value, which can have any type. No text is
- * inserted into another text, so a request cannot change the job's structure.
+ * Loads and fills job templates. A template is a Nomad job in JSON, one file per driver (nomad/templates/docker.json,
+ * …), and an operator can replace each of them. A string that is exactly `{{name}}` is replaced by that value, which
+ * can have any type. No text is inserted into another text, so a request cannot change the job's structure.
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -31,7 +31,10 @@ const PLACEHOLDERS = [
 ] as const;
 export type Values = Readonly<Record<(typeof PLACEHOLDERS)[number], Json>>;
 
-/** A template in `folder` replaces the packaged one. `onUnused` gets each file that does not. Throws SettingsError. */
+/**
+ * Loads one template per driver. A file in `directory` overrides the packaged one, and `onUnused` is called for each
+ * file there that matches no driver. Throws SettingsError.
+ */
 export function loadTemplates(
   packaged: string,
   folder?: string,
@@ -63,7 +66,7 @@ function filesIn(folder: string): string[] {
 }
 
 export function fill(template: JsonObject, values: Values): JsonObject {
-  // A reviver does not look into what it returns, so a value is never taken for a placeholder.
+  // JSON.parse does not revisit what a reviver returns, so an inserted value is never mistaken for a placeholder.
   return JSON.parse(JSON.stringify(template), (_, value: Json) => {
     const name = PLACEHOLDERS.find((known) => value === `{{${known}}}`);
     return name === undefined ? value : values[name];

@@ -1,6 +1,6 @@
 /**
- * The Nomad job of a workload: a filled template, plus what a template cannot set: the job's ID, its meta, the
- * constraint that pins it to the chosen node, and what happens to it if that node is cut off.
+ * Builds the Nomad job of a workload. It fills a template and adds what a template cannot set: the job's ID, its meta,
+ * the constraint that pins it to the chosen node, and the stop timeout for when that node is cut off.
  */
 import { createHash } from "node:crypto";
 import { DEFAULT_KILL_MS, type JobMeta, JOB_PREFIX, metaOf, type Placed } from "../../../agents/nomad/job-meta.js";
@@ -14,22 +14,28 @@ export interface JobSpec {
   reference: Reference;
   order: SpawnOrder;
   meta: JobMeta;
-  /** ID of the Nomad client that runs it. A client can choose its name and its claims about Consul, but not its ID. */
+  /**
+   * The job is pinned to this Nomad client ID. A client can choose its name and its claims about Consul, but not its
+   * ID.
+   */
   nomadNodeId: string;
-  /** How its client stops it if the node is cut off (client-stops.ts). Absent if a second copy may run. */
+  /**
+   * These task group fields make a disconnected client stop the workload (client-stops.ts). They are absent if overlap
+   * is allowed.
+   */
   stop?: JsonObject | undefined;
 }
 
 const NODE_ID = "${node.unique.id}";
 const NS_PER_MS = 1_000_000;
 
-/** A batch program is not started again if it fails: the caller gets its exit code. */
+/** A batch program is not restarted or rescheduled if it fails, because the caller wants its exit code. */
 const ONCE: JsonObject = {
   RestartPolicy: { Attempts: 0, Interval: 60_000 * NS_PER_MS, Delay: 1_000 * NS_PER_MS, Mode: "fail" },
   ReschedulePolicy: { Attempts: 0, Unlimited: false },
 };
 
-/** The same request is the same job: 80 bits of its hash. */
+/** Derives the job ID from 80 bits of the request ID's hash, so that a repeated request finds the same job. */
 export function jobIdOf(requestId: string): string {
   return `${JOB_PREFIX}${createHash("sha256").update(requestId).digest("hex").slice(0, 20)}`;
 }
@@ -54,8 +60,8 @@ export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {}
 }
 
 /**
- * The job that is in Nomad, changed for another node. `atOnce`: Nomad starts the new copy without waiting for the end
- * of the old one.
+ * Returns the registered job, changed to run on another node. If `atOnce` is true, Nomad starts the new allocation
+ * without waiting for the old one to end.
  */
 export function movedJob(
   current: JobDocument,
@@ -80,9 +86,7 @@ export function movedJob(
   };
 }
 
-/**
- * The time that Nomad gives the template's tasks to stop by themselves before it kills them. A client may give less.
- */
+/** Returns how long Nomad gives the template's tasks to shut down before it kills them. A client may allow less. */
 export function killMsOf(template: JsonObject): number {
   const [group = {}] = template["TaskGroups"] as readonly JsonObject[];
   const ns = (value: Json | undefined, otherwise: number): number =>
@@ -100,8 +104,8 @@ function pinTo(nomadNodeId: string): JsonObject {
 }
 
 /**
- * With a new group name, Nomad starts the next copy without waiting for the end of the last one. With the same name it
- * waits.
+ * If the group's name changes, Nomad starts the new allocation without waiting for the old one to end. So the name
+ * includes the generation only if overlap is allowed.
  */
 function groupName({ source }: JobMeta): string {
   return source.allowOverlap ? `work-${source.generation}` : "work";

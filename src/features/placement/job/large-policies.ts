@@ -1,7 +1,7 @@
 /**
- * A job's meta has the policy of its request. Nomad gives meta to the program as environment variables, which Linux
- * limits to 128 KiB each. So a larger policy, as WebAssembly modules are, is stored in Consul KV under its hash, and
- * the meta has only the hash.
+ * Keeps large policies out of a job's meta. Nomad passes meta to the program as environment variables, which Linux
+ * limits to 128 KiB each. A larger policy, such as a WebAssembly module, is therefore stored in Consul KV under its
+ * hash, and the meta has only the hash.
  */
 import { POLICY_META } from "../../../agents/nomad/job-meta.js";
 import type { JobDocument, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
@@ -14,11 +14,11 @@ const MAX_META = 90_000;
 const MAX_CACHED = 8;
 
 /**
- * The same Nomad, whose jobs have their policies in their meta, whatever their size. Calls also reject with
- * ConsulError.
+ * Wraps the Nomad client so that callers always see the whole policy in a job's meta, whatever its size. The wrapped
+ * calls can also reject with ConsulError.
  */
 export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvGet" | "kvPut">): NomadJobs {
-  /** In base64, by hash. */
+  /** The cache holds policies in base64, keyed by hash. */
   const cached = new Map<string, string>();
 
   const read = async (hash: string, options: CallOptions): Promise<string> => {
@@ -57,7 +57,9 @@ export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvG
   };
 }
 
-/** `policy`: what is no longer in the job. */
+/**
+ * Replaces a large policy in the job's meta by its hash. `policy` has the removed bytes, and is absent for a small one.
+ */
 function small(job: JobDocument): { job: JobDocument; policy?: Uint8Array } {
   const { [POLICY_META]: text = "", ...meta } = (job["Meta"] ?? {}) as Record<string, string>;
   if (text.length <= MAX_META) return { job };

@@ -1,11 +1,12 @@
 /**
- * Reads an image reference: what to run, and with which driver. Without a scheme it is an image for Docker. With one,
- * `DRIVER://…`, the scheme is the driver (docs/how-to/place-jobs.md has the table):
+ * Parses an image reference, which says what to run and with which Nomad driver. In `DRIVER://…` the scheme names the
+ * driver. A reference without a scheme is a Docker image. docs/how-to/place-jobs.md has the full table.
  *
  *   nginx:1.27                                  docker://nginx:1.27          podman://docker.io/library/nginx:1.27
  *   exec:///usr/bin/python3?arg=-m&arg=http.server                           raw_exec:///usr/bin/sleep?arg=60
  *   java:///usr/share/java/app.jar?arg=x&jvm=-Xmx128m                        qemu:///images/alpine.qcow2
- *   java:///app.jar?artifact=https://host/app.jar                            (Nomad downloads it into the task's directory)
+ * java:///app.jar?artifact=https://host/app.jar                            (Nomad downloads it into the task's
+ * directory)
  */
 import { invalid } from "../placement-error.js";
 
@@ -14,25 +15,26 @@ export type Driver = (typeof DRIVERS)[number];
 
 export interface Reference {
   driver: Driver;
+  /** The target is an image name for Docker and Podman, and a file path for the other drivers. */
   target: string;
   args: string[];
-  /** Options for the Java virtual machine. */
+  /** These options go to the Java virtual machine. */
   jvmArgs: string[];
-  /** Nomad downloads these into the task's `local` directory. */
+  /** Nomad downloads these URLs into the task's `local` directory. */
   artifacts: string[];
 }
 
 const IMAGES: ReadonlySet<Driver> = new Set(["docker", "podman"]);
 const PARAMETERS: ReadonlySet<string> = new Set(["arg", "args", "jvm", "artifact"]);
 
-/** The same with its scheme in lower case and all slashes: `RAW_EXEC:/bin/sleep` is `raw_exec:///bin/sleep`. */
+/** Lower-cases the scheme and adds missing slashes: `RAW_EXEC:/bin/sleep` becomes `raw_exec:///bin/sleep`. */
 export function wholeReference(text: string): string {
   const [, scheme = "", rest = ""] = /^([a-z_]+):\/(.*)$/is.exec(text) ?? [];
   const driver = DRIVERS.find((name) => name === scheme.toLowerCase());
   return driver === undefined ? text : `${driver}:/${rest.startsWith("/") ? "" : "//"}${rest}`;
 }
 
-/** Throws PlacementError `invalid`. */
+/** Throws PlacementError `invalid` if the reference is malformed. */
 export function readReference(imageRef: string): Reference {
   const [, scheme = "docker", rest = imageRef] = /^([a-z][a-z0-9_+.-]*):\/\/(.*)$/.exec(imageRef) ?? [];
   const driver = DRIVERS.find((name) => name === scheme);
@@ -63,7 +65,9 @@ export function readReference(imageRef: string): Reference {
 }
 
 const PART = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*";
-/** As Docker has it: an optional registry, a name, and an optional tag and digest (distribution/reference). */
+/**
+ * An image name follows Docker's grammar (distribution/reference): optional registry, name, optional tag and digest.
+ */
 const IMAGE = new RegExp(
   `^(?:[A-Za-z0-9.-]+(?::\\d+)?/)?${PART}(?:/${PART})*(?::\\w[\\w.-]{0,127})?(?:@[\\w+.-]+:[0-9a-f]+)?$`,
 );
@@ -78,7 +82,9 @@ function imageOf(name: string, driver: Driver): string {
   );
 }
 
-/** Nomad puts a downloaded file into the task's `local` directory. */
+/**
+ * Validates and decodes a path. A downloaded artifact gets a path in the task's `local` directory, where Nomad puts it.
+ */
 function pathOf(path: string, isFetched: boolean): string {
   let decoded: string;
   try {

@@ -1,9 +1,9 @@
 /**
- * How long Nomad has not reached a client, at least. A client that has lost the servers stops exclusive copies by
- * itself after a set time (client-stops.ts), and this is how much of that time has certainly passed. The client starts
- * it again at each heartbeat and at each allocation with such a setting that it is given (Nomad 1.10.5,
- * client/heartbeatstop.go). Nomad's servers do not say when the last heartbeat was. But they report a node as down only
- * after a minimum time, and they record when they did and when each allocation was made.
+ * Computes a lower bound for how long a Nomad client has been disconnected from the servers. Such a client stops its
+ * workloads by itself after their stop timeouts (client-stops.ts), so the bound tells when a replacement can safely
+ * start. The client restarts its timer at each heartbeat, and whenever it receives an allocation with a stop timeout
+ * (Nomad 1.10.5, client/heartbeatstop.go). The servers do not report the last heartbeat. But they mark a client as down
+ * only after a minimum time, and they record when they did so and when each allocation was created.
  */
 import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -12,47 +12,49 @@ import type { Budget, Parts } from "../parts.js";
 import { ownStopMs } from "../job/client-stops.js";
 
 export interface Disconnect {
+  /** The client's stop timer has certainly been running for this long. */
   forMs: number;
+  /** The client runs this version of Nomad. */
   version: string;
-  /** After how long the client stops each allocation that it was given, including those that have ended. */
+  /** The list has the stop timeouts of all allocations on the client, including those that have ended. */
   timesMs: readonly number[];
 }
 
 interface Known extends Omit<Disconnect, "forMs"> {
   timesMs: number[];
+  /** Nomad changed the client's status at this time, by the servers' clock. */
   changedAtMs: number;
+  /** This sidecar first saw that status at this time, on the monotonic clock. */
   sinceMs: number;
+  /** The client's stop timer had certainly been running for this long when this sidecar first saw the status. */
   beforeMs: number;
 }
 
 /** Nomad reports `disconnected` instead of `down` if a job on the node has `lost_after`. */
 const DOWN: ReadonlySet<string> = new Set(["down", "disconnected"]);
 
-/** Nodes that are watched for a change. With more of them, the others' changes are seen at the next check. */
+/** At most this many clients are watched with blocking queries. A change of any other is seen at the next check. */
 const MAX_WATCHED = 16;
 
 /**
- * Assumed for a client that was removed from Nomad, by an operator or after a day: from this version on, a client stops
- * all its copies.
+ * A client that an operator or garbage collection has removed from Nomad is assumed to have this version, the first
+ * that reliably stops all its allocations.
  */
 const REMOVED = "1.10.2";
 
 export class ClientDisconnects {
-  /**
-   * By Nomad node ID: when this status was first seen, on the monotonic clock, and how much time had certainly passed
-   * by then.
-   */
+  /** The map holds the disconnected clients by Nomad node ID. */
   readonly #down = new Map<string, Known>();
 
-  /** By Nomad node ID: clients that Nomad reaches, and the index of that answer. */
+  /** The map holds the connected clients by Nomad node ID, each with the index for the next blocking query. */
   readonly #up = new Map<string, string>();
 
-  /** By Nomad node ID: a node with many workloads is read once for all of them. */
+  /** The map holds the reads in flight by Nomad node ID, so that all workloads of a node share one read. */
   readonly #asked = new Map<string, Promise<Disconnect | undefined>>();
 
   constructor(private readonly deps: Pick<Parts, "nomad" | "clock" | "settings">) {}
 
-  /** Undefined: Nomad reaches the client. Rejects with NomadError. */
+  /** Returns how long the client has been disconnected, or undefined if it is connected. Rejects with NomadError. */
   of(nodeId: string, budget: Budget): Promise<Disconnect | undefined> {
     const answer = this.#asked.get(nodeId) ?? this.#read(nodeId, budget).finally(() => void this.#asked.delete(nodeId));
     this.#asked.set(nodeId, answer);
@@ -62,7 +64,7 @@ export class ClientDisconnects {
   async #read(nodeId: string, budget: Budget): Promise<Disconnect | undefined> {
     const { nomad, clock, settings } = this.deps;
     const client = await unless("not-found", nomad.node(nodeId, budget));
-    // What was known of a removed client still holds: if Nomad had reached it since, it would be listed again.
+    // What was known about a removed client still holds: if it had reconnected since, Nomad would list it again.
     if (client === undefined) {
       const known = this.#down.get(nodeId) ?? {
         changedAtMs: -Infinity,
@@ -82,7 +84,7 @@ export class ClientDisconnects {
     }
     this.#up.delete(nodeId);
     let known = this.#down.get(nodeId);
-    // If the status has changed since, Nomad may have reached the client in between.
+    // If the status has changed since the last read, the client may have reconnected in between.
     if (known?.changedAtMs !== statusChangedAtMs) {
       const sinceMs = clock.monoMs();
       // If the node has more allocations than can be read, the worst case is assumed.
@@ -102,7 +104,7 @@ export class ClientDisconnects {
     return disconnectSince(known, clock);
   }
 
-  /** At this time, the client has nothing else to stop when it is back. Each call gives another time. */
+  /** Returns a stop timeout of at least `minMs` that collides with no other on this client, and marks it as taken. */
   nextStopMs(nodeId: string, leastMs: number): number {
     const { timesMs = [] } = this.#down.get(nodeId) ?? {};
     const ms = ownStopMs(leastMs, timesMs);
@@ -111,8 +113,8 @@ export class ClientDisconnects {
   }
 
   /**
-   * Ends after `ms`, or earlier if a client changes that was asked for since the last call and was reached. Never
-   * rejects.
+   * Sleeps for `ms`, but wakes early if Nomad reports a change of a connected client that was read since the last call.
+   * Never rejects.
    */
   async change(ms: number, signal: AbortSignal): Promise<void> {
     const { nomad, clock } = this.deps;

@@ -1,6 +1,6 @@
 /**
- * What the placement leader must know of a workload to judge it by move-rules.ts: what Consul says of its node, Nomad of
- * its client and of its program, and the policies of both.
+ * Gathers what move-rules.ts needs to decide whether a workload must move: its node's health in Consul, its client and
+ * allocations in Nomad, and whether the node still satisfies its policies.
  */
 import { type JobMeta, type Placed, readMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, NomadJob } from "../../../agents/nomad/api.js";
@@ -11,18 +11,18 @@ import { type NodeLife, type MoveDecision, decideMove } from "./move-rules.js";
 import type { LeaderLock } from "./leader-lock.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
-/** A job that was placed by IBRL. */
+/** A job that IBRL has placed and that has not been stopped. */
 export interface PlacedJob {
   id: string;
   meta: JobMeta & { placed: Placed };
-  /** Of the job's present version, newest first. */
+  /** The list has the allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
 }
 
-/** It should leave its node, now or later. */
+/** A job that should leave its node, now or later. */
 export interface Leaving extends PlacedJob {
   verdict: Exclude<MoveDecision, { state: "fine" }>;
-  /** Its node has another Nomad client than before. */
+  /** The flag is true if the node has a new Nomad client, so the job may be placed on the same node again. */
   isReplaced: boolean;
 }
 
@@ -32,10 +32,10 @@ export interface LeaderDeps extends Parts {
   lock: LeaderLock;
 }
 
-/** How often the nodes' Nomad clients are read, while a workload is lost on a node that is alive. */
+/** While a workload is lost on a live node, the nodes' Nomad client IDs are cached for this long. */
 const CLIENTS_MS = 10_000;
 
-/** Undefined for a job of others, and for one that was stopped. */
+/** Returns undefined if IBRL did not place the job, or if the job was stopped. */
 export function placedJob(
   { id, stopped, meta: written }: NomadJob,
   allocations: readonly JobAllocation[],
@@ -46,11 +46,11 @@ export function placedJob(
 
 export class JobChecks {
   readonly disconnects: ClientDisconnects;
-  /** By job: what was logged last of each kind, so that it is logged once. */
+  /** The map holds the last text that was logged for each job and kind of message, so that nothing is logged twice. */
   readonly #logged = new Map<string, Partial<Record<string, string>>>();
-  /** By job: batch programs that failed after a move, and whether they ran at all. */
+  /** The map caches, by job ID, whether a batch program that failed after a move had started at all. */
   readonly #ran = new Map<string, { allocation: string; hasRun: boolean }>();
-  /** The nodes' Nomad clients, by Consul node name. */
+  /** The field caches the ID of each node's Nomad client, by Consul node name. */
   #clients: { atMs: number; byNode: ReadonlyMap<string, string> } = { atMs: -Infinity, byNode: new Map() };
 
   constructor(
@@ -60,7 +60,7 @@ export class JobChecks {
     this.disconnects = new ClientDisconnects(deps);
   }
 
-  /** Undefined: it can stay where it is. */
+  /** Returns the job with its move decision, or undefined if the job can stay where it is. */
   async check(job: PlacedJob, budget: Budget): Promise<Leaving | undefined> {
     const { policies, clock, logger } = this.deps;
     const { id, meta, allocations } = job;
@@ -98,6 +98,7 @@ export class JobChecks {
     return verdict.state === "fine" ? undefined : { ...job, verdict, isReplaced };
   }
 
+  /** Returns true unless `text` is what was last logged for this job and kind of message, and remembers it. */
   isNew(job: string, kind: string, text: string): boolean {
     const logged = this.#logged.get(job);
     if (logged?.[kind] === text) return false;
@@ -115,8 +116,8 @@ export class JobChecks {
   }
 
   /**
-   * Whether a batch program ran there, and ended. After a move it can also have failed to start, which only its tasks
-   * tell.
+   * Returns true if the batch program ran and exited. After a move, a failed allocation may also never have started,
+   * which only its task events show.
    */
   async #hasRun(
     job: string,
@@ -128,15 +129,16 @@ export class JobChecks {
     if (clientStatus === "complete" || moves === 0) return true;
     const known = this.#ran.get(job);
     if (known?.allocation === id) return known.hasRun;
-    const { value: allocations } = await this.deps.nomad.jobAllocations(job, budget); // the list of all allocations has no tasks
+    // The list of all allocations has no task events, so the job's own list is read.
+    const { value: allocations } = await this.deps.nomad.jobAllocations(job, budget);
     const hasRun = allocations.some((one) => one.id === id && lastEnd(one)?.exitCode !== undefined);
     this.#ran.set(job, { allocation: id, hasRun });
     return hasRun;
   }
 
   /**
-   * A job is pinned to a client's ID. If the node has a new client, as after a loss of its data, Nomad cannot start the
-   * job there.
+   * Returns true if the node has a new Nomad client, for example after it lost its data. A job is pinned to a client
+   * ID, so Nomad cannot restart the job there by itself.
    */
   async #isReplaced(node: string, nodeId: string): Promise<boolean> {
     const { clock, selection } = this.deps;

@@ -1,7 +1,7 @@
 /**
- * Moves a workload to another node. It differs from a spawn (placer.ts) in three ways. The nodes where it failed in this
- * row of moves are left out. The job that is in Nomad is changed and not made anew. And no caller waits for the start: if
- * it fails, the next check sees that, and the job's meta counts it.
+ * Moves a workload to another node. A move differs from a spawn (placer.ts) in three ways. It skips the nodes on which
+ * the workload has just failed. It changes the registered job instead of building a new one. And it does not wait for
+ * the start: the next check notices a failure, and the job's meta counts it.
  */
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { type PassedOver, passedOverIn, promisedKbit } from "../../../agents/nomad/job-meta.js";
@@ -29,8 +29,8 @@ export class JobMoves {
   ) {}
 
   /**
-   * Reads the job again, because the list may be a moment old. A text: why no node was found. That is logged if it
-   * `isNew`.
+   * Moves the job if a fresh read confirms that it must move. Resolves with the reason if no node was found, otherwise
+   * with undefined. The reason is logged only if `isFirstAttempt` is true.
    */
   async move(id: string, isNew: boolean, budget: Budget, signal: AbortSignal): Promise<string | undefined> {
     const { nomad, placement, policies, lock, clock, logger, metrics } = this.deps;
@@ -49,7 +49,7 @@ export class JobMoves {
     if (needsOwnStop(verdict)) await this.#giveOwnStop(current, meta, newest?.nodeId ?? "", budget, signal);
     if (verdict.state !== "move") return undefined;
     const { cause, atOnce, moves, tried } = verdict;
-    // Nomad has not refused it: its scheduler is busy.
+    // The job has no allocation only because Nomad's scheduler is busy, so it stays.
     if (cause === "unplaced" && (await nomad.isQueued(id, budget))) return undefined;
     if (cause === "failed" && newest !== undefined && lastEnd(newest)?.exitCode === 0) {
       if (isNew)
@@ -71,7 +71,7 @@ export class JobMoves {
       const wanted = {
         job: id,
         move,
-        // Work that runs nowhere must run again. Work that runs can wait for a node that satisfies its policy.
+        // A workload that is down must run again anywhere. A running one can wait for a node that satisfies its policy.
         limits: cause === "policy" || cause === "rebalance" ? ("hard" as const) : ("rank" as const),
         driver: readReference(source.imageRef).driver,
         policy: placement.open(file, true).policy,
@@ -108,7 +108,7 @@ export class JobMoves {
         if ((await placement.plan(wanted, choice, document, budget)) === undefined) continue;
         if (!(await lock.stillHeld(signal))) return undefined;
         const index = await placement.register(choice, document, current.job.modifyIndex, budget);
-        if (index === undefined) return undefined; // the next check sees what has become of it
+        if (index === undefined) return undefined; // Somebody else has changed the job. The next check sees the result.
         metrics.workloadMoved(cause);
         this.outcomes.moved(id, cause, placed.node, node);
         logger.warn({ job: id, ...move, to: node, generation, decision: decisionId }, "workload moved");
@@ -133,7 +133,10 @@ export class JobMoves {
     );
   }
 
-  /** The job stays on its node. Only the next copy there gets it. */
+  /**
+   * Registers the job on the same node with a new stop timeout. If the node comes back and Nomad restarts the job
+   * there, the new allocation's timeout does not collide with the old one's (see client-stops.ts).
+   */
   async #giveOwnStop(
     { document, job, version }: RegisteredJob,
     meta: PlacedJob["meta"],

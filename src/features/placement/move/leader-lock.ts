@@ -1,17 +1,17 @@
 /**
- * The Consul lock that elects the placement leader. If the leader's node fails, Consul releases the lock after about 7
- * s (Serf). If only its sidecar fails, that takes 10 to 20 s after the last renewal, and no time if the sidecar stops
- * in order. The next sidecar gets the lock 1 s later. A process that was stopped for a while may have lost it, so the
- * leader checks again before it changes anything. The others wait with a blocking read and need no session.
+ * Elects the placement leader with a Consul lock. If the leader's node fails, Consul releases the lock after about 7 s
+ * (Serf). If only its sidecar fails, the lock expires 10 to 20 s after the last renewal. A graceful shutdown releases
+ * it at once. The next sidecar gets the lock 1 s later. A process that was paused may have lost the lock, so the leader
+ * checks it again before each change. The other sidecars wait with a blocking query and need no session.
  */
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Parts } from "../parts.js";
 
-/** The shortest that Consul allows. */
+/** Consul allows no shorter session TTL. */
 const SESSION_MS = 10_000;
 const LOCK_DELAY_MS = 1_000;
 const RENEW_MS = 3_000;
-/** The longest that one read waits for the lock to become free. */
+/** A follower's blocking query waits at most this long for the lock to change. */
 const WAIT_MS = 60_000;
 
 const MAX_NOTED = 200;
@@ -21,7 +21,10 @@ function keyOf(datacenter: string): string {
   return `${placementPrefix(datacenter)}mover`;
 }
 
-/** What the leader has noted, by job ID. Empty if there is no leader, or if this sidecar may not read it. */
+/**
+ * Reads from the leader lock why workloads cannot move, by job ID. The map is empty if there is no leader, or if this
+ * sidecar may not read the lock.
+ */
 export async function readWithoutNode(
   { consul, self }: Pick<Parts, "consul" | "self">,
   options: { signal: AbortSignal },
@@ -50,8 +53,8 @@ export class LeaderLock {
   constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
 
   /**
-   * True: this sidecar is the leader for the next seconds. If another one was at the last call too, this waits up to a
-   * minute until that changes. Rejects with ConsulError.
+   * Acquires or renews the lock, and returns true if this sidecar is the leader for the next seconds. If another
+   * sidecar held the lock at the last call, it first waits up to a minute for a change. Rejects with ConsulError.
    */
   async hold(signal: AbortSignal): Promise<boolean> {
     const { consul, clock, self } = this.deps;
@@ -59,11 +62,11 @@ export class LeaderLock {
     if (who === undefined) return false;
     const key = keyOf(who.datacenter);
     if (!this.#held) {
-      // An attempt to take a lock is a Raft write. A read that waits for it is not.
+      // The key is read first, because each attempt to acquire a lock is a Raft write and a blocking query is not.
       const after = this.#index === undefined ? {} : { index: this.#index, waitMs: WAIT_MS };
       this.#index = undefined;
       const { value, index } = await consul.kvGet(key, { signal, ...after });
-      // Without a session nobody holds it: it was written by hand, or restored from a backup.
+      // A key without a session is not locked: it was written by hand, or restored from a backup.
       if (value?.session !== undefined) {
         this.#index = index;
         return false;
@@ -78,8 +81,8 @@ export class LeaderLock {
   }
 
   /**
-   * Writes into the lock why the leader finds no node for workloads, by job ID, if that is new. Rejects with
-   * ConsulError.
+   * Publishes in the lock's value why workloads cannot move, by job ID, so that every sidecar can report it. It writes
+   * only if the value has changed. Rejects with ConsulError.
    */
   async note(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
     const who = this.deps.self.nodeRef;
@@ -95,11 +98,12 @@ export class LeaderLock {
       this.#value = value;
   }
 
+  /** Renews the session and asks Consul whether it still holds the lock. Rejects with ConsulError. */
   async stillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#renew(signal);
     const who = this.deps.self.nodeRef;
     if (!this.#held || who === undefined) return false;
-    // KV may have been deleted or restored since, and another sidecar may have the lock.
+    // KV may have been deleted or restored in the meantime, and another sidecar may hold the lock.
     const { value } = await this.deps.consul.kvGet(keyOf(who.datacenter), { signal });
     this.#held = value?.session === this.#session;
     return this.#held;

@@ -1,16 +1,18 @@
 /**
- * Whether a placed workload must move, and from when on that is safe. Pure: it judges what Nomad and Consul report.
+ * Decides from Nomad's and Consul's reports whether a workload must move, and when that is safe. It does no I/O.
  *
- *   Nomad's client reports that its copy ended (failed, drained)    → now
- *   its node has another Nomad client than before                   → now, also to the same node
- *   its node left Consul, and Nomad still reaches the client        → now: Nomad stops the old copy first
- *   its node failed, by Consul's health status                      → if a second copy may run: now
- *     else: when Nomad does not reach the client either, and the client must have stopped the old copy by itself
- *   it runs, and its node has broken a policy for too long          → now: Nomad stops the old copy first. At most every 5 minutes
- *   it runs, and another node has been better for long enough       → the same, and not before the policy's cool-down is over
+ *   Its allocation has ended (failed, drained)            → It moves now.
+ *   Its node has a new Nomad client                       → It moves now, possibly to the same node.
+ *   Its node left Consul, but the client is connected     → It moves now. Nomad stops the old allocation first.
+ *   Its node failed in Consul, and overlap is allowed     → It moves now.
+ *   Its node failed in Consul, and overlap is forbidden   → It moves once the client is disconnected from Nomad too,
+ *                                                           and must have stopped the old allocation by itself.
+ *   Its node has violated a policy for too long           → It moves now, but at most every 5 minutes.
+ *                                                           Nomad stops the old allocation first.
+ *   Another node has been better for long enough          → The same applies, after the policy's cool-down.
  *
- * A sidecar that does not answer does not mean that its node failed, and a Nomad agent that does not answer does not
- * mean that the workload stopped. Neither moves anything.
+ * An unresponsive sidecar does not mean that its node failed, and an unresponsive Nomad agent does not mean that the
+ * workload stopped. Neither moves anything.
  */
 import { isPast } from "../../../beacon/records/record.js";
 import type { Placed } from "../../../agents/nomad/job-meta.js";
@@ -19,34 +21,46 @@ import type { MoveCause } from "../../../runtime/metrics.js";
 import { endsAll, stopsWithinMs } from "../job/client-stops.js";
 import type { Disconnect } from "./client-disconnects.js";
 
-/** `left`: it has been missing in Consul's catalog for so long that Nomad would have noticed a failure. */
+/**
+ * `left` means that the node has been missing from Consul's catalog for so long that Nomad would have noticed a
+ * failure.
+ */
 export type NodeLife = "alive" | "failed" | "left";
 
 export interface Situation {
   placed: Placed;
   allowOverlap: boolean;
-  /** It runs once. `hasRun`: it ended there, whatever its exit code was. */
+  /** The field is undefined for a service. `hasRun` is true if the batch program has exited, with any exit code. */
   batch: { hasRun: boolean } | undefined;
-  /** Of the job's present version, newest first. */
+  /** The list has the allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
+  /** Consul reports this status for the workload's node. */
   consul: NodeLife;
-  /** The node is alive, and has another Nomad client than the one that lost its copy. */
+  /** The flag is true if the node is alive, but has a different Nomad client than the one that lost the allocation. */
   isReplaced: boolean;
-  /** Its node has broken its policy for longer than the policy's grace (policy-breaks.ts). */
+  /**
+   * The flag is true if the node has violated the workload's policy for longer than the grace period
+   * (policy-breaks.ts).
+   */
   breaksPolicy: boolean;
-  /** The policy's cool-down, if another node has been better for as long as the policy asks (policy-gains.ts). */
+  /**
+   * The field has the policy's cool-down if another node has been better for long enough (policy-gains.ts). Otherwise
+   * it is undefined.
+   */
   betterAfterMs: number | undefined;
-  /** Undefined: Nomad reaches the client of its node. */
+  /** The field is undefined if the node's Nomad client is connected to the servers. */
   disconnect: Disconnect | undefined;
   nowMs: number;
 }
 
 /**
- * `stuck`: it was moved so often that a person must find out what is wrong. `atOnce`: Nomad must not wait until the old
- * copy has ended. `forMs`: it may move after this time, if that is known. Infinity: its client may never stop the old
- * copy. `needsOwnStop`: if its node comes back before that, Nomad starts it there again. Then its client would have two
- * copies to stop at the same time, and Nomad before 1.10.2 stops neither. So the next copy there needs another time.
- * `moves` and `tried` are for the job's meta.
+ * Says whether a workload stays (`fine`), moves later (`wait`), moves now (`move`), or has moved so often that a person
+ * must investigate (`stuck`).
+ *
+ * `forMs` is the remaining wait if it is known, and Infinity if the client may never stop the old allocation.
+ * `needsOwnStop` asks for a new stop timeout in the job: if the node comes back during the wait, Nomad restarts the job
+ * there, and a client before 1.10.2 stops neither of two allocations with the same timeout. `atOnce` means that Nomad
+ * must not wait for the old allocation to end. `moves` and `tried` go into the job's meta.
  */
 export type MoveDecision =
   | { state: "fine" }
@@ -58,25 +72,29 @@ export function needsOwnStop(verdict: MoveDecision): boolean {
   return verdict.state === "wait" && verdict.needsOwnStop === true;
 }
 
-/** Its client may never stop the old copy. */
+/** Returns true if the workload cannot move because its Nomad client may never stop the old allocation. */
 export function mayStillRun(verdict: MoveDecision): boolean {
   return verdict.state === "wait" && verdict.forMs === Infinity;
 }
 
 /**
- * Moves in a row because the workload failed. A copy that runs for LASTING_MS starts a new row. If its nodes fail or
- * are drained, one after the other, it moves as often as they do, and also back.
+ * A workload is stuck after this many consecutive moves that its own failures caused. The count restarts once an
+ * allocation has run for STABLE_RUN_MS. Moves off failed or drained nodes are not limited.
  */
 export const MAX_MOVES = 5;
+/** An allocation that has run for this long counts as a success. */
 export const LASTING_MS = 300_000;
-/** After a registration, the sidecar that made it still watches the start, and Nomad's scheduler may be at work. */
+/**
+ * A job is left alone for this long after its registration, while the sidecar that placed it still watches the start.
+ */
 const SETTLE_MS = 3_000;
+/** A job that has no allocation after this time is moved to another node. */
 const UNPLACED_MS = 10_000;
-/** A move that takes longer no longer holds up the others. */
+/** A move that takes longer than this stops blocking the moves of other workloads. */
 const UNDER_WAY_MS = 60_000;
 const FIRST_BACKOFF_MS = 1_000;
 /**
- * For a heartbeat or an allocation that was still on its way, and for the interval at which a client checks its time.
+ * This margin covers a heartbeat or allocation that was still in flight, and the interval of the client's timer check.
  */
 const SLACK_MS = 2_000;
 
@@ -115,27 +133,28 @@ export function decideMove(situation: Situation): MoveDecision {
   return { state: "wait", cause, forMs: leftMs, ...(needsOwnStop ? { needsOwnStop } : {}) };
 }
 
-/** Consul reports a failed host within 7 s, and the leader sees it within 1 s. */
+/** Consul reports a failed node within 7 s, and the placement leader notices that within 1 s. */
 const OVERLAP_MS = 8_000;
 /**
- * Nomad reports a lost client up to 30 s after its last message. Of these, 20 s surely count as time without servers.
+ * Nomad marks a client as down up to 30 s after its last heartbeat, but only 20 s of that are certain and count toward
+ * the stop timeout. This is the difference.
  */
 const UNSEEN_MS = 10_000;
 
 /**
- * After how long a workload runs elsewhere if its host fails, at the latest, and with Nomad's default timing.
- * `stopsMs`: `withinMs` of CopyStop.
+ * Returns the longest time from a node's failure until its workload runs elsewhere, with Nomad's default timing.
+ * `stopsWithinMs` comes from ClientStop, and is undefined if overlap is allowed.
  */
 export function failoverMs(stopsMs: number | undefined, killMs: number): number {
   return stopsMs === undefined ? OVERLAP_MS : stopsMs + killMs + SLACK_MS + UNSEEN_MS;
 }
 
-/** If the placer's clock was ahead: long. */
+/** Returns the time since the job was placed, or Infinity if the placing sidecar's clock was ahead of this one. */
 function placedForMs({ atMs }: Placed, nowMs: number): number {
   return isPast(atMs, nowMs) ? nowMs - atMs : Infinity;
 }
 
-/** And not its node's, nor the operator's. */
+/** Returns true if the workload itself caused the move, and not its node or an operator. */
 function isOwnFailure(cause: MoveCause, { allocations: [newest], isReplaced }: Situation): boolean {
   return (
     cause === "failed" ||
@@ -149,7 +168,7 @@ function stoppedAfterMs(placed: Placed, newest: JobAllocation | undefined, { ver
   return stopsWithinMs(version, stopAfterMs, timesMs) + placed.killMs + SLACK_MS;
 }
 
-/** Nomad started this copy again, on the same node. */
+/** Returns true if Nomad has restarted the job on the same node, in the version that has the new stop timeout. */
 function isAgain(
   placed: Placed,
   newest: JobAllocation | undefined,
@@ -157,14 +176,14 @@ function isAgain(
   return placed.again !== undefined && (newest?.jobVersion ?? 0) >= placed.again.version;
 }
 
-/** How long the newest copy has existed, or did. */
+/** Returns how long the newest allocation has existed, or how long it existed if it has ended. */
 function lastedMs({ allocations: [newest], nowMs }: Situation): number {
   if (newest === undefined) return 0;
   const isOver = newest.clientStatus !== "running" && newest.clientStatus !== "pending";
   return (isOver ? newest.modifiedAtMs : nowMs) - newest.createdAtMs;
 }
 
-/** It was moved a moment ago, and the new copy does not run yet. */
+/** Returns true if the workload was moved a moment ago and its new allocation is not running yet. */
 export function isUnderWay({
   placed,
   allocations: [newest],
@@ -189,7 +208,7 @@ function causeOf({
   if (newest.clientStatus === "failed") return "failed";
   if (newest.clientStatus === "complete" || isReplaced) return "stopped";
   if (consul === "alive" && newest.clientStatus !== "running") return undefined;
-  if (consul === "alive" && batch !== undefined) return undefined; // it would begin anew
+  if (consul === "alive" && batch !== undefined) return undefined; // A move would restart the batch program.
   if (consul === "alive") return breaksPolicy ? "policy" : betterAfterMs === undefined ? undefined : "rebalance";
   return consul === "left" ? "node-left" : "node-failed";
 }

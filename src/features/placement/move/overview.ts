@@ -1,7 +1,7 @@
 /**
- * What the placement leader checks: every job that was placed by IBRL, its allocations, and what Consul reports of its
- * node. Nomad's list of jobs has no meta, which can be large, so a job is read by itself when it has changed. If that
- * fails, only this job is missing.
+ * Keeps the placement leader's view of every job that IBRL has placed, its allocations, and its node's health in
+ * Consul. Nomad's job list has no meta, so each changed job is read separately. If such a read fails, only that job is
+ * affected.
  */
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob } from "../../../agents/nomad/api.js";
@@ -21,7 +21,9 @@ export class Overview {
   readonly #nodes: WatchedList<ReadonlySet<string>>;
   readonly #failed: WatchedList<readonly string[]>;
   readonly #jobs = new Map<string, NomadJob>();
-  /** Nodes that are not in Consul's catalog: since when, on the monotonic clock. */
+  /**
+   * The map holds, for each node that is missing from Consul's catalog, the monotonic time when that was first seen.
+   */
   readonly #goneAtMs = new Map<string, number>();
   #life: (node: string) => NodeLife = () => "alive";
 
@@ -38,14 +40,14 @@ export class Overview {
       const { value, index } = await requireComplete(consul.nodes(options), "catalog.nodes", "node:read");
       return { value: new Set(value.map(({ node }) => node)), index };
     });
-    // Not requireComplete(): Consul from 1.20 on reports other services' checks as withheld too. The list of nodes
-    // proves that the token has node:read.
+    // This read does not use requireComplete(), because Consul from 1.20 on also flags the list as filtered if it
+    // withheld other services' checks. The node list above already proves that the token has node:read.
     this.#failed = followed((options) => consul.failedNodes(options));
   }
 
   /**
-   * IDs of the jobs that were not stopped, and those of them that could be read. Rejects with NomadError or ConsulError
-   * if a list cannot be read.
+   * Returns the IDs of all jobs that are not stopped, and in `placed` those that could be read. Rejects with NomadError
+   * or ConsulError if a list cannot be read.
    */
   async read(signal: AbortSignal): Promise<{ ids: ReadonlySet<string>; placed: PlacedJob[] }> {
     const [listed, all, nodes, failed] = await Promise.all([
@@ -68,9 +70,9 @@ export class Overview {
   }
 
   /**
-   * Uses Consul's health status of the node, not of its sidecar, as it was read last. Consul also removes a server that
-   * failed from its catalog, after some seconds. So a node that is gone counts as failed until Nomad must have noticed
-   * a failure, which takes at most twice its minimum time.
+   * Returns the node's status by Consul's last health report for the node itself, not for its sidecar. Consul also
+   * removes a failed server from its catalog after a few seconds. So a missing node counts as failed until Nomad must
+   * have noticed a failure, which takes at most twice --nomad-down-after.
    */
   lifeOf(node: string): NodeLife {
     const life = this.#life(node);
@@ -95,7 +97,7 @@ export class Overview {
         const job = await this.deps.nomad.job(id, { signal });
         if (job !== null) this.#jobs.set(id, job);
       } catch (error) {
-        this.onFailure(id, error); // what was read of it before still counts
+        this.onFailure(id, error); // The version of the job that was read before stays in use.
       }
     });
   }

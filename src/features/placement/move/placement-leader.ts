@@ -1,18 +1,18 @@
 /**
- * Failover. One of the sidecars that place is the placement leader. Every second, and as soon as something changes, it
- * checks each workload that was placed by IBRL:
+ * Runs failover. One of the sidecars with --enable-placement is elected placement leader. Every second, and as soon as
+ * something changes, it checks each workload that IBRL has placed:
  *
- *   check ─► verdict (move-rules.ts)
- *              fine    it stays where it is
- *              wait    it moves later: its old copy may still run
- *              stuck   it was moved too often: a person must find out what is wrong
+ *   check ─► MoveDecision (move-rules.ts)
+ *              fine    The workload stays where it is.
+ *              wait    It moves later, because its old allocation may still run.
+ *              stuck   It has moved too often, and a person must investigate.
  *              move ─► moving (job-move.ts) ─► registered on another node
  *                       ▲    │ no node can run it
  *                       │    ▼
- *                      searching: again after 2 to 30 s
+ *                      searching: retried after 2 to 30 s
  *
- * Each check makes the verdicts anew. Only who is moving or searching is kept here. All else that must be known of a
- * workload is in its job's meta, so any other sidecar can continue.
+ * Each check decides from scratch, and only moves and searches in progress are kept in memory. Everything else about a
+ * workload is in its job's meta, so any other sidecar can take over.
  */
 import { childController } from "../../../runtime/child-signal.js";
 import { Backoff, type BackoffLimits } from "../../../runtime/backoff.js";
@@ -26,19 +26,19 @@ import { MoveOutcomes } from "./placement-outcomes.js";
 import { type Budget, withBudget } from "../parts.js";
 import { isOutage } from "../placement-error.js";
 
-/** No node was found for a workload. */
+/** Tracks a workload for which no node was found. */
 interface Search {
   backoff: Backoff;
-  /** When it goes on. */
+  /** The next attempt is made at this time, on the monotonic clock. */
   untilMs: number;
-  /** The workload cannot stay where it is. Only such a search is counted. */
+  /** The flag is false for a rebalance, which is optional and so does not count as a stuck workload. */
   mustMove: boolean;
   reason: string;
 }
 
 const CHECK_MS = 1_000;
 const POLICIES_MS = 5_000;
-/** For one check of all workloads, and for one move. */
+/** This timeout applies to one check of all workloads, and to one move. */
 const BUDGET_MS = 30_000;
 const MOVES_AT_ONCE = 16;
 const SEARCH: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
@@ -47,13 +47,12 @@ const LEAVE_MS = 2_000;
 export class PlacementLeader {
   /** By the last check. */
   isLeading = false;
-  /** By job ID. */
   readonly #moving = new Map<string, Promise<void>>();
   readonly #searches = new Map<string, Search>();
   readonly #turns = new Semaphore(MOVES_AT_ONCE);
-  /** When a workload that has to wait may move. */
+  /** The next check follows after this delay, which is shorter than usual if a waiting workload may move sooner. */
   #nextMs = CHECK_MS;
-  /** Something has changed since the last check began. */
+  /** The promise resolves when something has changed since the last check began. */
   #changed = Promise.resolve();
   #wake: () => void = () => {};
   /** The policies of the requests, by the last check. Undefined: this sidecar does not lead. */
@@ -77,7 +76,7 @@ export class PlacementLeader {
     this.#moves = new JobMoves(deps, this.#checks, this.#outcomes);
   }
 
-  /** Ends when the signal aborts; never rejects. */
+  /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { health, lock, clock, logger } = this.deps;
     const pause = { sleep: (ms: number, until?: AbortSignal) => this.#pause(ms, until) };
@@ -96,10 +95,11 @@ export class PlacementLeader {
     await Promise.all([workloads(signal), policies(signal)]);
     await Promise.all(this.#moving.values());
     this.#forget();
-    await lock.leave(AbortSignal.timeout(LEAVE_MS)).catch(() => {}); // otherwise its session's time ends it
+    // If this fails, the session's TTL releases the lock.
+    await lock.leave(AbortSignal.timeout(LEAVE_MS)).catch(() => {});
   }
 
-  /** Ends early if something changes. */
+  /** Sleeps for `ms`, but wakes early if a job, an allocation or a node changes. */
   async #pause(ms: number, signal?: AbortSignal): Promise<void> {
     const pause = childController(signal);
     await Promise.race([this.#changed, this.#checks.disconnects.change(ms, pause.signal)]);
@@ -137,7 +137,7 @@ export class PlacementLeader {
     const isMoving = ({ id, meta, allocations }: (typeof placed)[number]) =>
       this.#moving.has(id) || isUnderWay({ placed: meta.placed, allocations, nowMs });
     const underWay = placed.filter(isMoving).length;
-    // A workload that runs is moved after those that do not, one at a time, and only after a new check of the policies.
+    // Running workloads move after those that are down, one at a time, and only after a fresh check of the policies.
     const running = this.#hasNewPolicyCheck
       ? ready.filter((job) => runs(job) && underWay < this.#parallel(job)).slice(0, 1)
       : [];
@@ -166,7 +166,7 @@ export class PlacementLeader {
       if (verdict.state === "wait") this.#nextMs = Math.min(this.#nextMs, verdict.forMs ?? Infinity);
   }
 
-  /** Once for each time that the workload was placed: it may run for a moment now and then. */
+  /** Logs each workload that cannot move once per placement, because its state can flap while it runs for a moment. */
   #tell(stuck: readonly Leaving[], mayLive: readonly Leaving[]): void {
     const { logger } = this.deps;
     const isNew = ({ id, meta }: Leaving, kind: string) => this.#checks.isNew(id, kind, String(meta.placed.atMs));
@@ -183,7 +183,7 @@ export class PlacementLeader {
       );
   }
 
-  /** Runs beside the checks of the workloads, so that a policy that is slow or fails delays no failover. */
+  /** Runs in a loop of its own, so that a slow or failing policy delays no failover. */
   async #checkPolicies(signal: AbortSignal): Promise<void> {
     if (this.#policies === undefined) return;
     await this.deps.policies.check(this.#policies, signal);
@@ -191,13 +191,13 @@ export class PlacementLeader {
     this.#wake();
   }
 
-  /** Each move is a task of its own, so that one that is slow or fails delays no other. */
+  /** Starts the move in the background, so that a slow or failing move delays no other. */
   #begin({ id, verdict }: Leaving, signal: AbortSignal): void {
     const move = this.#turns
       .run(() => this.#within(signal, (budget) => this.#moves.move(id, !this.#searches.has(id), budget, signal)))
       .catch((error: unknown) => {
         this.#failed(id, error);
-        // After an outage, the next check tries again.
+        // An outage needs no backoff: the next check tries again.
         return isOutage(error) ? undefined : textOf(error);
       })
       .then((reason) => {
@@ -208,14 +208,17 @@ export class PlacementLeader {
     this.#moving.set(id, move);
   }
 
-  /** The first reason stays: the next ones differ only in their values, and each new one would be a write to KV. */
+  /**
+   * Schedules the next search for a node. It keeps the first reason, because later ones differ only in their numbers
+   * and each change would be a write to KV.
+   */
   #searchAgain(id: string, mustMove: boolean, newest: string): void {
     const { random, clock } = this.deps;
     const { backoff, reason } = this.#searches.get(id) ?? { backoff: new Backoff(random, SEARCH), reason: newest };
     this.#searches.set(id, { backoff, untilMs: clock.monoMs() + backoff.next(), mustMove, reason });
   }
 
-  /** Logs a job's failure once. If Nomad or Consul does not answer, `health` has logged that. */
+  /** Logs a job's failure once. It skips outages of Nomad or Consul, which the health log reports. */
   #failed(id: string, error: unknown): undefined {
     if (isOutage(error)) return;
     this.deps.leftOut.add("placement", `job ${id}`, error, { isLogged: true });
@@ -223,7 +226,7 @@ export class PlacementLeader {
       this.deps.logger.warn({ job: id, err: error }, "could not check or move a workload; the others are not affected");
   }
 
-  /** The move of a running workload begins only if fewer others are under way. */
+  /** Returns the limit on moves in progress below which this running workload may start to move. */
   #parallel({ meta, verdict }: Leaving): number {
     if (verdict.cause === "policy") return 1;
     return this.deps.policies.of(meta.policy)?.gains.of(meta.placed.node)?.rebalance.maxParallel ?? 0;
@@ -244,7 +247,7 @@ export class PlacementLeader {
   }
 }
 
-/** The others wait for nobody. */
+/** Returns true if the workload still runs and moves only because of a policy, so it can wait for other moves. */
 function runs({ verdict: { cause } }: Leaving): boolean {
   return cause === "policy" || cause === "rebalance";
 }

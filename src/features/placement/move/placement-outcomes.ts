@@ -1,6 +1,7 @@
 /**
- * What became of the work that this sidecar placed. It signs that in its node record, and reputations count it
- * (docs/explain/reputation.md). Kept in memory only: after a restart this sidecar has seen nothing yet.
+ * Counts on which nodes the workloads that this sidecar placed ran or failed. The sidecar signs the counts in its node
+ * record, and they feed into reputation (docs/explain/reputation.md). They are kept only in memory, so a restart resets
+ * them.
  */
 import { MAX_WORK_OUTCOMES, type WorkOutcome } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -8,7 +9,7 @@ import type { MoveCause } from "../../../runtime/metrics.js";
 import type { PlacedJob } from "./job-check.js";
 import { LASTING_MS } from "./move-rules.js";
 
-/** The newest of each node, so that a repaired node soon counts as good again. */
+/** Only a node's newest outcomes are kept, so that a repaired node soon counts as good again. */
 const KEPT_OF_A_NODE = 64;
 const KEPT_FOR_MS = 86_400_000;
 
@@ -18,10 +19,12 @@ interface Seen {
 }
 
 export class PlacementOutcomes {
-  /** By the node's key in hex. The newest entry is the last. */
+  /**
+   * The map is keyed by the node's public key in hex. The newest outcome and the most recently updated node come last.
+   */
   readonly #seen = new Map<string, readonly Seen[]>();
 
-  /** `keyOf`: the node's trusted key; undefined if it has none. */
+  /** `keyOf` returns a node's trusted public key in hex, or undefined if it has none. */
   constructor(
     private readonly keyOf: (node: string) => string | undefined,
     private readonly ownKey: () => string,
@@ -29,8 +32,8 @@ export class PlacementOutcomes {
   ) {}
 
   /**
-   * Work runs on `node` after it failed on others. Consul's node names. Work that runs nowhere is not recorded: it may
-   * be broken itself.
+   * Records a success for `node` and a failure for each node in `insteadOf`. A workload that runs nowhere is never
+   * recorded, because the workload itself may be broken.
    */
   ran(node: string, insteadOf: readonly string[]): void {
     this.#add(node, true);
@@ -59,12 +62,12 @@ export class PlacementOutcomes {
   }
 }
 
-/** Moves for other causes say nothing against the node that the workload left. */
+/** Only moves with these causes count against the node that the workload left. */
 const NODES_FAULT: ReadonlySet<MoveCause> = new Set(["failed", "unplaced", "node-failed"]);
 
 /**
- * Which of the placement leader's moves are recorded: work failed on one node and then lasted on another. If a workload
- * lasts nowhere, the workload itself is at fault, and nothing is recorded.
+ * Records the outcome of a move once the workload has run stably on its new node. If it runs stably nowhere, the
+ * workload itself is at fault and nothing is recorded.
  */
 export class MoveOutcomes {
   readonly #moves = new Map<string, { to: string; failedOn: readonly string[] }>();
@@ -77,12 +80,12 @@ export class MoveOutcomes {
     else this.#moves.delete(job);
   }
 
-  /** `placed`: all jobs that IBRL manages now. */
+  /** Records the moves whose workloads have become stable. `placed` must have all jobs that IBRL currently manages. */
   check(placed: readonly PlacedJob[], nowMs: number): void {
     for (const [job, { to, failedOn }] of this.#moves) {
       const now = placed.find(({ id }) => id === job);
       if (now?.meta.placed.node !== to) {
-        this.#moves.delete(job); // it was stopped, or another sidecar has moved it
+        this.#moves.delete(job); // The job was stopped, or another sidecar has moved it.
         continue;
       }
       const [newest] = now.allocations;

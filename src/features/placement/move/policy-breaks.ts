@@ -1,7 +1,7 @@
 /**
- * Which nodes break a policy, and for how long without interruption. Only known values count. If a value is unknown, or
- * the node has no verified record at the moment, the node may not be chosen, but what runs there stays. Rules about
- * further copies do not count either. Whether a workload moves is decided in move-rules.ts.
+ * Tracks which nodes violate a policy, and for how long without interruption. Only known values count: a node with an
+ * unknown value or without a verified record gets no new work, but keeps what it runs. Rules that apply only to new
+ * workloads do not count either. move-rules.ts decides whether a workload moves.
  */
 import { isRejected } from "../../../beacon/trust/node-view.js";
 import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
@@ -12,23 +12,24 @@ import { kindOf, ONLY_FOR_NEW, type RuleKind } from "../../../policy/evaluate/ru
 import { failureText } from "../../../policy/wording.js";
 
 export interface PolicyBreak {
+  /** Each sentence describes one rule that the node violates. */
   broken: readonly string[];
   brokenForMs: number;
 }
 
 const TRUST_RULES: ReadonlySet<RuleKind> = new Set<RuleKind>(["verified_only", "not_rejected"]);
 
-/** For one set of policies: the cluster's and that of a request. */
+/** Tracks the violations of one pair of policies: the cluster's and a request's. */
 export class PolicyBreaks {
   readonly #breaks = new Map<string, { sinceMs: number; graceMs: number; broken: readonly string[] }>();
-  /** By node: when it was last excluded. */
+  /** The map holds, by node name, the monotonic time at which a policy last excluded the node. */
   readonly #excludedAtMs = new Map<string, number>();
   #updatedAtMs = -Infinity;
   #longestGraceMs = 0;
 
   /**
-   * If the last update is longer ago than `maxGapMs`, nothing is known of the time in between, and every grace begins
-   * anew.
+   * Records a new ranking. If the last update is more than `maxGapMs` ago, all grace periods restart, because nothing
+   * is known about the time in between.
    */
   update(decision: Decision, { monoMs, maxGapMs }: { monoMs: number; maxGapMs: number }): void {
     if (monoMs - this.#updatedAtMs > maxGapMs) this.#breaks.clear();
@@ -46,7 +47,7 @@ export class PolicyBreaks {
     for (const key of this.#breaks.keys()) if (!seen.has(key)) this.#breaks.delete(key);
   }
 
-  /** Undefined: the node satisfies the policies, or has not broken one for longer than the grace. */
+  /** Returns the node's violation, or undefined if it has none that has outlasted the grace period. */
   of(node: string): PolicyBreak | undefined {
     for (const role of ROLES) {
       const found = this.#breaks.get(`${role} ${node}`);
@@ -58,7 +59,7 @@ export class PolicyBreaks {
   }
 
   /**
-   * Whether it could have been chosen during the whole grace. A workload does not move to a node that comes and goes.
+   * Returns true if no policy has excluded the node for a whole grace period. Workloads do not move to a flapping node.
    */
   isSteady(node: string): boolean {
     return this.#updatedAtMs - (this.#excludedAtMs.get(node) ?? -Infinity) > this.#longestGraceMs;
@@ -71,7 +72,7 @@ function graceOf({ evaluator }: Decision["applied"][number]): number {
 
 function brokenAt(decision: Decision, index: number): { role: Role; graceMs: number; broken: string[] }[] {
   const candidate = decision.table.candidates[index] as Candidate;
-  const isKnown = isVerifiedAndUp(candidate); // a sidecar that does not answer moves nothing
+  const isKnown = isVerifiedAndUp(candidate); // An unresponsive sidecar must not cause a move.
   const hasRejectedKey = isRejected(candidate.trust) && candidate.trust !== "unverified";
   if (!isKnown && !hasRejectedKey) return [];
   return decision.applied.flatMap((applied) => {
@@ -83,7 +84,9 @@ function brokenAt(decision: Decision, index: number): { role: Role; graceMs: num
   });
 }
 
-/** If the node's key is rejected, none of its other values is known. */
+/**
+ * Returns true if this failed rule is a reason to move. For a node with a rejected key, only the trust rules are known.
+ */
 function counts({ rule, verdict }: RuleResult, isKnown: boolean): boolean {
   const kind = kindOf(rule.name);
   return verdict === "fail" && !ONLY_FOR_NEW.has(kind) && (isKnown || TRUST_RULES.has(kind));

@@ -1,8 +1,8 @@
 /**
- * For each node, a better one by the policy's `rebalance`, and for how long without interruption: it scores higher by
- * `min_gain` or more, and if `min_saving_usd` is set, it costs less by that much. A better node stays the one to move
- * to as long as it is better, also if a third one is better still. An unknown value is never a reason to move. Whether
- * a workload moves is decided in move-rules.ts.
+ * Tracks, for each node, a better node under the policy's `rebalance` settings, and for how long it has been better
+ * without interruption. A node is better if it scores at least `min_gain` higher and, if `min_saving_usd` is set, saves
+ * that much. It stays the target for as long as it is better, even if a third node is better still. An unknown value is
+ * never a reason to move. move-rules.ts decides whether a workload moves.
  */
 import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
 import type { Decision } from "../../../policy/decide.js";
@@ -11,24 +11,27 @@ import type { Rebalance } from "../../../policy/file/policy.js";
 
 export interface PolicyGain {
   to: string;
-  /** Difference of the scores, 0 to 1. */
+  /** The gain is the difference between the two nodes' scores, from 0 to 1. */
   gain: number;
-  /** For the policy's expected traffic; absent if the policy asks for no saving. */
+  /**
+   * The move saves this much on the policy's expected traffic. The field is absent if the policy requires no saving.
+   */
   savingUsd?: number;
+  /** The target has been better for this long without interruption. */
   heldForMs: number;
   rebalance: Rebalance;
 }
 
 type Better = Pick<PolicyGain, "gain" | "savingUsd">;
 
-/** For one set of policies. The one that gives the score decides. */
+/** Tracks better nodes for one pair of policies. The policy that scores the nodes supplies the `rebalance` settings. */
 export class PolicyGains {
   readonly #held = new Map<string, PolicyGain & { sinceMs: number }>();
   #updatedAtMs = -Infinity;
 
   /**
-   * If the last update is longer ago than `maxGapMs`, nothing is known of the time in between, and every time begins
-   * anew. `warned`: hosts that the page warns of. None of them is better.
+   * Records a new ranking. If the last update is more than `maxGapMs` ago, all hold times restart, because nothing is
+   * known about the time in between. A node in `warned` has a recent network fault and is never a target.
    */
   update(
     decision: Decision,
@@ -61,7 +64,7 @@ export class PolicyGains {
     }
   }
 
-  /** Undefined: no node has been better for `hold_s`. */
+  /** Returns the node to move to, or undefined if none has been better for the policy's `hold_s`. */
   of(node: string): PolicyGain | undefined {
     const held = this.#held.get(node);
     return held === undefined || held.heldForMs < held.rebalance.holdMs ? undefined : held;

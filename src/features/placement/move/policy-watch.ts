@@ -1,6 +1,6 @@
 /**
- * Checks all nodes against the policies of the workloads that run: the cluster's, and each distinct one of a
- * request. What was seen is kept in memory, so a new placement leader begins to count again.
+ * Checks all nodes against the policies of running workloads: the cluster's, and each distinct policy of a request. The
+ * results are kept only in memory, so grace periods and hold times restart with a new placement leader.
  */
 import { decide, type Policies } from "../../../policy/decide.js";
 import { openPolicy } from "../../../policy/open-policy.js";
@@ -11,11 +11,13 @@ import { PolicyBreaks } from "./policy-breaks.js";
 import { PolicyGains } from "./policy-gains.js";
 import type { Parts } from "../parts.js";
 
-/** Between two checks. After a longer time, nothing is known of the time between them. */
+/** If two checks are further apart than this, nothing is known about the time between them, and durations restart. */
 const MAX_GAP_MS = 20_000;
 
 interface Watched {
-  /** `spawn`: undefined if the request had none, or if it cannot be read because somebody changed the job. */
+  /**
+   * `policies.spawn` is undefined if the request had no policy, or if somebody has made the one in the job unreadable.
+   */
   policies: Policies;
   breaks: PolicyBreaks;
   gains: PolicyGains;
@@ -27,7 +29,8 @@ export class PolicyWatch {
   constructor(private readonly deps: Pick<Parts, "consul" | "nodes" | "clusterPolicy" | "wasm" | "clock" | "logger">) {}
 
   /**
-   * `inUse`: the policies of the requests; undefined for a request without one. A policy that fails is left out.
+   * Ranks the nodes by each policy in `inUse`, where undefined stands for a request without its own policy. It skips a
+   * policy that fails.
    */
   async check(inUse: readonly (Uint8Array | undefined)[], signal: AbortSignal): Promise<void> {
     const { consul, nodes, clock, logger } = this.deps;
@@ -57,7 +60,7 @@ export class PolicyWatch {
     return this.#watched.get(keyOf(policy));
   }
 
-  /** Also ends the workers of policy modules. */
+  /** Forgets all results, and ends the worker threads of WebAssembly policies. */
   forget(): void {
     for (const key of this.#watched.keys()) this.#drop(key);
   }
