@@ -1,11 +1,11 @@
 /**
- * Probes that a user asks this sidecar for (`hypercore probe`), because a host's reflector answers only senders whose
- * key it has. Only hosts of the cluster with a trusted record are probed, one run at a time and within ASKED_LIMITS, so
- * that nobody can use a sidecar to send packets to others. The packets leave from the prober's worker. Not who may ask:
- * that is api/guard.
+ * Runs the probes that a user requests with `hypercore probe`. The sidecar sends them from the prober's worker, because
+ * a reflector answers only senders whose key it has. Only cluster nodes with a trusted record are probed, one run at a
+ * time and within ON_DEMAND_LIMITS, so that a sidecar cannot be used to send packets elsewhere. api/guard authorizes
+ * the caller.
  *
- * Two hosts of a large cluster may not know each other. Then this sidecar reads the other one's record, and the other
- * one reads this one's when it sees the first probe.
+ * Two nodes of a large cluster may not know each other. This sidecar then reads the other's record, and the other reads
+ * this one's when the first probe arrives.
  */
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
@@ -26,47 +26,48 @@ import { canonicalAddress } from "./stamp/udp-socket.js";
 export interface ProbeOrder {
   /** A node's name or a numeric address. */
   host: string;
-  /** 0: where the node's sidecar answers. */
+  /** The UDP port, or 0 for the port that the node's sidecar has published. */
   port: number;
   count: number;
   intervalMs: number;
   timeoutMs: number;
-  /** 0: the smallest. */
+  /** The size of each probe, or 0 for the smallest possible size. */
   sizeBytes: number;
-  /** After so many probes, if none is answered; 0: not before `count`. */
+  /** The run ends early if this many probes get no reply at all. With 0 it always sends `count` probes. */
   giveUpAfter: number;
 }
 
-/** All tests of a scan (scan/asked-scan.ts). */
+/** Requests a full scan of one node (scan/on-demand-scan.ts). */
 export interface ScanOrder extends Pick<ProbeOrder, "host" | "port"> {
   isScan: true;
 }
 
+/** Describes the node that an on-demand probe or scan was resolved to. */
 export interface AskedHost {
   node: string;
-  /** Empty or 0 if it is not known. */
+  /** The address is empty, and the port is 0, if they are not known. */
   address: string;
   port: number;
   sizeBytes: number;
-  /** By the local agent; undefined if its token may not read members. */
+  /** The node's gossip status according to the local agent. It is undefined if the token may not read members. */
   consulStatus: Member["status"] | undefined;
-  /** It answered this node before. */
+  /** Whether the node has replied to this node's probes before. */
   isKnown: boolean;
-  /** In a large cluster: the two sidecars read each other's records only for this run. */
+  /** Whether the two sidecars read each other's records only for this run, as happens in a large cluster. */
   isGuest: boolean;
 }
 
 export type RefusalReason =
-  | "unknown-host" // no node of this cluster
-  | "other-port" // its sidecar answers at another port
+  | "unknown-host" // No node of the cluster has this name or address.
+  | "other-port" // The node's sidecar listens on another port.
   | "itself"
-  | "no-sidecar" // a node of Consul without a sidecar
-  | "not-trusted" // its record cannot be used, so that there is no key
-  | "not-ready" // this sidecar does not probe: no reflector, or no list of nodes yet
-  | "over-limits" // of ASKED_LIMITS
-  | "scans-off" // this sidecar takes no scans
+  | "no-sidecar" // The node is in Consul but runs no sidecar.
+  | "not-trusted" // The node's record is not trusted, so there is no key for it.
+  | "not-ready" // This sidecar has no reflector, or has not listed the nodes yet.
+  | "over-limits" // The request exceeds ON_DEMAND_LIMITS.
+  | "scans-off" // Scans are turned off on this sidecar.
   | "peer-takes-no-scans"
-  | "busy"; // another run
+  | "busy"; // Another run is in progress.
 
 export type AskedEvent =
   | { host: AskedHost }
@@ -75,14 +76,16 @@ export type AskedEvent =
   | { scan: ScanFigures }
   | { end: Pick<PingResult, "refused" | "unreachable"> };
 
-/** How long a host that does not know this one may take to read its record. */
+/**
+ * Lost probes are not counted for this long while the target does not know this node, and has yet to read its record.
+ */
 const GREETING_MS = 15_000;
 const SCAN_GREETING = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
-/** How long to wait for the record of a host that this one does not know. */
+/** A request waits this long for the record of a node that is not yet a known peer. */
 const RECORD_MS = 5_000;
-/** Strangers' addresses are looked up this often at most. */
+/** The addresses of unknown senders are looked up in Consul at most this often. */
 const CALLERS_MS = 10_000;
-/** A stranger is forgotten after this time without a probe. */
+/** An unknown sender is forgotten after this time without a probe. */
 const STRANGER_MS = 60_000;
 
 export interface AskedProbesDeps {
@@ -98,13 +101,16 @@ export interface AskedProbesDeps {
 
 export class AskedProbes {
   #isBusy = false;
-  /** An address that no node has, from which probes came at two looks in a row, and when they came last. */
+  /**
+   * An address of no cluster node that has sent probes, and when it was last seen. `isSteady` means that two lookups in
+   * a row saw it.
+   */
   #stranger: { address: string; atMs: number; isSteady: boolean } | undefined;
   #lookedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: AskedProbesDeps) {}
 
-  /** Until the run is through or the signal aborts. Rejects with ProberError, or with ConsulError. */
+  /** Resolves when the run is complete or the signal aborts. Rejects with ProberError or ConsulError. */
   async run(order: ProbeOrder | ScanOrder, tell: (event: AskedEvent) => void, signal: AbortSignal): Promise<void> {
     const found = await this.#find(order, signal);
     if ("refusal" in found) return tell(found);
@@ -117,7 +123,7 @@ export class AskedProbes {
       const { keys } = peer;
       if (keys === undefined) throw new ProberError("NO-KEY", "this host and that one have no common key");
       if ("isScan" in order) return tell({ scan: await this.#scan({ ...peer, keys }, host, signal) });
-      // Anybody on the path can send an answer again.
+      // The number of samples is capped, because anyone on the path can replay a reply.
       let left = 3 * order.count;
       const onSample = (sample: ProbeSample): void => void ((left -= 1) >= 0 && tell({ sample }));
       const { refused, unreachable } = await this.deps.prober.ping(pingOptions(order, host, keys), onSample, signal);
@@ -139,14 +145,15 @@ export class AskedProbes {
     const { prober, scanTargetOf } = this.deps;
     const target = scanTargetOf(peer);
     if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
-    // The probes that a guest drops before it has read this node's record are not the network's loss.
+    // A guest drops probes until it has read this node's record. A warm-up probe keeps those drops out of the scan's
+    // loss.
     if (host.isGuest) await prober.ping(pingOptions(SCAN_GREETING, host, peer.keys), () => {}, signal);
     return prober.scan(target, signal);
   }
 
   /**
-   * Hosts at these addresses probe this one, which does not know them. Reads the records of those that are nodes. Never
-   * rejects.
+   * Handles the addresses from which unknown senders have probed this node. A cluster node at such an address becomes a
+   * guest, so that its record is read. It never rejects.
    */
   async called(addresses: readonly string[]): Promise<void> {
     const { clock, peers } = this.deps;
@@ -166,7 +173,9 @@ export class AskedProbes {
       this.#stranger = { address, atMs: clock.monoMs(), isSteady };
   }
 
-  /** For the signed state: probes keep coming from this address, which no node has. A gateway may rewrite them. */
+  /**
+   * An address of no cluster node from which probes keep arriving, which suggests NAT on the path. The node signs it.
+   */
   get unknownSender(): string | undefined {
     const { address, atMs = -Infinity, isSteady = false } = this.#stranger ?? {};
     return isSteady && this.deps.clock.monoMs() - atMs < STRANGER_MS ? address : undefined;
@@ -219,7 +228,7 @@ export class AskedProbes {
     return peerOf(node);
   }
 
-  /** Undefined if the token may not read them. */
+  /** Returns undefined if Consul is unreachable or the token may not read members. */
   async #members(signal?: AbortSignal): Promise<Member[] | undefined> {
     try {
       return await this.deps.consul.members(signal === undefined ? {} : { signal });
@@ -262,7 +271,9 @@ function isWithinLimits(order: ProbeOrder): boolean {
   );
 }
 
-/** By name as in Consul or in its DNS, in any case; or by one of the node's addresses. */
+/**
+ * Returns a predicate for the nodes that `host` names: by node name or Consul DNS name, ignoring case, or by address.
+ */
 function meaning(host: string): (name: string, addresses: readonly (string | undefined)[]) => boolean {
   const numeric = canonicalAddress(host);
   if (numeric !== undefined)

@@ -1,45 +1,45 @@
 /**
- * Which peers a node probes. Pure: the same members and epoch give the same draws on any machine, so each node also
- * knows who may probe it.
+ * Chooses the peers that a node probes. The choice is pure: the same members and epoch give the same sample on every
+ * machine, so each node also knows which nodes may probe it.
  *
- * Members are drawn by rings. In each ring all members stand in the order of a hash, and each probes its successor. So
- * each member is probed once a ring, and nobody is left out, as 2 % of 1,000 nodes would be by independent draws. Each
- * ring has its own salt, which changes once in `REDRAW_EPOCHS` epochs and not in the same epoch as its neighbour's: a
- * quarter of the rings is drawn again each epoch.
+ * Peers are sampled from hash rings. Each ring orders all members by a salted hash, and each member probes its
+ * successor. Every member is thus probed once per ring, whereas independent sampling would leave 2 % of 1,000 nodes
+ * unprobed. A ring's salt changes every `RESAMPLE_EPOCHS` epochs, staggered so that a quarter of the rings changes in
+ * each epoch.
  *
- * A quarter of the places goes to near peers: the nearest of those that were drawn before. No list of all coordinates
- * is needed for that.
+ * A quarter of the peers are near ones: the nearest among those of recent samples. This needs no list of all
+ * coordinates.
  */
 
 export interface Draw {
   self: string;
-  /** Names, in any order; `self` may be among them. */
+  /** The names of the cluster's nodes, in any order. The list may include `self`. */
   members: readonly string[];
-  /** The same for the whole cluster: its name. */
+  /** A value that all nodes share, such as the name of the datacenter. */
   seed: string;
-  /** Counts up slowly and alike everywhere, such as Unix time divided by half an hour. */
+  /** A slow counter that all nodes agree on, such as Unix time divided by half an hour. */
   epoch: number;
-  /** How many peers to probe. Default 8. */
+  /** How many peers to probe. The default is 8. */
   count?: number;
 }
 
 export const DEFAULT_PEER_COUNT = 8;
 export const REDRAW_EPOCHS = 4;
 const NEAR_SHARE = 1 / 4;
-/** So many draws of a ring, the present one included, are remembered. */
+/** Near peers are chosen from this many successive salts of each ring, including the current one. */
 const DRAWS = 4;
 /**
- * If a successor cannot be used, or is chosen already, one more ring is drawn. Nodes that know each other by so many
- * can be in one.
+ * If a successor is unusable or already chosen, the next ring is tried. Nodes read the records of their neighbours in
+ * this many extra rings, so that such a link works at once.
  */
 const SPARE_RINGS = 8;
-/** Times `count`. */
+/** The search for usable successors gives up after this many rings for each wanted peer. */
 const MOST_RINGS = 50;
 const { imul } = Math;
 
 /**
- * `count` of `usable`, or all if there are no more; sorted. Its values are estimated round trips from `self`, where
- * there is one.
+ * Returns the sorted names of `count` peers from `usable`, or all of them if there are no more. `usable` maps each name
+ * to its estimated round-trip time in µs, if there is one.
  */
 export function choosePeers(draw: Draw, usable: ReadonlyMap<string, number | undefined>): string[] {
   const { self, members, count = DEFAULT_PEER_COUNT } = draw;
@@ -67,12 +67,12 @@ export function choosePeers(draw: Draw, usable: ReadonlyMap<string, number | und
   return [...chosen].sort();
 }
 
-/** Those that `self` may probe, and those that may probe it. */
+/** Returns the nodes that `self` may probe, and the nodes that may probe `self`. */
 export function relatives(draw: Draw): Set<string> {
   return new Set(drawn(draw).flatMap(({ next, previous }) => [next, previous]));
 }
 
-/** Its neighbours in all rings, in the last draws of each. */
+/** Returns the neighbours of `self` in every ring, under each of the ring's recent salts. */
 function drawn(draw: Draw): Neighbours[] {
   const rings = (draw.count ?? DEFAULT_PEER_COUNT) + SPARE_RINGS;
   return Array.from({ length: rings * DRAWS }, (_, i) => neighbours(draw, i % rings, Math.floor(i / rings)));
@@ -83,7 +83,10 @@ interface Neighbours {
   previous: string;
 }
 
-/** Before and after `self` in a ring, as it was drawn so many draws ago. Of two equal hashes, the name decides. */
+/**
+ * Returns the nodes before and after `self` in a ring, as it was ordered `ago` salts ago. Names break ties between
+ * hashes.
+ */
 function neighbours({ self, members, seed, epoch }: Draw, ring: number, ago: number): Neighbours {
   const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / REDRAW_EPOCHS) - ago}`, 0);
   const own = hash(self, salt);
@@ -101,7 +104,7 @@ function neighbours({ self, members, seed, epoch }: Draw, ring: number, ago: num
   return found;
 }
 
-/** FNV-1a with the finaliser of MurmurHash3: 32 well-mixed bits, no defence against chosen names. */
+/** Computes FNV-1a with the finaliser of MurmurHash3. The 32 bits are well mixed, but do not resist chosen names. */
 function hash(text: string, salt: number): number {
   let value = (0x811c9dc5 ^ salt) >>> 0;
   for (let index = 0; index < text.length; index += 1) {

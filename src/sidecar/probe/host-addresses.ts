@@ -1,7 +1,7 @@
 /**
- * The host's addresses, from the Consul agent's answer, the two flags and the host's interfaces: where the probes'
- * ports are bound, and where others reach the host. These differ behind 1:1 NAT, and with a wildcard. What is published
- * is never a wildcard, a name, or an address that only this host reaches.
+ * Works out where this node binds its probe ports and where peers reach them, from the Consul agent's address, two
+ * flags and the network interfaces. The two addresses differ behind 1:1 NAT and with a wildcard. The published address
+ * is never a wildcard, a name, or an address that only this host can reach.
  */
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
@@ -17,18 +17,18 @@ import { ANY_ADDRESS, canonicalAddress } from "./stamp/udp-socket.js";
 export interface AddressInputs {
   /** The agent's address in its gossip pool. */
   member: string;
-  /** --advertise-addr */
+  /** The value of --advertise-addr. */
   advertise: string | undefined;
-  /** --probe-bind-addr */
+  /** The value of --probe-bind-addr. */
   bind: HostPort | undefined;
 }
 
 export interface HostAddresses {
-  /** Of the host, for its record and its service. */
+  /** The address that the node publishes in its record and its Consul service. */
   host: string;
-  /** Where the ports for probes and bandwidth tests are bound. */
+  /** The local address to which the ports for probes and bandwidth tests are bound. */
   listen: HostPort;
-  /** Where others reach these ports. Undefined if they cannot. */
+  /** The address at which peers reach these ports. It is undefined if they cannot. */
   contact: string | undefined;
 }
 
@@ -37,12 +37,12 @@ export function hostAddresses(
   isHere: (address: string) => boolean = isOnThisHost,
 ): HostAddresses {
   const host = advertise ?? member;
-  // Of the family at which others reach the host: a socket for IPv6 gets nothing by IPv4.
+  // The wildcard has the family of the published address, because an IPv6 socket receives no IPv4 packets.
   const any = isIP(host) === 6 ? ANY_ADDRESS.ipv6 : ANY_ADDRESS.ipv4;
   const given = bind === undefined || isWildcard(bind.host) ? undefined : bind.host;
   const own = bind === undefined && isHere(member) ? member : any;
-  // Of two networks, the ports answer only on the one that they are bound to. Behind NAT, others do not reach the
-  // address that they are bound to.
+  // On a host with two networks, peers must use the bound address. Behind NAT they cannot reach it, and use the
+  // agent's.
   const contact = advertise ?? (given !== undefined && isHere(member) ? given : member);
   return {
     host,
@@ -52,8 +52,8 @@ export function hostAddresses(
 }
 
 /**
- * Whether the Consul agent runs on this host. Either of its addresses proves it: behind 1:1 NAT, the host does not have
- * the member address. Never rejects.
+ * Returns whether the Consul agent runs on this host. Either its API address or its gossip address proves that, since a
+ * host behind 1:1 NAT does not have the gossip address. It never rejects.
  */
 export async function isAgentOnThisHost(
   { host, socketPath }: Pick<AgentAddress, "host" | "socketPath">,
@@ -66,7 +66,10 @@ export async function isAgentOnThisHost(
   return found.length > 0 && found.every(({ address }) => isWildcard(address) || isHere(address));
 }
 
-/** Reports if the host loses the address of its Consul agent. Behind 1:1 NAT it never has it, and nothing is reported. */
+/**
+ * Reports a problem if the host loses its Consul agent's address. A host behind 1:1 NAT never had it, and reports
+ * nothing.
+ */
 export class AddressWatch {
   #member: string | undefined;
   #wasHere = false;
@@ -76,7 +79,7 @@ export class AddressWatch {
     private readonly isHere: (address: string) => Promise<boolean> = canBind,
   ) {}
 
-  /** `member`: the agent's address in its gossip pool, or undefined before the agent has answered. */
+  /** `member` is the agent's gossip address, or undefined before the agent has responded. */
   async check(member: string | undefined): Promise<void> {
     if (member === undefined) return;
     const isHere = await this.isHere(member);
@@ -86,7 +89,10 @@ export class AddressWatch {
   }
 }
 
-/** Unlike isOnThisHost(), this also finds the address of an interface without a carrier. It sends nothing. */
+/**
+ * Tests an address by binding to it. Unlike isOnThisHost(), this also finds the address of an interface without a
+ * carrier.
+ */
 function canBind(address: string): Promise<boolean> {
   const socket = createSocket(isIP(address) === 6 ? "udp6" : "udp4");
   return new Promise<boolean>((resolve) => {

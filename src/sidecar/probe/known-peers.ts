@@ -1,11 +1,10 @@
 /**
- * The nodes whose records this node has: it can probe them, and it answers their probes. In a small cluster these are
- * all others. In a large one they are those that it may probe and those that may probe it (choose-peers.ts,
- * beacon/quality/draw.ts), and for a while others that a user probes.
+ * Tracks the nodes whose records this node has read, and which it can therefore probe and answer. In a small cluster
+ * these are all other nodes. In a large one they are the nodes that it may probe or be probed by (choose-peers.ts,
+ * beacon/quality/draw.ts), and temporarily the nodes that a user probes.
  *
- *   unknown ◀──record──▶ known ◀──drawn──▶ linked ──silent, and Consul reports it dead──▶ dead: still probed
- *                          ▲                  ▲                                               │
- *                          └──────────────────┴──── it answers, or Consul reports it alive ───┘
+ * A known peer is linked while the sample selects it. A linked peer that is unresponsive, and that Consul reports as
+ * dead, moves to `dead` and is still probed. It returns when it replies or Consul reports it alive.
  */
 import { isDrawn, OBSERVERS } from "../../beacon/quality/draw.js";
 import { signedDistanceUs } from "../../beacon/quality/coordinate.js";
@@ -19,17 +18,20 @@ import type { AgreedKeys } from "./probe-keys.js";
 import type { Prober } from "./prober.js";
 
 export interface ProbePeer {
-  /** Lower-case hex of the whole ed25519 key. */
+  /** The peer's full Ed25519 public key, in lower-case hex. */
   key: string;
   name: string;
   contact: ProbeContact;
-  /** Of the pair. Absent if the peer's probing key is not valid: it is neither probed nor answered. */
+  /**
+   * The HMAC keys shared with the peer. They are absent if its probing key is invalid, and it is then neither probed
+   * nor answered.
+   */
   keys?: AgreedKeys;
-  /** Round trip by both coordinates; absent where there is none. */
+  /** The round-trip time estimated from both nodes' Consul coordinates. It is absent if either has no coordinate. */
   estimateUs?: number;
-  /** Numbers that draw who observes it. */
+  /** The peer's signed random seeds, which select the nodes that observe it for its reputation. */
   draws?: readonly string[];
-  /** Its MTU. Absent if it takes no scans. */
+  /** The peer's MTU. It is absent if the peer does not accept scans. */
   scanMtu?: number;
 }
 
@@ -38,42 +40,48 @@ export interface KnownPeersDeps {
   peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "list" | "read" | "retry" | "records" | "servers">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: Pick<Self, "nodeRef" | "newest" | "published">;
-  /** The keys of this node and of the named one, which has this probing key. */
+  /**
+   * Derives the HMAC keys shared with `node` from its X25519 public key (hex). Returns undefined if that key is
+   * invalid.
+   */
   agree: (node: string, publicKey: string) => AgreedKeys | undefined;
-  /** How many peers to probe. */
+  /** How many peers this node probes continuously (--probe-peers). */
   peers: number;
 }
 
 /**
- * Who is there is listed every 15 s, and in a large cluster less often: all lists together grow with the cluster, not
- * with its square.
+ * The nodes are listed from KV every 15 s, and less often in a large cluster, so that the total load on Consul grows
+ * linearly with the cluster.
  */
 const LIST_MIN_MS = 15_000;
 const LIST_PER_NODE_MS = 1_500;
-/** Sooner if a stranger probes this node: it may have joined. */
+/** The nodes are listed sooner after a probe from an unknown sender, which may be a node that has just joined. */
 const STRANGER_MIN_MS = 2_000;
 const STRANGER_PER_NODE_MS = 50;
-/** Peers are drawn again, a quarter of them, this often; the same on every machine whose clock is about right. */
+/** A quarter of the peers is resampled in each epoch. Epochs follow Unix time, so all nodes agree on them. */
 const DRAW_MS = 1_800_000;
-/** So many nodes more can be known for a while, since a user probes them or from them. */
+/**
+ * A guest is a node whose record is read only temporarily, because a user probes it from here or this node from there.
+ */
 const MOST_GUESTS = 8;
 const GUEST_MS = 600_000;
 
 export class KnownPeers {
-  /** Keys of the peers that this node probes for its links. */
+  /** The public keys of the peers that this node probes continuously, and signs link reports about. */
   linked: ReadonlySet<string> = new Set();
   /**
-   * Keys of dead peers that were among those. They are still probed: a peer can answer again before Consul reports it
-   * alive.
+   * The public keys of linked peers that have died. They are still probed, because a peer can reply again before Consul
+   * reports it alive.
    */
   dead: ReadonlySet<string> = new Set();
-  /** A silent peer is one to probe, not one to forget. */
+  /** An unresponsive peer stays in this map, so that it is still probed. */
   #byKey = new Map<string, ProbePeer>();
-  /** Names of the nodes whose records it needs. */
+  /** The names of the nodes that this node may probe or be probed by. Their records are read. */
   #related: readonly string[] = [];
-  /** Names of others whose records it has for a while, and until when on the monotonic clock. */
+  /** Maps each guest's node name to the monotonic time at which it expires. */
   readonly #guests = new Map<string, number>();
   #listedAtMs = Number.NEGATIVE_INFINITY;
+  /** The reflector's count of probes from unknown senders or with a wrong HMAC, as of the last listing. */
   #strangers = 0;
 
   constructor(private readonly deps: KnownPeersDeps) {}
@@ -82,17 +90,20 @@ export class KnownPeers {
     return [...this.#byKey.values()];
   }
 
-  /** By its whole key in hex. */
+  /** Looks a peer up by its full public key in hex. */
   get(key: string): ProbePeer | undefined {
     return this.#byKey.get(key);
   }
 
-  /** Those whose reputation is also made from what this node observes. */
+  /** Returns the live peers for whose reputation this node is an observer. */
   observed(): ProbePeer[] {
     return this.all().filter((peer) => this.deps.peerRecords.isAlive(peer.name) && this.observes(peer));
   }
 
-  /** By any of the subject's numbers, since those who are drawn next begin early. */
+  /**
+   * Returns whether `observer` is selected to observe the named node. Any of that node's seeds counts, because the next
+   * period's observers start early.
+   */
   observes(
     { name, draws = [] }: { name: string; draws?: readonly string[] | undefined },
     observer = this.deps.self.nodeRef?.node ?? "",
@@ -101,7 +112,10 @@ export class KnownPeers {
     return [undefined, ...draws].some((draw) => isDrawn(observer, name, draw, size));
   }
 
-  /** Whether the cluster is so large that a peer can take as long to learn of a new host as a silence takes to count. */
+  /**
+   * Whether the cluster is so large that a peer may need longer to discover a new node than it takes to report a
+   * missing reply as a fault.
+   */
   get areSlowToLearn(): boolean {
     return (this.deps.peerRecords.nodes?.size ?? 0) * STRANGER_PER_NODE_MS > LIST_MIN_MS;
   }
@@ -112,7 +126,7 @@ export class KnownPeers {
     return servers.includes(node) && servers.includes(this.deps.self.nodeRef?.node ?? "");
   }
 
-  /** Reads the node's record too, for ten minutes. */
+  /** Adds the node as a guest, so that its record is read for the next ten minutes. */
   invite(node: string): void {
     if (this.#related.includes(node)) return;
     this.#guests.delete(node);
@@ -136,8 +150,8 @@ export class KnownPeers {
   }
 
   /**
-   * Reads the records that are new. `isNewTurn`: others may be drawn now. Returns whether anything may have changed.
-   * Rejects with ConsulError: then the peers stay as they were.
+   * Reads new peer records, and returns whether the peers may have changed. `isNewSlot` means that a new observation
+   * slot has begun, so the peer sample may differ. Rejects with ConsulError, and then leaves the peers unchanged.
    */
   async read(isNewTurn: boolean, signal: AbortSignal): Promise<boolean> {
     const { clock, prober, peerRecords } = this.deps;
@@ -184,7 +198,7 @@ export class KnownPeers {
     this.#byKey = new Map();
     for (const { key, record } of peerRecords.records()) {
       const [peer, twin] = [this.#peerOf(key.hex, record, before.get(key.hex)), this.#byKey.get(key.hex)];
-      // Of two hosts with one key, as after a copy of a state folder, the one that is known for longer stays, if it is
+      // Two nodes share a key if a state directory was copied. The one that was known first stays, as long as it is
       // alive.
       const isNext = twin === undefined || (!peerRecords.isAlive(twin.name) && peerRecords.isAlive(record.node));
       if (peer !== undefined && isNext) this.#byKey.set(key.hex, peer);
@@ -209,7 +223,7 @@ export class KnownPeers {
     });
   }
 
-  /** The nodes that this one may probe, and that may probe it. In a small cluster these are all. */
+  /** Returns the nodes that this node may probe or be probed by. In a small cluster these are all other nodes. */
   #findRelated(): string[] {
     const { self, peerRecords } = this.deps;
     const own = self.nodeRef?.node ?? "";
@@ -218,7 +232,7 @@ export class KnownPeers {
     const me = { name: own, draws: self.published?.draws };
     const servers = peerRecords.servers.map(({ name }) => name);
     const receiving = this.deps.prober.report?.receiving ?? [];
-    // A link can outlast its draw, at either end.
+    // Either end can keep a link after the sample that selected it has changed.
     const linked = [...this.linked, ...receiving].flatMap((key) => this.get(key)?.name ?? []);
     const kept = new Set([...(servers.includes(own) ? servers : []), ...linked.filter((name) => !this.isGuest(name))]);
     return others

@@ -1,6 +1,6 @@
 /**
- * Probes one reflector from this thread until a number of probes is through or the signal aborts. `hypercore probe`
- * does so itself for a reflector outside of the cluster, and has the sidecar's worker do it for a host of the cluster.
+ * Probes one reflector from the calling thread, until enough probes are sent or the signal aborts. `hypercore probe`
+ * calls it directly for a reflector outside the cluster. For a cluster node, the sidecar's worker calls it.
  */
 import {
   type LinkSummary,
@@ -24,39 +24,39 @@ import { ntpFromUnixNs } from "./stamp/ntp-time.js";
 import { CLOCK_ERROR, encodeSenderPacket } from "./stamp/stamp-packet.js";
 
 export interface PingOptions extends ProbeEndpoint {
-  /** Authenticated mode. */
+  /** The HMAC key. If it is present, the probes use STAMP's authenticated mode. */
   key?: Uint8Array;
-  /** Probes; absent: until the signal aborts. */
+  /** How many probes to send. If it is absent, probing continues until the signal aborts. */
   count?: number;
-  /** Ends after so many if none is answered. */
+  /** The run ends early if this many probes get no reply at all. */
   giveUpAfter?: number;
   intervalMs: number;
   timeoutMs: number;
-  /** At least the base packet. */
+  /** The size of each probe's UDP payload. A value below STAMP's base packet is raised to that. */
   packetBytes: number;
-  /** What to send from, if the reflector knows this host by its address. */
+  /** The source addresses to bind to, which matter if the reflector knows this host by its address. */
   source?: ProbeSettings["source"];
   sourcePorts?: PortRange;
-  /** As in ProbeSettings, for a reflector that may have to find out first who probes it. */
+  /** This many initial probes do not count as lost, because the reflector may first have to look the sender up. */
   greetingProbes?: number;
 }
 
 export interface PingResult {
   summary: LinkSummary;
-  /** Absent without a round trip. */
+  /** The longest round-trip time. It is absent if none was measured. */
   maxUs?: number;
-  /** Samples of the beginning that the summary no longer holds. */
+  /** How many of the oldest samples were dropped from the summary to bound memory. */
   leftOut: number;
-  /** Packets that came and were no answer to any probe. */
+  /** Counts the received packets that were not a valid reply to any probe, by reason. */
   refused: SenderCounters["refused"];
-  /** The system's error code (ECONNREFUSED, ENETUNREACH, …), where nothing came back and the system knows why. */
+  /** The system's error code (ECONNREFUSED, ENETUNREACH, …), if no reply came and the system knows why. */
   unreachable?: string;
 }
 
-/** More than a day at one probe a second; what is older is dropped, a tenth at a time. */
+/** This holds more than a day at one probe per second. Beyond it, the oldest tenth is dropped. */
 const MOST_SAMPLES = 100_000;
 
-/** Rejects with the system's error where there is no socket to be had, such as EAFNOSUPPORT without IPv6. */
+/** Rejects with the system's error if no socket can be opened, such as EAFNOSUPPORT on a host without IPv6. */
 export async function ping(
   options: PingOptions,
   onSample: (sample: ProbeSample) => void,
@@ -85,7 +85,8 @@ export async function ping(
   const settings = { ...DEFAULT_PROBE_SETTINGS, listen: [], spacingJitter: 0, ...probing };
   if (greetingProbes > 0) {
     lookingInto = unreachableReason(options, timeoutMs, signal);
-    void lookingInto.then((reason) => reason === undefined || finish()); // nobody is there to be greeted
+    // A warm-up is pointless if the target is unreachable.
+    void lookingInto.then((reason) => reason === undefined || finish());
   }
   const engine = new ProbeEngine(settings, { onSample: ({ sample }) => take(sample), onReport: () => {} });
   signal.addEventListener("abort", finish, { once: true });
@@ -107,7 +108,7 @@ export async function ping(
   };
 }
 
-/** `unreachable`: as in PingResult, whatever came back. */
+/** Summarizes the samples. The error code `unreachable` is included only if no reply was received. */
 export function measuredBy(
   samples: readonly ProbeSample[],
   window: WindowBounds,
@@ -126,9 +127,9 @@ export function measuredBy(
 }
 
 /**
- * Why no reply comes, as the system's error code (port unreachable is ECONNREFUSED). The prober's sockets are not
- * connected, so they get no ICMP errors: this sends one probe through a connected socket. Undefined if nothing is
- * reported in time.
+ * Returns the system's error code for why no reply comes (port unreachable is ECONNREFUSED), or undefined if none is
+ * reported in time. It sends one probe through a connected socket, because the prober's unconnected sockets get no ICMP
+ * errors.
  */
 export async function unreachableReason(
   { address, port, key }: Pick<ProbeTarget, "address" | "port" | "key">,

@@ -1,7 +1,7 @@
 /**
- * Sender, reflector, scanner, their sockets and the windows, put together for one thread. The worker runs it
- * off the main thread; `hypercore probe` and tests may run it where they are. Samples are handed on
- * as they come, reports every `reportMs` and on demand.
+ * Combines the STAMP sender, the reflector, the scanner, their sockets and the sliding windows in one thread. The
+ * sidecar runs it in a worker, while `hypercore probe` and tests run it directly. It emits samples as they arrive, and
+ * reports every `reportMs`.
  */
 import { isSilent } from "../../beacon/quality/node-summary.js";
 import type { LinkSummary } from "../../beacon/quality/statistics.js";
@@ -22,9 +22,11 @@ import { Reflector } from "./stamp/reflector.js";
 import { SessionSender } from "./stamp/session-sender.js";
 
 const FIRST_REPORT_MS = 1_000;
-/** A report is made just before the beat on which the main thread signs it. Both threads have one monotonic clock. */
+/**
+ * A report is made this long before the tick on which the main thread signs it. Both threads share one monotonic clock.
+ */
 const AHEAD_MS = 20;
-/** A link's window is minutes long, and costly to summarize: once in so many reports. */
+/** A link's window is minutes long and costly to summarize, so its summary is reused for this many reports. */
 const LINK_REPORTS = 3;
 
 export interface ProbeEngineEvents {
@@ -33,7 +35,7 @@ export interface ProbeEngineEvents {
 }
 
 export class ProbeEngine {
-  /** Why the socket of an address family could not be opened, when the targets were set last. */
+  /** The error from the last `setPeers`, if it could not open the socket of an address family. */
   openError: Error | undefined;
   private readonly clock = new SystemProbeClock();
   private readonly sender: SessionSender;
@@ -52,7 +54,7 @@ export class ProbeEngine {
   private readonly listeners: UdpSocket[] = [];
   private cancelReport: (() => void) | undefined;
   private running = false;
-  /** No peer answered at the last report. */
+  /** Whether all peers were unresponsive at the last report. */
   private isCutOff = false;
 
   constructor(
@@ -71,7 +73,7 @@ export class ProbeEngine {
       intervalMs: settings.intervalMs,
       onResult: (error) => (this.scanError = error?.message),
     });
-    // The reply leaves first, and then the scan back begins.
+    // The microtask lets the reply leave before the requested scan begins.
     this.reflector = new Reflector(settings.reflector, this.clock, (id, rounds) =>
       queueMicrotask(() => this.scanner.asked(id, rounds)),
     );
@@ -90,7 +92,7 @@ export class ProbeEngine {
     });
   }
 
-  /** Binds and begins. Rejects, with nothing left open, where an address cannot be bound. */
+  /** Binds the sockets and starts probing. If an address cannot be bound, it closes everything and rejects. */
   async start(peers: ProbePeers): Promise<ProbeEndpoint[]> {
     for (const endpoint of this.settings.listen) await this.listen(endpoint);
     this.running = true;
@@ -111,7 +113,7 @@ export class ProbeEngine {
     await Promise.all(sockets.map((socket) => socket.close()));
   }
 
-  /** A target whose address family this host does not have is left out, and named in the reports. */
+  /** Replaces the peers. A target whose address family this host lacks is skipped, and listed in the reports. */
   async setPeers({ targets, senders, scans = [], callers }: ProbePeers): Promise<void> {
     this.reflector.setSenders(senders);
     await this.openSources(targets);
@@ -129,7 +131,7 @@ export class ProbeEngine {
     );
   }
 
-  /** Scans a peer now, which need not be a target. Rejects with the system's error if a socket cannot be opened. */
+  /** Scans a peer at once, even if it is not a target. Rejects with the system's error if a socket cannot be opened. */
   async scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
     await this.openSource(familyOf(target.address) ?? "ipv4");
     return scanNow(target, {
@@ -194,7 +196,7 @@ export class ProbeEngine {
     this.listeners.push(socket);
   }
 
-  /** One sending socket for each family that has a target. */
+  /** Opens one sending socket for each address family that has a target. */
   private async openSources(targets: readonly ProbeTarget[]): Promise<void> {
     this.openError = undefined;
     for (const family of new Set(targets.map((target) => familyOf(target.address)))) {
@@ -212,7 +214,10 @@ export class ProbeEngine {
     else this.sources.set(family, socket);
   }
 
-  /** A window belongs to one target as it is now; another address under the same id is another link. */
+  /**
+   * Keeps the windows of unchanged targets. A target with a new address or port is a new link, and starts with empty
+   * windows.
+   */
   private keepWindows(targets: readonly ProbeTarget[]): void {
     const before = new Map(this.windows);
     this.windows.clear();
@@ -226,8 +231,8 @@ export class ProbeEngine {
   }
 
   /**
-   * If no peer answers, this node is cut off, and what it then counts as lost says nothing of them. So when one answers
-   * again, its links begin anew, as after a restart. The short window goes on, because it is about this node.
+   * Restarts all links once this node is no longer cut off, because the loss during its own outage says nothing about
+   * the peers. The short window is kept, because it describes this node.
    */
   private noticeOutage({ outgoing }: ProbeReport): void {
     const wasCutOff = this.isCutOff;

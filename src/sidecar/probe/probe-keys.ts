@@ -1,8 +1,8 @@
 /**
- * Keys of authenticated probing. Each node has a static X25519 pair whose public half it signs into
- * its KV state; two nodes derive from it, without a message, one HMAC key for each direction of
- * probing. Two keys and not one, because STAMP does not say on the wire which way a packet goes:
- * with one key an answer of B to A could be played to A's own reflector as a probe of B.
+ * Derives the keys for authenticated probing. Each node has a static X25519 key pair, and signs the public key into its
+ * state in KV. From these, two nodes derive one HMAC key for each direction without exchanging a message. They need two
+ * keys because a STAMP packet does not say which way it travels: with one key, B's reply to A could be replayed to A's
+ * reflector as a probe from B.
  */
 import { createPrivateKey, createPublicKey, diffieHellman, hkdfSync, type KeyObject } from "node:crypto";
 import { join } from "node:path";
@@ -12,30 +12,30 @@ const PROBE_KEY_BYTES = 32;
 const DOMAIN = "hypercore-ibrl probe hmac v1";
 
 export interface ProbeKeyPair {
-  /** The 32 raw octets. */
+  /** The raw X25519 public key, 32 bytes long. */
   publicKey: Uint8Array;
   privateKey: KeyObject;
 }
 
 export interface AgreedKeys {
-  /** For sessions in which this node is the session-sender. */
+  /** The HMAC key for the probes that this node sends, and for their replies. */
   outgoing: Uint8Array;
-  /** For sessions in which this node reflects. */
+  /** The HMAC key for the probes that this node reflects, and for its replies. */
   incoming: Uint8Array;
 }
 
 export type Agreement = { ok: true; keys: AgreedKeys } | { ok: false; reason: "key-length" | "own-key" | "weak-key" };
 
-/** A pair from the 32 raw private octets. Throws a RangeError for any other length. */
+/** Builds a key pair from a raw 32-byte private key. Throws a RangeError for any other length. */
 export function probeKeysFromPrivate(raw: Uint8Array): ProbeKeyPair {
   if (raw.length !== PROBE_KEY_BYTES) throw new RangeError("an X25519 private key has 32 octets");
   return pairOf(createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, raw]), format: "der", type: "pkcs8" }));
 }
 
 /**
- * HKDF-SHA-256 (RFC 5869) over the shared secret; info is the domain, both public keys in byte
- * order, and the key of the end that sends the probes. `shared` is a secret from the settings that
- * stands in the place of the agreed one; each direction still gets a key of its own.
+ * Derives both HMAC keys with HKDF-SHA-256 (RFC 5869) from the X25519 secret. The HKDF info is the domain, both public
+ * keys in byte order, and the public key of the end that sends the probes. `shared` is a configured secret that
+ * replaces the X25519 secret; each direction still gets its own key.
  */
 export function agreeProbeKeys(own: ProbeKeyPair, peerPublicKey: Uint8Array, shared?: Uint8Array): Agreement {
   if (peerPublicKey.length !== PROBE_KEY_BYTES) return { ok: false, reason: "key-length" };
@@ -50,7 +50,7 @@ export function agreeProbeKeys(own: ProbeKeyPair, peerPublicKey: Uint8Array, sha
   return { ok: true, keys: { outgoing: derive(own.publicKey), incoming: derive(peerPublicKey) } };
 }
 
-// RFC 8410: what stands before the 32 octets in SPKI and PKCS #8.
+// These DER prefixes precede the 32 key bytes in SPKI and PKCS #8 (RFC 8410).
 const SPKI_PREFIX = Buffer.from("302a300506032b656e032100", "hex");
 const PKCS8_PREFIX = Buffer.from("302e020100300506032b656e04220420", "hex");
 
@@ -59,7 +59,9 @@ function pairOf(privateKey: KeyObject): ProbeKeyPair {
   return { publicKey: new Uint8Array(spki.subarray(SPKI_PREFIX.length)), privateKey };
 }
 
-/** OpenSSL fails on a small-order key, whose secret is the same for everyone; so does this. */
+/**
+ * Returns undefined for a small-order public key, whose shared secret is the same for everyone. OpenSSL rejects it too.
+ */
 function sharedSecret(privateKey: KeyObject, peerPublicKey: Uint8Array): Buffer | undefined {
   try {
     const publicKey = createPublicKey({
@@ -75,12 +77,12 @@ function sharedSecret(privateKey: KeyObject, peerPublicKey: Uint8Array): Buffer 
 }
 
 /**
- * The X25519 pair for authenticated probing, kept beside the node's key: with a new one after each restart, peers
- * would refuse this node's probes until they read its state again. Losing it costs no more than that.
+ * This file stores the X25519 private key beside the node's identity key. With a new key after each restart, peers
+ * would refuse this node's probes until they had read its state again. Losing the file costs no more than that.
  */
 export const PROBE_KEY_FILE = "probe.key";
 
-/** 32 raw octets in hex, 0600. Throws StateError. */
+/** Reads the key file (32 bytes in hex, mode 0600), and creates it if it is missing. Throws StateError. */
 export function loadOrCreateProbeKeys(stateDir: string): ProbeKeyPair {
   const invalid = ["is not 32 octets in hex", "Remove it: a new probing key is made."] as const;
   return probeKeysFromPrivate(Buffer.from(loadOrCreateSecret(join(stateDir, PROBE_KEY_FILE), invalid), "hex"));

@@ -1,4 +1,4 @@
-/** Where this node answers probes: the reflector's address, and the one at which others reach it. */
+/** Binds the STAMP reflector's port, and tracks the address at which peers reach it. */
 import type { ProbeContact } from "../../beacon/records/record.js";
 import { type Clock, clockStepDetector } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
@@ -12,29 +12,32 @@ export interface ProbePortDeps {
   prober: Pick<Prober, "start" | "stop">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: Pick<Self, "memberAddress" | "published" | "problems">;
-  /** X25519, in hex: with it and their own, peers derive the key of their probes. */
+  /** This node's X25519 public key in hex, from which peers derive the HMAC keys of their probes. */
   publicKey: string;
-  /** Where to bind the reflector. Default: the address that the Consul agent has in its cluster. */
+  /** The address to bind the reflector to. The default is the Consul agent's gossip address. */
   bind: HostPort | undefined;
   advertiseAddr: string | undefined;
-  /** Reads the MTU at the first of these addresses that the host has. Absent if scans are off. */
+  /** Reads the MTU at the first of these addresses that the host has. It is absent if scans are off. */
   readMtu?: ((addresses: readonly string[]) => number) | undefined;
   portHealth: Pick<HealthLog, "onResult">;
 }
 
 const REBIND_MS = 30_000;
-/** How often it is compared with the addresses that the host has. */
+/** The bound address is checked against the host's interfaces this often. */
 const COMPARE_MS = 60_000;
 const SET_ADDRESS = "Set --advertise-addr to its address on the network.";
 
 export class ProbePort {
-  /** Where the reflector listens; undefined while it does not. */
+  /** The address on which the reflector listens, or undefined while it is not bound. */
   listening: HostPort | undefined;
-  /** The MTU there, which the node signs to say that it takes scans. Undefined if it takes none. */
+  /**
+   * The MTU of that interface, which the node signs to announce that it accepts scans. It is undefined if scans are
+   * off.
+   */
   scanMtu: number | undefined;
-  /** Where others reach the reflector. */
+  /** The address at which peers reach the reflector. */
   #address: string | undefined;
-  /** The agent's address when it was bound. */
+  /** The Consul agent's gossip address at the time of the last bind. */
   #boundTo: string | undefined;
   #binding: Promise<void> | undefined;
   #lookAgainMs = Number.NEGATIVE_INFINITY;
@@ -42,27 +45,30 @@ export class ProbePort {
 
   constructor(
     private readonly deps: ProbePortDeps,
-    /** It was bound anew. */
+    /** Runs after each successful bind except the first attempt. */
     private readonly onMoved: () => void,
   ) {
     this.#isClockSet = clockStepDetector(deps.clock);
   }
 
-  /** For the signed state; absent while no reflector listens. */
+  /** The reflector's address and key as the node signs them. It is undefined while peers cannot reach a reflector. */
   get contact(): ProbeContact | undefined {
     if (this.listening === undefined || this.#address === undefined) return undefined;
     return { address: this.#address, port: this.listening.port, publicKey: this.deps.publicKey };
   }
 
-  /** Peers read this node's record when its first probe comes, so it has to be there by then. */
+  /**
+   * Whether the contact is in Consul. Probing waits for that, because peers read this node's record when its first
+   * probe arrives.
+   */
   get isPublished(): boolean {
     return this.contact !== undefined && this.deps.self.published?.probe?.publicKey === this.deps.publicKey;
   }
 
   /**
-   * Binds the reflector, and binds it anew if the agent has another address or if the host has lost the one that it is
-   * bound to. So it does if the clock was set: then all that it measured and read has wrong times. After a failure it
-   * waits half a minute. Never rejects.
+   * Binds the reflector. It rebinds if the agent's address has changed, if the host has lost the bound address, or if
+   * the wall clock was stepped, which invalidates all earlier measurements. After a failure it waits half a minute. It
+   * never rejects.
    */
   bind(): Promise<void> {
     return (this.#binding ??= this.#bind().finally(() => (this.#binding = undefined)));
@@ -88,7 +94,7 @@ export class ProbePort {
       this.#address = contact;
       const [at] = await prober.start({
         listen: [{ address: host, port }],
-        source: family === undefined ? {} : { [family]: host }, // a probe from another address is a stranger's
+        source: family === undefined ? {} : { [family]: host }, // Peers drop probes from any other source address.
       });
       this.listening = { host: at?.address ?? host, port: at?.port ?? port };
       portHealth.onResult(undefined);

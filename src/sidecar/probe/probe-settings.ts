@@ -1,87 +1,93 @@
 /**
- * Settings and peers of the prober, as its owner hands them over. All of it can be cloned into a
- * worker. Times are milliseconds, rates per second.
+ * Defines the prober's settings and peers. All of them can be cloned into a worker. Times are in milliseconds, and
+ * rates are per second.
  */
 import type { ReflectorMode } from "../../beacon/quality/direction.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES } from "./stamp/stamp-layout.js";
 
 export interface ProbeEndpoint {
-  /** A numeric IPv4 or IPv6 address; names are not resolved here. */
+  /** A numeric IPv4 or IPv6 address. The prober does not resolve names. */
   address: string;
   port: number;
 }
 
-/** A peer to probe. A change of anything but `id` starts a new session. */
+/** A peer to probe. A change of any field starts a new STAMP session. */
 export interface ProbeTarget extends ProbeEndpoint {
-  /** The owner's name for it, unique. */
+  /** A unique ID that the caller chooses. Samples and reports refer to it. */
   id: string;
-  /** Authenticated mode with this key; without one unauthenticated. */
+  /** The HMAC key for authenticated mode. Without it the probes are unauthenticated. */
   key?: Uint8Array;
   reflector: ReflectorMode;
 }
 
-/** A peer whose probes are answered. They get a sequence of ours, replays are refused, and exchanges are recorded. */
+/**
+ * A peer whose probes the reflector answers statefully: it numbers the replies, refuses replays and records the
+ * exchanges.
+ */
 export interface KnownSender {
   id: string;
   address: string;
-  /** Only authenticated probes under this key. */
+  /** The HMAC key. If it is present, only probes authenticated with it are answered. */
   key?: Uint8Array;
 }
 
 export interface ReflectorSettings {
-  /** Answers to one peer. */
+  /** The maximum rate of replies to one peer. `burst` is the size of that token bucket. */
   answersPerSecond: number;
   burst: number;
-  /** Sessions of one stateful peer that are kept; the least recently used goes first. */
+  /** How many sessions are kept for one peer. The least recently used one is evicted first. */
   sessionsPerPeer: number;
-  /** Stateless, unauthenticated answers to everybody unknown together; 0: known peers only. */
+  /** The total rate of stateless, unauthenticated replies to unknown senders. With 0, only known peers are answered. */
   openAnswersPerSecond: number;
 }
 
-/** Both ends are included. */
+/** A range of ports that includes both `first` and `last`. */
 export interface PortRange {
   first: number;
   last: number;
 }
 
 export interface ProbeSettings {
-  /** Where the reflector listens; empty: no reflector. */
+  /** The addresses on which the reflector listens. If the list is empty, no reflector runs. */
   listen: ProbeEndpoint[];
-  /** What the sender binds to, by family; the kernel chooses where absent. */
+  /** The sender's source address for each family. If one is absent, the kernel chooses. */
   source: { ipv4?: string; ipv6?: string };
   /** The ports that probes are sent from. If this is absent, the kernel chooses. */
   sourcePorts?: PortRange;
-  /** Between two probes to one peer. */
+  /** The time between two probes to one peer. */
   intervalMs: number;
-  /** After it a probe is lost. A peer gets its next probe when the last one is answered or lost. */
+  /**
+   * A probe without a reply after this time is lost. A peer gets its next probe only when the last one is answered or
+   * lost.
+   */
   timeoutMs: number;
-  /** Share of the interval, 0..1, by which a probe is moved at random from its even place. */
+  /** The random shift of each round of probes from its regular time, as a share (0..1) of the interval. */
   spacingJitter: number;
   /**
-   * So many first probes to a peer are not counted as lost: a peer answers only whom it knows, and reads who a new one
-   * is when the first probe comes.
+   * This many initial probes to a peer do not count as lost. A peer answers only known senders, and looks a new one up
+   * when its first probe arrives.
    */
   greetingProbes: number;
-  /** At least the base packet; longer ones are padded with zeros. */
+  /** The size of each probe's UDP payload, padded with zeros. A value below STAMP's base packet is raised to that. */
   packetBytes: number;
-  /** Length of the sliding window of the headline: short, so that a cut link shows soon. */
+  /** The length of the sliding window for the node's summary. It is short, so that a broken link shows soon. */
   windowMs: number;
   /**
-   * Length of the window of the link halves. Two ends write their halves up to a heartbeat apart and are compared
-   * where their windows overlap by half, so this is three heartbeats.
+   * The length of the sliding window for link reports. The two ends publish up to one heartbeat apart, and their
+   * windows must overlap by half to be compared, so this is three heartbeats.
    */
   linkWindowMs: number;
-  /** Between two reports to the owner; they come sooner at first. */
+  /** The time between two reports of the prober. They come more often just after the start. */
   reportMs: number;
   reflector: ReflectorSettings;
 }
 
-/** UDP 862, the port of RFC 8762, needs privilege. */
+/** The standard port of RFC 8762, UDP 862, is not the default because binding it needs privileges. */
 export const DEFAULT_PROBE_PORT = 8862;
 
 /**
- * Of a run that a user asks a sidecar for. With its usual probes, that stays within `answersPerSecond` of the other
- * end.
+ * These limits apply to probes that a user requests. They keep such a run and the regular probes together within the
+ * peer's `answersPerSecond`.
  */
 export const ASKED_LIMITS = {
   count: { min: 1, max: 300 },
@@ -107,7 +113,10 @@ export const DEFAULT_PROBE_SETTINGS: ProbeSettings = {
 const MIN_WINDOW_PROBES = 4;
 const MIN_LINK_WINDOW_PROBES = 30;
 
-/** With a long interval the windows grow, so that they hold enough probes for a value and for a verdict. */
+/**
+ * Returns the window lengths. With a long probe interval they grow, so that they hold enough probes for a value and a
+ * verdict.
+ */
 export function windowsFor(intervalMs: number, windowMs: number): Pick<ProbeSettings, "windowMs" | "linkWindowMs"> {
   return {
     windowMs: Math.max(windowMs, MIN_WINDOW_PROBES * intervalMs),

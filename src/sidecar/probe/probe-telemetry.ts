@@ -1,17 +1,20 @@
-/** Metrics and log lines about probing. */
+/** Turns the prober's samples and reports into metrics and log lines. */
 import type { Logger } from "pino";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import type { Metrics } from "../../runtime/metrics.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import type { ProbeReport, TargetSample } from "./prober-messages.js";
 
-/** What the reflector counted since it started; probe/stamp/reflector.ts. */
+/** The reflector's counters since the worker started (stamp/reflector.ts). */
 interface ReflectorTotals {
   answered: number;
   dropped: Readonly<Record<string, number>>;
 }
 
-/** Reports in a row before a new number of peers is logged: about a minute. After a start, peers come one by one. */
+/**
+ * A new number of peers is logged only after this many reports in a row (about a minute), because peers appear one by
+ * one after a start.
+ */
 const STEADY_REPORTS = 12;
 
 export class ProbeTelemetry {
@@ -27,7 +30,7 @@ export class ProbeTelemetry {
     private readonly deps: {
       metrics: Metrics;
       logger: Logger;
-      /** That all nodes have the same key, from a file. */
+      /** Whether all nodes are meant to use one secret from --probe-key-file. */
       sharesKey?: boolean;
     },
   ) {}
@@ -44,7 +47,9 @@ export class ProbeTelemetry {
     }
   }
 
-  /** `headline`: as it is signed; undefined while nothing is probed. */
+  /**
+   * Updates the metrics from a report. The node's summary is the signed one, and is undefined while nothing is probed.
+   */
   reported(headline: NodeSummary | undefined, links: ReturnType<SignedLinks["linked"]>, totals: ReflectorTotals): void {
     const { metrics } = this.deps;
     const { peersProbed = 0, peersAnswering = 0, jitterUs, lossRatio } = headline ?? {};
@@ -58,7 +63,7 @@ export class ProbeTelemetry {
     metrics.setLinks(
       probed.map(({ peer, measured: { summary } }) => {
         const { sent, received, rtt, direction } = summary;
-        // If nobody can tell where a packet was lost, it counts for both ways.
+        // If the direction of the loss is unknown, it counts for both directions.
         const { forwardLost = sent - received, backwardLost = sent - received } = direction ?? {};
         return {
           peer: peer.name,
@@ -109,7 +114,10 @@ export class ProbeTelemetry {
     this.deps.logger.error({ err: error, respawnMs }, "the prober stopped unexpectedly: starting it again");
   }
 
-  /** The worker's counts start at 0 each time, but a metric must not decrease. */
+  /**
+   * Adds the increase of the reflector's counters to the metrics. The counters restart at 0 with the worker, but a
+   * metric must not decrease.
+   */
   #countReflected(totals: ReflectorTotals): void {
     const { metrics } = this.deps;
     metrics.reflectorAnswered.inc(Math.max(0, totals.answered - this.#totals.answered));

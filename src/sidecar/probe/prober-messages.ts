@@ -1,4 +1,4 @@
-/** What passes between the prober's handle and its worker. Everything can be structured-cloned. */
+/** Defines the messages between the Prober and its worker thread. All of them can be structured-cloned. */
 import type { LinkSummary, ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ExchangeRecord } from "../../beacon/quality/exchange.js";
 import type { ScanResult } from "../../beacon/diagnosis/fault-log.js";
@@ -12,13 +12,13 @@ import type { SenderCounters } from "./stamp/session-sender.js";
 export interface ProbePeers {
   targets: ProbeTarget[];
   senders: KnownSender[];
-  /** Those of the targets whose links are scanned. */
+  /** The subset of the targets whose links are scanned. */
   scans?: ScanTarget[];
-  /** Other peers that take scans and probe this host. */
+  /** Peers that probe this node and accept scans, but that this node has no link to. A sweep asks them to scan back. */
   callers?: ScanTarget[];
 }
 
-/** Starts a worker; the first thing it is given. */
+/** The `workerData` with which the probe worker starts. */
 export interface WorkerStart extends ProbePeers {
   settings: ProbeSettings;
 }
@@ -26,39 +26,39 @@ export interface WorkerStart extends ProbePeers {
 export type ToWorker =
   | { type: "peers"; peers: ProbePeers }
   | { type: "pause"; forMs: number }
-  /** Probes one host more, on request. One at a time. */
+  /** Probes one additional host on demand. Only one such run is active at a time. */
   | { type: "ping"; options: PingOptions }
-  /** Scans one host now, on request. It takes the place of a ping, and ends and fails like one. */
+  /** Scans one host on demand. It counts as a ping: the same messages cancel it and report its result. */
   | { type: "scan"; target: ScanTarget }
   | { type: "end-ping" }
   | { type: "stop" };
 
-/** What was measured with one peer. It keeps this shape until the node signs it. */
+/** The measurements of the probes that this node sends to one peer. */
 export interface OutgoingLink {
-  /** The peer's key. */
+  /** The target ID, which is the peer's public key in hex. */
   id: string;
-  /** Over the sliding windows of the headline and of the link halves, which end at the report. */
+  /** The statistics of the short window, for the node's summary. `link` covers the long window, for the link report. */
   summary: LinkSummary;
   link: LinkSummary;
   exchanges?: ExchangeRecord;
-  /** Absent if the link is not scanned. */
+  /** The scan result is absent if the link is not scanned. */
   scan?: ScanResult;
 }
 
 export interface ProbeReport {
-  /** Unix milliseconds. */
+  /** When the report was made, in Unix milliseconds. */
   atMs: number;
   outgoing: OutgoingLink[];
   incoming: IncomingSession[];
   sender: SenderCounters;
   reflector: ReflectorCounters;
-  /** A few addresses from which unknown senders probed since the report before. */
+  /** Up to four addresses from which unknown senders have probed since the previous report. */
   callers: string[];
   /** The IDs of the peers whose probes arrive. */
   receiving?: string[];
   /** The IDs of the targets that cannot be probed, because no socket of their address family can be opened, and why. */
   skipped?: { ids: string[]; error: string };
-  /** What scans have sent since the start, and why the last one could not run. */
+  /** The scans' totals since the worker started, and the error if the last scan could not run. */
   scans?: { probes: number; bytes: number; error?: string };
 }
 

@@ -1,6 +1,6 @@
 /**
- * The prober as the main thread sees it: a worker that probes and reflects, started anew with backoff when it dies, with
- * the settings and peers it had; and what it measured.
+ * Controls the probe worker from the main thread, and holds what it has measured. A worker that dies is restarted with
+ * backoff, with the same settings and peers.
  *
  *   stopped ──start──▶ starting ──ready──▶ running ──stop──▶ stopped
  *                         ▲ └─cannot bind, first time─▶ stopped (start rejects)
@@ -19,14 +19,14 @@ import type { ScanFigures } from "./scan/asked-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
 export interface ProberParts {
-  /** In order of arrival, a few at a time. */
+  /** Receives the probe samples in small batches, in order of arrival. */
   onSamples(samples: readonly TargetSample[]): void;
   onReport(report: ProbeReport): void;
-  /** The worker is gone and comes back in `respawnMs`. Sessions, windows and counters start anew. */
+  /** Reports that the worker has died and restarts in `respawnMs`. Its sessions, windows and counters are reset. */
   onCrash(error: Error, respawnMs: number): void;
 }
 
-/** Where the reflector could not bind, `code` is the system's (EADDRINUSE, EACCES, …). */
+/** A failure of the probe worker. If a socket failed, `code` is the system's error code (EADDRINUSE, EACCES, …). */
 export class ProberError extends Error {
   override readonly name = "ProberError";
 
@@ -44,14 +44,14 @@ interface Pinging {
   failed: (error: Error) => void;
 }
 
-/** A worker that does not end by itself is ended. */
+/** A worker that has not exited this long after a stop request is terminated. */
 const STOP_DEADLINE_MS = 2000;
 
 export class Prober {
-  /** The latest one; undefined before the first, and while the worker is away. */
+  /** The latest report. It is undefined before the first one, and after a crash until the new worker reports. */
   report: ProbeReport | undefined;
   readonly reach = new ReachHistory();
-  /** Where the reflector listens now; empty while the worker is away. */
+  /** The addresses on which the reflector listens. The list is empty while no worker runs. */
   endpoints: readonly ProbeEndpoint[] = [];
   readonly #backoff = new Backoff(Math.random, { initialMs: 500, maxMs: 30_000 });
   #peers: ProbePeers = { targets: [], senders: [] };
@@ -65,7 +65,10 @@ export class Prober {
     private readonly parts: ProberParts,
   ) {}
 
-  /** Resolves when the worker has bound its sockets; rejects with ProberError, nothing left running. */
+  /**
+   * Resolves when the worker has bound its sockets. If that fails, it rejects with ProberError and leaves nothing
+   * running.
+   */
   async start(at: Partial<Pick<ProbeSettings, "listen" | "source">> = {}): Promise<readonly ProbeEndpoint[]> {
     this.settings = { ...this.settings, ...at };
     this.#isWanted = true;
@@ -79,7 +82,7 @@ export class Prober {
     return this.endpoints;
   }
 
-  /** The last samples and a last report come before it resolves. */
+  /** Stops the worker, which delivers its last samples and a final report before this resolves. */
   async stop(): Promise<void> {
     this.#isWanted = false;
     clearTimeout(this.#respawn);
@@ -92,28 +95,28 @@ export class Prober {
   }
 
   setPeers(peers: ProbePeers): void {
-    // Each time: the last samples of a target come after it was left out.
+    // This runs even if the peers are unchanged, because a target's last samples can arrive after its removal.
     this.reach.keep(new Set(peers.targets.map(({ id }) => id)));
     if (isDeepStrictEqual(peers, this.#peers)) return;
     this.#peers = peers;
     this.#post({ type: "peers", peers });
   }
 
-  /** As SessionSender. */
+  /** Suspends probes and scans, so that a bandwidth test does not distort them. */
   pause(forMs: number): void {
     this.#post({ type: "pause", forMs });
   }
 
   /**
-   * Probes one host more, in the worker. One at a time. Rejects with ProberError if the host cannot be probed or if the
-   * worker is away.
+   * Probes one additional host in the worker. Rejects with ProberError if the host cannot be probed, another run is
+   * active, or no worker runs.
    */
   ping(options: PingOptions, onSample: (sample: ProbeSample) => void, signal: AbortSignal): Promise<PingResult> {
     const { source, sourcePorts } = this.settings;
     return this.#ask({ type: "ping", options: omitUndefined({ source, sourcePorts, ...options }) }, onSample, signal);
   }
 
-  /** Runs all tests of a scan now. It takes the place of a ping, and rejects like one. */
+  /** Runs a full scan of one host at once. It excludes a concurrent `ping`, and rejects in the same cases. */
   scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
     return this.#ask({ type: "scan", target }, () => {}, signal);
   }
@@ -158,7 +161,7 @@ export class Prober {
         this.reach.add(message.samples);
         this.parts.onSamples(message.samples);
       } else if (message.type === "report") {
-        this.#backoff.reset(); // a worker that lives long enough to report is well
+        this.#backoff.reset(); // A worker that lives long enough to report is healthy.
         this.report = message.report;
         this.parts.onReport(message.report);
       } else if (message.type === "ping-sample") this.#pinging?.onSample(message.sample);
@@ -181,7 +184,7 @@ export class Prober {
   }
 
   #spawnLater(error: Error): void {
-    this.report = undefined; // its windows are gone with it: unmeasured until the new one reports
+    this.report = undefined; // The worker's windows are lost, so links are unmeasured until the new one reports.
     this.reach.keep(new Set());
     const waitMs = this.#backoff.next();
     this.#respawn = setTimeout(() => this.#spawn(), waitMs);

@@ -1,12 +1,10 @@
 /**
- * Chooses the peers that this node probes, about once a second. Their addresses and keys are in their signed records
- * (known-peers.ts); a worker probes them (prober.ts); links/ turns the results into what this node signs. A node probes a
- * few peers for its links (choose-peers.ts), so that its cost stays constant as the cluster grows. A few more are probed
- * in turn, only for their reputation (links/observations.ts).
+ * Runs the probing loop. About once a second it checks the reflector's port, reads new peer records (known-peers.ts),
+ * chooses the peers to probe, and evaluates the links. Peers are probed only once this node has published its own port.
  *
- *   no port ──bound──▶ unpublished ──peers can read where it answers──▶ looking: new records? ─▶ choose ─▶ judge links
- *      ▲                                                                 │   ▲                                  │
- *      └───────────── address changed, or clock was set ─────────────────┘   └──────────── about 1 s ───────────┘
+ * A worker sends the probes (prober.ts), and links/ turns the results into what this node signs. A node has links with
+ * only a few peers (choose-peers.ts), so its cost stays constant as the cluster grows. It probes a few more in
+ * rotation, only for their reputation (links/observations.ts).
  */
 import type { Logger } from "pino";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -28,7 +26,7 @@ export type ProbingDeps = ProbePortDeps &
     prober: Pick<Prober, "setPeers">;
     clock: Clock;
     peerRecords: Pick<PeerRecords, "gossipEndpointOf">;
-    /** Of the peers' records. */
+    /** Logs when reading the peers' records from Consul starts or stops failing. */
     recordsHealth: Pick<HealthLog, "onResult">;
     logger: Pick<Logger, "debug">;
   };
@@ -47,7 +45,7 @@ export class Probing {
     });
   }
 
-  /** Until the signal aborts. Never rejects. */
+  /** Runs the probing loop until the signal aborts. It never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, prober } = this.deps;
     const { standstill } = this.links;
@@ -80,10 +78,10 @@ export class Probing {
     const { prober, peerRecords, self, logger } = this.deps;
     const { peers, links } = this;
     const turn = links.endTurn();
-    // One that cannot be probed, such as a copy of this node, takes no other's place.
+    // A peer without valid keys, such as a copy of this node, must not take another peer's place.
     const known = peers.all().filter((peer): peer is ProbePeer & { keys: AgreedKeys } => peer.keys !== undefined);
-    // Every known peer is answered: what the gossip pool says of its agent says nothing of its probes. There are no
-    // links with those that are dead, unless all seem to be: then it may be us who are cut off.
+    // The reflector answers every known peer, because a failed Consul agent does not mean that the sidecar is down.
+    // Dead peers get no link, unless all seem dead: this node may then be the one that is cut off.
     const answers = ({ key }: ProbePeer): boolean => {
       const { answeredAtMs, silentSinceMs } = prober.reach.of(key);
       if (answeredAtMs !== undefined && silentSinceMs === undefined) return true;
@@ -99,7 +97,7 @@ export class Probing {
       known.filter((peer) => !members.includes(peer) && (before.has(peer.key) || peers.dead.has(peer.key))),
     );
     const chosen = choosePeers(peers.draw, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
-    // A new link with a slow host would take its delay as usual, so the link that knows better stays.
+    // A delayed link is kept, because a new link to a slow node would take the delay as its baseline.
     const delayed = members
       .filter(({ key, name }) => before.has(key) && links.isDelayed(name))
       .slice(0, this.deps.peers);
@@ -118,7 +116,7 @@ export class Probing {
       senders: known.map(({ key: id, contact: { address }, keys }) => ({ id, address, key: keys.incoming })),
       scans: known
         .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
-        // A new peer that may not know this host yet would look like one behind a firewall.
+        // A new peer that has not discovered this node yet would look as if it were behind a firewall.
         .filter(({ key }) => !peers.areSlowToLearn || prober.reach.of(key).answeredAtMs !== undefined)
         .flatMap((peer) => this.scanTargetOf(peer) ?? []),
       callers: known
@@ -129,7 +127,9 @@ export class Probing {
       logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");
   }
 
-  /** Both ends must take scans. A reflector of an earlier release would drop most of their probes. */
+  /**
+   * Returns undefined unless both ends accept scans. The reflector of an earlier release would drop most scan probes.
+   */
   scanTargetOf({ key: id, name, contact, keys, scanMtu }: ProbePeer & { keys: AgreedKeys }): ScanTarget | undefined {
     const { peerRecords } = this.deps;
     const { scanMtu: ownMtu } = this.port;

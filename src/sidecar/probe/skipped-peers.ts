@@ -1,4 +1,4 @@
-/** Keeps the peers that the prober cannot probe, such as IPv6 peers of a host without IPv6, among the items left out. */
+/** Reports the peers that the prober cannot send to, such as IPv6 peers of a host without IPv6, as skipped items. */
 import type { ProbeReport } from "./prober-messages.js";
 import type { LeftOut } from "../self/left-out.js";
 
@@ -7,7 +7,7 @@ export class SkippedPeers {
 
   constructor(
     private readonly leftOut: Pick<LeftOut, "add" | "remove">,
-    /** The node's name for a target's ID. Undefined if the node is gone since the report. */
+    /** Returns the node name for a target ID, or undefined if the node has left since the report. */
     private readonly nameOf: (id: string) => string | undefined,
   ) {}
 

@@ -1,6 +1,7 @@
 /**
- * The prober's thread: a ProbeEngine behind messages. Waking the main thread costs more than what it gets, so samples
- * wait for the next report. News of whether a peer answers does not wait: a lost probe, the answer after it, and the first.
+ * Runs a ProbeEngine in the prober's worker thread. Waking the main thread is costly, so samples are batched until the
+ * next report. Samples that change a peer's reachability are sent at once: a lost probe, the reply after it, and a
+ * session's first sample.
  */
 import { parentPort, workerData } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
@@ -14,7 +15,7 @@ if (port === null) throw new Error("this module runs as a worker");
 const post = (message: FromWorker): void => port.postMessage(message);
 
 const batch: TargetSample[] = [];
-/** Targets whose last probe was lost, since the peers changed. */
+/** The IDs of the targets whose last probe was lost. The set is cleared when the peers change. */
 const unanswered = new Set<string>();
 const flush = (): void => {
   if (batch.length > 0) post({ type: "samples", samples: batch.splice(0) });
@@ -39,7 +40,9 @@ const engine = new ProbeEngine(settings, {
 
 let pinging: { end: AbortController; engine?: Pick<ProbeEngine, "pause"> } | undefined;
 
-/** Never rejects: a host that cannot be probed must not end the probing of all others. */
+/**
+ * Runs an on-demand ping or scan. It never rejects, because one host that cannot be probed must not stop all probing.
+ */
 async function runAsked(request: Extract<ToWorker, { type: "ping" | "scan" }>): Promise<void> {
   const run: typeof pinging = (pinging = { end: new AbortController() });
   try {
@@ -81,7 +84,7 @@ async function fail(error: unknown): Promise<void> {
   port?.close();
 }
 
-// One message after the other, the first after the start: each may open or close sockets.
+// Messages are handled one at a time, and only after the start, because each may open or close sockets.
 let turn = engine
   .start(peers)
   .then((listening) => post({ type: "ready", listening }))

@@ -1,6 +1,6 @@
 /**
- * Log lines about the faults of this host's links: one when a fault begins, and one when it ends. Links that change
- * together share a line. The end of a fault that has come back is logged only after it has stayed away for a while.
+ * Logs one line when a fault of this node's links begins, and one when it ends. Links that change together share a
+ * line. The end of a recurring fault is logged only after a hold-down time.
  */
 import type { Logger } from "pino";
 import { MEANINGS } from "../../../beacon/diagnosis/kinds.js";
@@ -8,33 +8,33 @@ import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
 interface Entry extends PeerFault {
-  /** When it began, also if it has come back since. */
+  /** When the fault first began, even if it has ended and recurred since. */
   sinceMs: number;
-  /** The line that is in the log. */
+  /** Which line was last logged for the fault. */
   logged: "none" | "begin" | "end";
-  /** When it was last seen to begin or to end. */
+  /** When the fault was last seen to begin or to end. */
   changedMs: number;
-  /** It came back soon after its end was logged. */
+  /** Whether the fault came back soon after its end was logged. */
   isRecurring: boolean;
 }
 
-/** A line waits so long for other links with the same change. */
+/** A log line waits this long, so that other links with the same change can share it. */
 const GATHER_MS = 5_000;
-/** A fault recurs if it comes back within this time. It must then stay away for as long. */
+/** A fault that returns within this time is recurring. Its end is logged only after it has stayed away this long. */
 const HOLD_DOWN_MS = 1_800_000;
 const MAX_NAMES = 16;
 
 export class FaultTelemetry {
-  /** By peer and fault code. */
+  /** The map is keyed by peer name and fault code. */
   readonly #entries = new Map<string, Entry>();
 
-  /** `startedMs`: faults that ended earlier are from the disk, and are not logged again. */
+  /** Faults that ended before `startedMs` were read from disk, and are not logged again. */
   constructor(
     private readonly logger: Pick<Logger, "info" | "warn">,
     private readonly startedMs: number,
   ) {}
 
-  /** `faults`: all of the last day, and each peer's newest first. */
+  /** Logs the faults that began or ended. `faults` lists all of the last day, with each peer's newest first. */
   judged(faults: readonly PeerFault[], nowMs: number): void {
     const seen = new Set<string>();
     for (const { peer, fault } of faults) {
@@ -75,7 +75,7 @@ export class FaultTelemetry {
   }
 }
 
-/** The groups of entries that share a line, if their first one has waited long enough. */
+/** Groups the entries that share a log line, and returns the groups whose oldest entry has waited long enough. */
 function due(entries: readonly Entry[], nowMs: number): Entry[][] {
   const keyOf = ({ fault }: Entry): string => `${fault.what} ${fault.isCutShort}`;
   return [...new Set(entries.map(keyOf))]
@@ -83,7 +83,7 @@ function due(entries: readonly Entry[], nowMs: number): Entry[][] {
     .filter((alike) => alike.some(({ changedMs }) => nowMs - changedMs >= GATHER_MS));
 }
 
-/** The figures are those of the worst link. */
+/** Returns the log fields for a group of links, with the figures of the worst link. */
 function fieldsOf(entries: readonly Entry[]) {
   const faults = entries.map(({ fault }) => fault);
   const [worst] = faults.sort((a, b) => (b.lossRatio ?? 0) - (a.lossRatio ?? 0) || (b.rttUs ?? 0) - (a.rttUs ?? 0));

@@ -1,6 +1,6 @@
 /**
- * The history of links, so that it survives a restart. One file, written every five minutes: 4 bytes for a link and
- * five minutes.
+ * Saves the link history, so that it survives a restart. The file is rewritten every five minutes, and holds 4 bytes
+ * per link and five-minute step.
  */
 import { join } from "node:path";
 import { type KeptHistory, STEPS } from "./link-history.js";
@@ -8,7 +8,7 @@ import { readPrivate, writeAtomically } from "../../disk/atomic-file.js";
 
 export const HISTORY_FILE = "link-history.json";
 
-/** Empty if the file is not such a history. Throws StateError if the file cannot be read. */
+/** Returns an empty history if the file is missing or malformed. Throws StateError if it cannot be read. */
 export function readHistory(stateDir: string): KeptHistory {
   const content = readPrivate(join(stateDir, HISTORY_FILE));
   try {
@@ -20,18 +20,21 @@ export function readHistory(stateDir: string): KeptHistory {
       if (v === 1 && Number.isSafeInteger(endStep)) return inPlaces(endStep as number, values);
     }
   } catch {
-    // not JSON
+    // A file that is not JSON counts as an empty history.
   }
   return { steps: [], links: new Map() };
 }
 
-/** Throws StateError. */
+/** Throws StateError if the file cannot be written. */
 export function writeHistory(stateDir: string, { steps, links }: KeptHistory): void {
   const text = Object.fromEntries([...links].map(([key, values]) => [key, Buffer.from(values).toString("base64")]));
   writeAtomically(join(stateDir, HISTORY_FILE), `${JSON.stringify({ v: 2, steps, links: text })}\n`);
 }
 
-/** Version 1 has the oldest value first, and `endStep` is the last one's. */
+/**
+ * Converts version 1 of the file to a ring buffer. Version 1 lists the values oldest first, and `endStep` is the step
+ * of the last one.
+ */
 function inPlaces(endStep: number, links: readonly (readonly [string, Uint8Array])[]): KeptHistory {
   const first = (endStep + 1) % STEPS;
   const turned = <T>(items: readonly T[]): T[] => {

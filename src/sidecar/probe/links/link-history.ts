@@ -1,7 +1,7 @@
 /**
- * A day of links, in steps of five minutes: how long round trips took, and what was lost. This sidecar's own links
- * always; those of the whole cluster on a sidecar that places work, because it reads them anyway. A moment of a link
- * takes 4 bytes: each value in one byte, in steps of 6 %.
+ * Keeps one day of round-trip times and loss for each link, in steps of five minutes. Every sidecar keeps its own
+ * links. A sidecar that places jobs keeps those of the whole cluster, because it reads them anyway. One step of a link
+ * takes 4 bytes: each value is one byte on a logarithmic scale, which resolves 6 % for times.
  */
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkHalf } from "../../../beacon/records/record.js";
@@ -13,31 +13,34 @@ import { every } from "../../../runtime/loops.js";
 export const STEP_MS = 300_000;
 export const STEPS = 288;
 const VALUES = 4;
-/** About 9 MB: as many as 1,000 nodes have. */
+/** A cluster of 1,000 nodes has this many links, which take about 9 MB. */
 const MAX_LINKS = 8_000;
 
-/** From the first node to the second one, whose names are in the order of the alphabet. */
+/** The latency and loss of one link during one five-minute step. */
 export interface LinkMoment {
-  /** Absent if no probe was answered. */
+  /** The median round-trip time. It is absent if no probe got a reply. */
   p50Us?: number;
   p95Us?: number;
-  /** 0..1. */
+  /** The loss (0..1) from the link's first node to its second. `fromLossRatio` is the loss on the way back. */
   toLossRatio: number;
   fromLossRatio: number;
 }
 
 export interface KeptHistory {
-  /** Of which step each value of a link is. A step's place is its number modulo STEPS. */
+  /** The step number that each position of the ring buffer holds. A step's position is its number modulo STEPS. */
   steps: readonly number[];
-  /** By both names, with a space between them. */
+  /** Each link's encoded values. The key is the two node names in alphabetical order, separated by a space. */
   links: ReadonlyMap<string, Uint8Array>;
 }
 
 export class LinkHistory {
   readonly #links: Map<string, Uint8Array>;
-  /** A clock that was wrong for a moment writes to places of its own, and what is there is in no day. */
+  /**
+   * The step number at each ring position. It keeps values that were written under a wrong clock out of the day's
+   * results.
+   */
   readonly #steps: number[];
-  /** Of the last value. */
+  /** The step that was written last. */
   #step: number;
 
   constructor(kept: KeptHistory = { steps: [], links: new Map() }) {
@@ -46,7 +49,10 @@ export class LinkHistory {
     this.#step = Math.max(...this.#steps);
   }
 
-  /** Of this step. Of two values of one link in it, the later one counts. */
+  /**
+   * Stores link values in the step that contains `atMs`. A later value for the same link and step replaces the earlier
+   * one.
+   */
   add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkMoment]>): void {
     const place = this.#begin(stepOf(atMs));
     for (const [a, b, moment] of moments) {
@@ -61,7 +67,10 @@ export class LinkHistory {
     }
   }
 
-  /** The oldest first, up to `atMs`. Undefined: nothing was measured. From `a` to `b`. */
+  /**
+   * Returns the day up to `atMs` for the link from `a` to `b`, oldest step first. A step without a measurement is
+   * undefined.
+   */
   band(a: string, b: string, atMs: number): (LinkMoment | undefined)[] {
     const values = this.#links.get(keyOf(a, b)) ?? new Uint8Array();
     return Array.from({ length: STEPS }, (_, i) => {
@@ -73,7 +82,9 @@ export class LinkHistory {
     });
   }
 
-  /** The median of the day. Undefined before there are three values. */
+  /**
+   * Returns the link's baseline, the median of the day's round-trip times, or undefined with fewer than three values.
+   */
   usualUs(a: string, b: string): number | undefined {
     const values = this.#links.get(keyOf(a, b));
     if (values === undefined) return undefined;
@@ -88,7 +99,9 @@ export class LinkHistory {
     return { steps: this.#steps, links: this.#links };
   }
 
-  /** Clears the place of this step. Links without any value are forgotten. */
+  /**
+   * Returns the step's ring position, and clears it if it held another step. Links left without any value are removed.
+   */
   #begin(step: number): number {
     const place = step % STEPS;
     this.#step = step;
@@ -105,22 +118,23 @@ export class LinkHistory {
 export interface HistoryKeeperDeps {
   history: LinkHistory;
   clock: Clock;
-  /** This node's own links; its name. */
+  /** Returns this node's name and its own link reports. */
   own: () => { node: string; halves: readonly SignedLinkHalf[] };
-  /** Every node; undefined if this sidecar places no work. */
+  /** Reads all nodes of the cluster. It is undefined if this sidecar places no jobs. */
   nodes: (() => Promise<NodeView[]>) | undefined;
-  /** Throws StateError. */
+  /** Writes the history to disk. It throws StateError. */
   keep: (all: KeptHistory) => void;
+  /** Receives the outcome of each step: the error, or undefined after a success. */
   onKept: (error: unknown) => void;
 }
 
-/** Adds a value to each link in each step, and keeps all on disk, until the signal aborts. Never rejects. */
+/** Adds a value to each link in each step and saves the history, until the signal aborts. It never rejects. */
 export function keepHistory(
   { history, clock, own, nodes, keep, onKept }: HistoryKeeperDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const turn = async (): Promise<void> => {
-    // Just before the step ends: the values are of the last five minutes.
+    // The values cover the last five minutes, so they are taken just before the step ends.
     await clock.sleep(STEP_MS - (clock.nowMs() % STEP_MS) - 1_000, signal);
     const nowMs = clock.nowMs();
     const all = (await nodes?.().catch(() => undefined)) ?? [];
@@ -162,7 +176,7 @@ function keyOf(a: string, b: string): string {
   return a < b ? `${a} ${b}` : `${b} ${a}`;
 }
 
-/** From 10 µs to 20 s. 0: nothing was measured, 255: no answer. */
+/** A byte encodes 10 µs to 20 s on a logarithmic scale. The value 0 means not measured, and 255 means no reply. */
 const FIRST_US = 10;
 const FACTOR = 1.06;
 const NO_ANSWER = 255;
@@ -177,7 +191,7 @@ function timeOf(byte: number): number | undefined {
   return byte === 0 || byte === NO_ANSWER ? undefined : FIRST_US * FACTOR ** (byte - 1);
 }
 
-/** From 0.01 % to all. 0: nothing was lost. */
+/** A byte encodes a loss of 0.01 % to 100 % on a logarithmic scale. The value 0 means no loss. */
 const FIRST_LOSS = 0.0001;
 const LAST_LOSS = 254;
 

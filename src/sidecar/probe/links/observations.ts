@@ -1,38 +1,37 @@
 /**
- * What this node observed of others, for their reputation. It has links with few peers, and observes many
- * (beacon/quality/draw.ts): the rest are probed in turn, a few at a time, and it signs one number of each. That number
- * also stands for a link that has just begun, as after a restart. Not the probing itself: that is probing.ts.
+ * Stores the scores that this node gives other nodes for their reputation. A node has links with few peers but observes
+ * many (beacon/quality/draw.ts). It probes the others a few at a time, each for one time slot, and signs one score for
+ * each. Such a score also stands in for a link that has just begun, as after a restart.
  */
 import { MAX_LINKS, type Observation } from "../../../beacon/records/record.js";
 
 const PEERS_AT_A_TIME = 4;
-/** About twice as many as it takes to probe all whom a node observes. What is older says nothing of today. */
+/** An observation expires after this many slots, about twice as many as it takes to probe all observed nodes once. */
 const KEPT_TURNS = 60;
 
 export interface TurnObservation extends Observation {
-  /** In which it was probed last. */
+  /** The number of the last time slot in which the peer was probed. */
   turn: number;
 }
 
 interface Last {
   turn: number;
   scorePpm?: number;
-  /** By a link that has just begun. It counts only after a restart. */
+  /** Whether the score comes from a link that has just begun. Such a score is signed only after a restart. */
   isNew?: boolean;
 }
 
 export class Observations {
-  /** By node name: in which turn it was probed last, and what came of it. */
+  /** The last slot in which each peer was probed, and its score. The map is keyed by node name. */
   readonly #byPeer: Map<string, Last>;
-  /** The present one. */
   #turn = Infinity;
 
-  /** `before`: from an earlier run of this sidecar. */
+  /** `before` holds the observations that an earlier run of this sidecar saved. */
   constructor(before: readonly TurnObservation[] = []) {
     this.#byPeer = new Map(before.map(({ peer, turn, scorePpm }) => [peer, { turn, scorePpm }]));
   }
 
-  /** `isNew`: by a link that has just begun. What was observed before stands for that. */
+  /** Records a peer's score. A score from a link that has just begun (`isNew`) does not replace an established one. */
   note(peer: string, turn: number, scorePpm: number, isNew = false): void {
     const before = this.#byPeer.get(peer);
     if (!isNew || before?.scorePpm === undefined || before.isNew === true)
@@ -40,9 +39,9 @@ export class Observations {
   }
 
   /**
-   * Who is probed in this turn: again those that are, then who was never observed, then who was longest ago. So a new
-   * node is observed by all at once. Of equals, each node begins with those after itself in the alphabet. `free`: all
-   * whom this node observes and that can be probed now.
+   * Chooses the peers to probe in this slot from `candidates`. Peers already chosen for it come first, then those never
+   * observed, then those observed longest ago, so all nodes observe a new node at once. Ties go to the names that
+   * follow `self` in the alphabet.
    */
   choose(self: string, turn: number, free: readonly string[]): string[] {
     this.#turn = turn;
@@ -50,7 +49,7 @@ export class Observations {
     const rank = (peer: string): number => {
       const last = this.#byPeer.get(peer)?.turn ?? 0;
       if (last === turn) return -1;
-      return last > turn ? 0 : last; // the clock was set back
+      return last > turn ? 0 : last; // A slot in the future means that the clock was set back.
     };
     const chosen = [...free]
       .sort((a, b) => rank(a) - rank(b) || Number(a < self) - Number(b < self) || (a < b ? -1 : 1))
@@ -59,14 +58,17 @@ export class Observations {
     return chosen;
   }
 
-  /** For the next run. */
+  /** Returns every observation that has a score, to be saved for the next run. */
   all(): TurnObservation[] {
     return [...this.#byPeer].flatMap(([peer, { scorePpm, turn }]) =>
       scorePpm === undefined ? [] : [{ peer, scorePpm, turn }],
     );
   }
 
-  /** For the signed state, the newest ones. Not of peers whose link says more, nor of a time to come. */
+  /**
+   * Returns the newest observations to sign. It omits those dated in the future, and `linked` peers, whose link reports
+   * say more.
+   */
   list(linked: ReadonlySet<string | undefined>): Observation[] {
     return this.all()
       .filter(({ peer, turn }) => turn <= this.#turn && !linked.has(peer) && this.#byPeer.get(peer)?.isNew !== true)

@@ -1,6 +1,6 @@
 /**
- * The newest probes to each peer, and which peers answer now. Kept from the samples, because a report's window looks
- * back for half a minute: a peer that died would still seem to answer.
+ * Keeps the newest probes to each peer, and tells which peers reply at this moment. It works on single samples, because
+ * a report covers half a minute, during which a dead peer would still seem to reply.
  */
 import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
 import { SILENT_PROBES } from "../../../beacon/quality/node-summary.js";
@@ -8,29 +8,29 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { TargetSample } from "../prober-messages.js";
 
 /**
- * Whether a peer answers this node's own probes. No word of Consul is in it, so it holds while Consul is away. Unix
- * milliseconds by this node's clock. If both are absent, nothing is known yet.
+ * Says whether a peer replies to this node's probes, independently of Consul. Times are Unix milliseconds on this
+ * node's clock. If both are absent, nothing is known yet.
  */
 export interface PeerReach {
-  /** When the latest probe left that the peer answered. */
+  /** The send time of the latest probe that got a reply. */
   answeredAtMs?: number;
   /**
-   * When the first probe left that the peer did not answer. Absent while it answers: it takes three lost probes in a
-   * row, some four seconds.
+   * The send time of the first probe in the current run of lost probes. It is absent until three in a row are lost,
+   * which takes about four seconds.
    */
   silentSinceMs?: number;
 }
 
 interface Heard {
-  /** In their order. */
+  /** The newest probes, oldest first. */
   probes: CountedProbe[];
   answeredAtMs?: number;
-  /** When the first probe after the last answer left, and how many were lost since. */
+  /** The send time of the first probe after the last reply. `unanswered` counts the probes lost since then. */
   unansweredSinceMs: number;
   unanswered: number;
 }
 
-/** Five minutes at the usual interval. */
+/** This covers five minutes at the default probe interval. */
 const KEPT_PROBES = 300;
 
 export class ReachHistory {
@@ -38,7 +38,8 @@ export class ReachHistory {
 
   add(samples: readonly TargetSample[]): void {
     for (const { id, sample } of samples) {
-      if (sample.outcome === "duplicate") continue; // says nothing new, and anybody on the path can send it again
+      // A duplicate proves nothing, because anyone on the path can replay a reply.
+      if (sample.outcome === "duplicate") continue;
       let heard = this.#heard.get(id);
       if (heard === undefined) this.#heard.set(id, (heard = { probes: [], unanswered: 0, unansweredSinceMs: 0 }));
       if (heard.unanswered === 0) heard.unansweredSinceMs = sample.sentAtMs;
@@ -52,29 +53,32 @@ export class ReachHistory {
     }
   }
 
-  /** Forgets all others: they are not probed any more. */
+  /** Forgets every target that is not in `ids`. */
   keep(ids: ReadonlySet<string>): void {
     for (const id of this.#heard.keys()) if (!ids.has(id)) this.#heard.delete(id);
   }
 
-  /** The newest ones to a target, in their order. */
+  /** Returns the newest probes to a target, oldest first. */
   probes(id: string): readonly CountedProbe[] {
     return this.#heard.get(id)?.probes ?? [];
   }
 
-  /** Without a value if it is not probed. */
+  /** Returns an empty object if the target is not probed. */
   of(id: string): PeerReach {
     const { answeredAtMs, unansweredSinceMs, unanswered = 0 } = this.#heard.get(id) ?? {};
     return omitUndefined({ answeredAtMs, silentSinceMs: unanswered < SILENT_PROBES ? undefined : unansweredSinceMs });
   }
 
-  /** By target. */
+  /** Returns the reachability of all targets, keyed by target ID. */
   list(): Map<string, PeerReach> {
     return new Map([...this.#heard.keys()].map((id) => [id, this.of(id)]));
   }
 }
 
-/** The probe stays lost. That it arrived tells a peer that stood still from a link that was dead. */
+/**
+ * Marks a lost probe whose reply came late. It still counts as lost, but the mark distinguishes a stalled peer from a
+ * dead link.
+ */
 function markLate(probes: CountedProbe[], sentAtMs: number): void {
   const at = probes.findLastIndex((probe) => probe.sentAtMs === sentAtMs);
   const probe = probes[at];
@@ -82,8 +86,8 @@ function markLate(probes: CountedProbe[], sentAtMs: number): void {
 }
 
 /**
- * Removes the probes that were lost because the peer's sidecar started again: it numbers its answers from 0 then. The
- * network lost none of them.
+ * Removes the probes that were lost during a restart of the peer's sidecar, since the network did not lose them. A
+ * restart shows as a drop in the reflector's sequence number.
  */
 function forgetRestart(probes: CountedProbe[], next: CountedProbe): void {
   const at = probes.findLastIndex(({ outcome }) => outcome !== "lost");

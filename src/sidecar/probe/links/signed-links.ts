@@ -1,4 +1,4 @@
-/** What this node says of its own network and of its links, from what the prober measured: most of it is signed. */
+/** Turns the prober's measurements into what this node signs: its summary, link reports, faults and observations. */
 import { CHUNK_PROBES, type ExchangeRecord, newestChunks } from "../../../beacon/quality/exchange.js";
 import { FaultLog } from "../../../beacon/diagnosis/fault-log.js";
 import { cutShort } from "../../../beacon/diagnosis/signed-faults.js";
@@ -30,38 +30,45 @@ export interface SignedLinksDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: { cadence: Pick<Cadence, "publishIntervalMs"> };
   peerRecords: Pick<PeerRecords, "isAlive">;
-  /** Between two probes to one peer. */
+  /** The time between two probes to one peer. */
   intervalMs: number;
-  /** How many peers to probe. */
+  /** How many peers this node probes continuously (--probe-peers). */
   peers: number;
-  /** The usual round trip to a node, by its name. */
+  /** Returns the baseline round-trip time to the named node, or undefined if there is too little history. */
   usualUs: (peer: string) => number | undefined;
-  /** On this node's disk. `write` throws StateError. */
+  /**
+   * The observations and faults read from disk at startup, and the function that saves them, which throws StateError.
+   */
   kept: Observed & { write: (observed: Observed) => void };
-  /** Called with the last day's faults, each time that the links were judged. */
+  /** Receives the last day's faults after each evaluation of the links. */
   onJudged?: (faults: readonly PeerFault[], nowMs: number) => void;
   diskHealth: Pick<HealthLog, "onResult">;
 }
 
-/** So many probes a peer gets in its turn. */
+/** An observation slot lasts this many probe intervals. A peer without a link is probed for one slot at a time. */
 const TURN_PROBES = 60;
-/** Consul reports a dead node after about 7 s, and later if several die at once. */
+/**
+ * The last measured summary stays in use this long while most peers are unresponsive. Consul needs about 7 s to report
+ * a dead node, and longer if several die at once.
+ */
 const HELD_MS = 30_000;
 const STALL_STEP_MS = 100_000;
 
 export class SignedLinks {
-  /** Whether this process has stood still: then it has no values of its own. */
+  /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
   readonly standstill = new Standstill();
-  /** Of peers that are probed in turn, or that it has no old link with. */
+  /** The scores of peers that are probed only in observation slots, or whose link is still new. */
   readonly observed: Observations;
   readonly #faults: FaultLog;
-  /** Up to the probe that left then, and the report that was made then. */
+  /**
+   * Identifies the newest probe and report at the last evaluation, so that an evaluation without new data is skipped.
+   */
   #judged = "";
-  /** Which faults the disk has, and which of them lasted. */
+  /** Identifies the faults on disk and their end times, so that the file is rewritten only after a change. */
   #keptFaults: string | undefined;
   #stalledAtMs: number | undefined;
   #turn = 0;
-  /** The last headline that has values. */
+  /** The last summary that had measured values, and when it was computed. */
   #measured: { headline: NodeSummary; monoMs: number } | undefined;
 
   constructor(
@@ -77,12 +84,12 @@ export class SignedLinks {
     );
   }
 
-  /** Others are probed in the next one. */
+  /** Whether a new observation slot has begun, in which other peers are probed. */
   get isTurnOver(): boolean {
     return this.#turn !== this.#turnAt(this.deps.clock.nowMs());
   }
 
-  /** What was measured with each peer that this node probes for its links. */
+  /** Returns each continuously probed peer with its measurements. */
   linked(): { peer: ProbePeer; measured: OutgoingLink }[] {
     return (this.deps.prober.report?.outgoing ?? []).flatMap((measured) => {
       const peer = this.known.linked.has(measured.id) ? this.known.get(measured.id) : undefined;
@@ -91,9 +98,9 @@ export class SignedLinks {
   }
 
   /**
-   * By the peer's whole key in hex: each peer that this node probes for its links or did until it died, with Consul or
-   * without. Not those that are probed in turn, which would come and go. If all are silent at once, it may be this node
-   * that is cut off.
+   * Returns whether each linked or dead peer replies to probes, keyed by its public key in hex. It works without
+   * Consul. Peers of observation slots are omitted, because they change every minute. If all peers are unresponsive at
+   * once, this node may be the one that is cut off.
    */
   reach(): ReadonlyMap<string, PeerReach> {
     const { linked, dead } = this.known;
@@ -101,13 +108,13 @@ export class SignedLinks {
   }
 
   /**
-   * Undefined while nothing is probed: then, and only then, an estimate may stand in. Without values if this process
-   * stood still.
+   * Returns this node's latency, jitter and loss over all its links, or only the peer counts after a long stall.
+   * Returns undefined while nothing is probed, the only case in which the caller may use an estimate.
    */
   headline(): NodeSummary | undefined {
     const links = this.linked();
     if (links.every(({ measured }) => measured.summary.sent === 0)) return undefined;
-    // The gossip pool has lost the node, and it does not answer probes. If only its Consul agent is down, it counts.
+    // A peer is ignored only if it is unresponsive and Consul also reports it dead.
     const alive = links.filter(
       ({ peer, measured }) => !isSilent(measured.summary) || this.deps.peerRecords.isAlive(peer.name),
     );
@@ -117,30 +124,33 @@ export class SignedLinks {
     const { peersProbed, peersAnswering } = headline;
     if (this.standstill.isLong(monoMs)) return { peersProbed, peersAnswering };
     if (headline.lossRatio !== undefined) this.#measured = { headline, monoMs };
-    // Most peers are silent at once: what was measured before holds until Consul can tell if they are dead.
+    // If most peers stop replying at once, the earlier values apply until Consul can tell whether those peers are dead.
     if (this.#measured === undefined || monoMs - this.#measured.monoMs > HELD_MS) return headline;
     return { ...this.#measured.headline, peersProbed, peersAnswering };
   }
 
-  /** Whether the link with this peer is slower than usual now. */
+  /** Returns whether the link to the named peer is slower than its baseline. */
   isDelayed(peer: string): boolean {
     return this.#faults.isDelayed(peer);
   }
 
-  /** For the signed state. While the process goes on stalling, it moves on in steps, because each one is a write. */
+  /**
+   * Returns when this process last stalled (Unix ms). During continued stalls the time advances in coarse steps,
+   * because each change causes a write to Consul.
+   */
   stalledAtMs(): number | undefined {
     const nowMs = this.deps.clock.nowMs();
     if (this.standstill.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_STEP_MS) this.#stalledAtMs = nowMs;
     return this.#stalledAtMs;
   }
 
-  /** For the signed state: of peers that it does not probe for its links, or not for long enough. */
+  /** Returns the scores to sign for peers with which this node has no link, or only a new one. */
   observations(): Observation[] {
     const settled = this.linked().filter(({ measured }) => !this.#isNew(measured));
     return this.observed.list(new Set(settled.map(({ peer }) => peer.name)));
   }
 
-  /** This node's end of its links, for the signed state; those that it probes and those that probe it. */
+  /** Returns this node's report on each of its links, whether it probes the peer or only answers the peer's probes. */
   halves(): SignedLinkHalf[] {
     const { report } = this.deps.prober;
     if (report === undefined) return [];
@@ -163,7 +173,7 @@ export class SignedLinks {
         present: presentOf(this.deps.prober.reach.probes(key), this.#faults.of(name), measured.scan),
       }),
     );
-    // Only answered, not probed: what it saw of the peer's probes is all it has to say, and what confirms them.
+    // If this node only answers a peer, it reports the probes that it saw, which confirms the peer's own report.
     for (const peer of this.known.all()) {
       const seen = incoming.get(peer.key);
       if (isProbed.has(peer) || seen === undefined || !this.#isLink(seen) || this.known.isGuest(peer.name)) continue;
@@ -174,14 +184,15 @@ export class SignedLinks {
     return halves.slice(0, MAX_LINKS);
   }
 
-  /** For the signed state: the last day's faults that are not in these halves. */
+  /** Returns the last day's faults that the given link reports do not contain. */
   otherFaults(halves: readonly SignedLinkHalf[]): PeerFault[] {
     const linked = halves.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
     return this.#faults.others(new Set(linked), this.#judgedPeers(), this.deps.clock.nowMs());
   }
 
   /**
-   * What is wrong with its links, and with those to dead peers, for when they are back. Only if there is news.
+   * Updates the faults of all links if there are new probes. Links to dead peers are included, so that their faults are
+   * known when they return.
    */
   judge(): void {
     const { clock, prober, usualUs } = this.deps;
@@ -212,14 +223,17 @@ export class SignedLinks {
     return new Set([...linked, ...dead].flatMap((key) => this.known.get(key)?.name ?? []));
   }
 
-  /** Notes what came of the peers that are probed now, before others are. Returns the present turn. */
+  /**
+   * Records the scores of the peers being probed, before the caller chooses others. Returns the current observation
+   * slot.
+   */
   endTurn(): number {
     this.#observe();
     if (this.isTurnOver) this.#keep();
     return (this.#turn = this.#turnAt(this.deps.clock.nowMs()));
   }
 
-  /** Nothing if most are silent, for then it may be this node that is cut off. */
+  /** Records nothing if most peers are unresponsive, because this node may then be the one that is cut off. */
   #observe(): void {
     const links = (this.deps.prober.report?.outgoing ?? []).filter(({ id }) => !this.known.dead.has(id));
     if (links.filter(({ summary }) => isSilent(summary)).length * 2 > links.length) return;
@@ -232,8 +246,8 @@ export class SignedLinks {
   }
 
   /**
-   * Once a turn, which is a minute, and when a fault begins or ends. On the disk, what lasts ends now: after a restart
-   * it goes on if it is still there.
+   * Saves observations and faults once per slot (a minute by default) and when a fault begins or ends. An ongoing fault
+   * is saved as ending at this moment, and resumes after a restart if it persists.
    */
   #keep(): void {
     const { clock, kept, diskHealth, intervalMs } = this.deps;
@@ -257,19 +271,19 @@ export class SignedLinks {
     return Math.floor(atMs / (TURN_PROBES * this.deps.intervalMs));
   }
 
-  /** Whether a peer probes this node for a link, and not only in its turn, which ends soon. */
+  /** Returns whether the peer probes this node continuously, rather than for one observation slot. */
   #isLink({ lastChunk }: ExchangeRecord): boolean {
     return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > TURN_PROBES;
   }
 
-  /** The other end may not have published yet what a link is compared with. */
+  /** Returns whether the link is so new that the peer may not have published the report to compare it with. */
   #isNew({ exchanges }: OutgoingLink): boolean {
     return (exchanges?.lastChunk ?? 0) < this.#publishedChunks();
   }
 
   /**
-   * How many chunks of probes a published link has at most. Two hosts publish up to one interval (and a tenth) apart,
-   * and their records have to share a minute of probes.
+   * Returns the maximum number of probe chunks in a link report. Two nodes publish up to 1.1 intervals apart, and their
+   * reports must overlap by a minute of probes.
    */
   #publishedChunks(): number {
     const { self, intervalMs } = this.deps;

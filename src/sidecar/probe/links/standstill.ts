@@ -1,18 +1,19 @@
 /**
- * Whether this process stood still for more than a tenth of the last minute: stopped, without a processor, or busy with
- * one long task. What it measured then says little about its network. Not about single packets: that is
- * stamp/stall-detector.ts.
+ * Detects whether this process was stalled for more than a tenth of the last minute, because it was suspended, starved
+ * of CPU or busy with one long task. Its measurements then say little about the network. stamp/stall-detector.ts
+ * handles stalls that delay single packets.
  *
- * Nothing wakes up for it. A loop that sleeps for about a second, again and again, tells when it wakes. As many of its
- * sleeps end late as the process stands still, so that each late one stands for its whole length.
+ * The monitor has no timer of its own. It samples the probing loop, which sleeps for about a second at a time. The
+ * share of late wake-ups equals the share of stalled time, so each late sleep counts with its whole length.
  */
 const WINDOW_MS = 60_000;
 const MOST = 0.1;
-/** Timers of a busy machine are up to 10 ms late. */
+/** A smaller delay is no stall, because timers on a busy machine are up to 10 ms late. */
 const LATE_MS = 50;
-/** A process is short of processor time if a fifth of its last minute's sleeps ended this late, or one very late. */
+/** The process counts as starved of CPU if STARVED_SLEEPS sleeps of the last minute ended at least this late. */
 const STARVED_LATE_MS = 15;
 const STARVED_SLEEPS = 10;
+/** A single wake-up this late means that the process was frozen. */
 const FROZEN_MS = 2_000;
 const GOLDEN_RATIO = 0.618;
 
@@ -21,15 +22,18 @@ interface Stop {
   ms: number;
 }
 
-/** All times are monotonic. */
+/** Estimates how long this process was stalled in the last minute. All times are monotonic. */
 export class Standstill {
   #stops: readonly Stop[] = [];
   #slept: { dueMs: number; ms: number } | undefined;
   #turn = 0;
-  /** When the sleeps of the last minute ended that were late, and by how much. */
+  /** The last minute's late wake-ups, each with its time and delay. */
   #late: readonly Stop[] = [];
 
-  /** How long to sleep now: 0.5 to 1.5 s. Equal lengths would be in step with a process that stops regularly. */
+  /**
+   * Returns the length of the next sleep, 0.5 to 1.5 s. It varies, because a fixed length could stay in phase with
+   * periodic stalls.
+   */
   sleeps(nowMs: number): number {
     this.#turn = (this.#turn + GOLDEN_RATIO) % 1;
     const ms = Math.round(1_000 * (0.5 + this.#turn));
@@ -45,12 +49,14 @@ export class Standstill {
     this.#slept = undefined;
   }
 
-  /** Whether the process was frozen or short of processor time in the last minute. It takes less than `isLong`. */
+  /**
+   * Whether the process was frozen or starved of CPU in the last minute. The threshold is lower than that of `isLong`.
+   */
   get hasStalled(): boolean {
     return this.#late.length >= STARVED_SLEEPS || this.#late.some(({ ms }) => ms >= FROZEN_MS);
   }
 
-  /** Also if the loop has not woken yet. */
+  /** Returns whether stalls took over a tenth of the last minute, including a sleep that is overdue at this moment. */
   isLong(nowMs: number): boolean {
     return this.#until(nowMs).reduce((sum, { ms }) => sum + ms, 0) > WINDOW_MS * MOST;
   }

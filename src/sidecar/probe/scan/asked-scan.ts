@@ -1,6 +1,7 @@
 /**
- * The scan that a user asks for (`hypercore probe --scan`): all tests of one peer at once, within a fixed time. It only
- * measures. The command judges the figures, and nothing of them is signed or changes the link's own scans.
+ * Runs the scan that a user requests with `hypercore probe --scan`: all tests of one peer at once, within a fixed time.
+ * It only measures, and the command evaluates the figures. They are not signed, and do not affect the link's routine
+ * scans.
  */
 import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
@@ -11,45 +12,55 @@ import type { Rounds } from "./rounds.js";
 import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScanFigures {
-  /** How many rounds count. Each has one probe on the steady flow and one on each new flow. */
+  /** The number of valid rounds. Each has one probe on the steady flow and one on each new flow. */
   rounds: number;
-  /** How many of those probes got a reply, for each flow. The steady flow is the first. */
+  /** The number of replies on each flow. The steady flow comes first. */
   replies: number[];
   /** The median round trip, including the time in the peer's reflector. */
   rttUs?: number;
   badPaths?: BadPaths;
-  /** The size of the largest IP packet that was tried, and of the largest one that passed. */
+  /**
+   * `mtu` is the size of the largest IP packet that was tried, and `packetBytes` that of the largest one that passed.
+   */
   mtu: number;
   packetBytes?: number;
-  /** The handshake with the peer's gossip port, which is absent if the sidecar does not know it. */
+  /**
+   * The result of a TCP handshake with the peer's gossip port. `tcpPort` is absent if the sidecar does not know that
+   * port.
+   */
   tcp: Handshake;
   tcpPort?: number;
 }
 
 export interface AskedScanDeps {
   network: ScanNetwork;
-  /** The scanner's own, so that all scans of this host share one rate. */
+  /** The routine scanner's round scheduler, so that all scans of this node share one rate limit. */
   rounds: Pick<Rounds, "send">;
   clock: Pick<Clock, "monoMs" | "sleep">;
   signal: AbortSignal;
 }
 
-/** About 1,000 probes, which show a loss of 1 %. They take 6 s if no link is scanned meanwhile. */
+/** This gives about 1,000 probes, enough to show a loss of 1 %. They take 6 s if no other link is scanned meanwhile. */
 const MAX_ROUNDS = 30;
-/** No test begins later. With those that are under way and the start of the command, a scan ends within 15 s. */
+/** No test starts after this time. Including running tests and the command's startup, a scan then ends within 15 s. */
 const DEADLINE_MS = 9_000;
-/** So many rounds wait for their turn at once, so that the bursts of a host's links leave this scan enough of them. */
+/** This many rounds are queued at once, so that bursts on the node's own links do not starve this scan. */
 const QUEUED_ROUNDS = 4;
-/** A peer is silent after so many rounds without a reply. */
+/** The scan gives up on a peer after this many rounds without any reply. */
 const SILENT_ROUNDS = 12;
 const TIMED_PROBES = 7;
 const TIMED_SPACING_MS = 20;
-/** A large probe is lost after this time and two round trips. With the usual timeout, a bisection can take 17 s. */
+/**
+ * A large probe is lost after this time plus two round trips. With the regular timeout, a bisection could take 17 s.
+ */
 const PATIENCE_MS = 250;
-/** On a flow with more loss, all copies of a large probe or of a SYN can be lost by chance. */
+/**
+ * Above this loss, a failed size or TCP test is discarded, because all copies of a large probe or a SYN can be lost by
+ * chance.
+ */
 const MAX_CONTROL_LOSS = 1 / 3;
 
-/** Rejects if the new flows cannot be opened. If the signal aborts, it resolves with what it has. */
+/** Rejects if the new flows cannot be opened. If the signal aborts, it resolves with the figures so far. */
 export function scanNow(target: ScanTarget, deps: AskedScanDeps): Promise<ScanFigures> {
   return deps.network.withFlows(target, () => new AskedScan(target, deps).run());
 }
@@ -92,7 +103,7 @@ class AskedScan {
     return this.deps.signal.aborted || this.deps.clock.monoMs() >= this.#endMs;
   }
 
-  /** `onFlow` is called with a flow that passes, after each round that has one. */
+  /** Sends rounds until the scan has enough. After each round with a reply, it passes a working flow to `onFlow`. */
   async #sendRounds(onFlow: (flow: number) => void): Promise<void> {
     const results = this.#results;
     const isSilent = (): boolean => results.length >= SILENT_ROUNDS && !results.some((round) => round.includes(true));
@@ -111,7 +122,7 @@ class AskedScan {
     await Promise.all(underWay);
   }
 
-  /** If no probe passes, a handshake says whether the host is there. */
+  /** Tries a TCP handshake, which tells whether the host is up when no probe gets a reply. */
   async #handshake(): Promise<Handshake> {
     const { gossip } = this.target;
     if (gossip === undefined || this.deps.signal.aborted) return "unknown";
@@ -141,7 +152,7 @@ class AskedScan {
     return median((await Promise.all(timed)).flat());
   }
 
-  /** Runs a test again while it has no result and there is time. */
+  /** Repeats a test until it has a result or the deadline has passed. */
   async #repeat<T>(test: () => Promise<T>, noResult: T): Promise<T> {
     while (!this.#isOver) {
       const result = await test();
@@ -152,9 +163,9 @@ class AskedScan {
   }
 
   /**
-   * The network as the tests of path-tests.ts get it: every probe uses a flow that is known to pass, is lost after
-   * `patienceMs`, and says nothing after the deadline. A short patience is safe, because each large probe is followed by
-   * small ones, and counts as lost only if one of those was in time.
+   * Wraps the network for the tests of path-tests.ts. Every probe uses a flow that is known to work, times out after
+   * `timeoutMs`, and has no result after the deadline. A short timeout is safe, because a large probe counts as lost
+   * only if a small one sent after it was answered in time.
    */
   #hurried(flow: number, patienceMs: number): ScanNetwork {
     const { network, clock, signal } = this.deps;

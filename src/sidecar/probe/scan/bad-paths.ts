@@ -1,9 +1,9 @@
 /**
- * Tells loss on some of several equal paths (ECMP, a bond) from loss on all of them. Pure.
+ * Distinguishes loss on some of several parallel paths (ECMP, a bond) from loss on all of them. The functions are pure.
  *
- * A switch chooses the path by the ports, so a bad path loses the probes of the same flows again and again. The even
- * rounds name the suspect flows, and the odd rounds test them. If all flows lose alike, the odd rounds' losses hit the
- * suspects only by chance.
+ * A switch chooses the path by the ports, so a bad path keeps losing the probes of the same flows. The even rounds
+ * select the suspect flows, and the odd rounds test them with a binomial tail. If all flows lose equally, the odd
+ * rounds' losses hit the suspects only by chance.
  */
 import { binomialTail } from "../../../beacon/diagnosis/binomial.js";
 
@@ -16,7 +16,10 @@ export interface BadPaths {
 
 const SIGNIFICANCE = 1e-4;
 
-/** `rounds`: for each round and flow, whether the probe got a reply. */
+/**
+ * Returns undefined unless the loss is concentrated on some flows. `rounds[i][flow]` says whether that probe got a
+ * reply.
+ */
 export function badPathsIn(rounds: readonly (readonly boolean[])[]): BadPaths | undefined {
   const flows = rounds[0]?.length ?? 0;
   const lossesIn = (parity: number): number[] =>

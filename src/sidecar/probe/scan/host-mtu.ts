@@ -1,13 +1,16 @@
-/** The MTU of the interface on which this host is probed. */
+/** Reads the MTU of the network interface on which this node is probed. */
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { MAX_SCAN_MTU } from "../stamp/scan-packet.js";
 import { canonicalAddress } from "../stamp/udp-socket.js";
 
-/** If the real MTU is smaller, the kernel fragments the probes, and they still pass. */
+/**
+ * This MTU applies if the real one cannot be read. If the real one is smaller, the kernel fragments the probes and they
+ * still pass.
+ */
 const ASSUMED_MTU = 1_500;
 
-/** `addresses`: the first one that an interface has counts. */
+/** Returns the MTU of the interface that has the first of `addresses` found on this host. */
 export function hostMtu(addresses: readonly string[]): number {
   const interfaces = Object.entries(networkInterfaces()).flatMap(([name, found = []]) =>
     found.map(({ address, mac }) => ({ name, mac, address: canonicalAddress(address) })),

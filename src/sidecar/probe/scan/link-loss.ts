@@ -1,11 +1,10 @@
 /**
- * The loss of one link, from its steady probes and its scans together. It says when a burst of probes is needed, and
- * what the burst has shown. It sends nothing itself.
+ * Estimates the loss of one link from its steady probes and its scans. It decides when a burst of probes is needed and
+ * what the burst has shown, but sends nothing itself.
  *
- *   usual ──a loss that its usual rate does not explain──▶ trial ──0.75 % or more──────────▶ loss
- *     ▲                                                      │  └──less, but more than the ─▶ slight-loss
- *     ├──────────────────────chance──────────────────────────┘     host's other links            │
- *     └───────────────────────────── enough probes without that loss (CUSUM) ◀───────────────────┘
+ * A loss that the link's baseline does not explain starts a trial. The trial finds the fault `loss` at 0.75 % or more,
+ * and `slight-loss` below that if the link loses more than the node's other links. Otherwise the loss was chance. A
+ * CUSUM ends the fault after enough probes without that loss. A trial can also run during a fault.
  */
 import { binomialTail } from "../../../beacon/diagnosis/binomial.js";
 import type { LinkFault } from "../../../beacon/records/record.js";
@@ -13,45 +12,57 @@ import type { LinkFault } from "../../../beacon/records/record.js";
 export interface LossCounts {
   sent: number;
   lost: number;
-  /** The lost probes, but at most two of a round: one hiccup of a host can take a whole round. */
+  /** The number of lost probes, counting at most two per round, because one hiccup of a host can lose a whole round. */
   events: number;
 }
 
+/** A trial is a burst of probes that tests whether a suspicious loss is real. */
 interface Trial extends LossCounts {
   sinceMs: number;
-  /** It has at least so many probes, also if none is lost. */
+  /** The trial sends at least this many probes, even if none is lost. */
   minProbes: number;
 }
 
-/** A link with this loss is bad. It lies between 1 %, which must be bad, and 0.3 %, which must never be. */
+/** A link with this loss is bad. The threshold is between 1 %, which must be bad, and 0.3 %, which must never be. */
 const BAD_LOSS_RATIO = 0.0075;
-/** With so many lost probes, a loss is known within a sixth, and bad-paths.ts can tell where it is. */
+/**
+ * A link is called bad only after this many lost probes. The loss is then known to within a sixth, and bad-paths.ts can
+ * locate it.
+ */
 const ENOUGH_LOST = 40;
 const ENOUGH_EVENTS = 12;
-/** A trial also ends with so many events if its loss is far from bad. */
+/** A trial also ends after this many loss events if its loss is far below the bad threshold. */
 const ENOUGH_SLIGHT_EVENTS = 10;
 const MIN_SLIGHT_EVENTS = 5;
-/** After so many events, a trial suggests a fault. */
+/** After this many loss events, a trial can raise the suspicion of a fault. */
 const SUSPECT_EVENTS = 4;
-/** On a link without usual loss, a trial begins with so many probes, and each loss lengthens it by so many. */
+/** On a link without baseline loss, a trial starts with this many probes. Each loss event adds PROBES_PER_EVENT. */
 const FIRST_PROBES = 1_024;
 const PROBES_PER_EVENT = 2_500;
 const MAX_TRIAL_PROBES = 12_000;
-/** A usual loss below this explains no lost probe. */
+/** A baseline loss below this ratio counts as zero. */
 const NEGLIGIBLE_RATIO = 0.0002;
-/** A loss begins a trial if it follows the one before it so soon with less than this probability. */
+/**
+ * A lost probe starts a trial if, at the baseline loss, it follows the previous one this soon with less than this
+ * probability.
+ */
 const TRIGGER_CHANCE = 0.02;
-/** A slight loss must be so many times that of the host's other links, with this significance. */
+/**
+ * A slight loss is a fault only if it is this many times the loss of the node's other links, at SLIGHT_SIGNIFICANCE.
+ */
 const SLIGHT_FACTOR = 2;
 const SLIGHT_SIGNIFICANCE = 0.005;
-/** The CUSUM's log-likelihood ratio for a quarter of the loss: from the first value on a burst checks it. */
+/**
+ * These are thresholds of the CUSUM, a log-likelihood ratio for the loss having fallen to a quarter. The first starts a
+ * confirming burst, and the second ends the fault.
+ */
 const RECOVERY_SUSPECTED = 1.5;
 const RECOVERY_PROVEN = 10;
-/** The usual counts are halved at this size, so that they are of the last hours. */
+/** The baseline counts are halved at this size, so that they reflect the last few hours. */
 const MAX_USUAL_PROBES = 40_000;
 
 export class LinkLoss {
-  /** Since the last change, without the trial. */
+  /** The counts since the last fault began or ended, excluding the running trial. */
   #usual = noCounts();
   #trial: Trial | undefined;
   #fault: { sinceMs: number; isBad: boolean } | undefined;
@@ -64,7 +75,7 @@ export class LinkLoss {
     return { what: isBad ? "loss" : "slight-loss", sinceMs, lossRatio: ratioOf(this.#usual) };
   }
 
-  /** All probes since the last change. */
+  /** The counts since the last fault began or ended, including the running trial. */
   get counts(): LossCounts {
     return sum([this.#usual, this.#trial ?? noCounts()]);
   }
@@ -78,26 +89,26 @@ export class LinkLoss {
     const trial = this.#trial;
     if (trial === undefined || isBad(trial)) return false;
     if (trial.events >= ENOUGH_SLIGHT_EVENTS && ratioOf(trial) < BAD_LOSS_RATIO / 2) return false;
-    // A link that loses no more than usually runs out of this allowance.
+    // A link that loses no more than its baseline uses up this allowance, which ends the trial.
     const perEvent = Math.min(PROBES_PER_EVENT, 0.5 / this.#usualRatio());
-    // A link without loss is the yardstick for the others, so it gets all the probes that a sweep asks for.
+    // A link without loss is the reference for the others, so it gets all the probes that a sweep requests.
     const maxProbes = trial.events === 0 ? Infinity : MAX_TRIAL_PROBES;
     return trial.sent < Math.min(maxProbes, trial.minProbes + perEvent * trial.events);
   }
 
-  /** The trial's loss, once it is unlikely to be the usual one. */
+  /** The trial's loss ratio, or undefined while the baseline loss could still explain it. */
   get suspectedRatio(): number | undefined {
     const trial = this.#trial;
     if (trial === undefined || trial.events < SUSPECT_EVENTS) return undefined;
     return binomialTail(trial.events, trial.sent, 2 * this.#usualRatio()) < 0.01 ? ratioOf(trial) : undefined;
   }
 
-  /** Whether the fault seems to be over, so that a burst should check that. */
+  /** Whether the fault seems to be over, which a burst should confirm. */
   get mayBeOver(): boolean {
     return this.#fault !== undefined && this.#recovery.score > RECOVERY_SUSPECTED;
   }
 
-  /** Counts a round, or a single probe. A loss can begin a trial. */
+  /** Counts a round or a single probe. A lost probe can start a trial. */
   add(sent: number, lost: number, atMs: number): void {
     const counts = { sent, lost, events: Math.min(lost, 2) };
     Object.assign(this.#trial ?? this.#usual, sum([this.#trial ?? this.#usual, counts]));
@@ -115,12 +126,12 @@ export class LinkLoss {
     this.#trial.minProbes = Math.max(this.#trial.minProbes, minProbes);
   }
 
-  /** Ends a trial that has shown a bad link. It needs no other link to compare with. */
+  /** Ends the trial early if it has shown a bad link, which needs no comparison with other links. */
   concludeIfBad(): void {
     if (this.#trial !== undefined && isBad(this.#trial)) this.#open(this.#trial, true);
   }
 
-  /** Ends the trial. `others`: the counts of this host's other links. */
+  /** Ends the trial. `others` holds the counts of this node's other links, against which a slight loss is measured. */
   conclude(others: readonly LossCounts[]): void {
     this.concludeIfBad();
     const trial = this.#trial;
@@ -130,7 +141,7 @@ export class LinkLoss {
     this.#trial = undefined;
   }
 
-  /** Forgets the trial and the fault: their loss was that of some paths only. */
+  /** Forgets the trial and the fault. The caller has found that the loss affects only some paths. */
   reset(): void {
     this.#usual = noCounts();
     this.#trial = this.#fault = undefined;
@@ -154,7 +165,7 @@ export class LinkLoss {
     this.#trial = this.#fault = undefined;
   }
 
-  /** A lower bound, so that a few lost probes do not become the usual loss. */
+  /** Returns a lower confidence bound of the baseline loss, so that a few lost probes do not become the baseline. */
   #usualRatio(): number {
     const { sent, events } = this.#usual;
     const ratio = (events - 2 * Math.sqrt(events)) / Math.max(1, sent);
@@ -166,7 +177,10 @@ function isBad(counts: LossCounts): boolean {
   return counts.lost >= ENOUGH_LOST && counts.events >= ENOUGH_EVENTS && ratioOf(counts) >= BAD_LOSS_RATIO;
 }
 
-/** Whether the link loses more than the better half of the others. A loss that all links have is the usual one. */
+/**
+ * Returns whether the link loses significantly more than the better half of the others. A loss that all links share is
+ * no fault.
+ */
 function standsOut(link: LossCounts, others: readonly LossCounts[]): boolean {
   const ratios = others.map(ratioOf).sort((a, b) => a - b);
   const median = ratios[Math.floor((ratios.length - 1) / 2)] ?? 0;

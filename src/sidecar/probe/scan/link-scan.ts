@@ -1,5 +1,5 @@
 /**
- * The scans of one link. Two activities run side by side, so that neither waits for the other:
+ * Scans one link. Two activities run side by side, so that neither waits for the other:
  *
  *   check   one round, one packet of the full size, one TCP handshake. It is routine, and follows each lost probe
  *   burst   as many rounds as it takes to tell loss from chance, and from the loss of some paths (link-loss.ts)
@@ -20,27 +20,27 @@ export interface LinkScanDeps {
   network: ScanNetwork;
   rounds: Rounds;
   clock: Clock;
-  /** The link has a new fault, or seems to. `lossRatio`: its loss, if it is one of loss. */
+  /** Reports that the link has a new fault, or seems to. `lossRatio` is given if the fault is packet loss. */
   onSuspicion(lossRatio?: number): void;
   signal: AbortSignal;
 }
 
-/** `silent`: no probe got a reply. `unfinished`: the check has to be repeated soon. */
+/** `silent` means that no probe got a reply. `unfinished` means that the check must be repeated soon. */
 export type CheckOutcome = "done" | "silent" | "unfinished";
 
 /** Each check tests packets up to this size. */
 const STANDARD_MTU = 1_500;
-/** A jumbo frame has as many bytes as two rounds, so it is in each fifth check only. */
+/** Only every fifth check tries a jumbo frame, because one has as many bytes as two rounds. */
 const CHECKS_PER_JUMBO = 5;
-/** New flows must fail in so many rounds, while the steady flow passes. */
+/** The fault `new-flows` needs this many rounds in which only the steady flow gets replies. */
 const NEW_FLOW_ROUNDS = 3;
-/** A burst is long after so many rounds. */
+/** After this many rounds a burst counts as long, and may not use the reserved budget. */
 const SHORT_BURST_ROUNDS = 64;
-/** Paths with this loss count as dead. */
+/** Paths with at least this loss count as dead. */
 const DEAD_PATH_LOSS = 0.5;
 /**
- * Bad paths are repaired if rounds lose nothing that would have lost so many probes. That must hold in several checks,
- * because the ports of one can all miss a bad path.
+ * A check is clean if its rounds lose nothing where the bad paths would have lost this many probes. A repair needs
+ * several clean checks, because the source ports of one check can all miss a bad path.
  */
 const REPAIRED_PATH_LOSSES = 6;
 const REPAIRED_PATH_CHECKS = 3;
@@ -52,7 +52,7 @@ export class LinkScan {
   #coverage: ScanCoverage | undefined;
   #tcpPasses = false;
   #checks = 0;
-  /** The largest packet of the last check that tried the whole MTU. */
+  /** The size of the largest packet that passed in the last check that tried the full MTU. */
   #jumboBytes = 0;
 
   constructor(
@@ -75,7 +75,10 @@ export class LinkScan {
     return this.#paths !== undefined;
   }
 
-  /** `askRounds`: the peer is asked to scan back with so many rounds. `isThorough`: a jumbo frame is tried in any case. */
+  /**
+   * Runs one check. If `askRounds` is not 0, the peer is asked to scan back with that many rounds. `isThorough` forces
+   * a test of the full MTU.
+   */
   async check(askRounds: number, isThorough: boolean): Promise<CheckOutcome> {
     const { network, clock } = this.deps;
     const sinceMs = clock.nowMs();
@@ -97,7 +100,7 @@ export class LinkScan {
     return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
   }
 
-  /** Resolves when the link needs no more rounds, the peer is silent, or the budget is spent. */
+  /** Sends rounds until the link needs no more, the peer stops replying, or the budget is spent. */
   async burst(): Promise<void> {
     const { rounds, clock, signal } = this.deps;
     const sinceMs = clock.nowMs();
@@ -106,7 +109,7 @@ export class LinkScan {
     let isBroken = false;
     let hasWarned = false;
     const count = (replies: boolean[] | undefined): void => {
-      // If no new flow passes, the link has another fault than loss.
+      // If no new flow gets a reply, the link's fault is something other than loss.
       isBroken ||= replies === undefined || replies.lastIndexOf(true) <= STEADY_FLOW;
       if (isBroken || replies === undefined) return;
       results.push(replies);
@@ -135,7 +138,7 @@ export class LinkScan {
     return (await this.deps.rounds.send(this.target, askRounds)).replies;
   }
 
-  /** If TCP passes while no probe does, the host is there and something blocks the probes. */
+  /** Tries TCP after a round without replies. If TCP connects, the host is up and something blocks the probes. */
   async #checkSilence(): Promise<CheckOutcome> {
     const { gossip } = this.target;
     this.#paths = undefined;

@@ -1,23 +1,23 @@
 /**
- * The tests of a link beside its rounds: large packets and TCP. Each failure counts only if a small probe passes at
- * the same time, and is repeated until chance is ruled out.
+ * Tests a link with large packets and with TCP. A failure counts only if a small control probe passes at the same time,
+ * and the test is repeated until chance is ruled out.
  */
 import { type Handshake, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
-/** The IP packet of a small probe has about so many bytes. */
+/** This is the approximate IP size of a small probe, and the lower bound of the bisection. */
 const SMALL_BYTES = 160;
 /**
- * How many copies of a large probe each attempt has. If ICMP reports a smaller MTU, the first attempt teaches it to this
- * host and the second one to the peer. The third one is then fragmented, and passes.
+ * Each entry is one attempt, and gives the number of copies of the large probe. If ICMP reports a smaller MTU, this
+ * host learns it from the first attempt and the peer from the second. The third is then fragmented, and passes.
  */
 const SIZE_ATTEMPTS = [1, 3, 3, 3];
 const BISECTION_ATTEMPTS = [3];
-/** How many handshakes each attempt has. */
+/** Each entry is one attempt, and gives the number of parallel handshakes. */
 const TCP_ATTEMPTS = [1, 3, 3];
 
 /**
- * The size of the largest IP packet that passes on this flow, up to `bytes`. Undefined if the link failed during the
- * test. `known`: the last result, which saves the bisection if it still holds.
+ * Returns the size of the largest IP packet, up to `bytes`, that passes on this flow, or undefined if the link failed
+ * during the test. `known` is the previous result, which saves the bisection if it still holds.
  */
 export async function largestPacket(
   network: ScanNetwork,
@@ -48,7 +48,7 @@ export async function largestPacket(
   return passing;
 }
 
-/** A TCP handshake with the peer's gossip port. It is `blocked` only if probes pass meanwhile. */
+/** Tries a TCP handshake with the peer's gossip port. The result is `blocked` only if probes pass meanwhile. */
 export async function testTcp(network: ScanNetwork, target: ScanTarget): Promise<Handshake> {
   const { gossip } = target;
   if (gossip === undefined) return "unknown";

@@ -4,9 +4,12 @@ import { TokenBucket } from "../../../runtime/token-bucket.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget } from "./scan-network.js";
 
 export const ROUND_PROBES = NEW_FLOWS + 1;
-/** No second has more than 200 probes of rounds. */
+/** This spacing keeps the rounds of all links below 200 probes per second. */
 const ROUND_SPACING_MS = 200;
-/** Bursts earn two probes for each steady one, and can save up one day of steady probes: three times those in all. */
+/**
+ * The budget for bursts earns this many probes for each steady probe. It can also save up one day of steady probes, so
+ * a day's bursts total at most three times those.
+ */
 const BURST_PROBES_PER_STEADY = 2;
 const MAX_SAVED_PROBES = 90_000;
 /** Long bursts leave this share of the budget to short ones, which confirm the worst faults. */
@@ -16,7 +19,7 @@ const DAY_S = 86_400;
 export interface Round {
   /** Resolves with the first reply. Waiting for it keeps a peer that stands still from being flooded. */
   started: Promise<void>;
-  /** For each flow, whether its probe got a reply. Undefined if the round says nothing about the network. */
+  /** Says for each flow whether its probe got a reply. It is undefined if the round says nothing about the network. */
   replies: Promise<boolean[] | undefined>;
 }
 
@@ -24,7 +27,7 @@ export interface RoundsDeps {
   network: ScanNetwork;
   clock: Clock;
   random: () => number;
-  /** Ends all waiting. */
+  /** Aborting this signal ends every wait for the rate limit. */
   signal?: AbortSignal;
 }
 
@@ -35,7 +38,7 @@ export class Rounds {
 
   constructor(private readonly deps: RoundsDeps) {}
 
-  /** Sets the budget of bursts by how many steady probes the scanned links get. */
+  /** Sizes the token bucket for bursts from the rate of steady probes on the scanned links. */
   setSteadyRate(probesPerS: number): void {
     if (probesPerS === 0) return;
     const perS = (BURST_PROBES_PER_STEADY * probesPerS) / ROUND_PROBES;
@@ -44,12 +47,12 @@ export class Rounds {
     this.#reserved = saved * RESERVED_SHARE;
   }
 
-  /** Takes one round from the budget of bursts, if it has one. */
+  /** Takes one round from the budget for bursts, and returns false if none is left. */
   tryBurst(isLong: boolean): boolean {
     return this.#budget?.tryTake(this.deps.clock.monoMs(), isLong ? this.#reserved : 0) === true;
   }
 
-  /** Resolves when the round has been sent, which is when it is its turn. */
+  /** Waits for the shared rate limit, sends one round, and resolves without waiting for the replies. */
   async send(target: ScanTarget, askRounds = 0): Promise<Round> {
     const { network, clock, signal } = this.deps;
     const waitMs = Math.max(0, this.#nextMs - clock.monoMs());
@@ -62,7 +65,10 @@ export class Rounds {
     return { started, replies: replies.then((found) => found && byFlow(found)) };
   }
 
-  /** A full queue drops the end of a round. In a fixed order, that would look like a bad path. */
+  /**
+   * Shuffles the flows, because a full queue drops the end of a round. In a fixed order, that would look like a bad
+   * path.
+   */
   #shuffledFlows(): number[] {
     const flows: number[] = [];
     for (let flow = 0; flow < ROUND_PROBES; flow += 1)

@@ -1,27 +1,30 @@
 /**
- * What a scan needs of the network. stamp-network.ts implements it with sockets, and the simulation in test/ with a
- * model.
+ * Defines the network operations that a scan uses. stamp-network.ts implements them with sockets, and the simulation in
+ * test/ with a model.
  */
 import type { ProbeEndpoint } from "../probe-settings.js";
 
-/** A peer that has signed that it takes scans. */
+/** A peer whose signed record says that it accepts scans. */
 export interface ScanTarget extends ProbeEndpoint {
-  /** The same as that of its ProbeTarget. */
+  /** The ID is the same as that of the peer's ProbeTarget. */
   id: string;
   key: Uint8Array;
   /** The smaller MTU of the two hosts. */
   mtu: number;
-  /** Where its Consul agent accepts TCP for gossip. Absent if the token may not read members. */
+  /** The TCP endpoint of the peer's Consul gossip port. It is absent if the token may not read members. */
   gossip?: ProbeEndpoint;
-  /** Consul's gossip calls the peer failed. */
+  /** Whether Consul's gossip reports the peer as failed. */
   isFailed: boolean;
 }
 
-/** The flow of the steady probes. It is known to every connection table on the path, so it is a scan's control. */
+/**
+ * This is the flow of the regular probes. Every connection table on the path knows it, so it serves as a scan's
+ * control.
+ */
 export const STEADY_FLOW = 0;
-/** A scan has so many more flows, numbered from 1. Each has a source port of its own. */
+/** A scan opens this many flows beside the steady one, numbered from 1. Each has its own source port. */
 export const NEW_FLOWS = 32;
-/** The most rounds for which a probe can ask. */
+/** A probe can ask the peer to scan back with at most this many rounds, because the field has 10 bits. */
 export const MAX_ASKED_ROUNDS = 1_023;
 
 export interface ScanProbe {
@@ -34,13 +37,16 @@ export interface Exchange {
   /** Resolves with the first reply, or at the timeout. */
   started: Promise<void>;
   /**
-   * For each probe, whether it got a reply in time. Undefined if the result says nothing about the network, because one
-   * of the two sidecars dropped probes itself or filled the link.
+   * Says for each probe whether it got a reply in time. It is undefined if the result says nothing about the network,
+   * because one of the two sidecars dropped probes itself or saturated the link.
    */
   replies: Promise<boolean[] | undefined>;
 }
 
-/** `refused`: the packets pass, and no agent listens. `blocked`: no reply, or an ICMP error. */
+/**
+ * The result of a TCP handshake. `refused` means that packets pass but nothing listens. `blocked` means no response, or
+ * an ICMP error.
+ */
 export type Handshake = "connected" | "refused" | "blocked" | "unknown";
 
 export interface ScanNetwork {
@@ -49,7 +55,9 @@ export interface ScanNetwork {
    * Rejects if they cannot be opened.
    */
   withFlows<T>(target: ScanTarget, scan: () => Promise<T>): Promise<T>;
-  /** Sends the probes at once, in this order. With `askRounds`, they ask the peer to scan back with so many rounds. */
+  /**
+   * Sends the probes at once, in this order. With `askRounds`, they ask the peer to scan back with that many rounds.
+   */
   exchange(target: ScanTarget, probes: readonly ScanProbe[], askRounds?: number): Exchange;
   handshake(to: ProbeEndpoint): Promise<Handshake>;
 }

@@ -1,9 +1,10 @@
 /**
- * Decides when the links of this host are scanned (link-scan.ts): each one every two minutes, and at once if a steady
- * probe is lost, if Consul calls the peer failed, or if the peer asks for it.
+ * Decides when this node's links are scanned (link-scan.ts): every two minutes, and at once if steady probes are lost,
+ * if Consul reports the peer as failed, or if the peer asks for it.
  *
- * A new fault on one link puts all links of the host in doubt. The scanner then sweeps them, and asks each peer to scan
- * back. So the diagnosis has what it needs within seconds: which links share the fault, and a second signature for it.
+ * A new fault on one link puts all of the node's links in doubt. The scanner then sweeps them: it scans each one and
+ * asks each peer to scan back. Within seconds the diagnosis knows which links share the fault, and has a second
+ * signature for it.
  */
 import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
@@ -12,9 +13,9 @@ import { ROUND_PROBES, Rounds, type RoundsDeps } from "./rounds.js";
 import { MAX_ASKED_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScannerDeps extends RoundsDeps {
-  /** Between two steady probes to one peer. */
+  /** The time between two steady probes to one peer. */
   intervalMs: number;
-  /** Called after each scan, with the error if it could not run, for example because no source port was free. */
+  /** Runs after each scan. It gets the error if the scan could not run, for example because no source port was free. */
   onResult(error?: Error): void;
 }
 
@@ -24,34 +25,41 @@ interface Link {
   ending: AbortController;
   isChecking: boolean;
   isBursting: boolean;
-  /** A check is wanted at this time, before the next routine one. Monotonic, as all times here. */
+  /** The monotonic time at which an extra check is due, ahead of the routine one. It is Infinity if none is wanted. */
   dueMs: number;
-  /** The wait before the next such check, which doubles while the peer is silent. */
+  /** The delay before a check is retried. It doubles while the peer is unresponsive. */
   retryMs: number;
-  /** What the next check asks of the peer. Absent if neither a sweep nor the peer wants it. */
+  /**
+   * The number of rounds with which the next check asks the peer to scan back. It is absent unless a sweep or the peer
+   * requested the check.
+   */
   askRounds?: number;
+  /** When the peer last asked for a scan, on the monotonic clock. */
   askedAtMs: number;
-  /** It is part of a sweep that is not over. */
+  /** Whether the link is part of a sweep that is still running. */
   isSwept: boolean;
   lostInRow: number;
 }
 
-/** With so many steady probes between two checks, the checks add less than half to a link's bytes. */
+/** With this many steady probes between two checks, the checks add less than half to a link's traffic. */
 const PROBES_PER_CHECK = 120;
 const MIN_CHECK_INTERVAL_MS = 120_000;
 const FIRST_RETRY_MS = 5_000;
-/** A host sweeps, and scans back for one peer, at most this often. */
+/** A node sweeps its links, or scans back for one peer, at most this often. */
 const SWEEP_INTERVAL_MS = 30_000;
-/** A sweep would show so many lost probes on a link with the suspected loss, and so many on all links together. */
+/**
+ * A sweep is sized so that, at the suspected loss, it would lose this many probes on each link and SWEEP_LOSSES on all
+ * links together.
+ */
 const SWEEP_LOSSES_PER_LINK = 5;
 const SWEEP_LOSSES = 30;
 /** The request to scan back is sent three times, since the link may lose packets. */
 const ASKING_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
-/** After so many lost steady probes in a row, the next reply is the end of an interruption. */
+/** This many lost steady probes in a row are an interruption. Its start and its end each trigger a check. */
 const INTERRUPTION_PROBES = 3;
 
 export class Scanner {
-  /** A scan that a user asks for shares their rate. */
+  /** The round scheduler is public, so that on-demand scans share its rate limit. */
   readonly rounds: Rounds;
   readonly #links = new Map<string, Link>();
   readonly #checkIntervalMs: number;
@@ -66,8 +74,8 @@ export class Scanner {
   }
 
   /**
-   * The scans of targets that are still at the same address go on. `callers`: peers that probe this host and are no
-   * targets, as in a large cluster. A sweep asks them to scan back too.
+   * Replaces the targets, and keeps the scans of those whose address is unchanged. `callers` are peers that probe this
+   * node without being targets, as in a large cluster. A sweep asks them to scan back too.
    */
   setTargets(targets: readonly ScanTarget[], callers: readonly ScanTarget[] = []): void {
     this.#callers = callers;
@@ -86,7 +94,7 @@ export class Scanner {
     this.rounds.setSteadyRate((targets.length * 1_000) / this.deps.intervalMs);
   }
 
-  /** Takes note of a steady probe. */
+  /** Counts the outcome of a steady probe, and starts a check or a burst if it calls for one. */
   sampled(id: string, { outcome, sequence, sentAtMs }: ProbeSample): void {
     const link = this.#links.get(id);
     if (link === undefined || outcome === "late" || outcome === "duplicate") return;
@@ -100,7 +108,9 @@ export class Scanner {
     this.#advance(link);
   }
 
-  /** The peer asks this host to scan back: a check, and with more than one round a trial of that length. */
+  /**
+   * Handles a peer's request to scan back. It runs a check and, with more than one round, a loss trial of that length.
+   */
   asked(id: string, rounds: number): void {
     const link = this.#links.get(id);
     const nowMs = this.deps.clock.monoMs();
@@ -121,7 +131,7 @@ export class Scanner {
     }
   }
 
-  /** By the ID of the target. */
+  /** Returns each link's scan result, keyed by target ID. */
   results(): Map<string, ScanResult> {
     const results = new Map<string, ScanResult>();
     for (const [id, { scan, isBursting }] of this.#links) results.set(id, { isBursting, ...scan.result() });
@@ -172,7 +182,7 @@ export class Scanner {
 
   #examine(link: Link, rounds: number, askRounds: number): void {
     const { scan } = link;
-    // A burst ends with the finding: a loss that is known is not tried again.
+    // A link whose loss is already known needs no new trial.
     if (rounds > 1 && !scan.hasBadPaths && scan.loss.fault === undefined)
       scan.loss.beginTrial(rounds * ROUND_PROBES, this.deps.clock.nowMs());
     this.#checkSoon(link, askRounds);
@@ -211,7 +221,9 @@ export class Scanner {
     this.#settle();
   }
 
-  /** Never rejects. */
+  /**
+   * Runs a scan with the new flows open. It never rejects: an error goes to `onResult`, and the result is undefined.
+   */
   async #withFlows<T>({ scan }: Link, run: () => Promise<T>): Promise<T | undefined> {
     try {
       const result = await this.deps.network.withFlows(scan.target, run);
@@ -223,7 +235,9 @@ export class Scanner {
     }
   }
 
-  /** A slight loss shows only beside the other links, so the trials end together, after the last burst. */
+  /**
+   * Ends all trials together after the last burst, because a slight loss shows only in comparison with the other links.
+   */
   #settle(): void {
     const links = [...this.#links.values()];
     if (!links.some(({ isBursting }) => isBursting)) {

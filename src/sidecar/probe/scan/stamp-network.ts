@@ -33,30 +33,33 @@ export interface StampNetworkDeps {
 interface Pending {
   target: ScanTarget;
   timestamp: bigint;
-  /** `dropped`: the peer's count of probes that it dropped itself. */
+  /** `dropped` is the peer's count of the probes that its own rate limit has dropped. */
   onReply(dropped: number | undefined): void;
 }
 
-/** The IP and UDP headers. */
+/** The combined size of the IP and UDP headers. */
 const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
-/** The kernel sends a SYN again after a second. */
+/** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
 const HANDSHAKE_TIMEOUT_MS = 1_500;
-/** After a stall, timers run before the sockets are read. */
+/** After a timeout, this extra wait lets the event loop read its sockets. After a stall, timers run first. */
 const REREAD_MS = 2;
 const BLOCKED_CODES: ReadonlySet<string | undefined> = new Set(["EHOSTUNREACH", "ENETUNREACH", "ETIMEDOUT"]);
 
 export class StampNetwork implements ScanNetwork {
-  /** How many probes were sent, and their bytes with IP headers. */
+  /** The number of scan probes sent so far, and their bytes including IP headers. */
   readonly sent = { probes: 0, bytes: 0 };
   readonly #flows = new Map<AddressFamily, { users: number; opening: Promise<void>; sockets: UdpSocket[] }>();
   readonly #pending = new Map<number, Pending>();
+  /**
+   * The last drop count that each peer reported, keyed by its HMAC key. An exchange during which it changes is invalid.
+   */
   readonly #dropped = new WeakMap<Uint8Array, number>();
   #nextNumber = 0;
   #pausedUntilMs = 0;
 
   constructor(private readonly deps: StampNetworkDeps) {}
 
-  /** Exchanges say nothing for so long, because a bandwidth test fills the link. */
+  /** Discards all exchanges for this time, because a bandwidth test saturates the link. */
   pause(forMs: number): void {
     this.#pausedUntilMs = this.deps.clock.monoMs() + forMs;
   }
@@ -146,7 +149,7 @@ export class StampNetwork implements ScanNetwork {
       sockets.push(await openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes)));
   }
 
-  /** Returns the probe's number. */
+  /** Sends one probe, and returns the number by which its reply is matched. */
   #send(target: ScanTarget, { flow, bytes = 0 }: ScanProbe, askRounds: number, onReply: Pending["onReply"]): number {
     const family = familyOf(target.address) ?? "ipv4";
     const number = (this.#nextNumber = (this.#nextNumber + 1) % SCAN_NUMBERS);

@@ -1,7 +1,7 @@
 /**
- * The peers whose probes the reflector answers, by address, each with its budget and its sessions.
- * Several peers may share an address (a development cluster); the source port or the key then tells
- * them apart. All memory is bounded by the number of peers that the owner lists.
+ * Holds the peers whose probes the reflector answers, by address, each with its rate limits and sessions. Several peers
+ * may share an address, as in a development cluster; the source port or the key then tells them apart. Memory is
+ * bounded by the number of peers.
  */
 import { isDeepStrictEqual } from "node:util";
 import { canonicalAddress } from "./udp-socket.js";
@@ -11,29 +11,41 @@ import { scanNumberOf } from "./scan-packet.js";
 import type { SenderPacket } from "./stamp-packet.js";
 import { TokenBucket } from "../../../runtime/token-bucket.js";
 
-/** Packets under a keyed peer's address, relative to its answers: bounds the HMACs computed. */
+/**
+ * A peer's address may cause this many HMAC checks for each reply that it is allowed, which bounds the CPU cost of
+ * forged packets.
+ */
 const CHECKS_PER_ANSWER = 20;
 
-/** A session that was not used for so long is over: its sender started anew. */
+/** A session that has been idle this long is over, because its sender has started a new one. */
 const IN_USE_NS = 10_000_000_000n;
 
-/** A peer sends at most 200 probes of rounds in a second, and a few large ones. */
+/** The limit leaves room for a peer's 200 scan probes per second and a few large ones. */
 const SCAN_REPLIES_PER_S = 250;
-/** The probes of a scan can overtake each other by so many. */
+/** The replay check tolerates scan probes that are reordered by up to this many. */
 const SCAN_REPLAY_SLOTS = 256;
 
 export class SenderEntry {
   readonly answers: TokenBucket;
   readonly scanReplies = new TokenBucket(SCAN_REPLIES_PER_S, SCAN_REPLIES_PER_S);
-  /** How many of its packets were dropped for their rate. Scans tell the peer, so that it does not count them as loss. */
+  /**
+   * How many of the peer's packets a rate limit has dropped. Scan replies carry the count, so that the peer does not
+   * take the drops for loss.
+   */
   rateDrops = 0;
-  /** By a scan probe's number modulo the length: the timestamp of the newest one that got a reply. */
+  /** The timestamp of the newest accepted scan probe, indexed by probe number modulo the array's length. */
   readonly #scanTimestamps = new BigUint64Array(SCAN_REPLAY_SLOTS);
-  /** Of all source ports from which nothing verified yet: anybody can send under the peer's address. */
+  /**
+   * All source ports without a verified packet share this budget of HMAC checks, because anyone can spoof the peer's
+   * address.
+   */
   readonly #unproved: TokenBucket;
-  /** By source port from which a packet verified, the least recently used first: strangers would have to guess it. */
+  /**
+   * Each source port with a verified packet has its own budget of HMAC checks, since a forger would have to guess the
+   * port. The map is in LRU order.
+   */
   readonly #proved = new Map<number, TokenBucket>();
-  /** By source port and session identifier, the least recently used first. */
+  /** The map is keyed by source port and session identifier, in LRU order. */
   private readonly sessions = new Map<number, ReflectorSession>();
 
   constructor(
@@ -44,19 +56,19 @@ export class SenderEntry {
     this.#unproved = this.#budget(CHECKS_PER_ANSWER);
   }
 
-  /** When its last probe was answered, on the monotonic clock. */
+  /** When the peer's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
 
   isProved(sourcePort: number): boolean {
     return this.#proved.has(sourcePort);
   }
 
-  /** Whether one more packet from there may be looked at. */
+  /** Takes one HMAC check from the source port's budget, and returns false if none is left. */
   mayCheck(sourcePort: number, monoMs: number): boolean {
     return (this.#proved.get(sourcePort) ?? this.#unproved).tryTake(monoMs);
   }
 
-  /** A packet from there verified. */
+  /** Records that a packet from this source port had a valid HMAC, which gives the port its own budget. */
   prove(sourcePort: number): void {
     this.#use(this.#proved, sourcePort, () => this.#budget(CHECKS_PER_ANSWER));
   }
@@ -74,7 +86,7 @@ export class SenderEntry {
     });
   }
 
-  /** Whether a probe of a scan is new, and no replay. It is remembered. */
+  /** Returns false if the scan probe is a replay. Otherwise it remembers the probe and returns true. */
   acceptScan({ sequence, timestamp }: SenderPacket): boolean {
     const slot = scanNumberOf(sequence) % SCAN_REPLAY_SLOTS;
     if (timestamp <= (this.#scanTimestamps[slot] ?? 0n)) return false;
@@ -82,7 +94,10 @@ export class SenderEntry {
     return true;
   }
 
-  /** Makes the entry the most recently used one, and forgets the least recently used one if there are too many. */
+  /**
+   * Returns the entry, creating it if needed, and marks it as most recently used. It evicts the oldest entry if there
+   * are too many.
+   */
   #use<T>(entries: Map<number, T>, key: number, make: () => T): T {
     const known = entries.get(key);
     if (known !== undefined && entries.size === 1) return known;
@@ -94,8 +109,8 @@ export class SenderEntry {
   }
 
   /**
-   * The longest of those in use, so that a few probes on request do not replace the peer's link; else the one used
-   * last.
+   * Returns the longest active session, so that a few on-demand probes do not replace the peer's link. If none is
+   * active, it returns the one used last.
    */
   currentSession(monotonicNs: bigint): ReflectorSession | undefined {
     const sessions = [...this.sessions.values()];
@@ -113,7 +128,7 @@ export class KnownSenders {
 
   constructor(private readonly settings: ReflectorSettings) {}
 
-  /** Entries of senders that did not change keep their sessions. */
+  /** Replaces the list of senders. Unchanged senders keep their sessions. */
   replace(senders: readonly KnownSender[]): void {
     const before = new Map(this.entries().map((entry) => [entry.sender.id, entry]));
     this.byAddress = new Map();
@@ -127,7 +142,7 @@ export class KnownSenders {
     }
   }
 
-  /** Those that may have sent from there; first the one that did before. */
+  /** Returns the senders with this address. A sender that has been verified on this source port comes first. */
   at(address: string, port: number): SenderEntry[] {
     const entries = this.byAddress.get(address) ?? [];
     return entries.length < 2

@@ -1,7 +1,7 @@
 /**
- * The 64-bit timestamps of STAMP packets as BigInt: NTP (RFC 5905: seconds since 1900 and a binary
- * fraction) and truncated PTP (RFC 8186: seconds and nanoseconds). Seconds are modulo 2^32 on the
- * wire; what is subtracted here is right as long as both times lie within 68 years of each other.
+ * Handles the 64-bit timestamps of STAMP packets as BigInt, in two formats: NTP (RFC 5905: seconds since 1900 and a
+ * binary fraction) and truncated PTP (RFC 8186: seconds and nanoseconds). Seconds wrap at 2^32 on the wire, so a
+ * difference is correct if the two times are within 68 years of each other.
  */
 
 const NS_PER_SECOND = 1_000_000_000n;
@@ -11,7 +11,10 @@ const WORD = 0xffff_ffffn;
 const HALF_FRACTION = 1n << 31n;
 const PTP = 0x4000;
 
-/** Unix nanoseconds to NTP, rounded to the nearest fraction (0.23 ns), so that ns survive the way back. */
+/**
+ * Converts Unix nanoseconds to NTP. It rounds to the nearest fraction (0.23 ns), so that converting back gives the same
+ * nanosecond.
+ */
 export function ntpFromUnixNs(unixNs: bigint): bigint {
   const seconds = unixNs / NS_PER_SECOND;
   const fraction = (((unixNs % NS_PER_SECOND) << 32n) + NS_PER_SECOND / 2n) / NS_PER_SECOND;
@@ -19,8 +22,8 @@ export function ntpFromUnixNs(unixNs: bigint): bigint {
 }
 
 /**
- * `later - earlier` in nanoseconds, negative where the order is the other way round. `error`: the Error Estimate of the
- * same packet, whose Z bit says which format it is.
+ * Returns `later - earlier` in nanoseconds, which can be negative. `error` is the packet's Error Estimate field, whose
+ * Z bit selects the timestamp format.
  */
 export function timestampDifferenceNs(later: bigint, earlier: bigint, error: number): bigint {
   if ((error & PTP) === 0) return (BigInt.asIntN(64, later - earlier) * NS_PER_SECOND + HALF_FRACTION) >> 32n;

@@ -1,12 +1,13 @@
 /**
- * One STAMP session with one peer, seen from the sender: numbers the probes, keeps the few that an
- * answer may still belong to, and turns answers and timeouts into samples. It sends nothing itself.
- * Round trip: (T4 − T1) − (T3 − T2), where T4 − T1 is monotonic and local and T3 − T2 comes from the
- * answer. For T1 the clock is read once more on either side of the send and the middle is taken: the
- * send costs some 0.1 ms, in the midst of which the packet leaves, and the HMAC is no part of the path.
+ * Holds the sender's side of one STAMP session. It numbers the probes, remembers the recent ones, and turns replies and
+ * timeouts into samples, but sends nothing itself.
  *
- *   sent ──answer──▶ received ──answer──▶ duplicate …
- *     └──timeout──▶ lost ──answer──▶ late ──answer──▶ duplicate …
+ * The round-trip time is (T4 − T1) − (T3 − T2). T4 − T1 is measured on the local monotonic clock, and T3 − T2 comes
+ * from the reply. T1 is the midpoint of two clock readings around the send call, which takes about 0.1 ms. The time to
+ * compute the HMAC is thus excluded.
+ *
+ *   sent ──reply──▶ received ──reply──▶ duplicate …
+ *     └──timeout──▶ lost ──reply──▶ late ──reply──▶ duplicate …
  */
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
@@ -14,32 +15,32 @@ import { ntpFromUnixNs, timestampDifferenceNs } from "./ntp-time.js";
 import type { ProbeTarget } from "../probe-settings.js";
 import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket, type PacketFault } from "./stamp-packet.js";
 
-/** How many probes back an answer is still recognised as late or duplicate. */
+/** A reply is still recognised as late or duplicate if its probe is among this many most recent ones. */
 const REMEMBERED_PROBES = 64;
 
-/** A send that takes longer was interrupted. */
+/** A send that takes longer than this was interrupted, so the probe's send time is unknown. */
 const LONGEST_SEND_NS = 1_000_000n;
 
 interface SentProbe {
   sequence: number;
   timestamp: bigint;
-  /** Middle and beginning of the send. */
+  /** `sentNs` is the monotonic time at the middle of the send call, and `earliestNs` at its start. */
   sentNs: bigint;
   earliestNs: bigint;
   sentAtMs: number;
-  /** The thread was interrupted while it sent, so nobody knows when the packet left. */
+  /** Whether the thread was interrupted during the send, so that the packet's send time is unknown. */
   interrupted: boolean;
   state: "in-flight" | "answered" | "lost";
 }
 
-/** What an arriving packet was: a sample, or why it is none. */
+/** The sample that a received packet yields, or the reason why the packet was refused. */
 export type AnswerResult =
   | { ok: true; sample: ProbeSample }
   | { ok: false; reason: PacketFault | "unmatched" | "bad-residence" };
 
 export class PeerSession {
   readonly exchanges: ExchangeLog;
-  /** A ring, by sequence number. */
+  /** The recent probes, in a ring buffer indexed by sequence number. */
   private readonly probes: SentProbe[] = [];
   private nextSequence = 0;
   private highestAnswered = -1;
@@ -59,7 +60,9 @@ export class PeerSession {
     return this.inFlight?.sentNs;
   }
 
-  /** The next packet; to be sent at once and followed by `sent`. None while a probe is in flight. */
+  /**
+   * Returns the next probe, or undefined while one is in flight. The caller must send it at once and then call `sent`.
+   */
   nextPacket(unixNs: bigint): Buffer | undefined {
     if (this.inFlight !== undefined) return undefined;
     const sequence = this.nextSequence++;
@@ -79,7 +82,7 @@ export class PeerSession {
     return encodeSenderPacket(packet, this.target.key, this.packetBytes);
   }
 
-  /** The packet left between the two monotonic times. */
+  /** Records that the packet left between the two monotonic times. */
   sent(earliestNs: bigint, latestNs: bigint): void {
     if (this.inFlight === undefined) return;
     this.inFlight.sentNs = (earliestNs + latestNs) / 2n;
@@ -87,7 +90,7 @@ export class PeerSession {
     this.inFlight.interrupted = latestNs - earliestNs > LONGEST_SEND_NS;
   }
 
-  /** The probe in flight was not answered in time, and its socket was read since. */
+  /** Marks the probe in flight as lost. The caller must have read the socket since the timeout passed. */
   timeout(): ProbeSample | undefined {
     const probe = this.inFlight;
     if (probe === undefined) return undefined;
@@ -97,8 +100,9 @@ export class PeerSession {
   }
 
   /**
-   * `stalled`: the packet may have waited for this thread, so that its round trip means nothing. An
-   * answer whose reflector claims to have held the probe for longer than it was away is refused.
+   * Turns a received packet into a sample. `stalled` means that the packet may have waited for this thread, so its
+   * round-trip time is discarded. A reply is refused if the reflector claims to have held the probe for longer than the
+   * whole round trip.
    */
   answer(bytes: Uint8Array, receivedNs: bigint, stalled: boolean): AnswerResult {
     const decoded = decodeReflectorPacket(bytes, this.target.key);
@@ -130,7 +134,7 @@ export class PeerSession {
     probe.state = "answered";
     this.exchanges.add(sequence, probe.timestamp, packet.timestamp);
     this.settle(probe);
-    // Below zero: the send was interrupted, the packet was gone before its middle.
+    // A negative time means that the send was interrupted after the packet had left.
     if (stalled || probe.interrupted || rttNs < 0n) return untimed("discarded");
     const rttUs = Number(rttNs) / 1000;
     return { ok: true, sample: { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered } };

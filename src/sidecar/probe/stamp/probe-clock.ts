@@ -1,23 +1,22 @@
 /**
- * Time as the prober uses it. Intervals come from the monotonic clock alone; the wall clock only
- * labels them, through an anchor, so that a stepped wall clock moves no round-trip time and no
- * residence time.
+ * Provides the prober's time. Intervals come from the monotonic clock alone. The wall clock only labels them through a
+ * stored offset (the anchor), so stepping the wall clock changes no round-trip time and no residence time.
  */
 
 export interface ProbeClock {
-  /** Nanoseconds from an arbitrary start; never goes back. */
+  /** Returns nanoseconds from an arbitrary start. The value never decreases. */
   monotonicNs(): bigint;
-  /** Unix nanoseconds of a monotonic reading, by the present anchor. */
+  /** Converts a monotonic reading to Unix nanoseconds, using the current offset between the two clocks. */
   unixNsAt(monotonicNs: bigint): bigint;
 }
 
-/** Timers in milliseconds, never early. The function that comes back cancels. */
+/** Schedules timers that never fire early. `after` returns a function that cancels the timer. */
 export interface ProbeTimers {
   after(delayMs: number, run: () => void): () => void;
 }
 
 const NS_PER_MS = 1_000_000n;
-/** Below this the anchor stays, since Date.now() itself is only good to a millisecond. */
+/** A smaller drift leaves the offset unchanged, because Date.now() is only accurate to a millisecond. */
 const TOLERATED_DRIFT_NS = 2n * NS_PER_MS;
 
 export class SystemProbeClock implements ProbeClock {
@@ -31,7 +30,10 @@ export class SystemProbeClock implements ProbeClock {
     return monotonicNs + this.offsetNs;
   }
 
-  /** Follows a stepped or drifted wall clock. To be called now and then, never between T2 and T3. */
+  /**
+   * Updates the offset after the wall clock was stepped or has drifted. Call it periodically, but never between a
+   * probe's T2 and T3.
+   */
   reanchor(): void {
     const offsetNs = readOffsetNs();
     const driftNs = offsetNs - this.offsetNs;
@@ -41,7 +43,7 @@ export class SystemProbeClock implements ProbeClock {
 
 export const systemTimers: ProbeTimers = {
   after(delayMs, run) {
-    // Node counts in whole milliseconds, from the beginning of one.
+    // Node counts whole milliseconds from the start of the current one, so a timer can fire up to 1 ms early.
     const timer = setTimeout(run, Math.ceil(delayMs) + 1);
     return () => clearTimeout(timer);
   },

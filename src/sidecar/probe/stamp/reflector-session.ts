@@ -1,39 +1,42 @@
 /**
- * What a stateful reflector remembers of one session: the number of its next answer, which probes of
- * the last 16 were answered (as in the anti-replay window of RFC 4303, 3.4.3), and the exchanges.
- * A few hundred octets and the closed chunks, whatever arrives.
+ * Holds a stateful reflector's data for one session: the number of its next reply, which of the last 16 probes were
+ * answered (the anti-replay window of RFC 4303, 3.4.3), and the exchanges. Whatever arrives, it takes a few hundred
+ * bytes plus the closed chunks of exchanges.
  */
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
 
-/** Wider would keep chunks of exchanges open for longer; a sender has one probe in flight. */
+/**
+ * A wider window would keep chunks of exchanges open for longer, and is not needed because a sender has one probe in
+ * flight.
+ */
 const WINDOW = 16;
 
 export interface ReflectorSessionCounters {
   answered: number;
-  /** Arrived after a later probe. */
+  /** Counts the probes that arrived after a later one. */
   reordered: number;
 }
 
 export class ReflectorSession {
   readonly counters: ReflectorSessionCounters = { answered: 0, reordered: 0 };
   readonly exchanges: ExchangeLog;
-  /** When its last probe was answered, on the monotonic clock. */
+  /** When the session's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
   private highest = -1;
-  /** Bit i: sequence highest − i was answered. */
+  /** In this bitmap, bit i is set if the probe with sequence number `highest - i` was answered. */
   private seen = 0;
 
   constructor(readonly ssid: number) {
     this.exchanges = new ExchangeLog(ssid);
   }
 
-  /** Answered before, or older than the window. */
+  /** Returns whether the probe was answered before, or is older than the anti-replay window. */
   isReplay(sequence: number): boolean {
     const age = this.highest - sequence;
     return age >= WINDOW || (age >= 0 && ((this.seen >>> age) & 1) === 1);
   }
 
-  /** The number of the answer to `sequence`, which is no replay. */
+  /** Marks a probe that is not a replay as seen, and returns the sequence number for its reply. */
   accept(sequence: number): number {
     const age = this.highest - sequence;
     if (age >= 0) {
@@ -46,7 +49,7 @@ export class ReflectorSession {
     return this.counters.answered++;
   }
 
-  /** To be called with what was sent as the answer. */
+  /** Records an exchange, with the probe's timestamp and the timestamp that was sent in the reply. */
   answered(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     this.exchanges.add(sequence, sentTimestamp, answeredTimestamp);
     this.exchanges.closeBelow(Math.max(0, this.highest - WINDOW + 1));

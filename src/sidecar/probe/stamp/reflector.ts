@@ -1,13 +1,14 @@
 /**
- * The STAMP session-reflector. Answers the peers it knows (and, where it was opened, others without
- * state), each within a rate, never with more octets than came in, and counts by reason everything
- * it drops. A packet from an unknown address costs one map look-up and leaves nothing behind.
+ * Implements the STAMP session-reflector. It answers known peers, and in open mode also unknown senders without keeping
+ * state. Replies are rate-limited and never longer than their probes, and drops are counted by reason. A packet from an
+ * unknown address costs one map lookup and creates no session.
  *
- *   known? ─▶ length ─▶ (keyed: work budget ─▶ HMAC) ─▶ fields ─▶ replay? ─▶ rate ─▶ answer
+ *   known? ─▶ length ─▶ (keyed: work budget ─▶ HMAC) ─▶ fields ─▶ replay? ─▶ rate ─▶ reply
  *
- * The rate comes after the HMAC and the replay check, so that forged and replayed packets do not
- * spend the real peer's budget. The probes of scans have no session, and a rate of their own (scan-packet.ts). The work budget of a port from which a packet verified is its own. The TTL
- * of a received packet cannot be read in Node, so Session-Sender TTL is 0 (RFC 8762 wants a copy).
+ * The rate limit comes after the HMAC and the replay check, so that forged and replayed packets do not spend the real
+ * peer's budget. A source port with a verified packet has its own work budget. Scan probes have no session, and a
+ * separate rate limit (scan-packet.ts). Node cannot read the TTL of a received packet, so the Session-Sender TTL is 0,
+ * although RFC 8762 asks for a copy.
  */
 import type { ExchangeRecord } from "../../../beacon/quality/exchange.js";
 import { KnownSenders, type SenderEntry } from "./known-senders.js";
@@ -35,16 +36,16 @@ export interface ReflectorCounters {
 
 export type Reflection = { ok: true; reply: Uint8Array } | { ok: false; reason: DropReason };
 
-/** What the reflector saw of a stateful peer: its half of the links that the peer probes. */
+/** What the reflector saw of one peer's probes. It becomes this node's report on a link that the peer probes. */
 export interface IncomingSession extends ReflectorSessionCounters {
   id: string;
   exchanges?: ExchangeRecord;
 }
 
-/** As long as a link is measured: a peer that stopped probing has no link with this node any more. */
+/** A peer that has not probed for this long, the length of the link window, has no link with this node any more. */
 const FORGET_AFTER_NS = 300_000_000_000n;
 
-/** A peer's probes count as arriving for so long after the last one. */
+/** A peer's probes count as arriving for this long after the last one. */
 const RECEIVING_NS = 10_000_000_000n;
 
 const MOST_CALLERS = 4;
@@ -54,7 +55,7 @@ export class Reflector {
     answered: 0,
     dropped: { short: 0, long: 0, "bad-hmac": 0, malformed: 0, "unknown-peer": 0, replay: 0, rate: 0 },
   };
-  /** Addresses from which unknown senders probed. The owner empties it. */
+  /** The addresses from which unknown senders have probed. The owner clears the set after each report. */
   readonly callers = new Set<string>();
   private readonly known: KnownSenders;
   private readonly open?: TokenBucket;
@@ -62,7 +63,7 @@ export class Reflector {
   constructor(
     settings: ReflectorSettings,
     private readonly clock: ProbeClock,
-    /** The peer with this ID asks to be scanned with so many rounds. */
+    /** Runs when the peer with this ID asks to be scanned back with this many rounds. */
     private readonly onAsked: (id: string, rounds: number) => void = () => {},
   ) {
     this.known = new KnownSenders(settings);
@@ -74,7 +75,7 @@ export class Reflector {
     this.known.replace(senders);
   }
 
-  /** Of peers that probe this node now. */
+  /** Returns the current session of each peer that has probed this node in the last five minutes. */
   incoming(): IncomingSession[] {
     const nowNs = this.clock.monotonicNs();
     return this.known.entries().flatMap((entry) => {
@@ -85,7 +86,7 @@ export class Reflector {
     });
   }
 
-  /** The IDs of the peers whose steady probes arrive now. */
+  /** Returns the IDs of the peers whose steady probes are arriving. */
   receiving(): string[] {
     const sinceNs = this.clock.monotonicNs() - RECEIVING_NS;
     return this.known
@@ -93,12 +94,14 @@ export class Reflector {
       .flatMap(({ sender, answeredNs }) => (answeredNs > 0n && answeredNs > sinceNs ? [sender.id] : []));
   }
 
-  /** Sessions held in memory now. */
+  /** The number of sessions held in memory, over all peers. */
   get sessionCount(): number {
     return this.known.entries().reduce((sum, entry) => sum + entry.sessionCount, 0);
   }
 
-  /** The answer to a datagram that was read at monotonic `receivedNs`, or why there is none. */
+  /**
+   * Returns the reply to a datagram that was read at the monotonic time `receivedNs`, or the reason for dropping it.
+   */
   reflect(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): Reflection {
     const result = this.answer(bytes, from, receivedNs);
     if (result.ok) this.counters.answered += 1;

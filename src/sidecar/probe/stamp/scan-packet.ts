@@ -1,19 +1,19 @@
 /**
- * How the probes of a scan differ from steady ones. They are authenticated STAMP packets with the session identifier 0,
- * which no session has. So they count in no session, and thus neither in a link's values nor in reputation. Their
- * sequence numbers, which the HMAC covers, carry what the two ends tell each other:
+ * Defines how scan probes differ from steady ones. They are authenticated STAMP packets with the session identifier 0,
+ * which no session has, so they affect neither a link's values nor reputation. Their sequence numbers, which the HMAC
+ * covers, carry what the two ends tell each other:
  *
- *   probe   10 bits: scan back with so many rounds, or 0     22 bits: the probe's number
+ *   probe   10 bits: rounds to scan back with, or 0          22 bits: the probe's number
  *   reply    1 bit: set, which no session's reply has        31 bits: how many probes the reflector dropped itself
  */
 import { AUTHENTICATED } from "./stamp-layout.js";
 
 export const SCAN_NUMBERS = 2 ** 22;
-/** The largest MTU that is scanned. Loopback has a larger one, and no wire does. */
+/** The largest MTU that is scanned. Only loopback has a larger one. */
 export const MAX_SCAN_MTU = 9_216;
 const REPLY_MARK = 2 ** 31;
 
-/** It looks at the session identifier only, before the HMAC is checked. */
+/** Tests only the session identifier, so it can run before the HMAC is checked. */
 export function isScanPacket(bytes: Uint8Array): boolean {
   const at = AUTHENTICATED.sender.ssid;
   return bytes.length >= AUTHENTICATED.baseBytes && bytes[at] === 0 && bytes[at + 1] === 0;
@@ -35,7 +35,10 @@ export function replySequence(dropped: number): number {
   return REPLY_MARK + (dropped % REPLY_MARK);
 }
 
-/** Undefined if the reply is from a reflector that does not take scans, such as one that was downgraded. */
+/**
+ * Returns the drop count in a scan reply's sequence number. It is undefined if the reflector does not accept scans, as
+ * after a downgrade.
+ */
 export function droppedBy(sequence: number): number | undefined {
   return sequence < REPLY_MARK ? undefined : sequence - REPLY_MARK;
 }

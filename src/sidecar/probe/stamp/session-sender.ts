@@ -1,12 +1,11 @@
 /**
- * The STAMP session-sender. Once in each interval it probes all peers in one round, because waking this thread costs
- * more than a probe. At most one probe is in flight to a peer. Every sample goes to the owner. Sockets, clock, timers
- * and random numbers are given to it.
+ * Implements the STAMP session-sender. It probes all peers in one round per interval, because waking this thread costs
+ * more than a probe. At most one probe is in flight to each peer.
  *
- *   interval  | abcd                |   cdab              |     a round is moved by up to half of spacingJitter to either side
+ *   interval  | abcd          |   cdab        |     Each round shifts by up to half of spacingJitter to either side.
  *
- * In a round, a probe leaves as soon as the one before it is answered: so no answer waits while a packet is sent. If
- * the answer takes long, the next probe leaves after STEP_MS.
+ * Within a round, a probe leaves as soon as the previous one has its reply, so that no reply waits behind a send. If the
+ * reply is slow, the next probe leaves after PROBE_GAP_MS.
  */
 import { isDeepStrictEqual } from "node:util";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
@@ -24,7 +23,7 @@ type SenderSettings = Pick<
 export interface SessionSenderParts {
   clock: ProbeClock;
   timers: ProbeTimers;
-  /** In [0, 1). */
+  /** Returns a random number in [0, 1). */
   random: () => number;
   /** Hands a packet to the kernel at once. If it cannot, the probe is lost. */
   send(packet: Uint8Array, to: ProbeEndpoint): void;
@@ -35,24 +34,25 @@ type RefusedAnswer = Extract<AnswerResult, { ok: false }>["reason"] | "unknown-p
 
 export interface SenderCounters {
   sent: number;
-  /** Turns that passed while the probe before was still in flight. */
+  /** How often a peer was skipped in a round, because its previous probe was still in flight. */
   skipped: number;
-  /** Packets that were no answer to any probe, by reason. */
+  /** Counts the received packets that were not a valid reply to any probe, by reason. */
   refused: Record<RefusedAnswer, number>;
 }
 
 interface Slot {
   session: PeerSession;
-  /** Canonical, for comparing with where an answer came from. */
+  /** The target's address in canonical form, for comparison with the source of a reply. */
   address: string;
-  /** The probe in flight was found to be past its timeout. */
+  /** Whether the last wake-up found the probe in flight past its timeout. */
   overdue: boolean;
-  /** So many more probes may be lost before the first answer without being counted. */
+  /** How many more probes may be lost without being counted, until the first reply arrives. */
   greetings: number;
 }
 
+/** Within a round, the next probe leaves after this time if the previous one has no reply yet. */
 const STEP_MS = 2;
-/** A timer that far away lets the loop read its sockets first. */
+/** A timer with this delay lets the event loop read its sockets first. */
 const REREAD_MS = 1;
 
 export class SessionSender {
@@ -63,11 +63,15 @@ export class SessionSender {
   };
   private readonly slots = new Map<string, Slot>();
   private readonly stalls = new StallDetector();
-  /** Even places are n · interval apart; the next round begins at `roundNs` around its place. */
+  /**
+   * `gridNs` advances by exactly one interval per round. The next round starts at `roundNs`, which is `gridNs` plus
+   * jitter.
+   */
   private placeNs: bigint;
   private roundNs: bigint;
-  /** Targets that this round has still to probe, and when the next one is probed without an answer of the latest. */
+  /** The IDs of the targets that this round has yet to probe. */
   private waiting: string[] = [];
+  /** When the next target is probed if the latest one has not replied by then. */
   private stepNs = 0n;
   private latest: Slot | undefined;
   private cancelWake: (() => void) | undefined;
@@ -92,14 +96,15 @@ export class SessionSender {
   }
 
   /**
-   * Sends no probes for so long. The times of answers that come meanwhile are not used: something else filled the link.
+   * Sends no probes for this time. Replies that arrive meanwhile are not timed, because other traffic saturates the
+   * link.
    */
   pause(forMs: number): void {
     this.pausedUntilNs = this.parts.clock.monotonicNs() + nsOf(forMs);
     this.waiting = [];
   }
 
-  /** Sessions of targets that did not change go on. Targets without a numeric address are left out. */
+  /** Replaces the targets. Unchanged targets keep their sessions, and targets without a numeric address are skipped. */
   setTargets(targets: readonly ProbeTarget[]): void {
     const before = new Map(this.slots);
     this.slots.clear();
@@ -117,12 +122,11 @@ export class SessionSender {
     if (this.running) this.wake();
   }
 
-  /** The sessions that go on now, in no order. */
   sessions(): PeerSession[] {
     return [...this.slots.values()].map((slot) => slot.session);
   }
 
-  /** A datagram from `from`, read at monotonic `receivedNs`. */
+  /** Handles a datagram that was read at the monotonic time `receivedNs`. */
   receive(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): void {
     let reason: RefusedAnswer = "unknown-peer";
     this.stalls.note(receivedNs);
@@ -137,8 +141,8 @@ export class SessionSender {
       if (result.ok) {
         slot.greetings = 0;
         this.parts.onSample(session.target, result.sample);
-        // The timer that is set comes before anything that this makes due. It stays after the last answer too: Node
-        // wakes for a timer that was cleared.
+        // The pending timer fires before anything that this probe makes due, so it is not rescheduled. It also stays
+        // after the last reply, because Node wakes up even for a cleared timer.
         if (this.running && slot === this.latest) this.probeNext();
         return;
       }
@@ -152,7 +156,8 @@ export class SessionSender {
     this.stalls.note(nowNs);
     for (const slot of this.slots.values()) this.expire(slot, nowNs);
     if (this.waiting.length === 0 && this.roundNs <= nowNs) this.beginRound(nowNs);
-    // With many peers and a short interval, several at once: a round is to be over in half the interval.
+    // With many peers and a short interval, several probes leave at once, so that a round ends within half the
+    // interval.
     const atOnce = Math.ceil((2 * STEP_MS * this.slots.size) / this.settings.intervalMs);
     if (this.stepNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
     this.schedule();
@@ -160,7 +165,7 @@ export class SessionSender {
 
   private schedule(): void {
     this.cancelWake?.();
-    // Whoever heard of a sample may have stopped us.
+    // The `onSample` callback may have stopped the sender.
     if (!this.running || this.slots.size === 0) return;
     const nowNs = this.parts.clock.monotonicNs();
     const dueNs = [this.waiting.length > 0 ? this.stepNs : this.roundNs];
@@ -175,8 +180,8 @@ export class SessionSender {
   }
 
   /**
-   * A probe is lost when it is found overdue twice with a reading of the sockets in between: after a
-   * stall, timers run before the answers that wait in the sockets are seen.
+   * Declares a probe lost only when it is found overdue twice, with a read of the sockets in between. After a stall,
+   * timers run before the replies that wait in the sockets are seen.
    */
   private expire(slot: Slot, nowNs: bigint): void {
     const { session } = slot;
@@ -186,7 +191,7 @@ export class SessionSender {
     slot.overdue = overdue && !isLost;
     if (!isLost) return;
     if (slot.greetings > 0) {
-      // The peer may not know this node yet. Its first answer begins the session.
+      // The peer may not know this node yet, so the session starts over until the first reply.
       slot.session = this.newSession(session.target);
       slot.greetings -= 1;
       return;
@@ -198,12 +203,12 @@ export class SessionSender {
   private beginRound(nowNs: bigint): void {
     const { intervalMs, spacingJitter } = this.settings;
     const intervalNs = nsOf(intervalMs);
-    // After a pause the places that passed are left out, instead of being caught up with in a burst.
+    // After a pause, the missed rounds are skipped instead of being sent in a burst.
     this.placeNs += intervalNs;
     if (this.placeNs < nowNs) this.placeNs += ((nowNs - this.placeNs) / intervalNs + 1n) * intervalNs;
     this.roundNs = this.placeNs + nsOf(intervalMs * spacingJitter * (this.parts.random() - 0.5));
     if (nowNs < this.pausedUntilNs) return;
-    // The first one is sent from cold caches: each time another peer's.
+    // The first probe of a round is slowed by cold caches, so each round starts with a random peer.
     const ids = [...this.slots.keys()];
     const first = Math.floor(this.parts.random() * ids.length);
     this.waiting = [...ids.slice(first), ...ids.slice(0, first)];

@@ -1,21 +1,21 @@
 /**
- * Tells whether this thread was just late. A packet that arrives during a stall is read right after it, and the wait
- * would be measured as network delay; its owner discards such a sample. A stall that ended earlier did no harm: the
- * loop reads its sockets at every turn. To notice one, the owner wakes every `beatNs` while an answer can come, and
- * says beforehand when.
+ * Detects that this thread has just been stalled. A packet that arrives during a stall is read right after it, and the
+ * wait would be measured as network delay, so the sender discards that sample. A stall that ended earlier is harmless,
+ * because the event loop reads its sockets in every iteration. To notice stalls, the sender wakes up every few
+ * milliseconds while a reply is expected, and announces each wake-up in advance.
  *
  *   wake ──4 ms── wake ──4 ms── (busy 40 ms) ────── wake: 36 ms late → stall
  */
 
 const BEAT_NS = 4_000_000n;
-/** Timers fire up to 2 ms late on a quiet machine; the rest is room for a busy one. */
+/** Timers fire up to 2 ms late on a quiet machine. The rest of the tolerance is for a busy one. */
 const TOLERANCE_NS = 4_000_000n;
-/** What waited in the sockets is read within this time after a stall. */
+/** Packets that waited in the sockets are read within this time after a stall. */
 const AFTERMATH_NS = 2_000_000n;
 
 /**
- * For the youngest probe in flight. A late answer's error stays below an eighth of its round trip, and a dead peer
- * costs few wake-ups.
+ * Returns how soon to wake up, given the age of the youngest probe in flight. The interval grows with that age, so a
+ * dead peer costs few wake-ups, while the error of a late reply stays below an eighth of its round trip.
  */
 export function beatNs(ageNs: bigint): bigint {
   return ageNs / 8n > BEAT_NS ? ageNs / 8n : BEAT_NS;
@@ -25,24 +25,24 @@ export class StallDetector {
   private expectedNs: bigint | undefined;
   private lastStallEndNs: bigint | undefined;
 
-  /** The thread wakes after `delayNs` or earlier. Undefined while no answer can come. */
+  /** Announces that the thread will wake within `delayNs`. The delay is undefined while no reply is expected. */
   expectWake(nowNs: bigint, delayNs: bigint | undefined): void {
     this.expectedNs = delayNs === undefined ? undefined : nowNs + (delayNs > BEAT_NS ? delayNs : BEAT_NS);
   }
 
   /**
-   * To be called first when the thread wakes, for a timer or a packet: after a long callback the loop may read sockets
-   * before timers.
+   * Checks whether this wake-up is late. Call it first for each timer and each packet, because after a long callback
+   * the event loop may read sockets before it runs timers.
    */
   note(nowNs: bigint): void {
     if (this.expectedNs === undefined || nowNs - this.expectedNs <= TOLERANCE_NS) return;
     this.lastStallEndNs = nowNs;
-    this.expectedNs = nowNs + BEAT_NS; // the timer that is late runs next
+    this.expectedNs = nowNs + BEAT_NS; // The overdue timer runs next.
   }
 
   /**
-   * Whether a packet that was read at `nowNs` may have waited for the thread: a stall ended just before, and its probe
-   * left earlier.
+   * Returns whether a packet read at `nowNs` may have waited for the thread, because a stall ended just before and its
+   * probe left earlier.
    */
   delayed(sentNs: bigint | undefined, nowNs: bigint): boolean {
     const endNs = this.lastStallEndNs;

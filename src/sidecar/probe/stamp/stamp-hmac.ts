@@ -1,8 +1,8 @@
-/** The HMAC of an authenticated STAMP packet (RFC 8762, 4.4). */
+/** Computes and verifies the HMAC of an authenticated STAMP packet (RFC 8762, 4.4). */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { HMAC_BYTES, HMAC_OFFSET } from "./stamp-layout.js";
 
-/** Writes it into the packet, if there is a key. */
+/** Writes the HMAC into the packet if there is a key, and returns the packet. */
 export function seal<P extends Uint8Array>(packet: P, key?: Uint8Array): P {
   if (key !== undefined) packet.set(hmacOf(packet, key), HMAC_OFFSET);
   return packet;

@@ -1,8 +1,8 @@
 /**
- * Where each field of a STAMP test packet stands: RFC 8762, figures 2 and 4 to 6, with the session
- * identifier that RFC 8972 puts into the first two must-be-zero octets. Offsets in octets; octets
- * without a field here are must-be-zero: written as 0, ignored on receipt. The vectors in
- * test/vectors/stamp/ were written by hand from the same figures and pin this table.
+ * Gives the byte offset of each field of a STAMP test packet (RFC 8762, figures 2 and 4 to 6), with the session
+ * identifier that RFC 8972 puts into the first two must-be-zero bytes. Bytes without a field here are written as 0 and
+ * ignored on receipt. The vectors in test/vectors/stamp/ were derived separately from the same figures, and pin this
+ * table.
  */
 
 export interface SenderLayout {
@@ -21,7 +21,7 @@ export interface ReflectorLayout extends SenderLayout {
 }
 
 export interface ModeLayout {
-  /** Length of the base packet, the same in both directions. */
+  /** The length of the base packet, which is the same in both directions. */
   baseBytes: number;
   sender: SenderLayout;
   reflector: ReflectorLayout;
@@ -59,7 +59,7 @@ export const AUTHENTICATED: ModeLayout = {
   },
 };
 
-/** HMAC-SHA-256 over the six 16-octet blocks before it, truncated to 128 bits (RFC 8762, 4.4). */
+/** The HMAC-SHA-256 covers the six 16-byte blocks before this offset, and is truncated to 128 bits (RFC 8762, 4.4). */
 export const HMAC_OFFSET = 96;
 export const HMAC_BYTES = 16;
 

@@ -1,11 +1,11 @@
 /**
- * STAMP test packets (RFC 8762, session identifier of RFC 8972), both modes and both directions.
- * A key means authenticated mode, no key unauthenticated: the mode is agreed beforehand and is not
- * on the wire. Decoders take any bytes and never throw. What follows the base packet (padding or
- * TLVs) is not interpreted: a reflected packet carries it back, which makes it as long as the one
- * received. Timestamps are the raw 64 bits; ntp-time.ts gives them meaning. An Error Estimate is its raw 16 bits: S (the
- * clock follows UTC), Z (timestamps are PTP's, RFC 8186), Scale and Multiplier. The error in seconds is
- * Multiplier × 2^(Scale − 32).
+ * Encodes and decodes STAMP test packets (RFC 8762, with the session identifier of RFC 8972). A key selects
+ * authenticated mode; the mode is agreed beforehand and is not on the wire. Decoders accept any bytes and never throw.
+ * Padding or TLVs after the base packet are not interpreted: a reply carries them back, so it is as long as its probe.
+ *
+ * Timestamps are the raw 64 bits, which ntp-time.ts interprets. An Error Estimate is the raw 16 bits: S (the clock
+ * follows UTC), Z (timestamps are in PTP format, RFC 8186), Scale and Multiplier. The error in seconds is Multiplier ×
+ * 2^(Scale − 32).
  */
 import { isScanPacket, MAX_SCAN_MTU } from "./scan-packet.js";
 import { isSealed, seal } from "./stamp-hmac.js";
@@ -17,26 +17,30 @@ import {
   type SenderLayout,
 } from "./stamp-layout.js";
 
-/** Reading a clock in JavaScript and handing a packet to the kernel: 0.1 ms. The clock makes no claim on UTC. */
+/**
+ * This Error Estimate claims 0.1 ms, the time to read a clock in JavaScript and send a packet, and no synchronization
+ * to UTC.
+ */
 export const CLOCK_ERROR = 0x0bd2;
 
 export interface SenderPacket {
-  /** 0..2^32−1, from 0 in each session. */
+  /** The 32-bit sequence number, which starts at 0 in each session. */
   sequence: number;
-  /** T1, 64 bits. */
+  /** The 64-bit send time, called T1 in a probe and T3 in a reply. */
   timestamp: bigint;
+  /** The raw Error Estimate field, which describes the accuracy and format of the timestamps. */
   error: number;
-  /** 1..65535, or 0 for a peer that does not use session identifiers. */
+  /** The session identifier, 1..65535. It is 0 if the peer does not use session identifiers. */
   ssid: number;
 }
 
 export interface ReflectorPacket extends SenderPacket {
-  /** T2; `timestamp` of a reflected packet is T3. */
+  /** The time at which the reflector received the probe (T2). */
   receiveTimestamp: bigint;
   senderSequence: number;
   senderTimestamp: bigint;
   senderError: number;
-  /** TTL or hop limit of the packet as it arrived; 0 where the reflector could not see it. */
+  /** The TTL or hop limit with which the probe arrived. It is 0 if the reflector could not read it. */
   senderTtl: number;
 }
 
@@ -44,7 +48,7 @@ export type PacketFault = "short" | "long" | "bad-hmac" | "malformed";
 export type Decoded<T> = { ok: true; packet: T } | { ok: false; reason: PacketFault };
 export type HmacKey = Uint8Array;
 
-/** A sender packet of `lengthBytes` (at least the base length), padded with zeros. */
+/** Encodes a probe, padded with zeros to `lengthBytes`. It is never shorter than the base packet. */
 export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBytes = 0): Buffer {
   const layout = layoutOf(key);
   const maxBytes = key !== undefined && packet.ssid === 0 ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
@@ -53,7 +57,7 @@ export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBy
   return seal(bytes, key);
 }
 
-/** The answer to `received`: its length, and its content beyond the base packet. */
+/** Encodes the reply to `received`. The reply has the same length, and the same content after the base packet. */
 export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Array, key?: HmacKey): Buffer {
   const { baseBytes, reflector: at } = layoutOf(key);
   const bytes = zeros(Math.max(baseBytes, received.length));
@@ -90,8 +94,8 @@ export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded
 }
 
 /**
- * A TWAMP Light reflector ends its reply after the TTL, with 41 octets, and twampy before it, with 38. The missing octets
- * count as zeros.
+ * Pads a short reply with zeros. A TWAMP Light reflector ends its reply after the TTL (41 bytes), and twampy before it
+ * (38 bytes).
  */
 function withTail(reply: Uint8Array): Uint8Array {
   const { baseBytes, reflector } = UNAUTHENTICATED;
@@ -103,12 +107,14 @@ function layoutOf(key: HmacKey | undefined): ModeLayout {
   return key === undefined ? UNAUTHENTICATED : AUTHENTICATED;
 }
 
-/** From Node's pool: Buffer.alloc asks the system for memory each time. */
+/** Allocates from Node's buffer pool, because Buffer.alloc asks the system for memory each time. */
 function zeros(length: number): Buffer {
   return Buffer.allocUnsafe(length).fill(0);
 }
 
-/** Its methods are part of V8. Those of Buffer are JavaScript, which is slow in a thread that wakes once a second. */
+/**
+ * DataView's methods are built into V8. Buffer's are JavaScript, which is slow in a thread that wakes once a second.
+ */
 function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
   return new DataView(buffer, byteOffset, byteLength);
 }

@@ -1,22 +1,22 @@
 /**
- * A UDP socket for probing. Sends go to the kernel in the same turn: Node resolves even a numeric
- * address through a later callback, which would sit inside the measured time, so look-up is replaced.
+ * Wraps a UDP socket for probing, whose sends reach the kernel synchronously. Node resolves even a numeric address in a
+ * later callback, which would add to the measured time, so the socket has its own `lookup`.
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import type { ProbeEndpoint } from "../probe-settings.js";
 import { isIP, SocketAddress } from "node:net";
 
-/** Largest hop limit, as RFC 5357 (4.2.1) has it for test packets: the receiver can tell the distance. */
+/** RFC 5357 (4.2.1) sends test packets with the largest hop limit, so that the receiver can count the hops. */
 const PROBE_TTL = 255;
 
-/** Linux doubles this. It then holds the rounds that eight scanning peers can have under way. */
+/** Linux doubles this size. The buffer then holds the rounds that eight scanning peers can have in flight. */
 const RECEIVE_BUFFER_BYTES = 212_992;
 
 export interface UdpSocketOptions {
-  /** Numeric; decides the family. */
+  /** The numeric address to bind to, which determines the address family. */
   address: string;
-  /** 0: the kernel chooses. */
+  /** The port to bind to. With 0, the kernel chooses. */
   port: number;
   onMessage: (bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint) => void;
 }
@@ -33,7 +33,7 @@ export class UdpSocket {
       ipv6Only: family === "ipv6",
       lookup: (host, _options, done) => done(null, host, family === "ipv4" ? 4 : 6),
     });
-    // Registered before binding, so that the first thing done for any packet is to read the clock.
+    // The handler is registered before binding, and reads the clock before anything else is done with a packet.
     socket.on("message", (bytes, from) => onMessage(bytes, from, process.hrtime.bigint()));
     const listening = once(socket, "listening");
     socket.bind({ address, port, exclusive: true });
@@ -41,7 +41,7 @@ export class UdpSocket {
       socket.close();
       throw error;
     });
-    socket.on("error", () => {}); // the packet is lost, and the socket goes on
+    socket.on("error", () => {}); // A send error loses one packet, and the socket stays usable.
     socket.setTTL(PROBE_TTL);
     if (port !== 0) socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
     return new UdpSocket(socket);
@@ -57,7 +57,7 @@ export class UdpSocket {
     try {
       this.socket.send(bytes, to.port, to.address);
     } catch {
-      // such as port 0
+      // Node throws for an invalid destination, such as port 0.
     }
   }
 
@@ -70,14 +70,16 @@ export const ANY_ADDRESS: Record<AddressFamily, string> = { ipv4: "0.0.0.0", ipv
 
 export type AddressFamily = "ipv4" | "ipv6";
 
-/** Absent for anything that is not a numeric address: names are the owner's to resolve. */
+/** Returns undefined for anything that is not a numeric address. The caller must resolve names. */
 export function familyOf(address: string): AddressFamily | undefined {
   const version = isIP(address);
   if (version === 0) return undefined;
   return version === 4 ? "ipv4" : "ipv6";
 }
 
-/** The kernel's spelling, to compare as text: `0:0::1` becomes `::1`. The zone of a link-local address stays. */
+/**
+ * Normalizes an address for comparison as text, so `0:0::1` becomes `::1`. The zone of a link-local address is kept.
+ */
 export function canonicalAddress(address: string): string | undefined {
   const family = familyOf(address);
   if (family === undefined) return undefined;
