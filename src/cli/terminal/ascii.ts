@@ -1,4 +1,4 @@
-/** Output for the C locale. Without UTF-8, a terminal shows several characters for each arrow or ellipsis. */
+/** Makes the output ASCII in the C locale, where a terminal shows garbage for each UTF-8 arrow or ellipsis. */
 
 const ASCII: Record<string, string> = { "→": ">", "←": "<", "↑": "^", "↓": "v", "…": "~", "·": "-", µ: "u", "▏": "|" };
 
@@ -11,8 +11,8 @@ function toAscii(text: string): string {
 }
 
 /**
- * In the C locale, replaces these characters in what `run` prints and in its error. The streams are restored
- * afterwards, because they can belong to another program that has this one as a plug-in.
+ * Calls `run`. In the C locale, it replaces non-ASCII symbols in the output and in any error thrown. The streams are
+ * restored afterwards, because this CLI can run as a plug-in of another program.
  */
 export async function inLocale<T>(run: () => Promise<T>): Promise<T> {
   if (!isAsciiLocale()) return run();

@@ -1,17 +1,17 @@
 /**
- * Aligns rows in columns for the width of the terminal. If they do not fit, columns are left out, and narrow ones come
- * back if there is room. Then those that can shrink are cut, the widest first.
+ * Lays out a table for the width of the terminal. If it does not fit, columns are dropped, and dropped columns that
+ * still fit are added back. If it is still too wide, the shrinkable columns are truncated, widest first.
  */
 import { printable } from "./printable.js";
 import { displayWidth, padTo, truncate } from "./width.js";
 
 export interface TableOptions {
-  /** Width of the terminal; Infinity in a pipe. */
+  /** Gives the terminal's width in characters. It is Infinity in a pipe. */
   columns: number;
   color: boolean;
 }
 
-/** Of standard output. NO_COLOR and TERM=dumb are read by hasColors. */
+/** Returns the width and colour support of standard output. Node's hasColors honours NO_COLOR and TERM=dumb. */
 export function textOptions(): TableOptions {
   const { stdout } = process;
   return stdout.isTTY
@@ -19,48 +19,48 @@ export function textOptions(): TableOptions {
     : { columns: Infinity, color: false };
 }
 
-/** The first 8 bytes of a node's key. In a pipe they have the label that programs look for. */
+/** Returns the label for the first 8 bytes of a node's key. A pipe gets "Beacon ID", which scripts search for. */
 export function keyIdLabel(): string {
   return process.stdout.isTTY ? "Key ID" : "Beacon ID";
 }
 
-/** Of a terminal on which a table keeps all its columns. */
+/** This width keeps every column. Unlike Infinity, which stands for a pipe, it keeps the terminal format. */
 export const UNLIMITED = Number.MAX_SAFE_INTEGER;
 
-/** All that there is to say of a column. `R` is what a row is made of. */
+/** Defines one column of a table whose rows have the type `R`. */
 export interface Column<R> {
-  /** Default: its name. */
+  /** The heading defaults to the column's name in upper case. */
   heading?: string;
-  /** `-` if it is unknown. Default: the text that the row has under the column's name. */
+  /** Returns the cell's text, or undefined to show `-`. The default reads the row's property of the column's name. */
   cell?: (of: R) => string | undefined;
-  /** Others are aligned to the right. */
+  /** The column is left-aligned if this is set, and right-aligned otherwise. */
   isLeft?: true;
-  /** 1 is left out first. A column without a number always stays. */
+  /** Sets the order in which columns are dropped, starting with 1. A column without it is never dropped. */
   drop?: number;
-  /** It can be cut. Of columns that are equally wide, 1 is cut first. */
+  /** Allows the column to be truncated. Among equally wide columns, the lowest number is truncated first. */
   shrink?: number;
-  /** Left out if it says the same of all rows, unless every column is asked for. */
+  /** Hides the column if all rows have the same value, unless the wide format is requested. */
   isForDifferences?: true;
-  /** If every cell has this text, the column says little, and is the first to be left out. */
+  /** If every cell equals this text, the column is uninformative and is dropped first. */
   usual?: string;
-  /** ANSI code of a cell. */
+  /** Returns the ANSI colour code for a cell, or undefined for the default colour. */
   color?: (cell: string, of: R) => number | undefined;
 }
 export type Columns<R> = Readonly<Record<string, Column<R>>>;
 
 export interface LaidOut {
-  /** The headings, and a line for each row. */
+  /** Holds the heading line and one line per row. */
   lines: string[];
-  /** Columns for which there is no room. */
+  /** Names the columns that did not fit. */
   dropped: string[];
-  /** By column, also of those that were dropped. */
+  /** Holds the cell texts by column name, including the dropped columns. */
   cells: Readonly<Record<string, readonly string[]>>;
 }
 
 const GAP = "  ";
 const MIN_WIDTH = 8;
 
-/** `hidden`: columns that say nothing now. */
+/** Lays out the rows as a table. Columns named in `hidden` are omitted and are not reported as dropped. */
 export function layOut<R>(
   columns: Columns<R>,
   rows: readonly R[],
@@ -72,7 +72,7 @@ export function layOut<R>(
     .map(([name, column]) => {
       const { heading = name.toUpperCase(), cell: cellOf = (row) => (row as Record<string, string>)[name] } = column;
       const cells = rows.map((row) => printable(cellOf(row) ?? "-"));
-      // Not Math.max(...cells): the links of a few hundred nodes are too many arguments for a call.
+      // Math.max(...cells) would exceed the argument limit for the links of a few hundred nodes.
       const width = cells.reduce((most, cell) => Math.max(most, displayWidth(cell)), displayWidth(heading));
       const isUsual = cells.length > 0 && cells.every((cell) => cell === column.usual);
       return { ...column, isUsual, name, heading, cells, width, isGone: false };
@@ -116,10 +116,10 @@ export function layOut<R>(
   };
 }
 
-/** Red for what has the sign of something bad. */
+/** Returns red for a cell that contains the warning mark "!". */
 export const signColor = (cell: string): number | undefined => (cell.includes("!") ? 31 : undefined);
 
-/** The table as a text, with these notes below it, and which columns were left out. */
+/** Returns the table as text, followed by the notes and a line that names the dropped columns. */
 export function withNotes(
   { lines, dropped, hasWideFormat = false }: LaidOut & { hasWideFormat?: boolean },
   ...notes: readonly (string | false)[]

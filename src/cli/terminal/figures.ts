@@ -1,11 +1,11 @@
 /**
- * A node's values in the units that people see (ms, dollars), for views, sorting and filters. Unknown is undefined,
- * never 0. A node that is not trusted has no values, except in open mode, where all nodes are shown as unverified.
+ * Converts a node's values to display units (ms, dollars) for views, sorting and filters. An unknown value is
+ * undefined, never 0. An untrusted node has no values, except in open mode, where all nodes are shown as unverified.
  */
 import { bandwidthOf, isShown, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
 
-/** A sidecar of a release that signs no version. */
+/** This version is shown for a sidecar whose release does not report its version. */
 const EARLIER = "earlier";
 
 export type Figures = ReturnType<typeof figuresOf>;
@@ -22,31 +22,31 @@ export function figuresOf(view: NodeView) {
   const limitSource = capacity === undefined ? ("declared" as const) : ("measured" as const);
   return {
     beaconId: beacon?.beaconId,
-    /** Lower-case hex of the whole key. */
+    /** The whole key is given in lower-case hex. */
     publicKey: beacon?.key.hex,
     latencyMs: scaled(network.latencyUs, 1_000),
     latencySource: network.latencyUs === undefined ? undefined : latencySource,
-    /** Latency, jitter and loss: `itself` until another node has measured them. Undefined: nobody has. */
+    /** Says who measured latency, jitter and loss: other nodes, only the node itself, or nobody (undefined). */
     measuredBy: source === "links" ? ("others" as const) : isOwn ? ("itself" as const) : undefined,
     jitterMs: scaled(network.jitterUs, 1_000),
-    /** 0..1. */
+    /** The ratio ranges from 0 to 1. */
     lossRatio: network.lossRatio,
     queueDepth: record?.queueDepth,
-    /** US dollars for 10^9 bytes. */
+    /** The price is in US dollars per 10^9 bytes. */
     pricePerGb: scaled(record?.priceMicroUsdPerGb, 1_000_000),
-    /** The same, for people: undefined if nobody set it. */
+    /** This is the price if an operator configured it, and undefined if it is the default. */
     setPricePerGb: scaled(record?.isDefaultPrice === true ? undefined : record?.priceMicroUsdPerGb, 1_000_000),
-    /** 0..1, computed from other nodes' observations. */
+    /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
     reputation: beacon === undefined ? undefined : view.reputation?.score,
-    /** 0..1, declared by the node itself. */
+    /** This self-reported score ranges from 0 to 1. */
     declaredReputation: record?.declaredReputation,
-    /** Outgoing, in Mbit/s. Free: neither in use nor promised. */
+    /** Describes outgoing bandwidth in Mbit/s. Free bandwidth is neither in use nor reserved. */
     bandwidth: {
       limitMbit: scaled(limitKbit, 1_000),
-      /** By the tests of so many other nodes, or only by the node's operator. */
+      /** Says whether other nodes measured the limit or the node's operator declared it. */
       limitSource: limitKbit === undefined ? undefined : limitSource,
       testers: capacity?.testers ?? 0,
-      /** The tests do not show where the limit is. */
+      /** The field is true if the tests did not saturate the link, so the limit is a lower bound. */
       atLeast: capacity?.isAtLeast === true && capacity.kbit === limitKbit,
       usedMbit: scaled(bandwidth.bandwidthUsedKbit, 1_000),
       promisedMbit: scaled(bandwidth.bandwidthPromisedKbit, 1_000),
@@ -55,9 +55,9 @@ export function figuresOf(view: NodeView) {
     capabilities: record?.capabilities,
     workloads: state?.workloads,
     policy: state?.policy,
-    /** Of its sidecar. Undefined: unknown. */
+    /** The sidecar's version is undefined if the node has no state record. */
     version: state === undefined ? undefined : (state.version ?? EARLIER),
-    /** Age of the beacon. Negative if the node's clock is slightly ahead. */
+    /** The beacon's age is negative if the node's clock is slightly ahead. */
     ageMs: beacon?.ageMs,
   };
 }

@@ -1,48 +1,48 @@
 /**
- * Text from elsewhere, made safe for a terminal. Names, details and error messages come from other machines. A control
+ * Makes untrusted text safe for a terminal. Names, details and error messages come from other machines, and a control
  * character in them could move the cursor, overwrite the screen or reverse the reading direction. Controls (Cc), format
- * characters (Cf: bidi, zero-width, tags), lone surrogates and line separators are shown as escapes instead.
+ * characters (Cf: bidi, zero-width, tags), lone surrogates and line separators are therefore shown as escapes.
  */
 import { once } from "node:events";
 import { StringDecoder } from "node:string_decoder";
 import { escaped, UNSAFE, UNSAFE_BUT_NEWLINE } from "../../runtime/unsafe-text.js";
 
-/** Most lines are, and this is found out faster than what is unsafe. */
+/** Most lines are printable ASCII, and this test is faster than a search for unsafe characters. */
 const IS_PLAIN = /^[ -~]*$/;
 
-/** One line: line breaks are escaped too. */
+/** Escapes all unsafe characters, including line breaks, so that the result is one line. */
 export function printable(text: string): string {
   return IS_PLAIN.test(text) ? text : text.replace(UNSAFE, escaped);
 }
 
-/** Several lines, such as an error's message. */
+/** Escapes unsafe characters but keeps line breaks, for example in an error message. */
 export function printableLines(text: string): string {
   return text.replace(UNSAFE_BUT_NEWLINE, escaped);
 }
 
-/** A program's output: its tabs and line ends stay. */
+/** Escapes unsafe characters in a program's output but keeps its tabs and line breaks. */
 export function printableLog(text: string): string {
   return text
     .replace(/\r\n/g, "\n")
     .replace(UNSAFE_BUT_NEWLINE, (character) => (character === "\t" ? character : escaped(character)));
 }
 
-/** A workload's output: unchanged into a file or a pipe, safe on a terminal. */
+/** Writes a workload's output: unchanged to a file or pipe, and escaped to a terminal. */
 export class LogText {
-  /** A character can arrive in two parts. */
+  /** The decoder is needed because a UTF-8 character can be split across two chunks. */
   readonly #decoder = new StringDecoder("utf8");
 
   constructor(private readonly to: Pick<NodeJS.WriteStream, "isTTY" | "write">) {}
 
-  /** False: wait for `drain`. */
+  /** Returns false if the caller should wait for the stream's `drain` event. */
   write(bytes: Uint8Array): boolean {
     return this.to.write(this.to.isTTY ? printableLog(this.#decoder.write(Buffer.from(bytes))) : bytes);
   }
 }
 
 /**
- * What a program prints, to this one's standard output and error. If its log breaks off, it can be read again from the
- * beginning, and is printed from where it was. A pipe that is full stops the reading.
+ * Copies a workload's log to stdout and stderr, with backpressure. If the log stream breaks, `print` can be called
+ * again with the log from its beginning, and it skips the bytes that were already printed.
  */
 export class LogOutput {
   isWhole = false;
@@ -67,17 +67,14 @@ export class LogOutput {
   }
 }
 
-/**
- * JSON text with the same characters escaped, which JSON.stringify leaves as they are inside strings. Parsers read the
- * same value.
- */
+/** Serializes to JSON and also escapes the unsafe characters that JSON.stringify leaves. The value is unchanged. */
 export function safeJson(value: unknown, indent?: number): string {
   return JSON.stringify(value, undefined, indent).replace(UNSAFE_BUT_NEWLINE, escaped);
 }
 
 type Line = string | undefined | null | false;
 
-/** A text of these lines, each made safe. Those that are not there are left out. */
+/** Escapes each line and joins them with newlines. Undefined, null and false are skipped. */
 export function lines(...parts: readonly (Line | readonly Line[])[]): string {
   return parts
     .flat()
@@ -86,7 +83,7 @@ export function lines(...parts: readonly (Line | readonly Line[])[]): string {
     .join("\n");
 }
 
-/** Lines of names and values, aligned. A name with several values has as many lines, and one without a value has none. */
+/** Returns aligned "label value" lines. A label gets one line per value, and no line if it has no value. */
 export function facts(width: number, all: Readonly<Record<string, Line | readonly string[]>>): string[] {
   return Object.entries(all).flatMap(([name, value]) => {
     const start = name.padEnd(width);
@@ -94,10 +91,10 @@ export function facts(width: number, all: Readonly<Record<string, Line | readonl
   });
 }
 
-/** As a JSON document has it. */
+/** This is the type `T` with every undefined replaced by null. */
 export type Known<T> = T extends undefined ? null : T extends object ? { [K in keyof T]: Known<T[K]> } : T;
 
-/** For JSON documents: unknown is null, never absent and never 0. What has nothing unknown in it is not copied. */
+/** Replaces undefined by null at any depth, so that JSON keeps unknown fields. Unchanged objects are not copied. */
 export function known<T>(value: T): Known<T> {
   if (value === undefined) return null as Known<T>;
   if (typeof value !== "object" || value === null) return value as Known<T>;
@@ -112,7 +109,7 @@ export function known<T>(value: T): Known<T> {
   return all as Known<T>;
 }
 
-/** A copy with these fields only, in this order. */
+/** Returns a copy that has only the named fields, in the given order. */
 export function pick<T, K extends keyof T>(from: T, ...names: readonly K[]): { [name in K]: T[name] } {
   return Object.fromEntries(names.map((name) => [name, from[name]])) as { [name in K]: T[name] };
 }

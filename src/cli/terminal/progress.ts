@@ -1,7 +1,4 @@
-/**
- * Shows a line on a terminal during a long read, and removes it afterwards. Reads that end within DELAY_MS show
- * nothing.
- */
+/** Shows a progress line on a terminal during a long read and erases it afterwards. Short reads show nothing. */
 import { printable } from "./printable.js";
 import { truncate } from "./width.js";
 
@@ -10,7 +7,7 @@ export interface ProgressLine {
   end(): void;
 }
 
-/** What of a tty.WriteStream is used. */
+/** Lists the members of tty.WriteStream that the progress line uses. */
 export interface ProgressStream {
   readonly isTTY?: boolean;
   readonly columns?: number;
@@ -28,7 +25,7 @@ export function progressLine(
   if (stream.isTTY !== true) return { update: () => {}, end: () => {} };
   let text = title;
   let visible = false;
-  // One column less than the width, because a wrapped line could not be cleared.
+  // The text is one column narrower than the terminal, because a wrapped line could not be erased.
   const draw = (): unknown => stream.write(CLEAR + truncate(`${printable(text)} …`, (stream.columns ?? 80) - 1));
   const timer = after(() => {
     visible = true;

@@ -1,9 +1,10 @@
 /**
- * Refreshes the terminal in place for `--watch`, on the alternate screen, so that the old content returns afterwards. A
- * frame that is too tall is cut, with the number of missing lines. At the end the whole last frame is printed.
+ * Redraws the terminal in place for `--watch`. It uses the alternate screen, so the previous content returns
+ * afterwards. A frame that is too tall is cut off with a count of the missing lines. On exit the last frame is printed
+ * in full.
  */
 
-/** What of a tty.WriteStream is used. */
+/** Lists the members of tty.WriteStream that Screen uses. */
 export interface Terminal {
   readonly columns: number;
   readonly rows: number;
@@ -12,7 +13,7 @@ export interface Terminal {
   off(event: "resize", listener: () => void): unknown;
 }
 
-// Without wrapping, because a line that is too long would move the others.
+// This sequence also hides the cursor and turns off wrapping, because a wrapped line would shift the lines below.
 const ENTER = "\u001b[?1049h\u001b[?25l\u001b[?7l";
 const LEAVE = "\u001b[?7h\u001b[?25h\u001b[?1049l";
 const HOME = "\u001b[H";
@@ -25,7 +26,7 @@ export class Screen {
 
   constructor(private readonly terminal: Terminal) {}
 
-  /** `frame` is asked again when the terminal changes its size. */
+  /** Draws a frame. The `frame` callback is called again whenever the terminal is resized. */
   draw(frame: () => string): void {
     if (this.#frame === undefined) {
       this.terminal.write(ENTER);
@@ -35,7 +36,7 @@ export class Screen {
     this.#paint();
   }
 
-  /** Safe to call twice, and before anything was drawn. */
+  /** Restores the normal screen and prints the last frame. It is safe to call twice, or before the first `draw`. */
   leave(): void {
     if (this.#frame === undefined) return;
     const last = this.#frame();

@@ -1,8 +1,8 @@
 /**
- * `cluster metrics` in a terminal: a row for each node. If the terminal is too narrow, columns are left out and named
- * below the table. `-` is unknown, or a price that nobody set, `~` an estimate, `*` declared by the node, `!` bad. Values
- * in brackets are the last ones of a node that does not answer. In a pipe, `--format table` has the columns that
- * programs know from before.
+ * Renders `cluster metrics` as a table with one row per node. Columns that do not fit are dropped and named below it.
+ * `-` marks an unknown value or a default price, `~` an estimate, `*` a self-reported value and `!` a bad value.
+ * Parentheses mark the last known values of an unresponsive node. In a pipe, `--format table` omits the STATE and
+ * VERSION columns, because scripts read the columns by position.
  */
 import { isLossy } from "../../beacon/diagnosis/link-issue.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
@@ -15,7 +15,7 @@ import { age, dollars, megabits, milliseconds, percent, score, shown } from "./w
 interface Row extends Figures {
   view: NodeView;
   nowMs: number;
-  /** Absent in a pipe. */
+  /** The state is undefined in a pipe, where the table has no STATE column. */
   state: StateText | undefined;
 }
 
@@ -53,7 +53,7 @@ export const NODE_COLUMNS: Columns<Row> = {
   version: { isLeft: true, drop: 8, isForDifferences: true },
 };
 
-/** Without the last line's newline. */
+/** Renders the table without a trailing newline. */
 export function table(nodes: readonly NodeView[], options: NodeTableOptions, nowMs = Date.now()): string {
   const isForPeople = options.columns !== Infinity;
   const states = isForPeople ? nodeStates(nodes, nowMs, options.verdict) : [];
@@ -73,7 +73,7 @@ export function table(nodes: readonly NodeView[], options: NodeTableOptions, now
   );
 }
 
-/** In brackets if it is the last one. */
+/** Formats a value, in parentheses if it is only the node's last known value. */
 function current<T>({ view }: Row, value: T | undefined, write: (value: T) => string): string {
   return shown(value, (known) => (isCurrent(view) ? write(known) : `(${write(known)})`));
 }
@@ -83,7 +83,7 @@ function measured(row: Row, value: number | undefined, write: (value: number) =>
   return current(row, value, (known) => `${write(known)}${isOwnWord ? "*" : ""}`);
 }
 
-/** `free 740 of 940 Mbit/s`; if it is not known what the node can send, what is in use. */
+/** Returns a text such as `free 740 of 940 Mbit/s`, or only the usage if the node's limit is unknown. */
 function bandwidthText({
   bandwidth: { limitMbit, usedMbit, freeMbit, limitSource, atLeast },
 }: Figures): string | undefined {

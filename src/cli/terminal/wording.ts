@@ -1,43 +1,42 @@
-/** How values are written in all views. */
+/** Formats numbers, times and sizes in the same way for all views. */
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 
-/** 0..1 with one decimal, or two if the second is not 0: `1.0`, `0.87`. */
+/** Formats a score from 0 to 1 with two decimals, or one if the second is 0: `0.87`, `1.0`. */
 export function score(ratio: number): string {
   const text = ratio.toFixed(2);
   return text.endsWith("0") ? text.slice(0, -1) : text;
 }
 
-/** Milliseconds with two decimals, as in Vistara Hypercore. */
+/** Formats milliseconds with two decimals, as Vistara Hypercore does. */
 export function milliseconds(ms: number): string {
   return `${ms.toFixed(2)} ms`;
 }
 
-/** 0..1 as percent with two decimals. */
+/** Formats a ratio from 0 to 1 as a percentage with two decimals. */
 export function percent(ratio: number): string {
   return `${(ratio * 100).toFixed(2)}%`;
 }
 
-/** US dollars with four decimals. */
 export function dollars(usd: number): string {
   return `$${usd.toFixed(4)}`;
 }
 
-/** In whole Mbit/s; below 10 with two digits: `4.3 Mbit/s`, `0.034 Mbit/s`. */
+/** Formats a rate in whole Mbit/s, or with two significant digits below 10: `4.3 Mbit/s`, `0.034 Mbit/s`. */
 export function megabits(mbit: number): string {
   return `${mbit < 10 ? Number(mbit.toPrecision(2)) : Math.round(mbit)} Mbit/s`;
 }
 
-/** In ISO 8601, UTC. */
+/** Formats a Unix time in milliseconds as ISO 8601 in UTC. */
 export function iso(ms: number): string {
   return new Date(ms).toISOString();
 }
 
-/** `1 restart`, `2 restarts`. */
+/** Returns the count with the noun in singular or plural: `1 restart`, `2 restarts`. */
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-/** `-` if unknown. */
+/** Formats a value, or returns `-` if it is undefined. */
 export function shown<T>(value: T | undefined, write: (value: T) => string): string {
   return value === undefined ? "-" : write(value);
 }
@@ -49,18 +48,18 @@ const STEPS: readonly (readonly [unit: string, ms: number])[] = [
   ["s", 1_000],
 ];
 
-/** In its largest whole unit: `12 s`, `5 min`, `3 h`. At least `0 s`. */
+/** Formats a duration in its largest whole unit: `12 s`, `5 min`, `3 h`. A negative duration gives `0 s`. */
 export function age(ms: number): string {
   const [unit, size] = STEPS.find(([, size]) => ms >= size) ?? ["s", 1_000];
   return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
 }
 
-/** After a value that is the node's last, not its present one. */
+/** Returns the suffix ` (last, 2 min ago)` if the node's values are stale, and an empty string otherwise. */
 export function lastLabel(view: NodeView): string {
   return view.beacon === undefined || isCurrent(view) ? "" : ` (last, ${age(view.beacon.ageMs)} ago)`;
 }
 
-/** With powers of 1000, as in prices: `512 B`, `1.50 kB`, `12.3 GB`. */
+/** Formats a size in decimal units, as prices use them: `512 B`, `1.50 kB`, `12.3 GB`. */
 export function bytesText(bytes: number): string {
   const unit = BYTE_UNITS.findLast(([, size]) => bytes >= size);
   if (unit === undefined) return `${bytes} B`;

@@ -1,12 +1,12 @@
-/** What a good verdict rests on, and what follows from that. It claims nothing that was not tested. */
+/** Describes which tests a "good" verdict is based on, and gives advice that claims no more than those tests show. */
 import type { Tested } from "../../../beacon/diagnosis/tested.js";
 import { bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import { counted } from "../../terminal/wording.js";
 
-/** A round trip that is this long slows most programs down, also if it is the usual one. */
+/** A round-trip time of this length slows most programs down, even if it is normal for the link. */
 const FAR_US = 20_000;
 
-/** `Tested: loss above 0.5 %, 1,500 bytes, 32 paths, TCP. Slowest link: 0.7 ms, node-2 to node-3.` */
+/** Returns a line such as `Tested: loss above 0.5 %, 32 paths, TCP. Slowest link: 0.7 ms, node-2 to node-3.` */
 export function basisText({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: Tested): string {
   const scanned =
     packetBytes === undefined

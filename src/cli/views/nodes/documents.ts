@@ -1,7 +1,7 @@
 /**
- * The JSON of `cluster metrics` and `cluster list`: schemas/cluster-metrics.schema.json and
- * schemas/cluster-list.schema.json. Unknown is null, never 0. New fields can be added without a new
- * schemaVersion. Existing fields stay and keep their meaning.
+ * Builds the JSON output of `cluster metrics` and `cluster list` (schemas/cluster-metrics.schema.json and
+ * schemas/cluster-list.schema.json). An unknown value is null, never 0. Fields can be added without a new
+ * schemaVersion, but existing fields must stay and keep their meaning.
  */
 import {
   isTrusted,
@@ -29,7 +29,7 @@ export function listDocument(
   return {
     ...documentHead(silent),
     nodes: nodes.map(listNode),
-    /** Placed by IBRL: failed, lost, starting or waiting. Null: unknown. */
+    /** Lists the workloads placed by IBRL that are failed, lost, starting or waiting. It is null if unknown. */
     notRunning: known(
       typeof others === "string"
         ? undefined
@@ -51,19 +51,19 @@ function metricsNode(view: NodeView) {
     latency: latencyMs === undefined ? undefined : { ms: latencyMs, source: latencySource },
     jitter: jitterMs === undefined ? undefined : { ms: jitterMs },
     loss: lossRatio === undefined ? undefined : { ratio: lossRatio },
-    /** Latency, jitter and loss: `itself` until another node has measured them. */
+    /** Says who measured latency, jitter and loss. It is `itself` until another node has measured them. */
     measuredBy: figures.measuredBy,
     queueDepth: figures.queueDepth,
     pricePerGb,
-    /** Nobody set the price. Nodes of earlier releases do not say so. */
+    /** The field is true if no price was configured. Sidecars of earlier releases do not report this. */
     priceIsDefault: pricePerGb !== undefined && figures.setPricePerGb === undefined,
     reputation: reputation === undefined ? undefined : { score: reputation, observers: view.reputation?.observers },
     declaredReputation: figures.declaredReputation,
-    /** Null: nothing is known. */
+    /** The field is null if neither the bandwidth limit nor the usage is known. */
     bandwidth: bandwidth.limitMbit === undefined && bandwidth.usedMbit === undefined ? undefined : bandwidth,
     capabilities: figures.capabilities,
     workloads: figures.workloads?.length,
-    /** What the node signed of itself, in the units of its names. Later releases can have more in it. */
+    /** Holds the raw values of the node's signed beacon. Later releases can add fields. */
     signed: view.beacon === undefined || !isShown(view.trust) ? undefined : valuesOf(view.beacon.record),
   });
 }
@@ -74,7 +74,7 @@ function listNode(view: NodeView) {
     workloads: known(
       figuresOf(view).workloads?.map((workload) => ({
         id: workload.id,
-        /** What lists call it: the name that it was given, else its image or command, else its Nomad job. */
+        /** The display name is the name given by the user, or else the image or command, or else the Nomad job. */
         name: workloadName(workload),
         ...pick(workload, "job", "namespace", "taskGroup", "status", "createdAtMs"),
       })),
@@ -92,19 +92,19 @@ export function node(view: NodeView) {
     address: view.address,
     beaconId,
     publicKey,
-    /** By this command: signature, key, place and age of the record it read. */
+    /** The field is true if this command verified the record's signature, key, origin and age. */
     verified: isTrusted(trust) && publicKey !== undefined,
     trust,
-    /** Why the node is not trusted. */
+    /** Explains why the node is not trusted. */
     detail: view.detail,
     alive: view.alive,
-    /** What is wrong with the node, and since when in Unix milliseconds. */
+    /** Says what is wrong with the node, and since when (Unix time in ms). */
     fault: fault && { what: fault.what, sinceMs: fault.sinceMs },
-    /** False if the values are the node's last, not its present ones. */
+    /** The field is false if the values are only the last known ones. */
     current: isCurrent(view),
-    /** The cluster's policy that the node applies. */
+    /** Names the cluster policy that the node applies. */
     policy,
-    /** Of its sidecar. `earlier`: a release that does not say so. */
+    /** The sidecar's version is `earlier` if its release does not report one. */
     version,
   });
 }

@@ -1,4 +1,7 @@
-/** The list of the last day's faults, as `cluster faults` and the page show it. schemas/cluster-faults.schema.json. */
+/**
+ * Builds the list of the last 24 hours' faults for `cluster faults` and the web UI
+ * (schemas/cluster-faults.schema.json).
+ */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { Level } from "../../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../../beacon/diagnosis/past.js";
@@ -9,24 +12,24 @@ import { printable } from "../../terminal/printable.js";
 import { endedFaults, figuresJson, sidesJson } from "./faults.js";
 import { lostText, pastText, silentText } from "./verdict.js";
 
-/** Unknown is null. */
+/** Describes one fault in the JSON output. Unknown values are null. */
 export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> {
   kind: string;
-  /** `info`: it never needed anybody to act. */
+  /** The level is `info` for a brief interruption that needed no action. */
   level: Level | "info";
   sides: ReturnType<typeof sidesJson>;
   sinceMs: number | null;
-  /** Null while it lasts. */
+  /** The end time is null while the fault is ongoing. */
   untilMs: number | null;
-  /** It still lasted at `untilMs`, when its links were probed last. */
+  /** The field is true if the fault was still ongoing at `untilMs`, when its links were last probed. */
   cutShort: boolean;
   figures: ReturnType<typeof figuresJson>;
   text: string;
-  /** The figures of its worst link, in words. Empty if it has none. */
+  /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */
   worst: string;
 }
 
-/** What lasts, the worst first. Then what is over, the newest first. */
+/** Returns the ongoing faults, worst first, followed by the ended faults, newest first. */
 export function faultListOf(verdict: Verdict): ListedFault[] {
   const { silent, missed, findings } = verdict;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
@@ -39,7 +42,7 @@ export function faultListOf(verdict: Verdict): ListedFault[] {
   ];
 }
 
-/** Whether the fault is one of this host or of its links. A fault of the whole cluster is one of each host. */
+/** Returns true if the fault involves this node or one of its links. A cluster-wide fault involves every node. */
 export function concerns({ scope, nodes }: ListedFault, node: string): boolean {
   return scope === "cluster" || nodes.includes(node);
 }

@@ -1,6 +1,6 @@
 /**
- * What is wrong and what was, in the last day: for `cluster top`, and as JSON in every document that lists nodes. Units
- * as in documents.ts.
+ * Formats the ongoing faults and those of the last 24 hours, as lines for `cluster top` and as JSON for every document
+ * that lists nodes. The JSON follows the conventions of documents.ts.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { coarseKindOf } from "../../../beacon/diagnosis/kinds.js";
@@ -19,14 +19,14 @@ export function verdictJson(verdict: Verdict, nowMs: number) {
   const { suspect, proof, advice, basis } = sentenceOf(verdict, nowMs);
   return {
     state,
-    /** Somebody should look. */
+    /** The field is true if an operator should investigate. */
     bad: isBad,
     level,
-    /** The first sentence, what proves it, and what to do. */
+    /** The next three fields are the status line: the suspected cause, the evidence, and what to do. */
     suspect,
     proof,
     advice,
-    /** What was tested, in words, if all is good. */
+    /** If all is good, this text says what was tested. Otherwise it is empty. */
     basis,
     links: { measured, bad: bad.length, degraded: degraded.length, waiting },
     findings: findings.map(findingJson),
@@ -45,7 +45,7 @@ function findingJson(finding: Finding) {
     sides: sidesJson(sides),
     sinceMs: sinceMs ?? null,
     links,
-    /** Of its worst link. */
+    /** These measurements are those of the finding's worst link. */
     figures: figuresJson(worst, shareRatio),
     text: printable(findingText(finding)),
     advice: printable(adviceText(finding)),
@@ -90,13 +90,15 @@ function milliseconds(us: number | undefined): number | null {
   return us === undefined ? null : Math.round(us) / 1_000;
 }
 
-/** The faults of the last day: what lasts, then what is over, the newest first. With `level`, only those of that level. */
+/** Returns the ongoing faults, then those that ended in the last 24 hours, newest first. `level` filters them. */
 export function faultsOf(verdict: Verdict, level?: "bad") {
   const { silent, missed, findings } = verdict;
   const past = level === undefined ? endedFaults(verdict) : verdict.past;
   const isMissed = ({ scope, nodes }: Finding): boolean =>
     scope === "host" && missed.some(({ node }) => node === nodes[0]);
-  /** `hosts`: as the nodes of a finding. Empty: Consul, or the whole network. `untilMs` null: it lasts. */
+  /**
+   * Builds one entry. `hosts` is empty if the fault is in Consul or the whole network. `untilMs` is null if ongoing.
+   */
   const fault = (
     what: string,
     hosts: readonly string[],
@@ -116,12 +118,12 @@ export function faultsOf(verdict: Verdict, level?: "bad") {
   ];
 }
 
-/** The faults of each level that are over, the newest first. */
+/** Returns the ended faults of both levels (bad and degraded), newest first. */
 export function endedFaults({ past, pastDegraded }: Verdict): PastFault[] {
   return [...past, ...pastDegraded].sort((a, b) => b.untilMs - a.untilMs);
 }
 
-/** A line for each, without headings. */
+/** Returns one line per fault, without the heading. */
 export function faultLines(verdict: Verdict, nowMs: number): string[] {
   return faultsOf(verdict).map(({ sinceMs, untilMs, text }) => {
     const since = sinceMs === null ? "unknown" : clockText(sinceMs, nowMs);

@@ -1,7 +1,7 @@
 /**
- * How a matrix of all hosts fits on a screen: up to 24 hosts have a row each, more are in groups. A suspect leaves its
- * group and gets a row inside the group's place, so that one bad host is one thin cross in a cluster of any size, and
- * no other row moves. Pure.
+ * Fits the matrix of all nodes on a screen. Up to 24 nodes get a row each, and larger clusters are shown in groups. A
+ * suspect node gets its own row within its group's space. One bad node therefore appears as one thin cross in a cluster
+ * of any size, and no other row moves.
  */
 
 export interface FoldedHost {
@@ -10,45 +10,45 @@ export interface FoldedHost {
   datacenter: string;
 }
 
-/** A row, and the column of the same hosts. */
+/** A band is one row of the matrix together with the column for the same nodes. */
 export interface Band {
-  /** The same as long as it contains the same hosts. */
+  /** The key is stable as long as the band contains the same nodes. */
   key: string;
-  /** Without the beginning that all names share. */
+  /** The label omits the prefix that all node names share. */
   label: string;
-  /** Without its zone or datacenter, for a narrow screen. */
+  /** This shorter label omits the zone or datacenter, for narrow screens. */
   short?: string;
-  /** Places in the list of hosts. */
+  /** The members are indexes into the list of all nodes. */
   members: readonly number[];
   isGroup: boolean;
-  /** Its row and column are a cross. */
+  /** A suspect band has its row and column highlighted, which forms a cross. */
   isSuspect: boolean;
-  /** Of the height of a full row. */
+  /** The band's height is this fraction of a full row. */
   share: number;
 }
 
+/** Names the nodes that should get a row of their own instead of staying in their group. */
 export interface Pulled {
-  /** Bad hosts, the worst first. */
+  /** Names the faulty nodes, worst first. */
   suspects: readonly string[];
-  /** Both ends of bad links that no suspect explains, the worst first. */
+  /** Names both ends of each bad link that no suspect explains, worst first. */
   ends: readonly string[];
 }
 
-/** With more hosts than this, there are groups. */
 const MOST_HOSTS = 24;
 const [LEAST_GROUPS, MOST_GROUPS] = [8, 12];
-/** So many hosts leave a group, and all groups together. */
+/** At most this many nodes get their own row: per group, and in total. */
 const [MOST_OF_GROUP, MOST_OF_ALL] = [2, 6];
 const STEPS = [5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
 const SUSPECT_SHARE = 0.6;
 
 interface Group {
-  /** Of zone or datacenter. */
+  /** Names the group's zone or datacenter. It is empty if the nodes are grouped by name only. */
   place: string;
   members: readonly number[];
 }
 
-/** `shown`: places in `hosts`. */
+/** Returns the rows of the matrix. `shown` holds the indexes into `hosts` of the nodes to display. */
 export function folded(
   hosts: readonly FoldedHost[],
   shown: readonly number[],
@@ -108,7 +108,10 @@ function pulledOut(groups: readonly (readonly string[])[], names: readonly strin
   return out;
 }
 
-/** Zones or datacenters, if there are several; cut into pieces if they are few. Otherwise pieces of all. */
+/**
+ * Groups the nodes by zone, or else by datacenter, and splits the groups further if there are only a few. If neither
+ * gives a usable number of groups, the sorted list of all nodes is split into chunks.
+ */
 function groupsOf(hosts: readonly FoldedHost[], inOrder: readonly number[]): Group[] {
   for (const placeOf of [(host?: FoldedHost) => host?.zone, (host?: FoldedHost) => host?.datacenter]) {
     const places = new Map<string, number[]>();
@@ -127,7 +130,7 @@ function groupsOf(hosts: readonly FoldedHost[], inOrder: readonly number[]): Gro
   return cut([{ place: "", members: inOrder }]);
 }
 
-/** The shortest steps that make few enough pieces. */
+/** Splits the groups into chunks of the smallest size that yields at most MAX_GROUPS chunks. */
 function cut(groups: readonly Group[]): Group[] {
   const pieces = (step: number): Group[] =>
     groups.flatMap(({ place, members }) =>
@@ -141,8 +144,8 @@ function cut(groups: readonly Group[]): Group[] {
 }
 
 /**
- * Up to a separator, so that names stay whole words: nothing of `node-1` and `node-2`, `prod-` of `prod-web-1` and
- * `prod-web-2`.
+ * Returns the prefix that all names share. It ends at a separator that a letter follows, so that labels stay readable:
+ * `prod-web-1` and `prod-web-2` share `prod-`, while `node-1` and `node-2` share nothing.
  */
 export function sharedBeginning(hosts: readonly Pick<FoldedHost, "name">[]): string {
   const [first = "", ...others] = hosts.map(({ name }) => name);
@@ -154,7 +157,7 @@ export function sharedBeginning(hosts: readonly Pick<FoldedHost, "name">[]): str
   return first.slice(0, end ?? 0);
 }
 
-/** `web-001 – 010`. */
+/** Returns a label such as `web-001 – 010`. */
 function rangeText(first: string, last: string): string {
   if (first === last) return first;
   const word = /^.*?(?=\d+$)/.exec(first)?.[0] ?? "";

@@ -1,4 +1,4 @@
-/** The JSON of `cluster links`: schemas/cluster-links.schema.json. Unknown is null, never 0. As documents.ts. */
+/** Builds the JSON output of `cluster links` (schemas/cluster-links.schema.json). An unknown value is null, never 0. */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import type { LinkEnd, LinkNode, LinkValues, LinkView } from "../../../beacon/quality/links.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
@@ -11,7 +11,7 @@ export function linksDocument(links: readonly LinkView[], silent: readonly Depen
   return {
     ...documentHead(silent),
     links: links.map(linkJson),
-    /** How many pairs of nodes are left out, because nobody probes them. Absent if all are there. */
+    /** Counts the node pairs that are omitted because neither node probes the other. It is absent if there are none. */
     ...(unprobed > 0 && { unprobedPairs: unprobed }),
   };
 }
@@ -26,10 +26,10 @@ function linkJson(link: LinkView) {
     probedBy: link.probedBy,
     ageMs: link.ageMs,
     ...valuesJson(omitUndefined({ state, estimateUs, ...fiveMinutes })),
-    /** What tables show and policies use. The three fields above are of five minutes. */
+    /** Tables and policies use these current values. The latency, jitter and loss above cover five minutes. */
     present: { noAnswer: hasNoAnswer(link), ...valuesJson(link) },
     estimate: timeJson(estimateUs),
-    /** What one node can send to the other one, by the last test. */
+    /** Gives the throughput in each direction, as measured by the latest bandwidth test. */
     bandwidth: { aToB: testJson(link.aToBTest), bToA: testJson(link.bToATest) },
     fromA: link.fromA && endJson(link.fromA),
     fromB: link.fromB && endJson(link.fromB),
@@ -55,7 +55,7 @@ function valuesJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
 function testJson(test: TestedLink | undefined) {
   if (test === undefined) return undefined;
   const { state, kbit, isSteady, endedAtMs } = test;
-  /** Without `mbit` the node refused the test. */
+  /** // `mbit` is unknown if the node refused the test. */
   return { state, mbit: kbit === undefined ? undefined : kbit / 1_000, atLeast: !isSteady, endedAtMs };
 }
 
@@ -74,7 +74,7 @@ function endJson({ half, ageMs, loss, joined }: LinkEnd) {
     rtt: rtt && { minMs: msOf(rtt.minUs), p50Ms: msOf(rtt.p50Us), p95Ms: msOf(rtt.p95Us), p99Ms: msOf(rtt.p99Us) },
     jitter: timeJson(half.jitterUs),
     pdv: pdv && { p95Ms: msOf(pdv.p95Us), p99Ms: msOf(pdv.p99Us) },
-    /** Null for an end that does not probe. */
+    /** The loss is null for an end that sends no probes. */
     loss: loss && { ratio: ratioOf(loss.ratio), forwardRatio: ratioOf(loss.out), backwardRatio: ratioOf(loss.back) },
     duplicates,
     reordered,
@@ -91,7 +91,7 @@ function msOf(us: number | undefined): number | undefined {
   return timeJson(us)?.ms;
 }
 
-/** In steps of a millionth, as ratios are signed. */
+/** Rounds to six decimals, which is the precision of ratios in signed records. */
 function ratioOf(value: number | undefined): number | undefined {
   return value === undefined ? undefined : Math.round(value * 1_000_000) / 1_000_000;
 }

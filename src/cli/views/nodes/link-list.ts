@@ -1,6 +1,6 @@
 /**
- * `cluster links` by default: a line for each pair of nodes. Each value is the worse of both hosts' present ones
- * (beacon/quality/links.ts). The arrows are loss from the first node to the second, and from the second to the first.
+ * Renders the default output of `cluster links`: one line per pair of nodes. Each value is the worse of the two nodes'
+ * current measurements. The arrows give the direction: → is from the first node to the second, ← is the reverse.
  */
 import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import { type LinkState, type LinkView, plainState } from "../../../beacon/quality/links.js";
@@ -12,12 +12,12 @@ import { type Columns, layOut, signColor, type TableOptions, withNotes } from ".
 import { printable } from "../../terminal/printable.js";
 import { age, counted, megabits, milliseconds, percent, shown } from "../../terminal/wording.js";
 
-/** Green: both hosts measured the same. Red: they contradict each other. Yellow: only one host's measurements. */
+/** A link is green if both ends agree, red if they contradict each other, and yellow if only one end reported. */
 const STATE_COLORS: Partial<Record<LinkState, number>> = { agreed: 32, disputed: 31, unconfirmed: 33 };
+/** The latency, loss and state columns already show these kinds of issue, so they need no FAULT column. */
 const MARKED_KINDS: ReadonlySet<string | undefined> = new Set([undefined, "no-answer", "loss", "slow", "disputed"]);
 const time = (us: number | undefined): string => shown(us, (known) => milliseconds(known / 1_000));
 
-/** A link, and what is wrong with it. */
 type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined };
 
 export const LINK_COLUMNS: Columns<LinkRow> = {
@@ -45,7 +45,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   },
   to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => shown(aToBLossRatio, percent), drop: 7 },
   from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => shown(bToALossRatio, percent), drop: 6 },
-  /** `→ 940 ← 310 Mbit/s`: what the first node can send to the second one, and the second one to the first. */
+  /** The cell `→ 940 ← 310 Mbit/s` gives the throughput from the first node to the second, then the reverse. */
   bandwidth: {
     cell: ({ aToBTest, bToATest }) => {
       const text = [...way("→", aToBTest), ...way("←", bToATest)].join(" ");
@@ -82,8 +82,8 @@ function way(arrow: string, test: TestedLink | undefined): string[] {
 }
 
 /**
- * Without the last line's newline. The verdict says which links are marked. `unprobed`: how many other pairs there
- * are. `of`: the node whose links are shown, if one is named.
+ * Renders the table without a trailing newline. The verdict decides which links are marked. `unprobed` counts the
+ * omitted pairs. The last parameter is set if only one node's links are shown.
  */
 export function linkList(
   links: readonly LinkView[],
@@ -94,9 +94,9 @@ export function linkList(
   const unprobedNote = `${counted(unprobed, "other pair")} not probed: --all shows all`;
   if (links.length === 0) return unprobed === 0 ? noLinks(of) : `No link is measured yet.\n${unprobedNote}`;
   const troubleOf = troubledLinks(options.verdict);
-  // A local cluster has no tests of bandwidth.
+  // The bandwidth column is hidden if no link was tested, as in a local development cluster.
   const isTested = links.some(({ aToBTest, bToATest }) => aToBTest !== undefined || bToATest !== undefined);
-  // The other columns mark loss and latency. In a pipe, programs read them by their position.
+  // The FAULT column is never added in a pipe, where programs read the columns by position.
   const isUnmarked = (link: LinkView): boolean => !MARKED_KINDS.has(troubleOf(link)?.kind);
   const needsFaultColumn = options.columns !== Infinity && links.some(isUnmarked);
   const laidOut = layOut(
@@ -118,7 +118,7 @@ export function linkList(
   );
 }
 
-/** The links of dead hosts, the bad links as the verdict has them, then the slowest. */
+/** Sorts the links: first those of dead nodes, then the faulty ones by severity, then the rest by falling latency. */
 export function worstFirst(links: readonly LinkView[], verdict: Pick<Verdict, "bad" | "degraded">): LinkView[] {
   const troubleOf = troubledLinks(verdict);
   const found = links.map((link) => ({ link, trouble: troubleOf(link) }));
@@ -139,7 +139,7 @@ export function hasNoAnswer({ rtt, lossRatio }: LinkView): boolean {
   return rtt === undefined && lossRatio === 1;
 }
 
-/** The latency of a link: measured, otherwise estimated; undefined if there is neither. */
+/** Returns the measured latency of a link, or else the estimated one, or undefined if there is neither. */
 export function linkLatency({
   rtt,
   state,
@@ -151,7 +151,7 @@ export function linkLatency({
     : undefined;
 }
 
-/** `of`: the node that was asked for. */
+/** Returns the message that explains an empty list. The parameter is the node that the user asked about, if any. */
 export function noLinks(of?: NodeView): string {
   const why =
     of === undefined

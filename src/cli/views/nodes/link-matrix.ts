@@ -1,6 +1,6 @@
 /**
- * `cluster links --matrix`: median latency in milliseconds. A matrix wider than the terminal is printed in blocks of
- * columns, because a missing column would be a missing node. Long names get numbers.
+ * Renders `cluster links --matrix`, which shows median latency in milliseconds. A matrix wider than the terminal is
+ * printed in blocks of columns, because dropping a column would hide a node.
  */
 import { type LinkView, plainState } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
@@ -8,17 +8,17 @@ import { linkLatency, noLinks } from "./link-list.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 
-/** A longer name has the number of its row as heading. */
+/** If any node name is wider than this, the columns are headed by row numbers instead of names. */
 const MAX_HEADING = 12;
 const GAP = "  ";
 const LEGEND =
   "median latency in ms, the worse of both hosts' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
 
-/** Without the last line's newline. The links of one node (`of`) are a single column, of that node. */
+/** Renders the matrix without a trailing newline. If a node is given, the matrix has only that node's column. */
 export function linkMatrix(links: readonly LinkView[], { columns }: { columns: number }, of?: NodeView): string {
   const [first] = links;
   if (first === undefined) return noLinks(of);
-  // All ends, in the order of the nodes: the first is `a` of the first pairs, the others are its peers.
+  // The links are in node order, so the first link's `a` followed by each distinct `b` lists all nodes.
   const across = of === undefined ? [...new Set([first.a.name, ...links.map(({ b }) => b.name)])] : [first.a.name];
   const down = of === undefined ? across : links.map(({ b }) => b.name);
   const isNumbered = of === undefined && across.some((name) => displayWidth(printable(name)) > MAX_HEADING);
@@ -48,17 +48,17 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
 function cellOf(link: LinkView): string {
   const latency = linkLatency(link);
   const mark = plainState(link).state === "disputed" ? "!" : "";
-  // Answers that were too late to measure are answers.
+  // A link whose replies came too late to be measured is shown as "?", since the peer did reply.
   if (latency === undefined) return `${link.lossRatio === 1 ? "x" : "?"}${mark}`;
   return `${latency.source === "estimated" ? "~" : ""}${latency.ms.toFixed(2)}${mark}`;
 }
 
-/** In any order. Consul's node names hold no control characters. */
+/** Returns the same key for both orders. NUL is a safe separator because Consul node names cannot contain it. */
 function pair(...names: [string, string]): string {
   return names.sort().join("\0");
 }
 
-/** As many columns as fit side by side, at least one. */
+/** Splits the columns into blocks that fit the given width. Each block has at least one column. */
 function blocksOf(texts: readonly string[][], room: number): string[][][] {
   const blocks: string[][][] = [];
   let left = 0;

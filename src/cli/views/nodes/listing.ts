@@ -1,8 +1,10 @@
 /**
- * `cluster metrics` in a pipe: the text of Vistara Hypercore, line for line, for programs that read it. Each block
- * ends with one more line, which has the node's name and state. A value that is not fully measured differs in the value only. A node that is not trusted has no beacon here. The reason is on stderr
- * (silence.ts). A terminal also shows the node's name, its version, and which values are only declared. There, a
- * price and a reputation that nobody set are unknown.
+ * Renders `cluster metrics` for a pipe. It matches the output of Vistara Hypercore line for line, so that existing
+ * scripts can parse it, and adds one line per node with its name and state. An estimated or unmeasured value changes
+ * only the text after the label. An untrusted node is shown without a beacon, and the reason goes to stderr.
+ *
+ * On a terminal the listing also shows the node's name and version and marks self-reported values. It shows a default
+ * price or reputation as unknown.
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { figuresOf } from "../../terminal/figures.js";
@@ -11,7 +13,7 @@ import { facts, lines } from "../../terminal/printable.js";
 import { dollars, lastLabel, milliseconds, percent, score } from "../../terminal/wording.js";
 import { type NodeTableOptions, nodeStates } from "./node-state.js";
 
-/** Without the last line's newline. */
+/** Renders the listing without a trailing newline. */
 export function listing(
   nodes: readonly NodeView[],
   { columns, verdict }: Pick<NodeTableOptions, "columns" | "verdict"> = { columns: Infinity },
@@ -27,7 +29,7 @@ export function listing(
   );
 }
 
-/** In both listings. A node that is shown but not trusted, as in open mode, has its trust state there. */
+/** Returns the line with a node's key ID. If the node is not trusted (open mode), its trust state is appended. */
 export function beaconLine({ trust }: NodeView, beaconId: string | undefined): string {
   return beaconId === undefined
     ? "  Beacon: Not available"
@@ -41,7 +43,7 @@ function block(view: NodeView, isForPeople: boolean, state: string | undefined):
   const measured = last === "" && isForPeople && figures.measuredBy === "itself" ? " (declared)" : last;
   const text = <T>(value: T | undefined, write: (value: T) => string, after = "", otherwise = "unmeasured"): string =>
     value === undefined ? otherwise : write(value) + after;
-  // Each node declares 1.0 unless somebody sets another value: people learn nothing from it.
+  // A declared reputation of 1.0 is the default and tells a reader nothing, so a terminal omits it.
   const said = declared === undefined || (isForPeople && declared === 1) ? "" : ` (declared ${score(declared)})`;
   const price = isForPeople ? figures.setPricePerGb : figures.pricePerGb;
   const estimated = latencySource === "estimated" ? " (estimated)" : "";

@@ -1,4 +1,4 @@
-/** `cluster list` in a terminal: a line for each node, then one for each workload, then why some do not run. */
+/** Renders `cluster list` for a terminal: a table of nodes, a table of workloads, and why any are not running. */
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, keyIdLabel, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
@@ -22,7 +22,7 @@ const COLUMNS: Columns<Figures & { view: NodeView; state: StateText | undefined 
   version: { isLeft: true, drop: 4, isForDifferences: true },
 };
 
-/** Without the last line's newline. `nowMs` is Unix time. */
+/** Renders the list without a trailing newline. `nowMs` is Unix time. */
 export function nodeList(
   nodes: readonly NodeView[],
   options: NodeTableOptions,
@@ -56,17 +56,17 @@ function workloadLines(
 }
 
 export interface ListedWorkload {
-  /** Its Nomad job. */
+  /** Holds the ID of the workload's Nomad job. */
   job: string;
   name: string;
-  /** The beginning of its allocation's ID, which commands accept; its job's if there is no allocation. */
+  /** Holds the short allocation ID, which other commands accept, or the job ID if there is no allocation. */
   id: string;
   node: string;
   status: string;
   sinceMs: number;
 }
 
-/** `failing`: those that should run and do not. */
+/** Merges the workloads that the nodes report with `failing`, the workloads that should be running but are not. */
 export function listedWorkloads(
   nodes: readonly NodeView[],
   failing: Exclude<NotRunning, string> = [],
@@ -74,8 +74,8 @@ export function listedWorkloads(
   const signed = nodes.flatMap((view) =>
     (figuresOf(view).workloads ?? []).map((workload) => ({ ...workload, node: view.name, isNow: isCurrent(view) })),
   );
-  // A job that a sidecar placed has one row: it does not run, else where it runs, else where it ran. Others can run on
-  // many nodes.
+  // A job placed by a sidecar gets one row: its failure, or else where it runs, or else where it last ran. Other jobs
+  // can run on many nodes and get a row for each.
   const known = new Set(failing.map(({ id }) => id));
   const running = new Set(signed.flatMap(({ job, source, isNow }) => (isNow && source !== undefined ? [job] : [])));
   return [
@@ -100,7 +100,7 @@ export function listedWorkloads(
   ];
 }
 
-/** The headings, and a line for each. */
+/** Returns the heading line and one line per workload. */
 export function workloadTable(workloads: readonly ListedWorkload[], options: TableOptions, nowMs: number): string[] {
   const columns: Columns<ListedWorkload> = {
     workload: { cell: ({ name }) => name, isLeft: true, shrink: 1 },

@@ -1,4 +1,4 @@
-/** A node's state for a column: what is wrong with it, or "good". It agrees with the verdict above the table. */
+/** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
 import { endsOf } from "../../../beacon/diagnosis/places.js";
 import { type Verdict, verdictOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -9,7 +9,7 @@ import { age, counted } from "../../terminal/wording.js";
 import { shortFault, trustText } from "./silence.js";
 
 export interface NodeTableOptions extends TableOptions {
-  /** Of the whole cluster. Default: of the nodes that are shown. */
+  /** The verdict should cover the whole cluster. By default it is computed from the displayed nodes only. */
   verdict?: Verdict;
 }
 
@@ -20,7 +20,6 @@ export interface StateText {
 
 const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31 };
 
-/** The second column of tables of nodes. */
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   cell: ({ state }) => state?.text,
   isLeft: true,
@@ -28,7 +27,7 @@ export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   color: (_, { state }) => state && COLORS[state.look],
 };
 
-/** In the order of the nodes. */
+/** Returns one state per node, in the order of `nodes`. */
 export function nodeStates(
   nodes: readonly NodeView[],
   nowMs: number,

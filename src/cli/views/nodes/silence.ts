@@ -1,4 +1,4 @@
-/** What is wrong, and since when: with the sidecar's sources, and with single nodes. */
+/** Describes outages and their start times, both of Consul and of individual nodes. */
 import { splitAdvice } from "../../../agents/consul/advice.js";
 import {
   isCurrent,
@@ -13,7 +13,7 @@ import { sinceText } from "../../../beacon/time-text.js";
 import { known, pick, printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";
 
-/** How every JSON document begins that lists nodes. `silentSources`: the values are as old as they are silent. */
+/** Returns the first fields of every JSON document that lists nodes. `silentSources` lists Consul's outages. */
 export function documentHead(silent: readonly DependencyOutage[]) {
   return {
     schemaVersion: 1,
@@ -21,10 +21,7 @@ export function documentHead(silent: readonly DependencyOutage[]) {
   };
 }
 
-/**
- * For the top of a listing: one line for each source that does not answer, and one on what that means. Empty if all
- * answer.
- */
+/** Returns the lines above a listing that describe each outage and how stale the values are. It can be empty. */
 export function silenceLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
   if (silent.length === 0) return [];
   const blind = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
@@ -41,7 +38,7 @@ export function silenceLines(silent: readonly DependencyOutage[], nowMs: number)
   ];
 }
 
-/** What to do about a source of Consul that is silent. The sidecar's own advice names the setting that is wrong. */
+/** Returns advice for a Consul outage. It prefers the sidecar's own advice, which names the wrong setting. */
 export function consulAdvice({ source, reason, detail = "" }: DependencyOutage): string {
   const { advice } = splitAdvice(detail);
   if (advice !== undefined) return advice;
@@ -51,13 +48,10 @@ export function consulAdvice({ source, reason, detail = "" }: DependencyOutage):
     : "Look at Consul's servers.";
 }
 
-/** More would push the listing off the screen. Each node's own row has it too. */
+/** More lines would push the listing off the screen, and each node's own row shows its fault anyway. */
 const MAX_NODES_NAMED = 5;
 
-/**
- * For the top of a listing, after silenceLines: which nodes or sidecars are down, and since when, or have another key.
- * Empty if none is.
- */
+/** Returns the lines above a listing that name the nodes that are down or have a key conflict. It can be empty. */
 export function awayLines(nodes: readonly NodeView[], nowMs: number): string[] {
   const away = nodes.flatMap((view) => {
     const isConflict = view.trust === "pin-conflict" && view.detail !== undefined;
@@ -73,13 +67,13 @@ export function awayLines(nodes: readonly NodeView[], nowMs: number): string[] {
 }
 
 /**
- * For stderr: why a node has no beacon here, or what is wrong with one that is trusted. Nothing for a node without a
- * sidecar. It also names each key for a known trouble whose value is not a date.
+ * Returns the warnings for stderr: why a node is not trusted, what is wrong with a trusted one, and which "known" keys
+ * in Consul KV have an invalid date. Nodes without a sidecar get no warning.
  */
 export function warnings(nodes: readonly NodeView[]): string[] {
   const untrusted = nodes.flatMap(({ name, trust, detail }) => {
     if (trust === "no-sidecar" || trust === "federated") return [];
-    // awayLines has the detail of a conflict.
+    // nodeFaultLines already prints the detail of a pin conflict.
     const why = [isTrusted(trust) ? undefined : trust, trust === "pin-conflict" ? undefined : detail].filter(
       (text) => text !== undefined,
     );
@@ -97,7 +91,7 @@ export function undatedWarnings(nodes: readonly NodeView[]): string[] {
 }
 
 function sentence({ source, reason, detail = "" }: DependencyOutage, when: string): string {
-  // Without the name of the call that failed.
+  // The name of the failed API call is removed from the start of the message.
   const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
@@ -106,7 +100,7 @@ function sentence({ source, reason, detail = "" }: DependencyOutage, when: strin
   return `${source === "consul-agent" ? "The Consul agent has" : "Consul's servers have"} not answered ${when}.`;
 }
 
-/** What is wrong with a node; "since …" can follow. `short`: for a column, if it is another text. */
+/** Holds the text for each node fault. "since …" can follow `text`, and `short` replaces it in table columns. */
 export const FAULTS: Readonly<Record<NodeFault["what"], { text: string; short?: string }>> = {
   "node-down": { text: "down" },
   "agent-down": { text: "Consul agent down", short: "agent down" },
@@ -116,14 +110,14 @@ export const FAULTS: Readonly<Record<NodeFault["what"], { text: string; short?: 
   removed: { text: "no longer in Consul's catalog", short: "removed" },
 };
 
-/** "down since 09:12:40 UTC (2 min ago)"; undefined if nothing is wrong, or nothing is known. */
+/** Returns a text such as "down since 09:12:40 UTC (2 min ago)", or undefined if no fault is known. */
 function faultText({ fault, alive }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined) return alive === false ? "down" : undefined;
   const { text } = FAULTS[fault.what];
   return fault.sinceMs === undefined ? text : `${text} ${since(fault.sinceMs, nowMs)}`;
 }
 
-/** For a column: "down 2 min". */
+/** Returns a table cell such as "down 2 min", or undefined if no fault is known. */
 export function shortFault({ fault, alive, beacon }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined)
     return alive === false ? "down" : alive === undefined && beacon !== undefined ? "alive unknown" : undefined;
@@ -131,20 +125,20 @@ export function shortFault({ fault, alive, beacon }: NodeView, nowMs: number): s
   return fault.sinceMs === undefined ? short : `${short} ${age(nowMs - fault.sinceMs)}`;
 }
 
-/** For a column: the state, and what is wrong with the node. */
+/** Returns a table cell with the node's trust state, followed by its fault if it has one. */
 export function trustText(view: NodeView, nowMs: number): string {
   const fault = shortFault(view, nowMs);
   return fault === undefined ? view.trust : `${view.trust}, ${fault}`;
 }
 
-/** yes, no or unknown, and why. */
+/** Returns "yes", "no" or "unknown", followed by the node's fault if it has one. */
 export function aliveText(view: NodeView, nowMs: number): string {
   const word = view.alive === undefined ? "unknown" : view.alive ? "yes" : "no";
   const fault = faultText(view, nowMs);
   return fault === undefined ? word : `${word}, ${view.alive === true ? "but " : ""}${fault}`;
 }
 
-/** As a time, and as an age, which needs no clock to compare with. */
+/** Gives both the time of day and the age, so that the reader need not look at a clock. */
 function since(atMs: number, nowMs: number): string {
   return `${sinceText(atMs, nowMs)} (${age(nowMs - atMs)} ago)`;
 }

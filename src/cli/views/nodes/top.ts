@@ -1,7 +1,4 @@
-/**
- * `cluster top`: what each key does, and what is then on the screen. Pure: the command reads the cluster and the
- * keyboard.
- */
+/** Implements the key handling and rendering of `cluster top` as pure functions. The command does all I/O. */
 import { stripVTControlCharacters } from "node:util";
 import { listedLinks, withUnanswered } from "../../../beacon/diagnosis/unanswered.js";
 import { type LinkView, linksOfNode } from "../../../beacon/quality/links.js";
@@ -24,10 +21,10 @@ export interface Top {
   tab: keyof typeof TABS;
   sort: SortKey;
   filter: string;
-  /** The keys that come belong to the filter. */
+  /** The field is true while keystrokes edit the filter. */
   isTyping: boolean;
   selected: number;
-  /** What Enter opened, until Escape. A text: it is shown as it is. */
+  /** Holds the detail view that Enter opened for the node or job `of`. If `text` is set, it is shown unchanged. */
   detail: { of: string; text?: string } | undefined;
 }
 export const FIRST: Top = { tab: "nodes", sort: "name", filter: "", isTyping: false, selected: 0, detail: undefined };
@@ -39,7 +36,7 @@ export interface Cluster {
   nowMs: number;
 }
 
-/** The same tables as the other commands print, and what Enter opens for each row. The first letter is the tab's key. */
+/** A tab renders a table and gives the node or job that Enter opens for each row. Its first letter selects it. */
 interface Tab {
   text: (cluster: Cluster, options: NodeTableOptions & { verdict: Verdict }, sort: SortKey) => string;
   ids: (cluster: Cluster, sort: SortKey) => string[];
@@ -65,7 +62,7 @@ const TABS = {
 } satisfies Record<string, Tab>;
 const TAB_NAMES = Object.keys(TABS) as Top["tab"][];
 
-/** What the keyboard sends, in its shortest form. */
+/** Maps each navigation key (up, down, k, j, Page Up, Page Down) to the number of rows that it moves. */
 const STEPS: Readonly<Record<string, number>> = {
   "\u001b[A": -1,
   k: -1,
@@ -109,7 +106,7 @@ function after<T>(all: readonly T[], one: T): T {
   return all[(all.indexOf(one) + 1) % all.length] as T;
 }
 
-/** Everything, once: for an output that is not a terminal. */
+/** Renders nodes, links and faults once, for output that is not a terminal. */
 export function topText(cluster: Cluster): string {
   const options = { columns: Infinity, color: false, verdict: cluster.verdict };
   return [
@@ -120,12 +117,12 @@ export function topText(cluster: Cluster): string {
   ].join("\n\n");
 }
 
-/** schemas/cluster-top.schema.json. Unknown is null. */
+/** Builds the JSON output of `cluster top` (schemas/cluster-top.schema.json). */
 export function topDocument({ silent, verdict, nowMs }: Cluster) {
   return { ...documentHead(silent), verdict: verdictJson(verdict, nowMs) };
 }
 
-/** At most `size.rows` lines, none wider than `size.columns`. */
+/** Renders one screen that fits the given number of rows and columns. */
 export function topFrame(
   top: Top,
   cluster: Cluster,
@@ -149,14 +146,14 @@ export function topFrame(
 function list(top: Top, cluster: Cluster, columns: number, room: number, inverted: (text: string) => string): string[] {
   const { heading, rows, notes } = contentOf(top, cluster, columns);
   if (rows.length === 0) return [heading, "Nothing to show."];
-  // The selected row stays on the screen.
+  // The list scrolls so that the selected row stays visible.
   const visible = Math.max(1, room - 1 - notes.length);
   const first = Math.max(0, Math.min(top.selected - visible + 1, rows.length - visible));
   const shown = rows.map(({ line }, i) => (i === top.selected ? inverted(padTo(line, columns)) : line));
   return [heading, ...shown.slice(first, first + visible), ...notes];
 }
 
-/** The filter looks in the whole row, also if the terminal is too narrow for it. */
+/** Returns the tab's filtered rows. The filter also matches columns that the terminal is too narrow to show. */
 function contentOf({ tab, sort, filter }: Top, cluster: Cluster, columns = UNLIMITED) {
   const { ids, text }: Tab = TABS[tab];
   const linesAt = (room: number): string[] =>
@@ -192,7 +189,7 @@ function detailOf(
   return (text ?? known?.join("\n") ?? "Asking why …").split("\n").map((line) => fitted(line, columns));
 }
 
-/** Colours have no width. */
+/** Truncates a line to the terminal's width. Colour codes do not count, and a truncated line loses them. */
 function fitted(line: string, columns: number): string {
   const bare = stripVTControlCharacters(line);
   return displayWidth(bare) <= columns ? line : truncate(bare, columns);

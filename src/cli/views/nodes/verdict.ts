@@ -1,6 +1,6 @@
 /**
- * The first sentence, the same in every output: who is the suspect, what proves it, and what to do.
- * beacon/diagnosis/verdict.ts decides.
+ * Turns the cluster's verdict into the status line that every output begins with: the suspected cause, the evidence,
+ * and what to do. This file only chooses the words, and the diagnosis is made elsewhere.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { Level } from "../../../beacon/diagnosis/kinds.js";
@@ -28,9 +28,9 @@ export interface Sentence {
   suspect: string;
   proof: string;
   advice: string;
-  /** What was tested, if all is good. Otherwise it is empty. */
+  /** If all is good, this text says what was tested. Otherwise it is empty. */
   basis: string;
-  /** `over`: it is good again. */
+  /** Selects the colour. `over` means that a recent fault has ended. */
   look: "good" | "wait" | "over" | Level;
 }
 
@@ -50,13 +50,13 @@ export function sentenceOf(verdict: Verdict, nowMs: number): Sentence {
 
 const COLORS: Partial<Record<Sentence["look"], number>> = { bad: 31, degraded: 33, good: 32 };
 
-/** For one line: suspect and proof. */
+/** Returns the suspected cause and the evidence as one line. */
 export function verdictText(verdict: Verdict, nowMs: number): string {
   const { suspect, proof } = sentenceOf(verdict, nowMs);
   return `${suspect} ${proof}`.trimEnd();
 }
 
-/** For the top of a screen: the sentence, what to do, and what both leave out. No line is wider than the screen. */
+/** Returns the top lines of a screen, wrapped to its width: the status line, the advice, and any other outages. */
 export function headLines(
   {
     nodes,
@@ -239,7 +239,7 @@ const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => P
     ];
   },
 };
-/** These have no advice of their own beyond their place. */
+/** These kinds of fault have no specific advice, so the advice only says where to look. */
 const PLAIN_KINDS: ReadonlySet<Finding["kind"] | undefined> = new Set([
   "no-answer",
   "loss",
@@ -248,7 +248,7 @@ const PLAIN_KINDS: ReadonlySet<Finding["kind"] | undefined> = new Set([
   "disputed",
 ]);
 
-/** The worst finding of this level leads. Several single links are counted. */
+/** Builds the status line from the worst finding of this level. Several unrelated links are reported as a count. */
 function findingSentence({ findings, bad, degraded, measured }: Verdict, level: Level, nowMs: number): Parts {
   const [first, ...others] = findings.filter((finding) => finding.level === level);
   const faulty = level === "bad" ? bad : degraded;
@@ -289,11 +289,11 @@ const SILENT = {
   refused: { now: "refuses this sidecar", since: "has refused this sidecar" },
 };
 
-/** What is wrong with hosts that do not answer, and what to do. */
+/** Describes what is wrong with the unresponsive nodes, and what to do about it. */
 function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: string] {
   const names = namesOf(missed);
   const [s, is, does, runs] = missed.length === 1 ? ["", "is", "does", "it runs"] : ["s", "are", "do", "they run"];
-  // The proof can name other hosts between the suspect and the advice.
+  // The advice repeats the names, because the evidence printed before it can mention other nodes.
   const which = missed.length > 2 ? `the ${names}` : names;
   const [kind, ...others] = new Set(
     missed.map(({ what, isDown }) =>
@@ -318,17 +318,17 @@ function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: s
   }
 }
 
-/** `node-2 is down.` */
+/** Returns a sentence such as `node-2 is down.` */
 export function lostText(host: MissedHost): string {
   return host.cause === undefined ? missedTexts([host])[0] : findingText(host.cause);
 }
 
-/** `Consul has no leader.` */
+/** Returns a sentence such as `Consul has no leader.` */
 export function silentText({ source, reason, detail }: DependencyOutage): string {
   return source === "this-host" ? (detail ?? "") : `Consul ${SILENT[reason].now}.`;
 }
 
-/** `node-3 is slow.` */
+/** Returns a sentence such as `node-3 is slow.` */
 function suspectText(suspects: Verdict["suspects"]): string {
   const isOne = suspects.length === 1;
   const [kind, ...others] = new Set(suspects.map((suspect) => suspect.kind));
@@ -351,10 +351,10 @@ function worstText([worst]: readonly LinkIssue[] = [], nowMs: number): Text {
   return worst && `Worst: ${wayText(worst)}, ${troubleText(worst)}${sinceOf(worst, nowMs)}.`;
 }
 
-/** `node-3 was slow for 14 min`. */
+/** Describes an ended fault, for example `node-3 was slow for 14 min`. */
 export function pastText(past: PastFault): string {
   const { kind, scope, to, sinceMs, untilMs, isCutShort, becameUsual } = past;
-  // Only one end of a link stalls.
+  // A stall is a fault of one node, so the text names that end instead of the link.
   const place = kind === "host-stalled" && scope === "link" ? to : placeText(past);
   const verb = isInterruption(past) ? "was interrupted" : KIND_WORDS[kind].past;
   const time = `${isCutShort ? "at least " : ""}${age(untilMs - sinceMs)}`;
@@ -391,7 +391,7 @@ function missedSince(missed: readonly MissedHost[], nowMs: number): Text {
   return `${known.slice(0, 3).join(", ")}${known.length > 3 ? `, and ${known.length - 3} more` : ""}.`;
 }
 
-/** While Consul is silent, the sidecar's own probes are all that is known. Its own host is one of them. */
+/** Says how many other nodes this sidecar's probes reach, which is all that is known during a Consul outage. */
 function reachedText({ reached, hosts, missed }: Verdict): Text {
   const others = reached - 1;
   if (others <= 0) return undefined;
@@ -399,7 +399,7 @@ function reachedText({ reached, hosts, missed }: Verdict): Text {
   return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : counted(others, "other host")}.`;
 }
 
-/** What else is wrong, or that nothing else is. */
+/** Describes the remaining faults, or says that the other links are good. */
 function othersText({ measured, suspects, findings, bad, missed, refused }: Verdict): Text {
   const [worst, ...more] = findings.filter(
     ({ nodes, scope }) => scope !== "host" || !missed.some(({ node }) => node === nodes[0]),
@@ -440,7 +440,7 @@ function asideText({ aside }: Verdict): Text {
   return texts.length === 0 ? undefined : `Not counted: ${texts.join(", ")}.`;
 }
 
-/** Two names at most, then a number, and the zone if all are in one. */
+/** Names up to two nodes. More are given as a count, with their zone if they share one. */
 function namesOf(hosts: readonly { node: string; zone?: string }[]): string {
   if (hosts.length <= 2) return hosts.map(({ node }) => node).join(" and ");
   const [zone, ...others] = new Set(hosts.map((host) => host.zone));

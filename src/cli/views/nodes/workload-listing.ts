@@ -1,4 +1,4 @@
-/** `cluster list` in a pipe: the nodes and what they run, like the metrics listing. node-list.ts is for a terminal. */
+/** Renders `cluster list` for a pipe, in the style of the metrics listing. node-list.ts renders it for a terminal. */
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { Workload } from "../../../beacon/records/record.js";
@@ -9,10 +9,13 @@ import { aliveText } from "./silence.js";
 import { padTo, displayWidth } from "../../terminal/width.js";
 import { age, lastLabel } from "../../terminal/wording.js";
 
-/** The workloads that should run and do not. A text: why that is unknown. Undefined if Nomad was not asked. */
+/**
+ * Lists the workloads that should be running but are not. A string explains why the list is unavailable, and undefined
+ * means that Nomad was not queried.
+ */
 export type NotRunning = readonly WorkloadStatus[] | string | undefined;
 
-/** Without the last line's newline. `nowMs` is Unix time, for the age of workloads. */
+/** Renders the listing without a trailing newline. `nowMs` is Unix time. */
 export function workloadListing(nodes: readonly NodeView[], nowMs: number, others: NotRunning = []): string {
   const unknown =
     typeof others === "string" && nodes.some((view) => figuresOf(view).workloads !== undefined)
@@ -39,7 +42,7 @@ function block(view: NodeView, nowMs: number): string[] {
   const { beaconId, workloads, policy } = figuresOf(view);
   const isNow = isCurrent(view);
   const rows = (workloads ?? []).map((workload) => [
-    workload.id.slice(0, 8), // as Nomad's own command line shows allocations
+    workload.id.slice(0, 8), // Nomad's CLI shortens allocation IDs in the same way.
     groupName(workload),
     isNow ? workload.status : `was ${workload.status}`,
     age(nowMs - workload.createdAtMs),
@@ -59,7 +62,7 @@ function block(view: NodeView, nowMs: number): string[] {
   ];
 }
 
-/** Of Nomad: a job can have several groups. */
+/** Returns `[namespace:]job/group`. The task group is included because a Nomad job can have several. */
 export function groupName({ job, taskGroup, namespace }: Workload): string {
   return `${namespace === "default" || namespace === "" ? "" : `${namespace}:`}${job}/${taskGroup}`;
 }
