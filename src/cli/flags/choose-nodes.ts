@@ -1,8 +1,8 @@
 /**
- * Which nodes a listing has, and in which order. `--node NAME|ID`: these, or the names that are similar. `--filter
- * EXPRESSION`: a field, a comparison and a value, such as `latency<=20` or `capability=vm`. An unknown value never passes
- * a comparison of numbers, otherwise an isolated node would look best. `FIELD=unknown` finds these nodes. `--sort`: best
- * first, unknown last, ties by name.
+ * Selects, filters and sorts the nodes of a listing (--node, --filter and --sort). A filter is a field, an operator and
+ * a value, such as `latency<=20` or `capability=vm`. An unknown value fails every numeric comparison, because an
+ * isolated node would otherwise look best. `FIELD=unknown` finds such nodes. Sorting puts the best value first and
+ * unknown values last, and breaks ties by name.
  */
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_STATES } from "../../beacon/trust/registry.js";
@@ -15,7 +15,7 @@ import { printable } from "../terminal/printable.js";
 const MIN_PREFIX = 4;
 const SUGGESTIONS = 10;
 
-/** By name, or by node ID or key ID, whole or from its first four characters on. */
+/** Matches a node's exact name, or a prefix of its node ID or key ID of at least four characters. */
 function matchesName(view: NodeView, wanted: string): boolean {
   if (view.name === wanted) return true;
   const prefix = wanted.toLowerCase();
@@ -26,13 +26,13 @@ function matchesName(view: NodeView, wanted: string): boolean {
 }
 
 /**
- * All nodes if none is named. Throws CommandError, with names that exist, for a name that no node has, or an ID that
- * several nodes begin with.
+ * Returns the named nodes, or all nodes if `wanted` is empty. Throws CommandError for an unknown name (with
+ * suggestions) or an ambiguous ID prefix.
  */
 export function selectNodes(nodes: readonly NodeView[], wanted: readonly string[]): NodeView[] {
   if (wanted.length === 0) return [...nodes];
   const found = wanted.map((name) => {
-    // A name wins over another node's ID that begins with the same characters.
+    // An exact name takes precedence over another node's ID with the same prefix.
     const exact = nodes.filter((view) => view.name === name);
     return { name, views: exact.length > 0 ? exact : nodes.filter((view) => matchesName(view, name)) };
   });
@@ -68,22 +68,22 @@ function sharedPrefix(a: string, b: string): number {
 }
 
 export type NodeFilter = ((view: NodeView) => boolean) & {
-  /** If no node has the value: which values there are. */
+  /** Returns a message with the existing values for each filter whose value no node has. */
   hints?: (nodes: readonly NodeView[]) => string[];
 };
 
 interface NumberField {
   of: (figures: Figures) => number | undefined;
-  /** Description of valid values. `parse` returns NaN for others. */
+  /** Describes the valid values for error messages. `parse` returns NaN for an invalid one. */
   expects: string;
   parse: (text: string) => number;
 }
 interface TextField {
   values?: readonly string[];
   expects: string;
-  /** In lower case, but names of nodes. Undefined if unknown. */
+  /** Returns a node's values, in lower case except for node names, or undefined if they are unknown. */
   of: (view: NodeView) => readonly string[] | undefined;
-  /** If it is more than one of these. */
+  /** Overrides the default test, which is whether the node's values include `value`. Undefined means unknown. */
   holds?: (view: NodeView, value: string) => boolean | undefined;
 }
 
@@ -93,7 +93,7 @@ const time = {
   parse: (text: string) => parseDuration(text, "ms"),
 };
 
-/** What nodes are filtered and sorted by. */
+/** Nodes can be filtered and sorted by these numeric fields. */
 const NUMBERS = {
   latency: { of: ({ latencyMs }) => latencyMs, ...time },
   jitter: { of: ({ jitterMs }) => jitterMs, ...time },
@@ -136,7 +136,6 @@ const TEXTS: Record<string, TextField> = {
 };
 
 const FIELDS = [...Object.keys(NUMBERS), ...Object.keys(TEXTS)].join(", ");
-/** For help. */
 export const FILTER_HELP = `Fields of --filter: ${FIELDS}.`;
 
 const COMPARE: Record<string, (a: number, b: number) => boolean> = {
@@ -148,7 +147,7 @@ const COMPARE: Record<string, (a: number, b: number) => boolean> = {
   "=": (a, b) => a === b,
 };
 
-/** All must be true. Throws UsageError that names every wrong one. */
+/** Returns a filter that requires all expressions to match. Throws a UsageError that lists every invalid one. */
 export function parseFilters(expressions: readonly string[]): NodeFilter {
   const parsed = expressions.map(parseFilter);
   const wrong = parsed.filter((filter) => typeof filter === "string");
@@ -159,10 +158,9 @@ export function parseFilters(expressions: readonly string[]): NodeFilter {
   });
 }
 
-/** In a hint. */
 const MOST_VALUES = 20;
 
-/** The filter, or what is wrong with the expression. */
+/** Returns the filter, or an error message if the expression is invalid. */
 function parseFilter(expression: string): NodeFilter | string {
   const wrong = (reason: string): string => `--filter ${JSON.stringify(expression)}: ${reason}`;
   const [, name, sign = "", value = ""] =
@@ -206,12 +204,13 @@ export type SortKey = (typeof SORT_KEYS)[number];
 
 const HIGHER_IS_BETTER: ReadonlySet<SortKey> = new Set(["reputation", "bandwidth"]);
 
-/** A name with a number at its end, as most have. */
+/** Splits a name such as `node-12` into its prefix and trailing number. */
 const NUMBERED = /^(.*?)(\d{1,15})$/;
 
-/** node-2 before node-10, on every machine. */
+/** Returns a natural-order comparator (node-2 before node-10) that does not depend on the machine's locale. */
 function nameOrder(): (a: string, b: string) => number {
-  let collator: Intl.Collator | undefined; // slow to make, and names that differ only in that number need none
+  // A collator is slow to create, and names that differ only in their trailing number do not need one.
+  let collator: Intl.Collator | undefined;
   return (a, b) => {
     const [[, start, number] = [], [, otherStart, otherNumber] = []] = [NUMBERED.exec(a) ?? [], NUMBERED.exec(b) ?? []];
     if (start !== undefined && start === otherStart) return Number(number) - Number(otherNumber);
@@ -219,7 +218,7 @@ function nameOrder(): (a: string, b: string) => number {
   };
 }
 
-/** Returns a new array. The same nodes always have the same order. */
+/** Returns a sorted copy. The order is total, so it does not depend on the order of the input. */
 export function sortNodes(nodes: readonly NodeView[], by: SortKey): NodeView[] {
   const compareNames = nameOrder();
   const byName = (a: NodeView, b: NodeView) =>

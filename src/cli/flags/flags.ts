@@ -1,4 +1,4 @@
-/** Flags of all commands that read the cluster: the source, the nodes, how often. */
+/** Defines the flags shared by the commands that read the cluster: data source, node selection, watching and output. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import { LEVELS } from "../../beacon/diagnosis/kinds.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
@@ -13,7 +13,7 @@ export const repeatable = { multiple: true, multipleNonGreedy: true } as const;
 
 const consulGroup = { helpGroup: "CONSUL", dependsOn: ["consul"] };
 
-/** For commands that verify records from Consul themselves. docs/explain/trust.md. */
+/** These flags make a command read and verify records directly from Consul (docs/explain/trust.md). */
 const consulFlags = {
   consul: Flags.boolean({
     summary:
@@ -40,7 +40,7 @@ const consulFlags = {
   }),
 };
 
-/** Of every command that reads from a sidecar or from Consul. */
+/** These flags choose whether a command reads from a sidecar or from Consul. */
 export const sourceFlags = { ...sidecarFlags, ...consulFlags };
 export type SourceFlags = SidecarFlags & Partial<Interfaces.InferredFlags<typeof consulFlags>>;
 
@@ -55,7 +55,7 @@ export const watchFlags = {
 
 const choice = { helpGroup: "SELECTION" };
 
-/** The same for each command that has the verdict. */
+/** Every command that prints the status line has this flag. */
 export const failOnFlag = {
   "fail-on": Flags.option({
     summary:
@@ -94,11 +94,11 @@ export const readingFlags = {
 };
 
 const output = { char: "o", helpValue: "FILE" } as const;
-/** Of the commands that write a file, and of those that print it if no file is named. */
+/** `outputFlag` requires an output file, while `saveFlag` defaults to standard output. */
 export const outputFlag = { output: Flags.string({ ...output, summary: "Output file.", required: true }) };
 export const saveFlag = { output: Flags.string({ ...output, summary: "Output file. Default: standard output." }) };
 
-/** Of the commands that verify run records. */
+/** The commands that verify run records take the trusted node keys from this flag. */
 export const trustedKeys = {
   trust: Flags.string({
     summary: "Public key of a node that you trust: 64 hex digits, or a file with keys (hex or PEM). Repeatable.",
@@ -108,7 +108,7 @@ export const trustedKeys = {
   }),
 };
 
-/** For commands whose --node can be written as an argument too (plain-command.ts). */
+/** Lets a command take node names as arguments as well as with --node. PlainCommand merges the two. */
 export const nodesArgument = {
   args: {
     node: Args.string({
@@ -122,8 +122,8 @@ export const nodesArgument = {
 export type ReadingFlags = Interfaces.InferredFlags<typeof readingFlags>;
 
 /**
- * Milliseconds of --interval. By default the sidecar's measurement interval: nothing is new in less time. Throws
- * SettingsError.
+ * Parses --interval into milliseconds. The default is the sidecar's measurement interval, because nothing changes
+ * faster than that. Throws SettingsError.
  */
 export function intervalMs(text = "5s"): number {
   return durationOf("--interval", text, { min: 100, max: 86_400_000 }, "s");

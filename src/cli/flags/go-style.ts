@@ -1,12 +1,13 @@
 /**
- * Reads flags as `consul` and `nomad` do (Go's package flag): one dash or two, and a value for a boolean. The result is
- * the spelling that oclif parses. Unknown flags are refused here, because oclif would print their values.
+ * Accepts flags in the style of `consul` and `nomad` (Go's flag package): one dash or two, and an optional value for a
+ * boolean. It rewrites them to the spelling that oclif parses. Unknown flags are rejected here, because oclif would
+ * print their values, which could be secrets.
  */
 import { booleanSetting } from "../../runtime/setting-values.js";
 import { UsageError } from "../command/failure.js";
 import { unknownFlagText } from "./guess.js";
 
-/** The part of oclif's definition that decides how a flag is spelled. */
+/** Lists the parts of an oclif flag definition that affect how the flag can be written. */
 export interface FlagShape {
   type: "boolean" | "option";
   char?: string | undefined;
@@ -17,18 +18,18 @@ export interface FlagShape {
 
 export interface Grammar {
   flags: ReadonlyMap<string, FlagShape>;
-  /** If the command has arguments, `true` after a boolean flag is one of them. */
+  /** If the command takes arguments, a `true` after a boolean flag is an argument, not the flag's value. */
   hasArgs: boolean;
 }
 
-/** Consul's and Nomad's names for flags that mean the same here. */
+/** Maps Consul's and Nomad's flag names to the flags that mean the same here. */
 const ALIASES = new Map([
   ["config-file", "config"],
   ["data-dir", "state-dir"],
   ["memory", "mem"],
 ]);
 
-/** True for `-h`, `-help` and `--help` before `--`. */
+/** Returns true if `-h`, `-help` or `--help` appears before any `--`. */
 export function hasHelpFlag(argv: readonly string[]): boolean {
   const end = argv.indexOf("--");
   return argv.slice(0, end < 0 ? argv.length : end).some(isHelpFlag);
@@ -38,7 +39,10 @@ export function isHelpFlag(word: string): boolean {
   return /^--?h(elp)?(=true)?$/.test(word);
 }
 
-/** `problem`: the first wrong flag. The words after it are still read, since `-json` decides how errors are printed. */
+/**
+ * Rewrites the arguments for oclif. `problem` reports the first invalid flag. Parsing continues after it, because a
+ * later `-json` decides how the error is printed.
+ */
 export function standardArgv(typed: readonly string[], grammar: Grammar): { argv: string[]; problem?: UsageError } {
   const rest = [...typed];
   let parts: Part[] = [];
@@ -46,7 +50,7 @@ export function standardArgv(typed: readonly string[], grammar: Grammar): { argv
   while (rest.length > 0 && rest[0] !== "--") {
     try {
       const part = takePart(rest, grammar);
-      // The last mention of a boolean flag counts.
+      // If a boolean flag is repeated, the last occurrence wins.
       parts = [...parts.filter(({ boolean }) => boolean === undefined || boolean !== part.boolean), part];
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
@@ -56,14 +60,14 @@ export function standardArgv(typed: readonly string[], grammar: Grammar): { argv
   return { argv: [...parts.flatMap(({ words }) => words), ...rest], ...(problem && { problem }) };
 }
 
-/** An argument, or a flag with its value. */
+/** Holds one positional argument, or one flag with its value. */
 interface Part {
   words: string[];
-  /** The flag's name, if it is a boolean. */
+  /** Holds the flag's name if it is a boolean flag. */
   boolean?: string;
 }
 
-/** Removes the next part from `rest`. Throws UsageError. */
+/** Removes the next argument or flag from `rest` and returns it. Throws UsageError for an invalid flag. */
 function takePart(rest: string[], { flags, hasArgs }: Grammar): Part {
   const word = rest.shift() ?? "";
   if (!word.startsWith("-") || word === "-") return { words: [word] };
@@ -92,11 +96,13 @@ function takePart(rest: string[], { flags, hasArgs }: Grammar): Part {
   }
   const short = takeShortFlags(word, rest, flags);
   if (short !== undefined) return { words: short };
-  if (/^-\d/.test(word)) return { words: [word] }; // a negative number
+  if (/^-\d/.test(word)) return { words: [word] }; // A negative number is an argument.
   throw new UsageError(unknownFlagText(word, flags));
 }
 
-/** `-f`, `-c 3`, `-c3` or `-4c3`. Undefined for any other word, also for a long flag such as `-ca-file=ca.pem`. */
+/**
+ * Parses short flags such as `-f`, `-c 3`, `-c3` or `-4c3`. Returns undefined for other words, such as `-ca-file=x`.
+ */
 function takeShortFlags(word: string, rest: string[], flags: Grammar["flags"]): string[] | undefined {
   if (/^-[a-z-]{3,}=/.test(word)) return undefined;
   for (let at = 1; at < word.length; at++) {

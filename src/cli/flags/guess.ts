@@ -1,9 +1,9 @@
-/** What a mistyped command or flag probably means. No text repeats a flag's value: it could be a secret. */
+/** Suggests what a mistyped command or flag means. No message repeats a flag's value, because it could be a secret. */
 import { nearest } from "../../beacon/nearest-name.js";
 
 type KnownFlags = ReadonlyMap<string, { hidden?: boolean | undefined }>;
 
-/** The names that differ from `word` by a typing mistake, else those that begin with it. */
+/** Returns the known name that `word` is a typo of, or else all known names that begin with `word`. */
 export function similar(word: string, known: readonly string[]): string[] {
   const letters = (text: string): string => text.split("").sort().join("");
   const near = known.find((name) => letters(name) === letters(word)) ?? nearest(word, known);
@@ -42,7 +42,7 @@ const RELATED = new Map([
 ]);
 const MAX_GUESSES = 3;
 
-/** `word`: the flag as it was typed, with its value if it has one. */
+/** Returns the error message for an unknown flag. `word` is the flag as typed, possibly with `=value`. */
 export function unknownFlagText(word: string, flags: KnownFlags): string {
   const [shown = "", name = ""] = /^-*([\w-]*)/.exec(word) ?? [];
   return `Nonexistent flag: ${shown}. ${secretAdvice(name, flags) ?? flagAdvice(name, flags)}`;

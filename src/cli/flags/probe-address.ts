@@ -1,25 +1,25 @@
-/** HOST[:PORT] as people write it, and its numeric address, which the prober needs. */
+/** Parses the HOST[:PORT] argument of `probe` and resolves it to the IP address that the prober needs. */
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { hostPortIn, typed } from "../../agents/typed-text.js";
 import { CommandError } from "../command/command-error.js";
 
 export interface ProbeAddress {
-  /** A name or a numeric address, without brackets. */
+  /** Holds a host name or an IP address, without brackets. */
   host: string;
   port: number;
 }
 
-/** Also `[IPv6]:PORT` and a bare IPv6 address, with or without a zone. Undefined for anything else. */
+/** Parses `HOST[:PORT]`, `[IPv6]:PORT` or a bare IPv6 address with an optional zone. Returns undefined if invalid. */
 export function parseProbeAddress(text: string, defaultPort: number): ProbeAddress | undefined {
-  if (/^\d+$/.test(text)) return { host: text, port: defaultPort }; // a node of the cluster can have such a name
+  if (/^\d+$/.test(text)) return { host: text, port: defaultPort }; // A node name can consist of digits only.
   const at = { port: defaultPort, ...hostPortIn(typed(text)) };
   return at.host === undefined || at.port === 0 ? undefined : { host: at.host, port: at.port };
 }
 
 /**
- * The first address by the system's order. Rejects with CommandError. `wrong-family`: a numeric address of the other
- * family; `unresolvable`: the name has no address, or no name server answers.
+ * Returns the first address that the system resolver gives. Rejects with CommandError: `wrong-family` for an IP address
+ * of the other family, and `unresolvable` if the name has no address or no name server responds.
  */
 export async function resolveProbeAddress(host: string, family?: 4 | 6): Promise<string> {
   const numeric = isIP(host);

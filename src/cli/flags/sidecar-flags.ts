@@ -1,4 +1,4 @@
-/** How commands reach a sidecar: its address, TLS, and the caller's token (docs/reference/api.md). */
+/** Defines and reads the flags for connecting to a sidecar: address, TLS and API token (docs/reference/api.md). */
 import { Flags, type Interfaces } from "@oclif/core";
 import { pemAt } from "../../agents/pem.js";
 import { tokenAt } from "../../agents/read-file.js";
@@ -47,13 +47,13 @@ export interface CallerFlags {
 }
 
 export interface SidecarAddress {
-  /** HOST:PORT or [IPv6]:PORT. */
+  /** The address has the form HOST:PORT or [IPv6]:PORT. */
   address: string;
-  /** Undefined: plain text. */
+  /** The connection is unencrypted if this is undefined. */
   tls: ClientTls | undefined;
 }
 
-/** Throws UsageError. */
+/** Returns the sidecar's address and TLS settings. Throws UsageError if the flags are invalid. */
 export function sidecarAt(flags: SidecarFlags): SidecarAddress {
   const address = withLocalHost(typed(flags["grpc-addr"]));
   if (!hostPortIn(address)?.port) {
@@ -64,7 +64,7 @@ export function sidecarAt(flags: SidecarFlags): SidecarAddress {
   return { address, tls: tlsOf(flags) };
 }
 
-/** With what the caller shows. Throws UsageError or SettingsError. */
+/** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
 export function callerAt(flags: SidecarFlags & CallerFlags) {
   return { ...sidecarAt(flags), headers: callerHeaders(flags) };
 }
@@ -83,7 +83,8 @@ function tlsOf(flags: SidecarFlags): ClientTls | undefined {
     serverName,
   });
   try {
-    process.getBuiltinModule("node:tls").createSecureContext(tls); // loaded only here: it takes as long as half a command
+    // node:tls is loaded only here, because loading it takes half as long as a whole command.
+    process.getBuiltinModule("node:tls").createSecureContext(tls);
   } catch (error) {
     throw new UsageError(
       `--tls-ca, --tls-cert and --tls-key: these files cannot be used together (${(error as NodeJS.ErrnoException).code ?? "unknown error"})`,
@@ -92,7 +93,7 @@ function tlsOf(flags: SidecarFlags): ClientTls | undefined {
   return tls;
 }
 
-/** Of the caller; absent if not given. Throws UsageError or SettingsError. */
+/** Reads the tokens from --api-token-file and NOMAD_TOKEN, if given. Throws UsageError or SettingsError. */
 export function callerTokens(
   flags: CallerFlags,
   env: NodeJS.ProcessEnv = process.env,
@@ -107,7 +108,7 @@ export function callerTokens(
   };
 }
 
-/** The same as gRPC metadata. */
+/** Returns the caller's tokens as gRPC metadata. */
 export function callerHeaders(flags: CallerFlags, env?: NodeJS.ProcessEnv): Record<string, string> {
   const { apiToken, nomadToken } = callerTokens(flags, env);
   return omitUndefined({ authorization: apiToken && `Bearer ${apiToken}`, "x-nomad-token": nomadToken });

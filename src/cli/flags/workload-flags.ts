@@ -1,4 +1,4 @@
-/** Flags of the commands that start a workload, and the request that they make. */
+/** Defines the flags of the commands that start a workload, and builds the spawn request from them. */
 import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
@@ -15,7 +15,7 @@ import { withSource } from "../sources/source.js";
 import { repeatable } from "./flags.js";
 import type { SidecarFlags } from "./sidecar-flags.js";
 
-/** A whole number, with or without a unit. Its range is checked by spawn-order.ts. */
+/** Defines a flag that takes an integer with an optional unit. readSpawn checks its range. */
 const quantity = (unit: QuantityUnit, examples: string) =>
   Flags.custom<number>({
     parse: async (text) => {
@@ -66,13 +66,13 @@ export const workloadFlags = {
   }),
 };
 
-/** Rejects with UsageError or ApiError. */
+/** Builds and validates the spawn request. Rejects with UsageError or ApiError. */
 export async function spawnRequest(
   flags: SidecarFlags & Interfaces.InferredFlags<typeof workloadFlags>,
   more: Partial<Record<"dry_run" | "allow_overlap" | "batch", boolean>>,
 ): Promise<SpawnRequest & { policy?: Uint8Array }> {
   const { ports, dynamicPorts } = portsIn(flags.ports ?? []);
-  // An empty ID is most likely an unset variable. A new one for each attempt would start a second workload.
+  // An empty ID is probably an unset shell variable. Generating one instead would make a retry start a second workload.
   if (flags["request-id"] === "") throw new UsageError("--request-id is empty. Is a variable not set?");
   const { policy } = flags;
   const request = omitUndefined({
@@ -92,7 +92,9 @@ export async function spawnRequest(
   return { ...request, image_ref: checkedReference(request) };
 }
 
-/** Whole cores are enough for most requests, and older sidecars know only those. Throws UsageError. */
+/**
+ * Parses --cpu. A fraction is also sent rounded up, because older sidecars know only whole cores. Throws UsageError.
+ */
 function cpuOf(text: string): { cores: number; cpu_mhz?: number } {
   const cores = /^-?(\d{1,6}\.?|\d{0,6}\.\d{1,3})$/.test(typed(text)) ? Number(typed(text)) : NaN;
   if (Number.isNaN(cores))
@@ -100,7 +102,7 @@ function cpuOf(text: string): { cores: number; cpu_mhz?: number } {
   return Number.isInteger(cores) ? { cores } : { cores: Math.ceil(cores), cpu_mhz: Math.round(cores * MHZ_PER_CORE) };
 }
 
-/** `443:3000,auto:8080`: host port to workload port. Their ranges are checked by spawn-order.ts. Throws UsageError. */
+/** Parses HOST:WORKLOAD port pairs such as `443:3000,auto:8080`. readSpawn checks the ranges. Throws UsageError. */
 function portsIn(flags: readonly string[]): { ports: Record<string, number>; dynamicPorts: number[] } {
   const ports: Record<string, number> = {};
   const dynamicPorts: number[] = [];
@@ -116,8 +118,8 @@ function portsIn(flags: readonly string[]): { ports: Record<string, number>; dyn
 }
 
 /**
- * Checks the request also here, since a negative number would reach the sidecar as another number. The image reference
- * as every sidecar reads it. Throws UsageError.
+ * Validates the request before it is sent, because a negative number would wrap around on the wire. Returns the image
+ * reference in the normalized form that every sidecar understands. Throws UsageError.
  */
 function checkedReference(request: Parameters<typeof readSpawn>[0]): string {
   try {

@@ -1,7 +1,7 @@
 /**
- * Moves a sidecar's state from one directory to another, which can belong to another user: the host's key and all that
- * was learned and signed with it. It is moved, not copied, since two sidecars with one key would contradict each other.
- * The key is the last file to arrive and the last to go, so that after an interruption the same call finishes the move.
+ * Moves a sidecar's state (the host's key and everything learned or signed with it) to another directory, which can
+ * belong to another user. The state is moved rather than copied, because two sidecars with one key would contradict
+ * each other. The key file is copied last and deleted last, so repeating an interrupted call completes the move.
  */
 import {
   chownSync,
@@ -34,7 +34,7 @@ import { ALLOW_LIST_FILE } from "../../sidecar/watch/allow-list-watch.js";
 import { CommandError } from "../command/command-error.js";
 import { asOwnerOf, asUser, type HostUser } from "./host-users.js";
 
-/** All that a sidecar keeps. Other files stay: a state directory can be one that has more in it. */
+/** Only these entries are moved, because a state directory can also hold unrelated files. The key file must be last. */
 const ENTRIES = [
   PIN_FILE,
   EPOCH_FILE,
@@ -58,15 +58,15 @@ const ENTRIES = [
 export interface Move {
   from: string;
   to: string;
-  /** Of `to`. */
+  /** This user will own the directory `to` and its files. */
   owner: Pick<HostUser, "uid" | "gid">;
-  /** Puts another key that `to` has aside. */
+  /** If `to` already has a different key, this flag moves it to a subdirectory instead of failing. */
   replace: boolean;
 }
 
 /**
- * Between two different directories. Returns where another key of `to` was put. Throws StateError, or CommandError if
- * nothing was moved.
+ * Moves the state between two different directories. Returns the subdirectory that a replaced key was moved to, if any.
+ * Throws StateError, or CommandError if the move is refused.
  */
 export function moveState({ from, to, owner, replace }: Move): string | undefined {
   makeStateFolder(to);
@@ -83,7 +83,7 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
   if (isOther) refuseIfExpected(from, to);
   const aside = isOther ? join(to, `replaced-${there.id}`) : undefined;
   if (aside !== undefined) asUser(owner, () => putAside(to, aside));
-  // The same key in both: an interrupted move, or somebody's copy. The one that was started last is up to date.
+  // Both directories have the same key after an interrupted move or a manual copy. The higher epoch is the newer state.
   if (isOther || there === undefined || (own?.epoch ?? 0) > there.epoch) copyState(from, to, owner);
   if (keyIn(to)?.key !== own?.key) {
     throw new CommandError(
@@ -95,7 +95,10 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
   return aside;
 }
 
-/** Throws CommandError if `from` knows the key of `to` as a host's, and its own was never accepted. */
+/**
+ * Throws CommandError if the pins in `from` contain the key of `to` but not the key of `from`. In that case the cluster
+ * expects the key of `to`, and replacing it would get the node rejected.
+ */
 export function refuseIfExpected(from: string, to: string): void {
   const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
   const [own, there] = [from, to].map((folder) => pinned.includes(keyIn(folder)?.key ?? ""));
@@ -115,17 +118,14 @@ export function removeState(folder: string): void {
   if (readdirSync(folder).length === 0) rmdirSync(folder);
 }
 
-/**
- * Gives a state directory whose files another user made, such as root, to the one who is to have it. Only root can do
- * that.
- */
+/** Makes a user the owner of a state directory and its state files. It does nothing unless the process runs as root. */
 export function ownState(folder: string, { uid, gid }: Move["owner"]): void {
   if (process.geteuid?.() !== 0) return;
   chownSync(folder, uid, gid);
   for (const entry of ENTRIES) for (const path of treeOf(join(folder, entry))) lchownSync(path, uid, gid);
 }
 
-/** Undefined if there is none. Throws StateError. */
+/** Returns the public key (hex), key ID and epoch in a directory, or undefined if it has no key. Throws StateError. */
 export function keyIn(folder: string): { key: string; id: string; epoch: number } | undefined {
   return asOwnerOf(folder, () => {
     const identity = readIdentity(folder);
@@ -140,7 +140,7 @@ function putAside(folder: string, aside: string): void {
     if (statOf(join(folder, entry)) !== undefined) renameSync(join(folder, entry), join(aside, entry));
 }
 
-/** Reads as the user who may read it, and writes as the one who is to have it. Links are refused. */
+/** Copies a file or directory, reading as its owner and writing as the new owner. Symbolic links are refused. */
 function copy(from: string, to: string, entry: string, owner: Move["owner"]): void {
   const [source, target] = [join(from, entry), join(to, entry)];
   const stat = statOf(source);
@@ -152,14 +152,14 @@ function copy(from: string, to: string, entry: string, owner: Move["owner"]): vo
     const content = asUser(stat, () => readPrivate(source));
     if (content === null) return;
     asUser(owner, () => {
-      // A key that a sidecar has just made there is not overwritten.
+      // The key file is created exclusively, so that a key that a sidecar has just generated is not overwritten.
       const isNew = writeAtomically(target, content, { exclusive: entry === IDENTITY_FILE });
-      if (isNew) utimesSync(target, stat.atime, stat.mtime); // the age of a run record
+      if (isNew) utimesSync(target, stat.atime, stat.mtime); // The age of a run record is taken from the file's times.
     });
   }
 }
 
-/** The path and all below it; empty if it is not there. */
+/** Returns the path and all paths below it, or an empty list if it does not exist. */
 function treeOf(path: string): string[] {
   const stat = statOf(path);
   if (stat === undefined) return [];

@@ -1,6 +1,6 @@
 /**
- * Makes the next signed allow-list from the one in KV and the copy next to the operator's key. If the list in KV is
- * older than the copy, it was replayed or restored from a backup: the copy is edited instead, with a warning.
+ * Signs the next allow-list, starting from the list in KV or the local copy next to the operator's key. If the list in
+ * KV is older than the copy, it was replayed or restored from a backup, so the copy is edited instead, with a warning.
  */
 import {
   ALLOW_LIST,
@@ -19,27 +19,27 @@ import { nodeName, wholeKey } from "../command/trust-command.js";
 
 export interface SigningInput {
   operator: { publicKey: Uint8Array; privateKey: Parameters<typeof signRecord>[2]["privateKey"] };
-  /** Other operators whose list can be edited, lower-case hex. */
+  /** Holds the public keys (lower-case hex) of other operators whose list may be edited. */
   others: ReadonlySet<string>;
   datacenter: string;
-  /** The copy next to the key, and the list in KV; null: none. */
+  /** `last` is the local copy next to the key, and `inCluster` is the list in KV. Each is null if it is missing. */
   last: Uint8Array | null;
   inCluster: Uint8Array | null;
-  /** Replaces the list of an unknown operator, with a higher serial number. */
+  /** Allows replacing a list that an unknown operator signed. The new list gets a higher serial number. */
   replace: boolean;
   edit: ListEdit;
   nowMs: number;
 }
 
 export interface SignedEdit extends EditedList {
-  /** To be written; null if nothing changes. */
+  /** Holds the signed list to write, or null if nothing changed. */
   document: string | null;
   warnings: string[];
 }
 
 /**
- * Throws CommandError if the list in KV is another operator's; RecordError or RecordSizeError if the new one cannot be
- * signed.
+ * Applies the edit and signs the result. Throws CommandError if an unknown operator signed the list in KV, and
+ * RecordError or RecordSizeError if the new list cannot be signed.
  */
 export function signAllowList(input: SigningInput): SignedEdit {
   const { operator, others, datacenter, last, inCluster, replace, edit, nowMs } = input;
@@ -69,7 +69,7 @@ export function signAllowList(input: SigningInput): SignedEdit {
   }
   const before = book.held?.record;
   const edited = editAllowList(before, Math.max(lastSerial, before?.serial ?? 0), datacenter, edit, nowMs);
-  // A list in KV that is not used is replaced even if the nodes stay the same.
+  // After a warning the list is written even if its nodes are unchanged, to replace the missing or unusable one.
   if (before !== undefined && !edited.differs && warnings.length === 0)
     return { ...edited, list: before, document: null, warnings };
   const opened = verifyStatement(ALLOW_LIST, signRecord(ALLOW_LIST, edited.list, operator));
@@ -78,8 +78,9 @@ export function signAllowList(input: SigningInput): SignedEdit {
 }
 
 /**
- * `NODE` takes the key that is pinned, `NODE=KEY` the one given. `present`: the key with which a node signs now, by its
- * name. Throws UsageError, or CommandError if a node has no pin, or another key now.
+ * Resolves the arguments of `trust allow`: `NODE` uses the pinned key, and `NODE=KEY` the given one. `currentKeys` maps
+ * each node name to the key it currently signs with. Throws UsageError, or CommandError if a bare `NODE` has no pin or
+ * signs with a different key.
  */
 export function nodesToAllow(
   given: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * The key that this host had when a sidecar ran here with another state directory: as root, as a user, or as a service.
- * The others expect it, so a sidecar with a new state directory continues with it.
+ * Recovers the key that this host used when a sidecar ran with another state directory (as root, a user or a service).
+ * The other nodes expect that key, so a sidecar with a new state directory continues with it.
  */
 import { join } from "node:path";
 import { defaultStateDir } from "../../runtime/settings.js";
@@ -13,9 +13,10 @@ import { callerFolders, SERVICE_FOLDER } from "./host-folder.js";
 import { asOwnerOf } from "./host-users.js";
 
 /**
- * Copies this key (lower-case hex) and its rotations to a state directory, if one of the directories that sidecars have
- * by default has it, and no sidecar runs with that one. Returns that directory and its epoch. It is copied, so that the
- * service continues after a trial in another directory. Rejects with StateError if `to` cannot be written.
+ * Looks for `publicKey` (lower-case hex) in the default state directories that no sidecar is using, and copies the key
+ * and its rotations to `to`. Returns the source directory and its epoch, or undefined if none has the key. The key is
+ * copied rather than moved, so that the service still works after a manual run. Rejects with StateError if `to` cannot
+ * be written.
  */
 export async function copyFormerKey(
   publicKey: string,
@@ -23,7 +24,7 @@ export async function copyFormerKey(
   env: NodeJS.ProcessEnv = process.env,
   places = [SERVICE_FOLDER, defaultStateDir(false)],
 ): Promise<{ from: string; epoch: number } | undefined> {
-  // Not every user's: whoever made a key can sign in the name of this host.
+  // Other users' directories are not searched, because the user who created a key could sign as this host.
   for (const from of [...places, ...callerFolders(env)]) {
     const found = await readUnused(from, publicKey);
     if (found === undefined) continue;
@@ -33,7 +34,7 @@ export async function copyFormerKey(
   return undefined;
 }
 
-/** Undefined if the directory has another key or none, is in use, or is not for this user. */
+/** Reads the key files. Returns undefined if the directory lacks this key, is in use, or is not readable. */
 async function readUnused(
   folder: string,
   publicKey: string,

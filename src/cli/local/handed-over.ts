@@ -1,8 +1,10 @@
 /**
- * How the state of a trial reaches a sidecar in a Nomad job, which sees no home directory and is not stopped on one host.
+ * Hands the state of a manual run over to a sidecar in a Nomad job. Such a sidecar cannot see home directories and
+ * cannot be stopped on a single host.
  *
- *   the sidecar makes awaited-ID/ in its state directory ─▶ `identity adopt` moves the trial with that key ID there
- *       ─▶ the sidecar ends its loops, takes the files as its own, and starts again in the same process
+ * 1. The sidecar creates the directory awaited-KEYID/ in its state directory.
+ * 2. `identity adopt` moves the state with that key ID into it.
+ * 3. The sidecar stops its loops, adopts the files, and restarts in the same process.
  */
 import { existsSync, lstatSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
@@ -17,14 +19,17 @@ import { copyState, keyIn, moveState, refuseIfExpected, removeState } from "./ad
 const AWAITED = "awaited-";
 const LOOK_MS = 5_000;
 
-/** Makes room for this key (lower-case hex), and for no other. Throws StateError. */
+/** Creates the handover directory for this key (lower-case hex) and removes other empty ones. Throws StateError. */
 export function awaitKey(stateDir: string, publicKey: string | undefined): void {
   const wanted = publicKey && join(stateDir, AWAITED + publicKey.slice(0, 16));
   for (const folder of awaitedIn(stateDir)) if (folder !== wanted && namesIn(folder).length === 0) rmdirSync(folder);
   if (wanted !== undefined) makeStateFolder(wanted);
 }
 
-/** Moves the state if the sidecar of `to` waits for its key, and returns its user ID. Throws as moveState() does. */
+/**
+ * Moves the state to the running sidecar of `to` and returns that sidecar's user ID. Returns undefined if the sidecar
+ * is not waiting for this key. Throws like moveState.
+ */
 export function handOver(from: string, to: string): number | undefined {
   const folder = join(to, `${AWAITED}${keyIn(from)?.id}`);
   const owner = lstatSync(folder, { throwIfNoEntry: false });
@@ -35,7 +40,7 @@ export function handOver(from: string, to: string): number | undefined {
   return owner.uid;
 }
 
-/** Runs a sidecar until the signal aborts, and anew when a key was handed over. Rejects as `run` does. */
+/** Runs a sidecar until the signal aborts, and restarts it whenever a key is handed over. Rejects if `run` does. */
 export async function withHandedOver(
   stateDir: string,
   signal: AbortSignal,

@@ -1,4 +1,4 @@
-/** Which state directory this host's sidecar has: every command that reads or changes it asks here. */
+/** Finds the state directory of this host's sidecar for all commands that read or change it. */
 import { accessSync, constants, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join, relative } from "node:path";
@@ -8,23 +8,23 @@ import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { PIN_FILE } from "../../sidecar/disk/pin-file.js";
 import { type HostUser, hostUsers } from "./host-users.js";
 
-/** All ways to install use it (nomad/). */
+/** Every installation method uses this state directory for the service. */
 export const SERVICE_FOLDER = defaultStateDir(true);
 const SETTINGS_FILE = "/etc/hypercore-ibrl.json";
 const STATE_DIR = SETTINGS.find(({ name }) => name === "state-dir") as SettingSpec;
 
 export interface HostFolder {
   path: string;
-  /** False if no sidecar has its state there. */
+  /** The field is true if the directory contains a sidecar's state. */
   isThere: boolean;
-  /** For the user, if there was a choice. */
+  /** Tells the user which directory was chosen, if there were several candidates. */
   note?: string;
 }
 
 /**
- * The one that is given; else that of the settings file, if there is one; else that of this user; else the service's;
- * else, under sudo, that of the user who called it; else the one with the file of IBRL_API_TOKEN_FILE, as on a local
- * cluster. Throws SettingsError if the settings file is not valid.
+ * Returns the state directory set by the flag, the environment or the settings file. If none is set, it returns the
+ * first of these that has state: this user's, the service's, the sudo caller's, or the directory of IBRL_API_TOKEN_FILE
+ * (as in a local cluster). Throws SettingsError if the settings file is invalid.
  */
 export function hostFolder(
   given: string | undefined,
@@ -44,17 +44,17 @@ export function hostFolder(
   };
 }
 
-/** This user's, then the service's. */
+/** Returns this user's default state directory, then the service's. */
 function defaultPlaces(): [string, string] {
   return [defaultStateDir(process.geteuid?.() === 0), SERVICE_FOLDER];
 }
 
-/** The one that a service of this host has, also before its first start. Throws SettingsError. */
+/** Returns the service's state directory, which need not exist yet. Throws SettingsError. */
 export function serviceFolder(given: string | undefined): string {
   return namedFolder(given, process.env) ?? SERVICE_FOLDER;
 }
 
-/** Those in which users have run a sidecar by hand; if the one who called sudo has, only that user's. */
+/** Returns the state directories of manual runs: the sudo caller's if it has a key, or else those of all users. */
 export function trialFolders(service: string): string[] {
   const used = (folders: string[]): string[] =>
     [...new Set(folders)].filter((folder) => folder !== service && hasState(folder, [IDENTITY_FILE]));
@@ -62,7 +62,7 @@ export function trialFolders(service: string): string[] {
   return callers.length > 0 ? callers : used(hostUsers().map(defaultFolder));
 }
 
-/** What this host's sidecar was told; undefined: nothing. */
+/** Returns the state directory set by the flag, the environment or the settings file, or undefined if none is set. */
 function namedFolder(given: string | undefined, env: NodeJS.ProcessEnv): string | undefined {
   const path = env["IBRL_CONFIG"] ?? SETTINGS_FILE;
   const flags = given === undefined ? {} : { "state-dir": given };
@@ -71,7 +71,7 @@ function namedFolder(given: string | undefined, env: NodeJS.ProcessEnv): string 
   return found.isDefault === true ? undefined : String(found.value);
 }
 
-/** The default one of the user who called sudo, if one did. */
+/** Returns the default state directory of the user who called sudo, or an empty list without sudo. */
 export function callerFolders({ SUDO_USER: name }: NodeJS.ProcessEnv): string[] {
   return name === undefined ? [] : hostUsers(name).map(defaultFolder);
 }
@@ -80,7 +80,7 @@ function defaultFolder({ home }: HostUser): string {
   return join(home, relative(homedir(), defaultStateDir(false)));
 }
 
-/** Also true if this user may not look. */
+/** Returns true if one of the files exists, or if permissions prevent checking. */
 export function hasState(folder: string, files = [IDENTITY_FILE, PIN_FILE]): boolean {
   return files.some((file) => {
     try {
@@ -91,7 +91,7 @@ export function hasState(folder: string, files = [IDENTITY_FILE, PIN_FILE]): boo
   });
 }
 
-/** Empty if it is not there, or not for this user. */
+/** Returns no settings if the file is missing or this user cannot read it. */
 function settingsIn(path: string): RawSettings {
   try {
     accessSync(path, constants.R_OK);

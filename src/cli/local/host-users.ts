@@ -1,4 +1,4 @@
-/** The users of this host. What root does in another user's directory is done as that user: see asOwnerOf(). */
+/** Looks up this host's users, and lets root access a user's directory with that user's permissions. */
 import { execFileSync } from "node:child_process";
 import { lstatSync, readdirSync, type Stats } from "node:fs";
 import { join } from "node:path";
@@ -12,14 +12,16 @@ export interface HostUser {
   home: string;
 }
 
-/** The user with this name or ID, or all. A directory service can leave its users out of the list of all. */
+/**
+ * Returns the user with this name or ID, or all users. The full list can omit users from a directory service (LDAP).
+ */
 export function hostUsers(which?: string): HostUser[] {
   let rows = "";
   try {
     const args = ["passwd", ...(which === undefined ? [] : [which])];
     rows = execFileSync("getent", args, { encoding: "utf8", stdio: ["ignore", "pipe", "ignore"] });
   } catch {
-    // no such user
+    // getent fails if there is no such user.
   }
   return rows.split("\n").flatMap((row) => {
     const [name = "", , uid, gid, , home = ""] = row.split(":");
@@ -27,15 +29,15 @@ export function hostUsers(which?: string): HostUser[] {
   });
 }
 
-/** For messages. */
+/** Returns a user's name for messages, or `uid N` if it is unknown. */
 export function userName(uid: number): string {
   return hostUsers(String(uid))[0]?.name ?? `uid ${uid}`;
 }
 
 /**
- * Runs `act` as the user that a state directory belongs to, if root calls. So the checks of private files stay as
- * strict as they are for the sidecar, what is written belongs to the sidecar's user, and links in the directory lead
- * nowhere that this user cannot go. Throws StateError if this user may not open it.
+ * Runs `act` as the owner of a state directory if the process is root. This keeps the checks on private files as strict
+ * as for the sidecar, gives new files the right owner, and stops symbolic links from reaching files that the owner
+ * cannot access. Throws StateError if the directory cannot be opened.
  */
 export function asOwnerOf<T>(folder: string, act: () => T): T {
   const owner = statOf(join(folder, IDENTITY_FILE)) ?? statOf(folder);
@@ -47,7 +49,7 @@ export function asOwnerOf<T>(folder: string, act: () => T): T {
   });
 }
 
-/** `act` must not be asynchronous. */
+/** Runs `act` with this effective user and group if the process is root. `act` must be synchronous. */
 export function asUser<T>({ uid, gid }: { uid: number; gid: number }, act: () => T): T {
   if (process.geteuid?.() !== 0 || uid === 0) return act();
   const group = process.getegid?.() ?? 0;
@@ -65,14 +67,15 @@ function mayOpen(folder: string, { uid }: Stats, isRoot: boolean): void {
   try {
     readdirSync(folder);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "EACCES") return; // the act says what is wrong
+    // The caller's own access will report any other error.
+    if ((error as NodeJS.ErrnoException).code !== "EACCES") return;
     const found = `belongs to ${userName(uid)}${isRoot ? ", who cannot get there" : ""}`;
     const fix = isRoot ? "Let that user pass the directories above it (mode 0711)." : "Use sudo.";
     throw new StateError("unreadable", folder, found, fix, { cause: error });
   }
 }
 
-/** Undefined if it is not there, or cannot be seen. */
+/** Returns undefined if the path does not exist or is not accessible. */
 function statOf(path: string): Stats | undefined {
   try {
     return lstatSync(path, { throwIfNoEntry: false });

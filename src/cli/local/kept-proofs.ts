@@ -1,4 +1,4 @@
-/** The run records in a sidecar's state directory, and the file that `proof export` makes of them. */
+/** Reads the run records in a sidecar's state directory and builds the file that `proof export` writes. */
 import { verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { inclusionProof } from "../../beacon/merkle.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -19,8 +19,8 @@ export interface KeptProof {
 }
 
 /**
- * By allocation. A damaged log is left out, with a warning on stderr. Throws StateError or CommandError if all are
- * damaged, or one whose allocation ID begins with `needed`.
+ * Returns the run records of each allocation, sorted by allocation ID. A damaged log is skipped with a warning on
+ * stderr. Throws StateError or CommandError if all logs are damaged, or one whose allocation ID begins with `needed`.
  */
 export function keptProofs(stateDir: string, needed?: string): KeptProof[] {
   const folder = new SeriesFolder(stateDir, RUN_LOGS);
@@ -53,9 +53,12 @@ function keptProof(folder: SeriesFolder<RunLog>, allocation: string): KeptProof 
   );
 }
 
-/** `workload`: a job ID, or at least 8 characters of an allocation ID. Throws StateError or CommandError. */
+/**
+ * Builds the export for a job ID or an allocation ID prefix (8 characters or more). Throws StateError or CommandError.
+ */
 export function exportProofs(stateDir: string, workload: string): { file: ProofFile; found: KeptProof[] } {
-  const root = readRoot(stateDir); // first: a chain may be newer than the root, and not the other way round
+  // The Merkle root is read first, because a chain may be newer than the root but must not be older.
+  const root = readRoot(stateDir);
   const kept = keptProofs(stateDir, workload.length >= 8 ? workload : undefined);
   const byJob = kept.filter(({ newest }) => newest.record.job === workload);
   const found =
@@ -87,7 +90,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
   return { file, found };
 }
 
-/** Where the newest of the segments is below the root. */
+/** Returns the Merkle inclusion proof of the segment that the root covers, or undefined if it covers none. */
 function placeUnder(
   root: { sealed: Uint8Array; leaves: readonly string[] },
   segments: readonly Signed<ProofSegment>[],

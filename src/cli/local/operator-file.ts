@@ -1,6 +1,6 @@
 /**
- * An operator's key on the machine that signs allow-lists. FILE is the private key (PKCS #8 PEM, 0600), FILE.pub the
- * public key in hex, FILE.list the last signed list. With it an older list in KV is noticed before it is edited.
+ * Manages the files of an operator key, which signs allow-lists. FILE is the private key (PKCS #8 PEM, mode 0600),
+ * FILE.pub the public key in hex, and FILE.list the last signed list. That copy reveals an outdated list in KV.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
@@ -8,12 +8,12 @@ import { basename, dirname, join } from "node:path";
 import { makeStateFolder, StateError, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { type Identity, loadOrCreateIdentity, readIdentity } from "../../sidecar/disk/identity.js";
 
-/** Of the user who runs the command. */
+/** Returns the default key path in the current user's configuration directory. */
 export function defaultOperatorFile(): string {
   return join(process.env["XDG_CONFIG_HOME"] ?? join(homedir(), ".config"), "hypercore-ibrl", "operator.pem");
 }
 
-/** Never replaces a file. Throws StateError. */
+/** Creates the key and its .pub file. Throws StateError if the key file already exists. */
 export function createOperatorKey(path: string): Identity {
   makeStateFolder(dirname(path));
   const key = loadOrCreateIdentity(dirname(path), undefined, basename(path));
@@ -25,7 +25,7 @@ export function createOperatorKey(path: string): Identity {
   return key;
 }
 
-/** Throws StateError. */
+/** Throws StateError if the key file is missing or unreadable. */
 export function readOperatorKey(path: string): Identity {
   const key = readIdentity(dirname(path), basename(path));
   if (key !== null) return key;
@@ -33,7 +33,7 @@ export function readOperatorKey(path: string): Identity {
   throw new StateError("unreadable", path, "does not exist", fix);
 }
 
-/** Null if this key has not signed a list on this machine. */
+/** Returns the last list that this key signed on this machine, or null if there is none. */
 export function readLastList(path: string): Uint8Array | null {
   try {
     return readFileSync(`${path}.list`);
@@ -49,7 +49,7 @@ export function readLastList(path: string): Uint8Array | null {
   }
 }
 
-/** Not secret. Sidecars can start with it (`--allow-list`). */
+/** Saves a copy of the signed list. It is not secret, and sidecars can be started with it (`--allow-list`). */
 export function writeLastList(path: string, document: string): void {
   writeAtomically(`${path}.list`, document);
 }

@@ -1,4 +1,4 @@
-/** The public part of a sidecar's state directory, for commands. No private key leaves this file. */
+/** Gives commands the public information in a sidecar's state directory. No function here returns a private key. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { Pin } from "../../beacon/trust/pins.js";
@@ -12,14 +12,14 @@ import { CommandError } from "../command/command-error.js";
 export interface OwnIdentity {
   stateDir: string;
   publicKey: Uint8Array;
-  /** Of the last start; 0 before the first. */
+  /** Holds the epoch of the sidecar's last start, or 0 if it has never started. */
   epoch: number;
-  /** The node names that this key signs for. */
+  /** Holds the pins of this key, which give the node names that it signs for. */
   ownPins: Pin[];
-  /** Pins of other nodes on this disk. */
+  /** Counts the pins of other keys that are stored in this directory. */
   otherPins: number;
   rotations: Rotation[];
-  /** A prepared key that the sidecar does not use yet. */
+  /** Holds the public key that is prepared for a rotation but not yet in use. */
   nextKey?: Uint8Array;
 }
 
@@ -31,14 +31,14 @@ export function noIdentityIn(stateDir: string): CommandError {
   );
 }
 
-/** The directory, if it is a sidecar's or has a copy of `file`. Throws StateError or CommandError. */
+/** Returns the directory if it contains a sidecar's key or `file`. Otherwise throws CommandError or StateError. */
 export function sidecarFolder(stateDir: string, file?: string): string {
   if (readIdentity(stateDir) === null && (file === undefined || !existsSync(join(stateDir, file))))
     throw noIdentityIn(stateDir);
   return stateDir;
 }
 
-/** Throws StateError or CommandError. */
+/** Throws CommandError if the directory has no key, and StateError if a file is unreadable. */
 export function readOwnIdentity(stateDir: string): OwnIdentity {
   const identity = readIdentity(stateDir);
   if (identity === null) throw noIdentityIn(stateDir);
@@ -57,7 +57,9 @@ export function readOwnIdentity(stateDir: string): OwnIdentity {
   };
 }
 
-/** The public key that the sidecar will change to; `created` if none was prepared before. Throws StateError. */
+/**
+ * Prepares the next key and returns its public half. `created` is false if one was already prepared. Throws StateError.
+ */
 export function prepareRotation(stateDir: string): { publicKey: Uint8Array; created: boolean } {
   const { publicKey, created } = prepareNextKey(stateDir);
   return { publicKey, created };

@@ -1,4 +1,4 @@
-/** The expected keys (pins) of this host's sidecar, as trust commands edit them. */
+/** Edits the pins (expected keys) in the state directory of this host's sidecar, for the trust commands. */
 import { existsSync } from "node:fs";
 import type { Pin } from "../../beacon/trust/pins.js";
 import { readPins, writePins } from "../../sidecar/disk/pin-file.js";
@@ -9,8 +9,8 @@ import { asOwnerOf } from "./host-users.js";
 import { noIdentityIn } from "./state-folder.js";
 
 /**
- * If no sidecar has its state there, nothing is read or written. `onlyHere`: then it throws, since nothing else is
- * changed. Throws UsageError or CommandError.
+ * Finds the state directory whose pins are edited. Throws UsageError if the given directory does not exist. If
+ * `onlyHere` is set (KV is not changed), it throws CommandError for a directory without state, as nothing would change.
  */
 export function pinFolder(given: string | undefined, onlyHere = false): HostFolder {
   if (given !== undefined && !existsSync(given)) throw new UsageError(`--state-dir: ${given} does not exist`);
@@ -19,15 +19,18 @@ export function pinFolder(given: string | undefined, onlyHere = false): HostFold
   return folder;
 }
 
-/** What changed in the pins on this host; null if it keeps none. */
+/** Describes the change to this host's pins. It is null if the host has no sidecar state. */
 export type HostChange = {
   folder: string;
   before: string | null;
-  /** Why the files could not be changed; null if they were. */
+  /** Says why the pin file could not be changed. It is null on success. */
   error: string | null;
 } | null;
 
-/** `kvChanged`: KV was changed before, so that a failure here is reported, not thrown. Otherwise throws StateError. */
+/**
+ * Sets a pin on this host, or removes it if `pin` is undefined. If KV was already changed (`kvChanged`), a StateError
+ * is returned in the result, so that the command can report both outcomes. Otherwise it is thrown.
+ */
 export function changeHost(
   folder: HostFolder,
   at: { node: string; datacenter: string },
@@ -43,7 +46,7 @@ export function changeHost(
   return { folder: folder.path, before, error };
 }
 
-/** Why a write to the disk failed that follows one to KV; null if it did not. */
+/** Runs `write` and returns the message of its StateError, or null on success. Other errors are thrown. */
 export function refusalOf(write: () => void): string | null {
   try {
     write();
@@ -54,7 +57,7 @@ export function refusalOf(write: () => void): string | null {
   }
 }
 
-/** A running sidecar reads it within a second. Returns the key that was held before. Throws StateError. */
+/** Returns the previously pinned key. A running sidecar picks up the change within a second. Throws StateError. */
 function setPinIn(
   folder: HostFolder,
   at: { node: string; datacenter: string },

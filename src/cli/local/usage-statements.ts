@@ -1,6 +1,6 @@
 /**
- * Traffic reports from the cluster, from a sidecar's state directory, or from a file that `cluster usage --json` wrote.
- * Each is verified with the key of its node. A report that fails is left out and named.
+ * Reads traffic reports from the cluster, a sidecar's state directory, or saved `cluster usage --json` output. Each
+ * report is verified against its node's key, and those that fail are listed as rejected.
  */
 import { type VerifiedStatement, verifyStatement, type Signed } from "../../beacon/records/envelope.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
@@ -27,13 +27,13 @@ import { UsageError } from "../command/failure.js";
 
 export interface ReadStatements {
   statements: Signed<UsageStatement>[];
-  /** Not used, and why. */
+  /** Lists the reports that are not used, with the reason. */
   rejected: { name: string; reason: string }[];
-  /** By which the nodes' keys came from those that signed. */
+  /** These key rotations link the keys that signed the reports to the nodes' current keys. */
   rotations: Rotation[];
 }
 
-/** Rejects as the source does. */
+/** Reads the reports from Consul KV through the source. Rejects with the source's errors. */
 export async function statementsOf(source: Source, query: UsageQuery): Promise<ReadStatements> {
   const views = (await readOnce(source)).filter(({ trust, beacon }) => isTrusted(trust) && beacon !== undefined);
   const rotations = views.flatMap((view) => view.rotations ?? []);
@@ -56,7 +56,7 @@ export async function statementsOf(source: Source, query: UsageQuery): Promise<R
   return inOrder(read);
 }
 
-/** The reports of the last month that this host's sidecar keeps. Throws StateError or CommandError. */
+/** Reads the reports that this host's sidecar keeps on disk for a month. Throws StateError or CommandError. */
 export function statementsInFolder(stateDir: string, query: UsageQuery): ReadStatements {
   return asOwnerOf(stateDir, () => {
     const { publicKey, rotations } = readOwnIdentity(stateDir);
@@ -65,7 +65,8 @@ export function statementsInFolder(stateDir: string, query: UsageQuery): ReadSta
     const folder = new SeriesFolder(stateDir, TRAFFIC_REPORTS);
     for (const name of folder.list()) {
       const place = { node: "", periodStartMs: periodStartIn(name) };
-      if (!isAskedFor({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue; // all are this node's
+      // Only the period is checked, because all reports here belong to this node.
+      if (!isAskedFor({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
       const opened = verifyStatement(USAGE, folder.read(name) ?? new Uint8Array());
       take(read, `${stateDir}/usage/${name}`, opened, () => trust);
     }
@@ -73,7 +74,10 @@ export function statementsInFolder(stateDir: string, query: UsageQuery): ReadSta
   });
 }
 
-/** `trusted`: hex of whole keys. Rejects with UsageError if it is not such a file. */
+/**
+ * Reads saved `cluster usage --json` output. `trusted` holds public keys in hex. Rejects with UsageError for other
+ * files.
+ */
 export async function statementsInFile(
   path: string,
   trusted: ReadonlySet<string>,
@@ -98,8 +102,8 @@ export async function statementsInFile(
 }
 
 /**
- * The given keys are not given for a certain node. So a key that signs for two nodes, and two keys that sign for one,
- * are not used.
+ * Rejects the reports of a key that signs for two nodes, and of a node that two unrelated keys sign for. This check is
+ * needed because the keys given with --trust are not bound to node names.
  */
 function withoutContradictions(read: ReadStatements): ReadStatements {
   const first = lineageOf(read.rotations);
@@ -123,7 +127,7 @@ function withoutContradictions(read: ReadStatements): ReadStatements {
   };
 }
 
-/** Reports that do not follow the one before them here: a report was replaced. */
+/** Returns the reports whose `previousHash` does not match the node's preceding report, which was thus replaced. */
 export function brokenLinks(
   statements: readonly Signed<UsageStatement>[],
 ): { node: string; datacenter: string; periodStartMs: number }[] {
@@ -137,7 +141,7 @@ export function brokenLinks(
   });
 }
 
-/** `trustOf`: which keys are trusted, or why none is. */
+/** Adds a report to the accepted or the rejected list. `trustOf` returns the trusted keys, or a reason to reject it. */
 function take(
   read: ReadStatements,
   name: string,

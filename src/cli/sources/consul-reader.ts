@@ -1,6 +1,6 @@
 /**
- * Reads the cluster from Consul and verifies it, without a sidecar. It knows no earlier keys, so that it can compare a
- * key only with the pins in KV (SECURITY.md says how much that proves) or with an operator's allow-list.
+ * Reads the cluster directly from Consul and verifies it, without a sidecar. The reader remembers no keys from earlier
+ * runs, so it can check a key only against the pins in KV or an operator's allow-list. SECURITY.md explains the limits.
  */
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
@@ -19,16 +19,16 @@ import { readAllowListDocument } from "./trust-records.js";
 import { viewsOf } from "../../sidecar/view/cluster-view.js";
 import { requireComplete } from "../../agents/consul/complete-read.js";
 
-/** Which keys are trusted. */
+/** Configures which keys the reader trusts. */
 export interface ReaderTrust {
   mode: TrustMode;
-  /** Lower-case hex of whole keys. */
+  /** Holds the operators' public keys in lower-case hex. */
   operators: ReadonlySet<string>;
-  /** A signed allow-list: an older one in KV is then ignored. */
+  /** Holds a signed allow-list from a file. If it is given, an older list in KV is ignored. */
   file?: Uint8Array;
 }
 
-/** Rejects with ConsulError. */
+/** Returns a verified view of every node in the datacenter. Rejects with ConsulError. */
 export async function readCluster(
   consul: ConsulApi,
   options: {
@@ -54,7 +54,7 @@ export async function readCluster(
   const intake = new RecordIntake(registry, systemClock, { accepted: () => {}, rejected: () => {} });
   const readRecords = async () => {
     const read = await readInstances(consul, call);
-    // After the records: a node writes its pin, and a rotation, before the first record by the key.
+    // The pins are read after the records, because a node writes its pin or rotation before it first uses the key.
     await learnPins(consul, datacenter, { pins, rotations: new RotationReader() }, call);
     return read;
   };

@@ -1,6 +1,6 @@
 /**
- * The live instances of a Consul service, as Consul's DNS has them: those without a critical check, of the node or of
- * the service. Always read from Consul, because a sidecar would only forward what Consul says.
+ * Lists the live instances of a Consul service. As in Consul's DNS, an instance is live if neither its node nor the
+ * service has a critical check. The list is always read from Consul, because a sidecar would only forward it.
  */
 import type { ServiceInstance } from "../../agents/consul/api.js";
 import { NO_INDEX, nodeInstances } from "../../agents/consul/complete-read.js";
@@ -8,18 +8,18 @@ import type { Instance } from "../../policy/route.js";
 import { systemClock } from "../../runtime/clock.js";
 import { openConsul } from "./source.js";
 
-/** Between two reads, however often the service's health changes. */
+/** Reads are at least this far apart, however often the service's health changes. */
 const MIN_WAIT_MS = 200;
 
 export interface InstanceSource {
-  /** Rejects with ConsulError. */
+  /** Returns the live instances. Rejects with ConsulError. */
   read(signal?: AbortSignal): Promise<Instance[]>;
-  /** Resolves when something may have changed since the last read, or after `ms`, or when the signal aborts. */
+  /** Resolves when the instances may have changed since the last read, after `ms`, or when the signal aborts. */
   changed(ms: number, signal: AbortSignal): Promise<void>;
   close(): void;
 }
 
-/** Connects at the first read. Rejects with SettingsError. */
+/** Creates the source, which connects on its first read. Rejects with SettingsError. */
 export async function openInstances(service: string, datacenter: string | undefined): Promise<InstanceSource> {
   const { consul } = await openConsul(datacenter);
   const { sleep } = systemClock;

@@ -1,7 +1,4 @@
-/**
- * A decision that a sidecar signed and stored: asked for, fetched or read from a file, verified, and recomputed from
- * its record.
- */
+/** Requests, finds, verifies and replays placement decisions that a sidecar signed and stored in Consul KV. */
 import type { Signed } from "../../beacon/records/envelope.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -28,13 +25,13 @@ import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 export interface KeptDecision {
   id: string;
   signed: Signed<DecisionRecord>;
-  /** As it is in KV. */
+  /** Holds the parsed JSON value from Consul KV. */
   document: unknown;
 }
 
 /**
- * Has the sidecar decide over the cluster as it sees it, sign the decision and keep it. Rejects with CommandError,
- * UsageError or ApiError.
+ * Asks the sidecar to apply a policy to its view of the cluster, and to sign and store the decision. Rejects with
+ * CommandError, UsageError or ApiError.
  */
 export async function recordDecision(
   what: string,
@@ -57,14 +54,14 @@ export async function recordDecision(
 
 export interface FoundDecision {
   kept: KeptDecision;
-  /** Of the workload that was placed by it, if Nomad still has that. */
+  /** Holds the status of the workload that the decision placed, if Nomad still knows it. */
   workload: WorkloadStatus | undefined;
 }
 
 /**
- * `what` is a decision's ID, or a workload: one that Nomad knows, one that runs by the nodes' signed records, or else
- * one for which a decision is kept, such as after a dry run. Rejects with CommandError or UsageError, and as the
- * source does.
+ * Finds a stored decision by its ID or by a workload. A workload is looked up in Nomad, then in the nodes' signed
+ * records, then among the stored decisions (which finds dry runs). Rejects with CommandError, UsageError or the
+ * source's errors.
  */
 export async function findDecision(
   what: string,
@@ -89,8 +86,8 @@ export async function findDecision(
 }
 
 /**
- * Finds a decision, and evaluates it again for `use`. `signer` is the node that the record names as its signer, if it is
- * among these nodes. Rejects as findDecision().
+ * Finds a decision, replays it and passes both to `use`, with the signing node if it is among `nodes`. Rejects like
+ * findDecision.
  */
 export async function withFoundDecision<T>(
   what: string,
@@ -104,7 +101,7 @@ export async function withFoundDecision<T>(
   return withReplay(record, source.stored.policyBytes, (replayed) => use(found, replayed, signer));
 }
 
-/** If Nomad does not answer, the other ways may still find the decision. */
+/** Returns undefined if Nomad is unreachable, because the other lookups may still find the decision. */
 async function statusIn(workloads: Source["workloads"], id: string): Promise<WorkloadStatus | undefined> {
   try {
     return (await workloads(id))?.[0];
@@ -122,8 +119,8 @@ async function decisionWith(id: string, stored: StoredRecords): Promise<KeptDeci
 }
 
 /**
- * By the signed states: of the allocations of a job or a name, or of one allocation, the decision of the last move.
- * Throws UsageError.
+ * Returns the ID of the latest decision that the nodes' signed states record for a job, workload name or allocation.
+ * Throws UsageError if several workloads have the name.
  */
 function decisionOf(workload: string, nodes: readonly NodeView[]): string | undefined {
   const all = nodes.flatMap(({ trust, state }) => (isTrusted(trust) ? (state?.record.workloads ?? []) : []));
@@ -135,7 +132,10 @@ function decisionOf(workload: string, nodes: readonly NodeView[]): string | unde
   return sources.sort((a, b) => b.generation - a.generation)[0]?.decisionId;
 }
 
-/** From a file with a value from KV, or with the output of `cluster explain --json`. Rejects with CommandError. */
+/**
+ * Reads a decision from a saved KV value or saved `cluster explain --json` output. Rejects with CommandError or
+ * UsageError.
+ */
 export async function decisionInFile(path: string): Promise<KeptDecision> {
   const content = readJsonFile(path, EXPORT_BYTES) as { document?: unknown };
   try {
@@ -149,7 +149,7 @@ export async function decisionInFile(path: string): Promise<KeptDecision> {
   }
 }
 
-/** Throws CommandError. */
+/** Verifies the KV value of a decision and decodes it. Throws CommandError if verification fails. */
 export function verifiedDecision(id: string, value: Uint8Array): KeptDecision {
   const opened = verifyDecision(id, value);
   if (!opened.ok)
@@ -161,32 +161,33 @@ export function verifiedDecision(id: string, value: Uint8Array): KeptDecision {
 }
 
 /**
- * Why a spawn chose the node, in one line. `policy`: of the request. Undefined if an earlier call placed it, or if
- * the decision cannot be recomputed with this policy alone. It runs all the same, so this never fails.
+ * Explains in one line why a spawn chose its node. `policy` is the policy sent with the request. Returns undefined if
+ * an earlier call placed the workload, or if the decision cannot be replayed with this policy alone. A failed replay is
+ * not an error, because the workload runs regardless.
  */
 export async function whySpawned(
   { decision, decision_id: id, node }: SpawnAnswer,
   policy: Uint8Array | undefined,
 ): Promise<string | undefined> {
-  if ((decision?.length ?? 0) === 0 || !node) return undefined; // it does not run yet
+  if ((decision?.length ?? 0) === 0 || !node) return undefined; // The workload has not been placed yet.
   const opened = verifyDecision(id ?? "", decision ?? new Uint8Array());
   if (!opened.ok) return undefined;
   return withReplay(opened.signed.record, among(policy === undefined ? [] : [policy]), (replayed) =>
     replayed.ok ? whyChosen(replayed.decision, node) : undefined,
   ).catch((error: unknown) => {
-    if (error instanceof WasmPolicyError) return undefined; // such as its deadline, on a busy host
+    if (error instanceof WasmPolicyError) return undefined; // The module can miss its deadline on a busy host.
     throw error;
   });
 }
 
-/** For withReplay(): the one of these policies that has the hash. */
+/** Returns a lookup function for withReplay that finds one of these policies by its hash. */
 export function among(policies: readonly Uint8Array[]) {
   return async (hash: string) => policies.find((bytes) => policyHash(bytes) === hash);
 }
 
 /**
- * `use` can evaluate the decision's policies again. WebAssembly modules end after it. `bytesOf` returns a module by its
- * hash.
+ * Replays a decision and passes the result to `use`, which may evaluate the policies again. WebAssembly modules are
+ * closed afterwards. `bytesOf` returns a module's bytes by its hash.
  */
 export async function withReplay<T>(
   record: DecisionRecord,

@@ -1,6 +1,6 @@
 /**
- * Policies applied to the cluster as it is now, for commands that decide themselves and place nothing. The cluster's
- * own policy is never left out without a warning.
+ * Applies policies to the current cluster state, for commands that evaluate them locally and place nothing. It prints a
+ * warning if the nodes have a cluster policy that could not be applied.
  */
 import { Flags } from "@oclif/core";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
@@ -38,14 +38,14 @@ export interface LiveOptions extends SourceFlags {
 
 export interface LiveCluster {
   policies: Policies;
-  /** Nodes, and where the services of the policies run. */
+  /** Reads the nodes, and which of them run the services that the policies refer to. */
   read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; services: Awaited<ReturnType<Source["services"]>> }>;
   rooms: Source["rooms"];
 }
 
 /**
- * Opens source and policies for `use`, and closes them. Without any policy, the default of a spawn applies. Rejects
- * with WasmPolicyError, UsageError, ApiError or ConsulError.
+ * Opens the source and the policies, calls `use`, and closes them. If there is no policy at all, the default spawn
+ * policy applies. Rejects with WasmPolicyError, UsageError, ApiError or ConsulError.
  */
 export function withLiveCluster<T>(
   policy: string | undefined,
@@ -83,7 +83,10 @@ export function withLiveCluster<T>(
   });
 }
 
-/** What a spawn would decide now. `use` can evaluate the decision's policies again. Rejects as withLiveCluster. */
+/**
+ * Computes what a spawn would decide now, and calls `use` while the policies are still open. Rejects like
+ * withLiveCluster.
+ */
 export async function withLiveDecision<T>(
   policy: string,
   options: LiveOptions,
@@ -100,7 +103,7 @@ export async function withLiveDecision<T>(
   });
 }
 
-/** As given, otherwise the sidecar's; undefined if there is none. */
+/** Opens the cluster policy given on the command line, or else the sidecar's. Returns undefined if there is none. */
 async function clusterPolicy(given: string | undefined, source: Source): Promise<Evaluator | undefined> {
   if (given !== undefined) return (await loadPolicy(given, source.stored)).evaluator;
   const document = await source.clusterPolicy();
@@ -110,7 +113,7 @@ async function clusterPolicy(given: string | undefined, source: Source): Promise
   return opened.evaluator;
 }
 
-/** The policies that the nodes' signed records name. */
+/** Returns the IDs of the cluster policies that the trusted nodes report in their signed states. */
 function clusterPoliciesOf(nodes: readonly NodeView[]): string[] {
   return [...new Set(nodes.flatMap(({ trust, state }) => (isTrusted(trust) ? (state?.record.policy?.id ?? []) : [])))]
     .sort()

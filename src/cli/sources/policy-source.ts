@@ -1,7 +1,4 @@
-/**
- * Policies for commands, from a file or stored in the cluster: read, verified, and rejected with everything that is
- * wrong with them.
- */
+/** Loads and validates a policy from a file, standard input or Consul KV. An error lists all of its problems. */
 import { existsSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import type { Signed } from "../../beacon/records/envelope.js";
@@ -26,7 +23,7 @@ import type { StoredRecords } from "../../features/placement/choose/stored-recor
 import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";
 
-/** Names the file, and each problem on a line of its own. */
+/** Builds the error for an invalid policy, with one line per problem. */
 export function invalidPolicy(path: string, problems: readonly Problem[]): UsageError {
   const texts = problems.map((problem) => `  ${printable(problemText(problem))}`);
   return new UsageError([`${path} is not a valid policy:`, ...texts].join("\n"));
@@ -34,16 +31,16 @@ export function invalidPolicy(path: string, problems: readonly Problem[]): Usage
 
 export interface FoundPolicy {
   bytes: Uint8Array;
-  /** A module has no name of its own: its file's, or what it is stored under. */
+  /** A WebAssembly module contains no name, so it is named after its file or its name in KV. */
   name: string;
-  /** Absent for a file, and for a policy that was asked for by its hash. */
+  /** The signed record is absent if the policy came from a file or was requested by hash. */
   signed?: Signed<StoredPolicy>;
 }
 export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & FoundPolicy;
 
 /**
- * `given` is a file, or if there is none of that name a stored policy's name or SHA-256. Prints its warnings. Rejects with
- * SettingsError or UsageError, and as `stored` does.
+ * Loads the policy file `given`, or if there is no such file, the stored policy with that name or SHA-256. Prints the
+ * policy's warnings to stderr. Rejects with SettingsError, UsageError or the errors of `stored`.
  */
 export async function loadPolicy(given: string, stored: StoredRecords): Promise<LoadedPolicy> {
   const what = pathOf("policy", given);
@@ -59,7 +56,7 @@ function loadedFrom(what: string, found: FoundPolicy): LoadedPolicy {
   return { ...result, ...found };
 }
 
-/** Rejects with UsageError if there is none or if it fails verification, and as `stored` does. */
+/** Fetches a stored policy by name or SHA-256. Rejects with UsageError if it is missing or fails verification. */
 export async function findStored(what: string, stored: StoredRecords): Promise<FoundPolicy> {
   if (POLICY_HASH_RULE.test(what)) return { bytes: await bytesOf(what, what, stored), name: what.slice(0, 16) };
   const document = POLICY_NAME_RULE.test(what) ? await stored.policy(what) : undefined;
@@ -84,7 +81,7 @@ function fileAt(path: string): FoundPolicy {
   return { bytes: readUpTo(path, WASM_LIMITS.moduleBytes), name: basename(path, ".wasm") };
 }
 
-/** Rejects with UsageError if there is too much. */
+/** Reads a policy from standard input. Rejects with UsageError if it exceeds the size limit. */
 export async function policyInStdin(): Promise<FoundPolicy> {
   const parts: Buffer[] = [];
   let size = 0;
@@ -101,8 +98,8 @@ function refusal(what: string, message: string): UsageError {
 }
 
 /**
- * The policy in a file, with its warnings for the caller. A module must also start and answer an empty batch. Rejects as
- * loadPolicy.
+ * Validates a policy file and returns it with its warnings. A WebAssembly module must also start and evaluate an empty
+ * batch. Rejects like loadPolicy.
  */
 export async function checkPolicy(path: string, found = fileAt(path)): Promise<LoadedPolicy> {
   const loaded = loadedFrom(path, found);

@@ -1,4 +1,4 @@
-/** The signed records of trusted nodes, read once: reputations are computed from them. */
+/** Reads the signed records of the trusted nodes once, as the input for computing reputation scores. */
 import { trustedRecords, type TrustedRecords } from "../../beacon/quality/reputation.js";
 import { CommandError } from "../command/command-error.js";
 import type { SourceFlags } from "../flags/flags.js";
@@ -6,13 +6,13 @@ import { listOnce, withSource } from "./source.js";
 
 export interface ReadRecords extends TrustedRecords {
   datacenter: string;
-  /** Unix milliseconds. */
+  /** The time is in Unix milliseconds. */
   readAtMs: number;
-  /** Of the scores that the sidecar computed from them. */
+  /** Holds the hash of the scores that the sidecar computed from these records. It is undefined with --consul. */
   servedSha256: string | undefined;
 }
 
-/** Rejects like withSource and Source.read, and with CommandError. */
+/** Rejects with CommandError if no trusted node has a record, and otherwise like withSource and Source.read. */
 export function readRecords(flags: SourceFlags): Promise<ReadRecords> {
   return withSource(flags, async (source) => {
     const { views, servedReputationSha256: servedSha256 } = await listOnce(source);

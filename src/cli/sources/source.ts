@@ -1,6 +1,6 @@
 /**
- * Reads nodes from a sidecar or from Consul. Every record is verified here. Modules are loaded when a source is opened,
- * so that `--help` is fast.
+ * Opens the source that commands read the cluster from: a sidecar, or Consul with --consul. The command verifies every
+ * record itself. Modules are imported only when a source is opened, which keeps `--help` fast.
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -16,32 +16,32 @@ import type { SourceFlags } from "../flags/flags.js";
 import { type SidecarAddress, sidecarAt } from "../flags/sidecar-flags.js";
 
 export interface Source {
-  /** For people: "the sidecar at 127.0.0.1:8000". */
+  /** Names the source in messages, for example "the sidecar at 127.0.0.1:8000". */
   readonly name: string;
   /**
-   * `silent`: what did not answer the sidecar, so that the nodes are as old. Read from Consul, that is an error instead.
-   * Rejects with ApiError or ConsulError.
+   * Reads all nodes. A sidecar that cannot reach Consul returns stale nodes and lists the outages in `silent`, while a
+   * direct read from Consul fails instead. Rejects with ApiError or ConsulError.
    */
   read(signal: AbortSignal, onProgress: (step: string) => void): Promise<Listing>;
   /**
-   * What became of one workload, or without an ID of all that should run and do not. The sidecar reads it from Nomad.
-   * Undefined if read from Consul. Rejects with ApiError, also if Nomad does not answer.
+   * Returns Nomad's status of one workload or, without an ID, of all that should be running but are not. Returns
+   * undefined with --consul. Rejects with ApiError, also if Nomad is unreachable.
    */
   workloads(id?: string, signal?: AbortSignal): Promise<WorkloadStatus[] | undefined>;
-  /** What each node has free for work. None if that is unknown, as from Consul or without Nomad. */
+  /** Returns each node's free capacity. The list is empty with --consul, or if the sidecar cannot reach Nomad. */
   rooms(): Promise<NodeRoom[]>;
-  /** Decisions and policies of KV, unverified. */
+  /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
   readonly stored: StoredRecords;
-  /** Where Consul's services run. Rejects with ApiError or ConsulError. */
+  /** Returns the nodes that run each of these Consul services. Rejects with ApiError or ConsulError. */
   services(names: readonly string[]): Promise<ServiceNodes>;
-  /** The sidecar's policy of the cluster, unverified; undefined if it has none, or if read from Consul. */
+  /** Returns the sidecar's cluster policy, unverified. It is undefined if there is none, and with --consul. */
   clusterPolicy(): Promise<StoredDocument | undefined>;
   close(): void;
 }
 
 /**
- * For commands that do not list the nodes: prints on stderr what does not answer the sidecar. Rejects as the source
- * does.
+ * Reads the cluster once and prints any Consul outage to stderr, for commands whose own output does not show it.
+ * Rejects like Source.read.
  */
 export async function listOnce(source: Source, signal: AbortSignal = new AbortController().signal): Promise<Listing> {
   const listing = await source.read(signal, () => {});
@@ -50,17 +50,17 @@ export async function listOnce(source: Source, signal: AbortSignal = new AbortCo
   return listing;
 }
 
-/** The same, if only the nodes are of interest. */
+/** Works like readListing, but returns only the nodes. */
 export async function readOnce(source: Source, signal?: AbortSignal): Promise<NodeView[]> {
   return (await listOnce(source, signal)).views;
 }
 
-/** Nomad can be slow or away. The nodes are listed without it then. */
+/** This timeout is short because the nodes can be listed without Nomad if it is slow or down. */
 const NOMAD_MS = 3_000;
 
 /**
- * Opens the source for `use`, and closes it. It connects at the first read. Rejects with UsageError, with SettingsError
- * if a CONSUL_* variable is wrong, and as `use` does.
+ * Opens the source, calls `use`, and closes it. The source connects on its first read. Rejects with UsageError, with
+ * SettingsError if a CONSUL_* variable is invalid, and with the errors of `use`.
  */
 export async function withSource<T>(flags: SourceFlags, use: (source: Source) => Promise<T>): Promise<T> {
   const source = await (flags.consul === true ? consulSource(flags) : sidecarSource(sidecarAt(flags)));
@@ -111,7 +111,8 @@ async function consulSource(flags: SourceFlags): Promise<Source> {
 }
 
 /**
- * Connects at the first call. All calls are for this datacenter; undefined is the agent's. Rejects with SettingsError.
+ * Creates a Consul client from the CONSUL_* variables. It connects on its first call. If neither `datacenter` nor the
+ * variables name a datacenter, the agent's own is used. Rejects with SettingsError.
  */
 export async function openConsul(
   datacenter: string | undefined,
@@ -126,7 +127,7 @@ export async function openConsul(
   return { consul, datacenter: chosen ?? undefined };
 }
 
-/** Rejects with UsageError or SettingsError. */
+/** Builds the trust configuration from the flags. Rejects with UsageError or SettingsError. */
 async function trustFrom(flags: SourceFlags): Promise<ReaderTrust> {
   const { readOperatorKeys } = await import("../../runtime/key-files.js");
   const mode = flags["trust-mode"] ?? "first-use";
@@ -137,7 +138,9 @@ async function trustFrom(flags: SourceFlags): Promise<ReaderTrust> {
   return { mode, operators, ...(path !== undefined && { file: await allowListAt(path, operators) }) };
 }
 
-/** Without this file an older list in Consul KV would count, so one that cannot be used is refused. */
+/**
+ * Reads the --allow-list file. An unusable file is an error, because ignoring it would let an older list in KV apply.
+ */
 async function allowListAt(path: string, operators: ReadonlySet<string>): Promise<Uint8Array> {
   const [{ readUpTo, SMALL_FILE_BYTES }, { verifyAllowList }] = await Promise.all([
     import("../../agents/read-file.js"),

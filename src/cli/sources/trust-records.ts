@@ -1,18 +1,18 @@
-/** Pins (expected keys) and the allow-list in Consul KV, as an operator reads and writes them. */
+/** Reads and writes pins (expected keys) and the allow-list in Consul KV for the trust commands. */
 import { allowListKey, pinKey } from "../../beacon/records/consul-documents.js";
 import { formatPin, parsePin, type Pin } from "../../beacon/trust/pins.js";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import { CommandError } from "../command/command-error.js";
 
 export interface StoredPin {
-  /** Null if the value is not a pin. */
+  /** The pin is null if the KV value cannot be parsed. */
   pin: Pin | null;
   modifyIndex: string;
 }
 
 type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
 
-/** Null if there is none. Rejects with ConsulError. */
+/** Returns null if KV has no pin for the node. Rejects with ConsulError. */
 export async function readPin(consul: Kv, datacenter: string, node: string): Promise<StoredPin | null> {
   const { value } = await consul.kvGet(pinKey(datacenter, node), { datacenter, consistency: "consistent" });
   if (value === null) return null;
@@ -23,8 +23,8 @@ export async function readPin(consul: Kv, datacenter: string, node: string): Pro
 export type PinChange = { change: "unchanged" | "added" } | { change: "replaced"; before: string | null };
 
 /**
- * Rejects with ConsulError, and with CommandError if another key is pinned and `replace` is not set, or if the pin was
- * changed at the same time.
+ * Writes a pin with check-and-set. Rejects with CommandError if another key is pinned and `replace` is false, or if the
+ * pin changed concurrently. Rejects with ConsulError if a call fails.
  */
 export async function putPin(consul: Kv, pin: Pin, replace: boolean): Promise<PinChange> {
   const stored = await readPin(consul, pin.datacenter, pin.node);
@@ -46,14 +46,14 @@ export async function putPin(consul: Kv, pin: Pin, replace: boolean): Promise<Pi
   return stored === null ? { change: "added" } : { change: "replaced", before: stored.pin?.publicKey ?? null };
 }
 
-/** The deleted pin; null if there was none. Rejects with ConsulError. */
+/** Returns the deleted pin, or null if there was none. Rejects with ConsulError. */
 export async function deletePin(consul: Kv, datacenter: string, node: string): Promise<StoredPin | null> {
   const stored = await readPin(consul, datacenter, node);
   if (stored !== null) await consul.kvDelete(pinKey(datacenter, node));
   return stored;
 }
 
-/** The document, not yet verified. Rejects with ConsulError. */
+/** Returns the unverified allow-list, or null if KV has none. Rejects with ConsulError. */
 export async function readAllowListDocument(
   consul: Kv,
   datacenter: string,
@@ -63,7 +63,10 @@ export async function readAllowListDocument(
   return value === null ? null : { document: value.value, modifyIndex: value.modifyIndex };
 }
 
-/** `over` is the index of the list that was read; null: there was none. Rejects with ConsulError or CommandError. */
+/**
+ * Writes the allow-list with check-and-set. `expectedIndex` is the modify index of the list that was read, or null if
+ * there was none. Rejects with CommandError if the list changed since then, or with ConsulError.
+ */
 export async function putAllowListDocument(
   consul: Kv,
   datacenter: string,

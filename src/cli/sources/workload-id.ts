@@ -1,4 +1,4 @@
-/** The ID of a workload that has a name. Signed reports and run records contain only IDs. */
+/** Resolves a workload's name to its ID, because signed traffic reports and run records contain only IDs. */
 import { WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../command/failure.js";
@@ -8,9 +8,9 @@ import { withSource } from "./source.js";
 export const UNKNOWN_NAME = "A name works while the sidecar answers and Nomad has the job. Otherwise use the ID.";
 
 /**
- * Asks Nomad through the sidecar, else the nodes' signed states. A running job with this ID comes before a name.
- * Undefined if no workload has this name, or if the source does not answer: the caller may work offline. Rejects with
- * UsageError if several have it.
+ * Looks a workload name up in Nomad, then in the nodes' signed states. A running job whose ID equals `name` takes
+ * precedence. Returns undefined if there is no match or the source is unreachable, so that the caller can work offline.
+ * Rejects with UsageError if several workloads have the name.
  */
 export async function workloadIdOf(name: string, flags: SourceFlags): Promise<string | undefined> {
   if (!WORKLOAD_NAME.test(name)) return undefined;
@@ -28,12 +28,12 @@ export async function workloadIdOf(name: string, flags: SourceFlags): Promise<st
   });
 }
 
-/** The ID for --job. A job that does not exist yet keeps the text that was given. */
+/** Resolves --job to a job ID. The value is returned unchanged if no such workload exists yet. */
 export async function jobIdOf(flags: SourceFlags & { job?: string | undefined }): Promise<string | undefined> {
   return flags.job === undefined ? undefined : ((await workloadIdOf(flags.job, flags)) ?? flags.job);
 }
 
-/** The sidecar rejects a name that several workloads have as `invalid`. */
+/** Treats an unreachable source as "not found". The code `invalid` means an ambiguous name and becomes a UsageError. */
 function unanswered(error: Error & { code?: unknown }): undefined {
   if (error.name === "ApiError" && error.code === "invalid") throw new UsageError(error.message);
   if (error.name === "ApiError" || error.name === "ConsulError") return undefined;
