@@ -1,6 +1,6 @@
 /**
- * What `import { readCluster } from "hypercore-ibrl"` gives. Types are written out here, since only this file's are
- * published.
+ * This is the package's public API: `import { readCluster } from "hypercore-ibrl"`. The types are spelled out here
+ * because only this file's declarations are published.
  */
 import { connectConsul } from "./agents/consul/connect.js";
 import { consulSettingsFrom } from "./agents/consul/settings.js";
@@ -10,29 +10,27 @@ import { isCurrent, type NodeView } from "./beacon/trust/node-view.js";
 import { readCluster as readViews } from "./cli/sources/consul-reader.js";
 import { figuresOf } from "./cli/terminal/figures.js";
 
-/**
- * By default as Consul's own command line has it: `CONSUL_HTTP_ADDR`, `CONSUL_HTTP_TOKEN`, `CONSUL_CACERT` and so on.
- */
+/** The defaults come from the same variables as in Consul's CLI, such as `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN`. */
 export interface ReadClusterOptions {
-  /** Of a Consul agent: `host:port`, `https://host:port` or `unix:///path/to/socket`. */
+  /** The Consul agent's address is `host:port`, `https://host:port` or `unix:///path/to/socket`. */
   consulAddress?: string;
   consulToken?: string;
-  /** Default: the agent's own. */
+  /** The default is the agent's own datacenter. */
   datacenter?: string;
   signal?: AbortSignal;
 }
 
-/** A Consul node, and the values that its sidecar signed. An unknown value is absent, never 0. */
+/** Describes a Consul node and the values that its sidecar signed. An unknown value is absent, never 0. */
 export interface ClusterNode {
   name: string;
-  /** Consul's node ID, a UUID. */
+  /** Holds Consul's node ID, a UUID. */
   id: string;
   address: string;
   datacenter: string;
   /**
-   * `pinned`: the signature is good, and the key is the one that is pinned for this node. `first-use`: the signature is
-   * good, but the Consul token may not read the pins. All others are not trusted, and have no values:
-   * docs/explain/trust.md.
+   * `pinned` means that the signature is valid and the key is the one pinned for this node. `first-use` means that the
+   * signature is valid, but the Consul token may not read the pins. In every other state the node is not trusted and
+   * has no values (docs/explain/trust.md).
    */
   trust:
     | "pinned"
@@ -45,43 +43,43 @@ export interface ClusterNode {
     | "unverified"
     | "no-sidecar"
     | "federated";
-  /** For people: why it is not trusted. */
+  /** Explains in words why the node is not trusted. */
   detail?: string;
-  /** False: the node or its sidecar is down, and the values are its last. */
+  /** The field is false if the node or its sidecar is down, so that the values are only the last known ones. */
   current: boolean;
-  /** Lower-case hex of the ed25519 key that signed the values. */
+  /** Holds the Ed25519 key that signed the values, in lower-case hex. */
   publicKey?: string;
-  /** When the values were signed, in Unix milliseconds by the node's clock. */
+  /** Gives the time of signing in Unix milliseconds, by the node's clock. */
   signedAtMs?: number;
-  /** Median round trip to its peers. */
+  /** Gives the median round-trip time to the node's peers. */
   latencyMs?: number;
   jitterMs?: number;
-  /** 0..1. */
+  /** The ratio ranges from 0 to 1. */
   lossRatio?: number;
-  /** Latency, jitter and loss: `itself` until another node has measured them. */
+  /** Says who measured latency, jitter and loss. It is `itself` until another node has measured them. */
   measuredBy?: "others" | "itself";
   queueDepth?: number;
-  /** US dollars for 10^9 bytes. */
+  /** The price is in US dollars per 10^9 bytes. */
   pricePerGbUsd?: number;
-  /** Nobody set the price. */
+  /** The field is set if no price was configured for the node. */
   priceIsDefault?: true;
-  /** 0..1, from what other nodes observed. */
+  /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
   reputation?: number;
-  /** What the node can send, and how much of it is neither in use nor promised. */
+  /** These two fields give the node's outgoing capacity in Mbit/s, and the part that is neither in use nor reserved. */
   bandwidthLimitMbit?: number;
   bandwidthFreeMbit?: number;
-  /** Such as `docker` or `kvm`. */
+  /** Lists what the node can run, such as `docker` or `kvm`. */
   capabilities?: readonly string[];
   workloads?: readonly ClusterWorkload[];
-  /** Of its sidecar. `earlier`: a release that does not say so. */
+  /** The sidecar's version is `earlier` if its release does not report one. */
   version?: string;
 }
 
 export interface ClusterWorkload {
   id: string;
-  /** The name that it was given, else its image or command, else its Nomad job. */
+  /** The display name is the name given by the user, or else the image or command, or else the Nomad job. */
   name?: string;
-  /** Of Nomad. */
+  /** Holds the ID of the workload's Nomad job. */
   job: string;
   namespace: string;
   taskGroup: string;
@@ -90,7 +88,7 @@ export interface ClusterWorkload {
 }
 
 /**
- * Reads all nodes of a cluster from Consul, and checks each signature and each key. It needs no sidecar on this host.
+ * Reads all nodes of a cluster from Consul and verifies each signature and key. It needs no sidecar on this host.
  * Rejects with an Error whose `code` says why Consul could not be read, such as `unreachable` or `permission`.
  */
 export async function readCluster({ consulAddress, consulToken, datacenter, signal }: ReadClusterOptions = {}): Promise<

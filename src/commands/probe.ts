@@ -1,6 +1,6 @@
 /**
- * `hypercore probe`: like ping. The sidecar sends the probes to a host of the cluster, the command those to any other
- * STAMP reflector.
+ * Implements `hypercore probe`, which works like ping. The local sidecar sends the probes if the target is a cluster
+ * node, and the command itself sends them to any other STAMP reflector.
  */
 import { isIP } from "node:net";
 import { Args, Flags } from "@oclif/core";
@@ -30,16 +30,16 @@ import {
 } from "../cli/views/probe/probe-problem.js";
 
 const BETWEEN = { min: 10, max: 60_000 };
-/** Without --count. */
+/** Without --count, the command gives up if this many probes get no reply. */
 const GIVE_UP_AFTER = 10;
-/** To a host of the cluster that the sidecar cannot probe: its reflector may answer everybody. */
+/** This many probes are sent for a quick check: of small packets, or of a node that the sidecar refuses to probe. */
 const TRIES = 3;
 
 interface Run {
   count: number | undefined;
   intervalMs: number;
   timeoutMs: number;
-  /** 0: the smallest. */
+  /** A size of 0 selects the smallest probe. */
   sizeBytes: number;
   family: 4 | 6 | undefined;
 }
@@ -52,7 +52,7 @@ interface Measured {
   findings: ProbeFindings;
 }
 
-/** The control for large probes that got no answer. It takes the same way as they did, and prints nothing. */
+/** Checks silently whether small probes get a reply where large ones got none. It uses the same sender as they did. */
 async function doSmallProbesPass(
   { address, port, node = address }: ProbedTarget,
   { timeoutMs }: Run,
@@ -117,7 +117,7 @@ export default class Probe extends PlainCommand {
       summary: "Test reply, loss, new flows, paths, large packets and TCP, and print a checklist.",
       exclusive: ["count", "interval", "timeout", "size", "key-file", "ipv4", "ipv6"],
     }),
-    // oclif's type of `char` leaves digits out, its parser does not.
+    // oclif's type for `char` excludes digits, although its parser accepts them.
     ipv4: Flags.boolean({ char: "4" as "a", summary: "Use IPv4.", exclusive: ["ipv6"] }),
     ipv6: Flags.boolean({ char: "6" as "a", summary: "Use IPv6." }),
     size: Flags.integer({
@@ -182,7 +182,7 @@ export default class Probe extends PlainCommand {
     return summaryDocument(probed, findings);
   }
 
-  /** Only a sidecar can scan. `port`: 0 if none was given. */
+  /** Asks the sidecar to scan, since the command cannot do so itself. `port` is 0 if the user gave none. */
   async #scan(host: string, port: number, sidecar: Sidecar) {
     const [{ askToScan }, { scanDocument, scanHead, scanRefusal, scanText }] = await Promise.all([
       import("../api/client/probe-client.js"),
@@ -199,7 +199,7 @@ export default class Probe extends PlainCommand {
       });
     let asked = await ask(host);
     if ("refusal" in asked && asked.refusal === "unknown-host") {
-      // Consul may know the host by another name.
+      // Consul may know the host by another name, so the request is repeated with its IP address.
       const address = await resolveProbeAddress(host, undefined).catch(() => host);
       if (address !== host) asked = await ask(address);
     }
@@ -213,7 +213,7 @@ export default class Probe extends PlainCommand {
     return this.show(document, scanText);
   }
 
-  /** Through the sidecar if it can, otherwise from this process. `port`: 0 if none was given. */
+  /** Probes through the sidecar if possible, and otherwise from this process. `port` is 0 if the user gave none. */
   async #measure(target: Target, port: number, run: Run, sidecar: Sidecar): Promise<Measured> {
     let asked = await this.#askSidecar(target, { ...run, host: target.host, port }, sidecar);
     const address =
@@ -222,7 +222,7 @@ export default class Probe extends PlainCommand {
         error.message = `not measured: ${error.message}.\n${reasonOutside(target.host, asked.word)}`;
         throw error;
       }));
-    // Consul may know the host by another name.
+    // Consul may know the host by another name, so the request is repeated with its IP address.
     if (asked.word.refusal === "unknown-host" && address !== target.host)
       asked = await this.#askSidecar(target, { ...run, host: address, port }, sidecar);
     if (asked.measured !== undefined) return asked.measured;
@@ -242,8 +242,8 @@ export default class Probe extends PlainCommand {
   }
 
   /**
-   * Without `measured`, the sidecar did not send the probes. Rejects with UsageError, or with ApiError if it ends
-   * during the run.
+   * Asks the sidecar to send the probes. `measured` is absent if it refused or was unreachable. Rejects with
+   * UsageError, or with ApiError if the sidecar stops during the run.
    */
   async #askSidecar(
     of: Target,
@@ -271,7 +271,8 @@ export default class Probe extends PlainCommand {
         { onHost, onSample: (sample) => this.#show(sample) },
         sidecar,
       );
-      if (signal.aborted && target === undefined) process.exit(130); // nothing was sent
+      // No probe was sent, so there is no summary to print.
+      if (signal.aborted && target === undefined) process.exit(130);
       const word: SidecarWord = { at, ...asked.host };
       if ("refusal" in asked && asked.refusal === "over-limits") throw new UsageError(overLimits(of.host));
       if ("refusal" in asked || target === undefined)
@@ -286,7 +287,7 @@ export default class Probe extends PlainCommand {
     }
   }
 
-  /** From this process. */
+  /** Sends the probes from this process. */
   async #ping(
     target: ProbedTarget,
     { count, intervalMs, timeoutMs }: Run,

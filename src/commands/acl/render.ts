@@ -5,7 +5,7 @@ import { BaseCommand } from "../../cli/command/base-command.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import { projectRoot } from "../../dev/project-root.js";
 
-/** The templates of each role's policy, in nomad/acl/. */
+/** Each role's policy is the concatenation of these templates in nomad/acl/. */
 const TEMPLATES = {
   sidecar: ["consul-sidecar.hcl.tpl"],
   placer: ["consul-sidecar.hcl.tpl", "consul-placer.hcl.tpl"],
@@ -44,7 +44,7 @@ export default class AclRender extends BaseCommand {
   }
 }
 
-/** HCL. Only valid names get between its quotes. Throws RangeError for a name that is missing or wrong. */
+/** Renders a role's policy as HCL. Throws RangeError for a missing or invalid name, which prevents HCL injection. */
 export function aclPolicy(
   role: AclRole,
   names: Readonly<{ node?: string | undefined; datacenter?: string | undefined }>,

@@ -4,6 +4,7 @@ import { BaseCommand } from "../../cli/command/base-command.js";
 import { defaultStateDir, resolveSettings, SETTINGS } from "../../runtime/settings.js";
 import { runDaemon, settingFlags } from "../../cli/command/daemon.js";
 
+/** The federation server accepts these sidecar settings too. */
 const SHARED: ReadonlySet<string> = new Set([
   "insecure-bind",
   "tls-cert-file",

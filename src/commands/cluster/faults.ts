@@ -26,7 +26,7 @@ export default class ClusterFaults extends ReadingCommand {
       description: "Show only the faults of this host and its links, also if it has left the cluster.",
     }),
   };
-  // The flags that select and sort nodes mean nothing here.
+  // The flags that select and sort nodes are omitted because they do not apply to faults.
   static override baseFlags = { ...sourceFlags, ...watchFlags, ...failOnFlag } as typeof readingFlags;
   static override flags = {
     since: Flags.string({
@@ -70,7 +70,7 @@ export default class ClusterFaults extends ReadingCommand {
           const faults = listed(nodes, options.verdict);
           const first = faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
           const done = acted(nodes) ?? [];
-          // If Consul is silent, the first lines say so already.
+          // During a Consul outage the status line already explains why the read failed.
           const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
           const second = done.length === 0 ? problem : actionTable(done, timeTextFor(options), options);
           return second === undefined ? first : `${first}\n\n${second}`;
@@ -87,12 +87,14 @@ export default class ClusterFaults extends ReadingCommand {
 
 const DAY_MS = 86_400_000;
 
-/** A host that has left is known only by its faults. Throws UsageError. */
+/**
+ * Resolves the node argument. A node that has left is found by its name in the faults. Throws CommandError if unknown.
+ */
 function nameOf(given: string, nodes: readonly NodeView[], faults: readonly ListedFault[]): string {
   return faults.some((fault) => fault.nodes.includes(given)) ? given : (selectNodes(nodes, [given])[0]?.name ?? given);
 }
 
-/** In a pipe the times have their date, for tickets and for searches in logs. */
+/** Returns the time formatter. A pipe gets full ISO timestamps, which suit tickets and log searches. */
 function timeTextFor({ columns }: TableOptions): (ms: number) => string {
   return (ms) => (columns === Infinity ? iso(ms) : clockText(ms, Date.now()));
 }

@@ -9,7 +9,7 @@ import { linksDocument } from "../../cli/views/nodes/link-document.js";
 import { linkList, worstFirst } from "../../cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
 
-/** Of more nodes than this, the pairs that nobody probes are only counted, unless the user asks for them. */
+/** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
 const FEW_NODES = 100;
 
 export default class ClusterLinks extends ReadingCommand {

@@ -10,8 +10,8 @@ import type { WorkloadStatus } from "../../features/placement/workload-status.js
 
 const POLL_MS = 500;
 /**
- * A sidecar that is started again, or a Nomad that elects a leader, is back by then, and a program that could not start
- * runs on another node.
+ * Errors are retried for this long. That is enough for a sidecar restart, a Nomad leader election, or moving a program
+ * that could not start to another node.
  */
 const PATIENCE_MS = 30_000;
 const INTERRUPTED = 130;
@@ -60,31 +60,34 @@ export default class ClusterRun extends WorkloadCommand {
     });
   }
 
-  /** Undefined if the signal aborted. Goes on while the sidecar or Nomad is away for a moment. */
+  /**
+   * Prints the program's output until it ends, and returns its final status, or undefined if the signal aborts. Brief
+   * outages of the sidecar or Nomad are retried.
+   */
   async #wait(
     client: WorkloadClient,
     id: string,
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<WorkloadStatus | undefined> {
-    /** By allocation: after a failure of its node there is a second copy, whose output is printed too. */
+    /** The map is keyed by allocation ID, because after a node failure the replacement's output is printed too. */
     const printed = new Map<string, LogOutput>();
-    /** When the calls began to fail without a success in between. */
+    /** Holds the start time of the current series of failed calls. */
     let erringMs: number | undefined;
     let failedMs = Infinity;
     while (!signal.aborted) {
-      /** The status, if the program is over. */
+      /** This is set once the program has finished. */
       let over: WorkloadStatus | undefined;
       try {
         const now = await client.status(id, timeoutMs);
         const answeredMs = performance.now();
         if (now === undefined) throw new GoneError(`Nomad does not have ${id} any more`);
         failedMs = now.status === "failed" ? Math.min(failedMs, answeredMs) : Infinity;
-        // If it moved and could not start, another node is tried.
+        // A failure without an exit code means that the program could not start, and another node may still be tried.
         const hasFailed =
           now.status === "failed" && (now.exitCode !== undefined || answeredMs - failedMs > PATIENCE_MS);
         const isOver = now.status === "ended" || now.status === "stopped" || hasFailed;
-        // While the program runs, its log is tried again without a limit.
+        // While the program runs, a successful status call resets the timeout, so its log is retried indefinitely.
         if (isOver) over = now;
         else erringMs = undefined;
         const allocation = now.allocationId ?? "";

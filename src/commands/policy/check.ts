@@ -37,7 +37,7 @@ export default class PolicyCheck extends PlainCommand {
     return { schemaVersion: 1, files };
   }
 
-  /** `prefix` begins each line that is printed. */
+  /** Checks one file and prints the result, with `prefix` at the start of each line. */
   async #check(file: string, prefix: string) {
     const { evaluator, warnings } = await (file === "-"
       ? checkPolicy("standard input", await policyInStdin())

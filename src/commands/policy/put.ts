@@ -53,7 +53,7 @@ export default class PolicyPut extends PlainCommand {
     return { schemaVersion: 1, ...storedPolicyDocument(opened.signed) };
   }
 
-  /** The policy is stored, so a problem is only a warning. */
+  /** Evaluates the policy on the current nodes. A problem is only a warning, because the policy is already stored. */
   async #tryIt(file: string, flags: SidecarFlags): Promise<void> {
     try {
       await withLiveDecision(file, flags, requireMatch);

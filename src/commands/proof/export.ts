@@ -14,7 +14,7 @@ export default class ProofExport extends StateCommand {
     "`proof verify` checks the file on any machine. The file contains no secrets: of the Nomad job only a hash. " +
     "The sidecar is asked only for the ID of a name.";
   static override examples = this.usedWith("ibrl-0123456789abcdef0123 -o proof.json");
-  static override enableJsonFlag = false; // what it writes is JSON
+  static override enableJsonFlag = false; // The output is always JSON.
   static override args = {
     workload: Args.string({
       description: "Workload name, Nomad job ID, or at least 8 characters of an allocation ID.",

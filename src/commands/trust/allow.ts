@@ -85,7 +85,7 @@ export default class TrustAllow extends TrustCommand {
         presentKeys(consul, datacenter, given),
       ]);
       const add = nodesToAllow(given, flags.pinned, pins, present);
-      // Another operator's list is not a reason for a new key.
+      // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.
       const isFirst = stored === null && !flags["dry-run"] && !existsSync(path);
       const operator = isFirst ? createOperatorKey(path) : readOperatorKey(path);
       const operatorKey = Buffer.from(operator.publicKey).toString("hex");
@@ -133,7 +133,7 @@ export default class TrustAllow extends TrustCommand {
   }
 }
 
-/** By name: the key with which each node that is given without a key signs its record in the catalog. */
+/** Maps each node that was named without `=KEY` to the key that currently signs its beacon in the catalog. */
 async function presentKeys(
   consul: ConsulApi,
   datacenter: string,

@@ -8,7 +8,7 @@ import { sidecarAt, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { attestationDocument, attestationText } from "../../cli/views/trust/attestation.js";
 
-/** The node can sign a newer record between its answer and its listing. */
+/** A retry is needed if the node signs a newer state record between the attestation and the listing. */
 const ATTEMPTS = 5;
 
 const failed = (code: string, detail: string) =>
@@ -66,7 +66,7 @@ export default class TrustAttest extends PlainCommand {
   }
 }
 
-/** Throws UsageError. */
+/** Builds the attestation request from the flags. Throws UsageError. */
 function askedBy({
   type,
   workload,

@@ -7,7 +7,7 @@ export default class TrustExport extends PlainCommand {
   static override summary = "Save the signed records of trusted nodes, for `trust recompute` on another machine.";
   static override description = "The file contains no secrets.";
   static override examples = this.usedWith("-o records.json", "--consul --datacenter dc2");
-  static override enableJsonFlag = false; // what it writes is JSON
+  static override enableJsonFlag = false; // The output is always JSON.
   static override flags = { ...sourceFlags, ...saveFlag };
 
   async run(): Promise<void> {

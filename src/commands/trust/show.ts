@@ -22,7 +22,7 @@ export default class TrustShow extends TrustCommand {
     const { args, flags } = await this.parse(TrustShow);
     const [view] = selectNodes(await withSource(flags, readOnce), [args.node]);
     if (view === undefined) throw new Error("the selected node is missing");
-    // Consul can be out of reach when a sidecar is not. The output then says so.
+    // Consul can be unreachable while the sidecar responds, so a failed read is shown instead of thrown.
     const problem = ({ message }: Error) => ({ problem: message });
     const records = await this.withConsul(view.datacenter, async (consul, datacenter): Promise<TrustRecords> => {
       const [pin, list] = await Promise.all([

@@ -1,7 +1,7 @@
 /**
- * Output of `hypercore probe`: a line for each probe as it ends, and the summary. Round trips do not include the time
- * in the reflector. JSON has the same two as `type` probe and summary, in milliseconds and ratios; unknown is null.
- * schemas/probe.schema.json describes them.
+ * Formats the output of `hypercore probe`: one line per finished probe, then a summary. Round-trip times exclude the
+ * reflector's processing time. The JSON output has the types `probe` and `summary`, uses milliseconds and ratios, and
+ * gives unknown values as null (schemas/probe.schema.json).
  */
 import type { LinkSummary, ProbeSample } from "../../../beacon/quality/statistics.js";
 import { facts, known, lines, pick, printable } from "../../terminal/printable.js";
@@ -26,7 +26,7 @@ export function probeLine(sample: ProbeSample): string {
   return `seq=${sample.sequence}  ${outcome}${"reordered" in sample && sample.reordered ? ", out of order" : ""}`;
 }
 
-/** Begins with an empty line. */
+/** Returns the closing statistics, preceded by an empty line. */
 export function probeSummary(target: ProbedTarget, findings: ProbeFindings): string {
   const { summary, maxUs, leftOut } = findings;
   const { sent, received, rtt, jitterUs, pdv } = summary;
@@ -62,7 +62,7 @@ function countsOf({ sent, received, lossRatio, discarded, late, duplicates, reor
   ].join(", ");
 }
 
-/** The direction is known only if the reflector counts its own answers. */
+/** Describes the loss by direction, which is known only if the reflector numbers its own replies (stateful mode). */
 function lossOf({ direction, bursts }: LinkSummary): string {
   const ways =
     direction === undefined
@@ -75,7 +75,7 @@ function nameOf({ host: given, address, node: host = given, port }: ProbedTarget
   return `${host === address ? address : `${host} (${address})`} port ${port}`;
 }
 
-/** Three decimals: a hop within a rack takes 50 µs. */
+/** Three decimals are needed because a hop within a rack takes about 50 µs. */
 function ms(us: number): string {
   return (us / 1_000).toFixed(3);
 }
@@ -118,7 +118,7 @@ export function summaryDocument(target: ProbedTarget, findings: ProbeFindings) {
   });
 }
 
-/** To the nanosecond, which is finer than any clock here. */
+/** Converts to milliseconds and rounds to a nanosecond, which is finer than the clocks' resolution. */
 function msOf(us: number): number {
   return Math.round(us * 1_000) / 1_000_000;
 }

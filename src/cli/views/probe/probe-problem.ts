@@ -1,4 +1,4 @@
-/** Why nothing was measured, as far as this host and its sidecar can know, and what to do. */
+/** Explains why a probe run measured nothing, as far as this host and its sidecar can tell, and what to do. */
 import type { ProbedHost } from "../../../api/messages/tables.js";
 import type { PingResult } from "../../../sidecar/probe/ping.js";
 import { ASKED_LIMITS } from "../../../sidecar/probe/probe-settings.js";
@@ -6,34 +6,34 @@ import { printable } from "../../terminal/printable.js";
 import { counted } from "../../terminal/wording.js";
 
 export interface ProbedTarget {
-  /** As it was given. */
+  /** Holds the host as the user typed it. */
   host: string;
-  /** Numeric. */
+  /** Holds the resolved IP address. */
   address: string;
   port: number;
   authenticated: boolean;
-  /** Of the UDP payload. */
+  /** The size is that of the UDP payload. */
   sizeBytes: number;
-  /** Of a host of the cluster: its name in Consul, and the sidecar that sent the probes. */
+  /** The Consul node name and the address of the sending sidecar are set only if the target is a cluster node. */
   node?: string;
   sidecar?: string;
 }
 
-/** What the sidecar knows of the host, or why it did not send the probes. */
+/** Holds what the local sidecar reported about the target, or why it did not send the probes. */
 export interface SidecarWord extends Partial<ProbedHost> {
-  /** HOST:PORT. */
+  /** Holds the sidecar's address as HOST:PORT. */
   at: string;
-  /** As in proto/ibrl.proto; absent if it sent the probes, or if it did not answer. */
+  /** Holds the refusal code from proto/ibrl.proto. It is absent if the sidecar sent the probes or was unreachable. */
   refusal?: string;
-  /** Why it did not answer, and what to do. */
+  /** Says why the call to the sidecar failed, and what to do. */
   failure?: string;
 }
 
 export interface ProbeFindings extends Omit<PingResult, "refused"> {
   refused: Readonly<Record<string, number>>;
-  /** Absent if no sidecar was asked. */
+  /** The report is absent if no sidecar was asked. */
   word?: SidecarWord;
-  /** After large probes without an answer: whether probes of the smallest size got one. Absent if none were sent. */
+  /** Says whether minimum-size probes got a reply after the large ones got none. It is absent if not tested. */
   smallProbesPass?: boolean;
 }
 
@@ -45,12 +45,12 @@ export interface ProbeProblem {
   message: string;
 }
 
-/** An answer arrived, even if it was too late. */
+/** Returns true if any reply arrived, even a late one. */
 export function wasAnswered({ summary }: Pick<ProbeFindings, "summary">): boolean {
   return summary.received + summary.late > 0;
 }
 
-/** Undefined if a probe was answered. */
+/** Diagnoses a run without replies. Returns undefined if any probe got a reply. */
 export function probeProblem(target: ProbedTarget, findings: ProbeFindings): ProbeProblem | undefined {
   if (wasAnswered(findings)) return undefined;
   const { address, port } = target;
@@ -110,7 +110,7 @@ export function probeProblem(target: ProbedTarget, findings: ProbeFindings): Pro
   };
 }
 
-/** Why the sidecar does not probe a host of the cluster. Undefined if it is refused for another reason. */
+/** Explains why the sidecar refuses to probe a cluster node. Returns undefined for other kinds of refusal. */
 export function refusalInCluster({ at, refusal, node: name = "", consulStatus = "" }: SidecarWord): string | undefined {
   const node = printable(name);
   if (refusal === "itself") return `${node} is the host that sends the probes. Name another one.`;
@@ -122,7 +122,7 @@ export function refusalInCluster({ at, refusal, node: name = "", consulStatus = 
   return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
 }
 
-/** Of a host of the cluster. Undefined if the sidecar knows no more than that it is silent. */
+/** Explains why a cluster node did not reply. Returns undefined if the sidecar's report adds nothing. */
 function reasonInCluster(
   { port, address }: ProbedTarget,
   { summary, unreachable }: ProbeFindings,
@@ -147,7 +147,7 @@ const isDown = (consulStatus: string): boolean => consulStatus !== "" && consulS
 const reported = (node: string, consulStatus: string): string =>
   printable(`Consul reports ${node} as ${consulStatus}.`);
 
-/** Why a sidecar did not send the probes to a host that it does not know, or at another port. */
+/** Explains why the sidecar sent no probes: the call failed, it is not ready, or it does not know this host or port. */
 export function reasonOutside(host: string, { at, failure, refusal, node = "", port = 0 }: SidecarWord): string {
   if (failure !== undefined) return `Only a sidecar can measure hosts of its cluster: ${failure}`;
   if (refusal === "other-port" && port !== 0)
@@ -159,7 +159,7 @@ export function reasonOutside(host: string, { at, failure, refusal, node = "", p
   return `The sidecar at ${at} did not send the probes: ${printable(refusal ?? "it gave no reason")}.`;
 }
 
-/** Before the first probe to a host of the cluster: why it may not answer at once. */
+/** Returns the notes printed before the first probe, which say why a cluster node may not reply at once. */
 export function hostNotes({ node, consulStatus, isKnown }: ProbedHost): string[] {
   if (isDown(consulStatus)) return [reported(node, consulStatus)];
   return isKnown
@@ -171,7 +171,7 @@ export function olderSidecar(at: string): string {
   return `the one at ${at} is of an older release. Update it. \`hypercore cluster links\` shows what it measures.`;
 }
 
-/** Of a host of the cluster. */
+/** Returns the error message for options that exceed the sidecar's limits for probing a cluster node. */
 export function overLimits(host: string): string {
   const { count, intervalMs, sizeBytes } = ASKED_LIMITS;
   const limits = `-c ${count.max} or fewer, -i ${intervalMs.min}ms or longer, and --size ${sizeBytes.min} or more`;

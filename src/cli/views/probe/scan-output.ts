@@ -1,6 +1,6 @@
 /**
- * Output of `hypercore probe --scan`: the figures of a scan as a checklist, with advice for what fails. A test passes
- * only if it ran. schemas/probe.schema.json describes the JSON.
+ * Formats the result of `hypercore probe --scan` as a checklist, with advice for each failure. A test that could not
+ * run never counts as passed. schemas/probe.schema.json describes the JSON.
  */
 import { coarseKindOf, type FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
@@ -25,18 +25,18 @@ const TEST_NAMES = Object.keys(TITLES) as TestName[];
 interface Check {
   status: "passed" | "failed" | "not-tested";
   message: string;
-  /** Absent if another failed test explains this one. */
+  /** The advice is absent if another failed test explains this failure. */
   advice?: string | undefined;
 }
 
 const MARKS: Record<Check["status"], string> = { passed: "ok", failed: "FAIL", "not-tested": "--" };
 
-/** The same limit as for a link (link-loss.ts). Fewer lost probes than `MIN_LOST` can be chance. */
+/** A monitored link is judged by the same loss threshold. Fewer than MIN_LOST_PROBES losses can be chance. */
 const BAD_LOSS_RATIO = 0.0075;
 const MIN_LOST = 5;
-/** Fewer rounds show neither a silence nor that new flows fail. */
+/** With fewer rounds, missing replies prove neither that the node is unresponsive nor that new flows fail. */
 const MIN_ROUNDS = 3;
-/** Fewer probes cannot show that a loss is below the limit. */
+/** Fewer probes cannot show that the loss is below the threshold. */
 const MIN_PROBES = 300;
 const TOO_FEW = "too few probes could be sent in time";
 
@@ -84,7 +84,7 @@ export function scanText({ checks, result, target }: ScanDocument): string {
   );
 }
 
-/** Why the sidecar did not scan. */
+/** Explains why the sidecar refused to scan. */
 export function scanRefusal(given: string, word: SidecarWord): string {
   const { at, refusal, node = given } = word;
   const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
@@ -183,7 +183,7 @@ function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): Check {
   );
 }
 
-/** One host's scan cannot tell which end is at fault, so the advice is that for a link. */
+/** Returns the advice for a faulty link, because a scan from one end cannot tell which end is at fault. */
 function adviceFor(kind: FindingKind, { node }: ProbedHost, packetBytes = 0): string {
   const ends = { from: { name: "this host", publicKey: "" }, to: { name: node, publicKey: "" } };
   const worst: LinkIssue = {

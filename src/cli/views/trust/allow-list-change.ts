@@ -1,4 +1,4 @@
-/** What `trust allow` changes: with key IDs to compare, and whole keys in JSON. */
+/** Formats the changes that `trust allow` makes to the allow-list, as text and as JSON. */
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { EditedList } from "../../../beacon/trust/allow-list.js";
 import { known, lines } from "../../terminal/printable.js";
@@ -6,7 +6,7 @@ import { counted, iso } from "../../terminal/wording.js";
 
 const idOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
 
-/** `written`: false with --dry-run, and if nothing changes. */
+/** Builds the JSON output. `written` is false with --dry-run or if nothing changed. */
 export function allowDocument(
   { list, changes }: EditedList,
   operatorKey: string,
@@ -17,7 +17,7 @@ export function allowDocument(
     schemaVersion: 1,
     datacenter: list.datacenter,
     operatorKey,
-    /** Of the new list. */
+    /** This is the serial number of the new list. */
     serial: list.serial,
     expiresAtMs: list.expiresAtMs,
     written,
@@ -27,7 +27,7 @@ export function allowDocument(
   });
 }
 
-/** Without the last line's newline. `place` is where it was written to. */
+/** Renders the changes without a trailing newline. `destination` names where the list was written. */
 export function allowListChange(document: ReturnType<typeof allowDocument>, place: string): string {
   const { datacenter, operatorKey, serial, expiresAtMs, written, changes, nodes } = document;
   const end = expiresAtMs === null ? "does not expire" : `expires ${iso(expiresAtMs)}`;

@@ -1,11 +1,11 @@
-/** What `trust attest` shows. Its JSON: schemas/trust-attest.schema.json. */
+/** Formats the output of `trust attest` (schemas/trust-attest.schema.json). */
 import type { Attestation } from "../../../beacon/trust/attestation.js";
 import type { Verified } from "../../../beacon/records/envelope.js";
 import type { TrustState } from "../../../beacon/trust/registry.js";
 import { facts, lines, pick } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
 
-/** `trust`: state of the node's key at the sidecar. */
+/** Builds the JSON output. `trust` is the node's trust state according to the sidecar. */
 export function attestationDocument(
   { record, key, beaconId, ageMs, sealed }: Verified<Attestation>,
   trust: TrustState,
@@ -19,15 +19,15 @@ export function attestationDocument(
     ageMs,
     publicKey: key.hex,
     issuedAt: iso(record.issuedAtMs),
-    /** The node record that the answer refers to. It was verified here. */
+    /** Identifies the node's state record that the attestation refers to. This command has verified that record. */
     state: { epoch: record.epoch, sequence: record.sequence, sha256: record.stateHash },
     workload: record.workload ?? null,
-    /** As it was signed. */
+    /** Holds the signed bytes of the attestation in base64. */
     sealed: Buffer.from(sealed).toString("base64"),
   };
 }
 
-/** Without the last line's newline. */
+/** Renders the attestation without a trailing newline. */
 export function attestationText(document: ReturnType<typeof attestationDocument>): string {
   const { beaconId, publicKey, trust, state, workload } = document;
   return lines(

@@ -1,4 +1,6 @@
-/** `trust evidence`: conflicting records, each verified again here. JSON: schemas/trust-evidence.schema.json. */
+/**
+ * Verifies stored conflicting records again and formats them for `trust evidence` (schemas/trust-evidence.schema.json).
+ */
 import { type Evidence, verifyEvidence } from "../../../beacon/trust/evidence.js";
 import { known, lines } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
@@ -16,14 +18,14 @@ function evidenceJson(evidence: Evidence) {
     datacenter,
     seenAt: iso(seenAtMs),
     verified: verdict.ok,
-    /** Why it fails verification. */
+    /** Says why the evidence fails verification, if it does. */
     reason: verdict.ok ? undefined : verdict.reason,
     pinnedKey,
     records: records.map(({ purpose, sealed }, i) => {
       const { record, key } = (verdict.ok && verdict.records[i]) || {};
       return {
         purpose,
-        /** As it was signed, base64. The fields below are null if it fails verification. */
+        /** Holds the signed bytes in base64. The fields below are null if the evidence fails verification. */
         sealed: Buffer.from(sealed).toString("base64"),
         node: record?.node,
         publicKey: key?.hex,
@@ -35,7 +37,7 @@ function evidenceJson(evidence: Evidence) {
   });
 }
 
-/** Without the last newline. */
+/** Renders the evidence without a trailing newline. */
 export function evidenceText({ evidence }: ReturnType<typeof evidenceDocumentOf>): string {
   if (evidence.length === 0) return "No conflicting records.";
   return lines(

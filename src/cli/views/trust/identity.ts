@@ -1,4 +1,4 @@
-/** The commands `identity`: a node's key in the formats that people compare. Unknown is null. */
+/** Formats the output of the `identity` commands, which show a node's public key. Unknown values are null in JSON. */
 import { createHash } from "node:crypto";
 import { beaconId, publicKeyPem } from "../../../beacon/records/keys.js";
 import type { OwnIdentity } from "../../local/state-folder.js";
@@ -9,9 +9,9 @@ import { counted, iso } from "../../terminal/wording.js";
 export function keyForms(key: Uint8Array) {
   return {
     beaconId: beaconId(key),
-    /** Lower-case hex of the whole key. */
+    /** The whole key is given in lower-case hex. */
     publicKey: Buffer.from(key).toString("hex"),
-    /** SHA-256 of the 32 bytes in base64 without padding, as OpenSSH writes fingerprints. */
+    /** The fingerprint is the SHA-256 of the 32 key bytes, in unpadded base64 as OpenSSH prints it. */
     fingerprint: `SHA256:${createHash("sha256").update(key).digest("base64").replace(/=+$/, "")}`,
     pem: publicKeyPem(key),
   };
@@ -33,7 +33,7 @@ export function identityDocument({ stateDir, publicKey, epoch, ownPins, otherPin
   });
 }
 
-/** Without the last newline. */
+/** Renders the identity without a trailing newline. */
 export function identityText(document: ReturnType<typeof identityDocument>): string {
   const { pins, rotations, prepared } = document;
   return lines(
@@ -57,22 +57,22 @@ export function identityText(document: ReturnType<typeof identityDocument>): str
   );
 }
 
-/** Which key the service has now, and where it came from. `user`: who owns the state directory. */
+/** Builds the JSON output of `identity adopt`: the service's key and its origin. `user` owns the state directory. */
 export function adoptionDocument(
   own: OwnIdentity,
   { from, replaced, user }: { from: string | undefined; replaced: string | undefined; user: string },
 ) {
   return {
     ...identityDocument(own),
-    /** Null if there was nothing to move. */
+    /** The source directory is null if there was nothing to move. */
     movedFrom: from ?? null,
-    /** Directory with the key that the service had before; null: none was replaced. */
+    /** Names the directory that holds the service's previous key. It is null if no key was replaced. */
     replaced: replaced ?? null,
     user,
   };
 }
 
-/** Without the last newline. */
+/** Renders the result of `identity adopt` without a trailing newline. */
 export function adoptionText(document: ReturnType<typeof adoptionDocument>): string {
   const { movedFrom, replaced, beaconId, pins, pinsOfOthers } = document;
   const place = `${document.stateDir}, which belongs to ${document.user}`;

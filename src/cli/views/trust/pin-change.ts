@@ -1,4 +1,4 @@
-/** What `trust pin` and `trust unpin` did, in KV and on this host. */
+/** Formats what `trust pin` and `trust unpin` changed in Consul KV and on this host. */
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { PinChange } from "../../sources/trust-records.js";
 import type { HostFolder } from "../../local/host-folder.js";
@@ -9,14 +9,14 @@ export interface PinChangeDocument {
   schemaVersion: 1;
   node: string;
   datacenter: string;
-  /** Hex; null after `unpin`. */
+  /** Holds the newly pinned key in hex, or null after `trust unpin`. */
   publicKey: string | null;
-  /** Null if KV was not changed. */
+  /** The field is null with --only-here, which leaves KV untouched. */
   kv: { change: PinChange["change"] | "removed" | "absent"; before: string | null } | null;
   host: HostChange;
 }
 
-/** Without the last line's newline. */
+/** Renders the change without a trailing newline. */
 export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDocument, folder: HostFolder): string {
   const was = (before: string | null): string => (before === null ? "" : `, was ${before}`);
   const [set, which, more] =

@@ -1,4 +1,4 @@
-/** What `trust recompute` shows. Its JSON: schemas/trust-recompute.schema.json. Unknown is null, never 0. */
+/** Formats the output of `trust recompute` (schemas/trust-recompute.schema.json). An unknown value is null, never 0. */
 import type { Reputations } from "../../../beacon/quality/reputation.js";
 import { reputationHash } from "../../../beacon/quality/reputation-document.js";
 import { type Columns, layOut } from "../../terminal/columns.js";
@@ -9,11 +9,11 @@ export function recomputeDocument(reputations: Reputations, servedSha256: string
   const sha256 = reputationHash(reputations);
   return {
     schemaVersion: 1,
-    /** Of what --raw prints. */
+    /** This is the hash of the bytes that --raw prints. */
     sha256,
     servedSha256: servedSha256 ?? null,
     sameAsServed: servedSha256 === undefined ? null : servedSha256 === sha256,
-    /** How many nodes observe others, and how many observations a score needs. */
+    /** `observing` counts the nodes that observe others, and `quorum` is how many observations a score needs. */
     observing: reputations.observing,
     quorum: reputations.quorum,
     nodes: reputations.nodes.map(({ node, key, scorePpm, observers }) => ({

@@ -1,4 +1,6 @@
-/** `trust list` and `trust show`: each node's trust state, and why. Unknown is null in JSON, never empty. */
+/**
+ * Formats each node's trust state and its reason for `trust list` and `trust show`. Unknown values are null in JSON.
+ */
 import { isRejected, type NodeView } from "../../../beacon/trust/node-view.js";
 import { type Columns, keyIdLabel, layOut, type TableOptions } from "../../terminal/columns.js";
 import { node as nodeJson } from "../nodes/documents.js";
@@ -6,7 +8,7 @@ import { figuresOf } from "../../terminal/figures.js";
 import { facts, lines } from "../../terminal/printable.js";
 import type { TrustState } from "../../../beacon/trust/registry.js";
 
-/** What each trust state means, and what to do. docs/explain/trust.md is made from it. */
+/** Explains each trust state and what to do about it. The table in docs/explain/trust.md is generated from this. */
 export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: string }>> = {
   pinned: { means: "verified; the key is the expected one", todo: "nothing" },
   "first-use": {
@@ -53,7 +55,7 @@ const COLUMNS: Columns<NodeView> = {
   why: { cell: ({ detail = "" }) => detail, isLeft: true, shrink: 1 },
 };
 
-/** Without the last line's newline. */
+/** Renders the table without a trailing newline. */
 export function trustList(nodes: readonly NodeView[], options: TableOptions): string {
   return layOut(COLUMNS, nodes, options)
     .lines.map((line) => line.trimEnd())
@@ -64,9 +66,9 @@ export function trustListDocument(nodes: readonly NodeView[]) {
   return { schemaVersion: 1, nodes: nodes.map(nodeJson) };
 }
 
-/** What Consul KV has about the node, as far as it could be read. */
+/** Holds a node's pin and allow-list entry from Consul KV, or for each the reason why it could not be read. */
 export interface TrustRecords {
-  /** Hex; null: none. `problem`: why it could not be read. */
+  /** The pinned key is in hex, or null if the node has no pin. */
   pin: { publicKey: string | null } | { problem: string };
   list: { serial: number; signedBy: string; publicKey: string | null } | { problem: string } | null;
 }
@@ -75,7 +77,7 @@ export function trustShowDocument(view: NodeView, records: TrustRecords) {
   return { schemaVersion: 1, node: nodeJson(view), ...TRUST_MEANING[view.trust], ...records };
 }
 
-/** Without the last line's newline. */
+/** Renders the output of `trust show` without a trailing newline. */
 export function trustShow(view: NodeView, { pin, list }: TrustRecords): string {
   const { beaconId = "unknown", publicKey = "unknown" } = figuresOf(view);
   const { means, todo } = TRUST_MEANING[view.trust];

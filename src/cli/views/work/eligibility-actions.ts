@@ -1,4 +1,4 @@
-/** The actions of --nomad-eligibility, as `cluster faults` shows them. */
+/** Reads and formats the actions that --nomad-eligibility took, for `cluster faults`. */
 import { type Action, isLedgerKey, type Ledger, parseLedger } from "../../../features/placement/eligibility/ledger.js";
 import type { StoredRecords } from "../../../features/placement/choose/stored-records.js";
 import { type Columns, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
@@ -11,18 +11,18 @@ const WORDS: ReadonlyMap<string, readonly [done: string, dryRun: string]> = new 
   ["left-to-operator", ["left to the operator", "would leave to the operator"]],
 ]);
 
-/** The faults are listed without the actions if Consul takes longer. */
+/** If Consul takes longer than this, the faults are listed without the actions. */
 const READ_MS = 3_000;
 
 export class ActionList {
-  /** Why the last read failed, for people. */
+  /** Holds the error message of the last read, or undefined if it succeeded. */
   problem: string | undefined;
   #ledgers: Ledger[] | undefined;
 
-  /** Never rejects. */
+  /** Reads the actions from Consul KV. It never rejects, and records a failure in `problem` instead. */
   async read(stored: Pick<StoredRecords, "eligibility">): Promise<void> {
     try {
-      // An older sidecar answers with its policies.
+      // An older sidecar does not know this request and responds with its policies, which the filter removes.
       const documents = (await stored.eligibility({ timeoutMs: READ_MS })).filter(({ name }) => isLedgerKey(name));
       this.#ledgers = documents.map(({ name, value }) => parseLedger(name, value));
       this.problem = undefined;
@@ -34,8 +34,8 @@ export class ActionList {
   }
 
   /**
-   * The newest first, or null if they could not be read. The action by which a host is still ineligible is listed at
-   * any age.
+   * Returns the actions since `sinceMs`, newest first, or null if they could not be read. The action that made a node
+   * ineligible is included regardless of its age while the node is still ineligible.
    */
   since(sinceMs: number): Action[] | null {
     const listed = this.#ledgers?.flatMap(({ notes, actions }) => {

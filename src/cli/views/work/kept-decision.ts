@@ -1,6 +1,6 @@
 /**
- * A stored decision, as `cluster explain` and `policy replay` show it: which sidecar decided, by which policies, and
- * the reasons for each node.
+ * Formats a stored placement decision for `cluster explain` and `policy replay`: which sidecar decided, which policies
+ * it applied, and the reasons for each node's rank.
  */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision, MoveReason } from "../../../policy/decide.js";
@@ -24,10 +24,9 @@ const VERDICT: Readonly<Record<Verdict, string>> = {
   "unknown-fails": "unknown, BROKEN",
 };
 
-/** At most so many other nodes are named. */
 const MAX_OTHERS = 12;
 
-/** Why a workload is where it is, in plain words: `keptDecisionText` has everything. `signer`: as there. */
+/** Summarizes why a workload is on its node. decisionDetailsText gives the full version and explains `signer`. */
 export function explanationText(
   { kept, workload }: FoundDecision,
   replayed: Replay,
@@ -79,14 +78,14 @@ const PLACES: Record<WorkloadStatus["status"], string> = {
   stopped: "was stopped on",
 };
 
-/** `runs on node-1`, `failed on node-1: task main: ended with exit code 1`. */
+/** Returns a text such as `runs on node-1` or `failed on node-1: task main: ended with exit code 1`. */
 export function placeText({ status, node, reason }: WorkloadStatus): string {
   return `${PLACES[status]} ${node}${reason === "" || status === "running" ? "" : `: ${reason}`}`;
 }
 
 /**
- * `signer` is the node that the record names as its signer; undefined if the cluster was not asked, or does not have
- * it.
+ * Renders a decision in full. `signer` is the node that the record names as its signer. It is undefined if the cluster
+ * was not queried or has no such node.
  */
 export function keptDecisionText(kept: KeptDecision, replayed: Replay, signer?: NodeView): string {
   const { record, key } = kept.signed;
@@ -113,7 +112,6 @@ export function keptDecisionText(kept: KeptDecision, replayed: Replay, signer?: 
   );
 }
 
-/** Why the workload was moved. */
 const CAUSE: Readonly<Record<string, string>> = {
   failed: "the workload failed there",
   stopped: "the workload was stopped there",
@@ -130,7 +128,7 @@ function moveText({ from, cause, broken, brokenForMs }: MoveReason): string {
   return `away from ${from}: ${CAUSE[cause] ?? cause}${time}${rules}`;
 }
 
-/** For --json; `document` is the value in KV, which `policy replay` accepts. */
+/** Builds the JSON output. Its `document` field holds the KV value, so that `policy replay` can read this output. */
 export function keptDecisionDocument(kept: KeptDecision, replayed: Replay, signer?: NodeView): object {
   const { record, key, beaconId } = kept.signed;
   const { move, rest } = record;
@@ -176,8 +174,8 @@ function replayLines(replayed: Replay): string[] {
 }
 
 /**
- * Whether the record is signed with the trusted key of the node, or with an earlier one; null if the cluster was not
- * asked.
+ * Checks whether the record was signed with the trusted node's current key or one that it rotated from. Both fields are
+ * null if `signer` is unknown.
  */
 function signerOf({ signed }: KeptDecision, signer: NodeView | undefined) {
   if (signer === undefined) return { believed: null, trust: null };
@@ -230,7 +228,7 @@ function termText({ term, value, score }: TermResult, of: Candidate): string {
   return `${name}: ${foundText(term, value, of)} scores ${score.toFixed(6)}, weight ${weight}${scale}`;
 }
 
-/** If the decision cannot be recomputed, there are only the results that the record has. */
+/** Lists only the recorded result of each rule. It is the fallback if the decision cannot be replayed. */
 function verdictLines({ candidates, policies }: DecisionRecord): string[] {
   const names = policies.flatMap(({ role, rules }) => rules.map(({ name }) => `${role}  ${name}`));
   return candidates.flatMap((candidate) => [

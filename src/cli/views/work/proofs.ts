@@ -1,4 +1,4 @@
-/** Output of the commands `proof`: what is proved, and what is not. Unknown is null. */
+/** Formats the output of the `proof` commands, including what a run record does not prove. Unknown is null in JSON. */
 import type { ProofFileVerdict, VerifiedChain } from "../../../beacon/proofs/proof-file.js";
 import type { MergedProofs, MergedVerdict } from "../../../beacon/proofs/proof-merge.js";
 import { endOf } from "../../../beacon/proofs/proof-record.js";
@@ -33,7 +33,7 @@ export function proofListDocument(kept: readonly KeptProof[]) {
   };
 }
 
-/** Without the last newline. */
+/** Renders the list without a trailing newline. */
 export function proofListText({ proofs }: ReturnType<typeof proofListDocument>): string {
   if (proofs.length === 0)
     return "No run records: no Nomad allocation has run on this node since its sidecar was started.";
@@ -52,7 +52,10 @@ export function proofListText({ proofs }: ReturnType<typeof proofListDocument>):
   );
 }
 
-/** `count`: allocations below the root. `places`: those in the file. */
+/**
+ * Builds the JSON output. `count` is the number of allocations under the Merkle root, and `places` lists those in the
+ * file.
+ */
 export function mergedDocument({ aggregate, proofs }: MergedProofs) {
   return {
     schemaVersion: 1,
@@ -61,7 +64,7 @@ export function mergedDocument({ aggregate, proofs }: MergedProofs) {
   };
 }
 
-/** Without the last newline; `path` is printed as it is. */
+/** Returns the one-line summary of a merged file. `path` is not escaped. */
 export function mergedText(path: string, { root, count, places }: ReturnType<typeof mergedDocument>): string {
   const [only, ...others] = places;
   const what =
@@ -71,7 +74,7 @@ export function mergedText(path: string, { root, count, places }: ReturnType<typ
   return `${path}: ${what}, root ${root}`;
 }
 
-/** `trusted`: hex of the keys that were given. `isCompared`: a root was given too. */
+/** Builds the JSON output of `proof verify`. `trusted` holds the keys in hex, and `isCompared` is true with --root. */
 export function verifiedDocument(
   verdict: ProofFileVerdict | MergedVerdict,
   trusted: ReadonlySet<string>,
@@ -81,13 +84,13 @@ export function verifiedDocument(
   return {
     schemaVersion: 1,
     verified: verdict.ok,
-    /** The first error. Chains and entries count from 1. */
+    /** Describes the first error, or is null if there is none. Chains and entries are numbered from 1. */
     broken: verdict.ok
       ? null
       : known({ step: verdict.step, chain: verdict.chain, entry: verdict.position, detail: verdict.detail }),
     chains: verdict.ok ? verdict.chains.map((chain) => chainDocument(chain, trusted)) : [],
     notProved: merged === undefined ? NOT_PROVED : [...NOT_PROVED, NOT_PROVED_IF_MERGED],
-    /** Null if the file is from `proof export`, or fails verification. */
+    /** The field is null if the file comes from `proof export` or fails verification. */
     aggregate:
       merged === undefined
         ? null
@@ -157,14 +160,14 @@ function largest(figures: readonly number[]): number | undefined {
   return figures.length === 0 ? undefined : Math.max(...figures);
 }
 
-/** Without the last newline. */
+/** Renders the result of `proof verify` without a trailing newline. */
 export function verifiedText({ broken, chains, notProved, aggregate }: VerifiedDocument): string {
   if (broken !== null) {
     const { step, chain, entry, detail } = broken;
     const place = [chain === null ? [] : `chain ${chain}`, entry === null ? [] : `entry ${entry}`].flat().join(", ");
     return lines(`fails verification: ${step}${place && ` (${place})`}: ${detail}`);
   }
-  // Not ...chains: a merged file can have more of them than a call may have arguments.
+  // The chains are not spread into arguments, because a merged file can exceed the argument limit.
   return lines(
     aggregate && rootLines(aggregate),
     chains.flatMap(chainLines),

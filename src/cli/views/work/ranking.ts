@@ -1,6 +1,6 @@
 /**
- * A decision as a table of nodes with reasons, as a service's addresses in their order, and what would have to change
- * for one node. JSON has raw values with their units; unknown is null.
+ * Formats a policy decision for `policy rank` (a table of nodes), `cluster route` (ordered addresses) and `cluster
+ * why-not` (what would have to change for one node). The JSON has raw values with units, and unknown values are null.
  */
 import type { Decision } from "../../../policy/decide.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
@@ -22,7 +22,7 @@ const COLUMNS: Columns<object> = {
   why: { isLeft: true, shrink: 1 },
 };
 
-/** Without the last newline. */
+/** Renders the table without a trailing newline. */
 export function rankingTable(decision: Decision, options: TableOptions): string {
   const all = decision.all();
   const shared = new Set(all.flatMap(({ place, sharedPlace }) => (place === sharedPlace ? [] : [sharedPlace])));
@@ -50,12 +50,12 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
   return [`Policy ${policies}: ${counts}`, "", ...layOut(COLUMNS, rows, options).lines].join("\n");
 }
 
-/** `10.0.0.1:8080 10.0.0.2:8080`, the best first; empty if there is none. */
+/** Returns the addresses, best first, such as `10.0.0.1:8080 10.0.0.2:8080`. The line is empty if there are none. */
 export function routeLine({ instances }: Route): string {
   return instances.map(({ address, port }) => printable(formatHostPort({ host: address, port }))).join(" ");
 }
 
-/** Connections can be spread over those that are as good as the first. */
+/** Builds the JSON output of `cluster route`. A client can balance its load over the instances with `asGoodAsFirst`. */
 export function routeDocument(service: string, { instances, decision }: Route): object {
   return {
     schemaVersion: 1,
@@ -65,12 +65,12 @@ export function routeDocument(service: string, { instances, decision }: Route): 
       ...pick(instance, "node", "id", "address", "port", "status", "scorePpm"),
       asGoodAsFirst: areEquallyGood(decision, instance.node, instances[0]?.node ?? instance.node),
     })),
-    /** With the rules that each excluded node broke. */
+    /** Lists the nodes that the policy excluded, with the rules that each one failed. */
     turnedAway: excludedNodes(decision).map(({ node, failures }) => ({
       node,
       failures: failures.map(({ policy, result }) => ({ policy, rule: result.rule.name, said: failureText(result) })),
     })),
-    /** The bad hosts that have an instance, each with the reason. */
+    /** Lists the nodes that have an instance but were skipped because of a network fault, with the reason. */
     leftOut: decision.request.leftOut ?? [],
   };
 }
@@ -88,7 +88,7 @@ function policiesOf({ applied }: Decision): object[] {
   return applied.map(({ role, evaluator: { identity } }) => ({ role, ...identity }));
 }
 
-/** Each node with its place, every rule's value and verdict, and every term. */
+/** Returns each node's rank, with the value and result of every rule and scoring term. */
 export function rankedNodes(decision: Decision): object[] {
   return decision.all().map(({ place, sharedPlace, candidate, status, scorePpm }) => ({
     ...known({
@@ -131,7 +131,7 @@ export function whyNotDocument({ standing, first, failures, placeIfMet, changes,
   });
 }
 
-/** What would have to change for the node to be first. */
+/** Explains what would have to change for the node to rank first. */
 export function whyNotText({ standing, first, failures, placeIfMet, changes }: WhyNot, decision: Decision): string {
   const { place, node } = standing;
   const leader = first?.node;
@@ -163,7 +163,7 @@ function changeText({ fact, unit, from, to, higherIsBetter, orBetter }: Change):
   return `  ${fact} is ${valueText(from, unit)}; ${limit} it would be first.`;
 }
 
-/** The broken rules, else the terms. */
+/** Lists the rules that the node fails or, if it fails none, its scoring terms. */
 function reasonsText(decision: Decision, candidate: Candidate): string {
   const reasons = decision.reasonsFor(candidate.node);
   const broken = reasons.flatMap(({ reasons: { rules } }) => rules.filter(isBroken).map(failureText));
@@ -173,7 +173,9 @@ function reasonsText(decision: Decision, candidate: Candidate): string {
   return (broken.length > 0 ? broken : [...terms, ...freeText(candidate)]).join("; ");
 }
 
-/** What decides between equal scores. Unknown if read without a sidecar that has Nomad. */
+/**
+ * Describes the free capacity, which breaks ties between equal scores. It is known only through a sidecar with Nomad.
+ */
 function freeText({ freeCpuPpm, freeMemoryPpm, workloadCount }: Candidate): string[] {
   if (freeCpuPpm === undefined || freeMemoryPpm === undefined) return [];
   const [cpu, memory] = [freeCpuPpm, freeMemoryPpm].map((ppm) => `${Math.round(ppm / 10_000)}%`);

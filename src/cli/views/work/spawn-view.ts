@@ -1,11 +1,11 @@
-/** Output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
+/** Formats the output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
 import type { SpawnAnswer } from "../../../features/placement/api/workload-client.js";
 import { ONLY_NODE } from "../../../policy/why.js";
 import { facts, lines } from "../../terminal/printable.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
 
-/** `why`: one line. Absent if an earlier call placed it, or if the decision cannot be recomputed here. */
+/** Builds the JSON output. `why` explains the choice of node, unless an earlier call placed it or the replay failed. */
 export function spawnDocument(answer: SpawnAnswer, why?: string) {
   return {
     schemaVersion: 1,
@@ -18,14 +18,14 @@ export function spawnDocument(answer: SpawnAnswer, why?: string) {
     passedOver: (answer.passed_over ?? []).map(({ node, reason }) => ({ node: node ?? "", reason: reason ?? "" })),
     decisionId: answer.decision_id ?? "",
     why: why ?? null,
-    /** If its host fails, it runs elsewhere after about this time. Null as `why`. */
+    /** Estimates how long the workload takes to restart elsewhere if its node fails. It is null if not reported. */
     failoverSeconds: answer.failover_s ?? null,
     decision: jsonIn(answer.decision),
     plan: jsonIn(answer.plan),
   };
 }
 
-/** Without the last newline. */
+/** Renders the result without a trailing newline. */
 export function spawnLines(document: SpawnDocument): string {
   const { status, node, failoverSeconds } = document;
   const isPlanned = status === "planned";
@@ -58,7 +58,7 @@ function order(decision: unknown): string[] {
   );
 }
 
-/** Null if absent or not JSON. */
+/** Returns null if the bytes are missing or are not valid JSON. */
 function jsonIn(bytes: Uint8Array | null | undefined): unknown {
   try {
     return JSON.parse(Buffer.from(bytes ?? []).toString("utf8"));

@@ -1,4 +1,4 @@
-/** Policies that are stored in the cluster: a row or an object for each. */
+/** Formats the policies stored in Consul KV as table rows and as JSON. */
 import type { Signed } from "../../../beacon/records/envelope.js";
 import type { verifyStoredPolicy, StoredPolicy } from "../../../policy/stored-policy.js";
 import { type Columns, layOut, type TableOptions } from "../../terminal/columns.js";
@@ -8,7 +8,7 @@ import { iso } from "../../terminal/wording.js";
 export interface ListedPolicy {
   name: string;
   opened: ReturnType<typeof verifyStoredPolicy>;
-  /** The node whose trusted key signed; undefined if there is none. */
+  /** Names the trusted node whose key signed the policy. It is undefined if no trusted node has that key. */
   node: string | undefined;
 }
 
@@ -32,7 +32,7 @@ const COLUMNS: Columns<ListedPolicy> = {
   },
 };
 
-/** Without the last newline. */
+/** Renders the table without a trailing newline. */
 export function policyTable(policies: readonly ListedPolicy[], options: TableOptions): string {
   if (policies.length === 0) return "No policies are stored. To store one, run `hypercore policy put FILE`.";
   return layOut(COLUMNS, policies, options).lines.join("\n");

@@ -1,4 +1,4 @@
-/** `cluster usage`: traffic and its cost, as table, CSV and JSON. Unknown is null. */
+/** Formats traffic and its cost for `cluster usage` as a table, CSV or JSON. Unknown values are null in JSON. */
 import { type AllocationUsage, type PeerVerdict, usageOf } from "../../../beacon/proofs/usage.js";
 import { isClosed } from "../../../beacon/proofs/usage-record.js";
 import { brokenLinks, type ReadStatements } from "../../local/usage-statements.js";
@@ -6,7 +6,7 @@ import { type Columns, layOut, type TableOptions, withNotes } from "../../termin
 import { pick, printable } from "../../terminal/printable.js";
 import { bytesText, iso } from "../../terminal/wording.js";
 
-/** Columns to group by. */
+/** The --by flag can group the rows by these columns. */
 export const DIMENSIONS = ["period", "node", "workload", "allocation"] as const;
 export type Dimension = (typeof DIMENSIONS)[number];
 
@@ -34,7 +34,7 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
       statements: [...new Set(group.flatMap(({ statements }) => statements))],
     })),
     total: sum(used),
-    /** The two counts of each pair of workload and peer. */
+    /** For each workload and peer node, this lists the bytes that each of the two sides counted. */
     pairs: used.flatMap((usage) =>
       usage.peers.map(({ node: peer, key: peerKey, seen, ...counted }) => ({
         period: iso(usage.periodStartMs),
@@ -48,7 +48,7 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
         verdict: counted.verdict,
       })),
     ),
-    /** The signed reports, to be verified with `cluster usage --from FILE --trust KEYS`. */
+    /** The signed reports are included so that `cluster usage --from FILE --trust KEYS` can verify them. */
     statements: read.statements.map(({ record, key, hash, sealed }) => ({
       ...pick(record, "node", "datacenter"),
       period: iso(record.periodStartMs),
@@ -62,7 +62,7 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
     })),
     rotations: read.rotations.map(({ sealed }) => [base64(sealed.byOld), base64(sealed.byNew)]),
     rejected: read.rejected,
-    /** Reports that do not follow the one before them here. */
+    /** Lists the reports whose hash link to the preceding report is broken. */
     broken: brokenLinks(read.statements).map(({ periodStartMs, ...place }) => ({
       ...place,
       period: iso(periodStartMs),
@@ -70,7 +70,7 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
   };
 }
 
-/** Null for what it is not grouped by. */
+/** Returns the values that identify a usage's group. Dimensions that are not grouped by are null. */
 function placeOf(usage: AllocationUsage, by: readonly Dimension[]) {
   const [hasNode, hasAllocation] = [by.includes("node"), by.includes("allocation")];
   const hasWorkload = by.includes("workload") || hasAllocation;
@@ -95,25 +95,25 @@ function sum(group: readonly AllocationUsage[]) {
     bytesIn: plus(({ bytesIn }) => bytesIn),
     bytesOut: plus(({ bytesOut }) => bytesOut),
     meteredMs: plus(({ meteredMs }) => meteredMs),
-    /** Null if the price changed. */
+    /** The price is null unless it was the same throughout the group. */
     pricePerGb: prices.size === 1 && price !== undefined ? price / 1e6 : null,
-    /** Exact, US dollars. */
+    /** The amount is an exact decimal string in US dollars. */
     amountUsd: amounts.every((amount) => amount !== undefined)
       ? femtoUsdText(amounts.reduce<bigint>((total, amount) => total + amount, 0n))
       : null,
-    /** Nobody set the price of at least a part. The table then has neither price nor amount. */
+    /** The field is true if any part used the default price. The table then shows neither price nor amount. */
     isDefaultPrice: group.some((usage) => usage.isDefaultPrice === true),
-    /** Also counted by another node: the smaller of both counts. */
+    /** Gives the traffic that a peer node also counted, taking the smaller of the two counts. */
     confirmed: {
       bytesIn: plus(({ confirmed }) => confirmed.bytesIn),
       bytesOut: plus(({ confirmed }) => confirmed.bytesOut),
     },
-    /** Number of pairs of workload and other node, by result. */
+    /** Counts the pairs of workload and peer node by how their byte counts compare. */
     peers,
   };
 }
 
-/** The row of the total has only the name of a place. */
+/** The grouping columns are optional because the total row lacks them. */
 const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
   period: { cell: ({ period }) => period?.replace("T", " ").replace(".000Z", "") ?? "", isLeft: true },
   node: { cell: ({ node }) => node ?? "", isLeft: true, shrink: 3 },
@@ -140,7 +140,7 @@ const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
   },
 };
 
-/** Without the last newline. */
+/** Renders the table without a trailing newline. */
 export function usageTable({ rows, total, by, rejected, broken }: UsageDocument, options: TableOptions): string {
   const all = rows.length > 1 ? [...rows, { ...total, [by[0] ?? "node"]: "total" }] : rows;
   const hidden = DIMENSIONS.filter((dimension) => !by.includes(dimension));
@@ -159,7 +159,7 @@ export function rejectedLine({ name, reason }: ReadStatements["rejected"][number
   return printable(`not used: ${name}: ${reason}`);
 }
 
-/** Beside the columns of the place. */
+/** Returns the CSV fields that follow the grouping columns. */
 function csvOf({ confirmed, peers, ...row }: UsageDocument["total"], statements: readonly string[]) {
   return {
     bytes_in: row.bytesIn,
@@ -177,7 +177,7 @@ function csvOf({ confirmed, peers, ...row }: UsageDocument["total"], statements:
   };
 }
 
-/** RFC 4180, with the line of headings; without the last line end. */
+/** Renders RFC 4180 CSV with a header line and without the final line break. */
 export function usageCsv({ rows, by, total }: UsageDocument): string {
   const headings = by.map((dimension) => (dimension === "period" ? "period_start" : dimension));
   return [
@@ -188,13 +188,15 @@ export function usageCsv({ rows, by, total }: UsageDocument): string {
     .join("\r\n");
 }
 
-/** A spreadsheet would run a cell that begins like this as a formula, and job names come from users. */
+/**
+ * Quotes a field and guards against CSV injection: job names come from users, and spreadsheets run `=…` as a formula.
+ */
 function csvField(value: string): string {
   const plain = /^[=+\-@\t]/.test(value) ? `'${value}` : value;
   return /[",\r\n]/.test(plain) ? `"${plain.replaceAll('"', '""')}"` : plain;
 }
 
-/** 1e-15 US dollars, as a decimal without trailing zeros. */
+/** Formats an amount in units of 1e-15 US dollars as dollars, without trailing zeros. */
 export function femtoUsdText(amount: bigint): string {
   const digits = amount.toString().padStart(16, "0");
   return `${digits.slice(0, -15)}.${digits.slice(-15)}`.replace(/\.?0+$/, "");
