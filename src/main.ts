@@ -1,7 +1,6 @@
 /** The sidecar, put together. Each `create…` makes the parts of one folder, and gets those that are made above it. */
 import type { Logger } from "pino";
 import { peerCall } from "./api/client/attest-client.js";
-import "./api/client/grpc-call.js"; // what peerCall loads at its first call: by then an update can have replaced the files
 import { sendGrpcLogTo } from "./api/client/grpc-log.js";
 import { TlsFiles } from "./api/guard/tls-files.js";
 import { createPorts } from "./api/server/create.js";

@@ -12,7 +12,7 @@ import { durationOf } from "../runtime/setting-values.js";
 import { untilEnded } from "../cli/command/daemon.js";
 import { failureOf, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
-import type { CallOptions } from "../api/client/client.js";
+import type { CallOptions } from "../api/client/grpc-call.js";
 import type { ProbedHost } from "../api/client/probe-client.js";
 import { parseProbeAddress, resolveProbeAddress } from "../cli/flags/probe-address.js";
 import { callerAt, callerFlags, sidecarFlags } from "../cli/flags/sidecar-flags.js";

@@ -2,7 +2,8 @@
 import { type Asked, ATTESTATION } from "../../beacon/trust/attestation.js";
 import { cluster, ibrl } from "../../proto/messages.js";
 import { ApiError, type ApiErrorCode } from "../messages/api-error.js";
-import { type CallOptions, callSidecar } from "./client.js";
+import { callSidecar } from "./client.js";
+import type { CallOptions } from "./grpc-call.js";
 import { EventsDefinition } from "../messages/service-definition.js";
 import { randomBytes } from "node:crypto";
 import { verifyRecord } from "../../beacon/records/envelope.js";

@@ -12,29 +12,8 @@ import { ClusterServiceDefinition } from "../messages/service-definition.js";
 import { STATUSES } from "../messages/tables.js";
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
-import { askBare } from "./bare-call.js";
-import type { ClientTls } from "./client-tls.js";
+import { type CallOptions, GrpcConnection } from "./grpc-call.js";
 import { silentSourcesOf, viewOf } from "./view-of.js";
-
-export interface CallOptions {
-  /** HOST:PORT of a sidecar's gRPC. */
-  address: string;
-  /** Of the call; verification comes after it. */
-  timeoutMs?: number;
-  /** Plain text without. */
-  tls?: ClientTls | undefined;
-  /** What the caller shows (caller.ts); in plain text only to a loopback address. */
-  headers?: Readonly<Record<string, string>>;
-  signal?: AbortSignal;
-  /** For commands, which print every failure themselves: no log of grpc-js. */
-  quiet?: boolean;
-}
-
-export interface CallLimits {
-  maxBytes: number;
-  /** Unix milliseconds. */
-  deadlineMs: number;
-}
 
 export interface ListOptions extends CallOptions {
   /** Unix milliseconds; the system's clock unless a test brings another. */
@@ -99,14 +78,12 @@ async function askNomad(query: { id?: string; rooms?: boolean }, options: CallOp
   return STATUSES.read(answer);
 }
 
-/** Rejects with ApiError. */
+/** Makes one call on a connection of its own. Rejects with ApiError. */
 export async function callSidecar<Q, S>(method: MethodDefinition<Q, S>, request: Q, options: CallOptions): Promise<S> {
-  const { timeoutMs = DEFAULT_TIMEOUT_MS, tls, headers } = options;
-  const loadGrpc = () => import("./grpc-call.js");
-  // Without credentials a call only reads, so it can be sent twice.
-  const isBare = tls === undefined && headers === undefined;
-  if (!isBare) await loadGrpc(); // that time is not the sidecar's
-  const limits = { maxBytes: MAX_ANSWER_BYTES, deadlineMs: Date.now() + timeoutMs };
-  const answer = isBare ? await askBare(method, request, options, limits) : undefined;
-  return answer ?? (await loadGrpc()).callOverGrpc(method, request, options, limits);
+  const connection = new GrpcConnection(options, MAX_ANSWER_BYTES);
+  try {
+    return await connection.call(method, request, Date.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS));
+  } finally {
+    connection.close();
+  }
 }

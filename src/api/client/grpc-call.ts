@@ -1,27 +1,25 @@
 /** Calls to a sidecar with grpc-js. */
 import { Client, Metadata, type MethodDefinition, type ServiceError, status } from "@grpc/grpc-js";
-import type { CallLimits, CallOptions } from "./client.js";
-import { channelOptions, credentialsFor } from "./client-tls.js";
+import { channelOptions, type ClientTls, credentialsFor } from "./client-tls.js";
 import { apiErrorOf } from "./grpc-error.js";
 import { silenceGrpcLog } from "./grpc-log.js";
 import { moreExactly } from "./wrong-port.js";
 
-/** Rejects with ApiError. */
-export async function callOverGrpc<Q, S>(
-  method: MethodDefinition<Q, S>,
-  request: Q,
-  options: CallOptions,
-  { maxBytes, deadlineMs }: CallLimits,
-): Promise<S> {
-  const connection = new GrpcConnection(options, maxBytes);
-  try {
-    return await connection.call(method, request, deadlineMs);
-  } finally {
-    connection.close();
-  }
+export interface CallOptions {
+  /** HOST:PORT of a sidecar's gRPC server. */
+  address: string;
+  /** This limits the call alone. The response is verified afterwards. */
+  timeoutMs?: number;
+  /** Without it, the call is in plain text. */
+  tls?: ClientTls | undefined;
+  /** The caller's credentials (caller.ts). They may go in plain text only to a loopback address. */
+  headers?: Readonly<Record<string, string>>;
+  signal?: AbortSignal;
+  /** Turns off the log of grpc-js, because commands print every failure themselves. */
+  quiet?: boolean;
 }
 
-/** As callOverGrpc, for a call that answers many times. The first answer has to come within `firstMs`. */
+/** Makes one server-streaming call on a connection of its own. The first response must arrive within `firstMs`. */
 export async function* streamOverGrpc<Q, S>(
   method: MethodDefinition<Q, S>,
   request: Q,

@@ -1,4 +1,4 @@
-/** ApiError from gRPC's status codes. */
+/** Converts a gRPC status to an ApiError. */
 import { type Metadata, status } from "@grpc/grpc-js";
 import { ApiError, type ApiErrorCode, OVER_LIMIT, sentence } from "../messages/api-error.js";
 
@@ -21,16 +21,16 @@ const CODES: Readonly<Record<Exclude<status, status.OK>, ApiErrorCode>> = {
   [status.UNAUTHENTICATED]: "denied",
 };
 
-/** `details` is from the server or from grpc-js. */
+/** `details` comes from the server or from grpc-js, which omits it for a message that it cannot decompress. */
 export function apiErrorOf(
   address: string,
-  failure: { code: status; details: string; metadata?: Metadata },
+  failure: { code: status; details?: string; metadata?: Metadata },
   cause?: unknown,
 ): ApiError {
-  const over = failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT)[0] !== undefined;
-  const code = over ? "busy" : failure.code === status.OK ? "protocol" : (CODES[failure.code] ?? "protocol");
-  // grpc-js: "No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: "
-  const details = failure.details.replace(
+  const isOverLimit = failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT)[0] !== undefined;
+  const code = isOverLimit ? "busy" : failure.code === status.OK ? "protocol" : (CODES[failure.code] ?? "protocol");
+  // grpc-js wraps the cause: "No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: "
+  const details = (failure.details ?? "unreadable response").replace(
     /^No connection established\. Last error: (?:Error: )?(.*?)\.? Resolution note: ?/,
     "$1",
   );

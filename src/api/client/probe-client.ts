@@ -5,8 +5,7 @@ import type { ProbeOrder } from "../../sidecar/probe/asked-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 import { ProbesDefinition } from "../messages/service-definition.js";
 import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../messages/tables.js";
-import type { CallOptions } from "./client.js";
-import { streamOverGrpc } from "./grpc-call.js";
+import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
 /** A refusal is as in proto/ibrl.proto. A sidecar of a later release can have more. */

@@ -7,6 +7,7 @@ import { connect as connectTls } from "node:tls";
 import { ApiError } from "../messages/api-error.js";
 
 const LOOK_MS = 2_000;
+const MAX_PORT = 65_535;
 
 /** The same error, or one that names the mistake. Never rejects. */
 export async function moreExactly(error: ApiError, triedTls: boolean): Promise<ApiError> {
@@ -30,6 +31,7 @@ export async function moreExactly(error: ApiError, triedTls: boolean): Promise<A
 async function whatListens(address: string): Promise<"nothing" | "http" | "https" | "tls" | "other"> {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(address) ?? [];
   const at = { host: bracketed ?? plain ?? "", port: Number(port) };
+  if (!(at.port <= MAX_PORT)) return "nothing";
   const said = await firstWords(
     connect(at),
     "connect",

@@ -3,7 +3,8 @@ import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { ibrl } from "../../../proto/messages.js";
 import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
 import { ApiError } from "../../../api/messages/api-error.js";
-import { type CallOptions, callSidecar } from "../../../api/client/client.js";
+import { callSidecar } from "../../../api/client/client.js";
+import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 
 /** Has the sidecar decide by the policy, sign the decision and store it. */

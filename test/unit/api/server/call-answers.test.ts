@@ -4,7 +4,7 @@ import { pino } from "pino";
 import { Registry } from "prom-client";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
-import { type CallOptions, callSidecar, nodeRooms, workloadStatuses } from "../../../../src/api/client/client.js";
+import { callSidecar, nodeRooms, workloadStatuses } from "../../../../src/api/client/client.js";
 import { formatHostPort } from "../../../../src/api/guard/bind-address.js";
 import {
   ClusterServiceDefinition,
@@ -12,7 +12,7 @@ import {
   PoliciesDefinition,
   ProbesDefinition,
 } from "../../../../src/api/messages/service-definition.js";
-import { streamOverGrpc } from "../../../../src/api/client/grpc-call.js";
+import { type CallOptions, streamOverGrpc } from "../../../../src/api/client/grpc-call.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import type { NodeRoom } from "../../../../src/policy/evaluate/candidates.js";
