@@ -1,20 +1,21 @@
 /**
- * Why a call to a local agent failed. ConsulError and NomadError are made of it, so that callers can tell whose it is.
+ * The base class of errors in calls to a local agent. Its subclasses, ConsulError and NomadError, say which agent
+ * failed.
  */
 
 export type AgentErrorCode =
-  | "unreachable" // no answer: connection refused or lost, DNS, no such socket, certificate not trusted
+  | "unreachable" // There was no response: the connection was refused or lost, or DNS, the socket path or TLS failed.
   | "timeout"
   | "aborted"
-  | "permission" // 403; `fields.permission` names the ACL rule that is missing, if it is known
+  | "permission" // The status was 403. `fields.permission` names the missing ACL rule, if it is known.
   | "not-found"
-  | "no-leader" // the agent answers, but its servers have no leader
-  | "rate-limited" // 429, or the 503 of a Consul leader's rate limit
-  | "server" // other 5xx
-  | "too-large" // the answer is larger than the caller accepts
-  | "conflict" // the job is not at the expected index
-  | "rejected" // other 4xx: the agent does not accept the request
-  | "protocol"; // not an answer of this agent: HTML, wrong shape
+  | "no-leader" // The agent responds, but its servers have no leader.
+  | "rate-limited" // The status was 429, or 503 from the rate limit of Consul's leader.
+  | "server" // The status was any other 5xx.
+  | "too-large" // The response is larger than the caller's limit.
+  | "conflict" // The job's modify index is not the expected one.
+  | "rejected" // The status was any other 4xx: the agent does not accept the request.
+  | "protocol"; // The response is not from the agent's API: it is HTML, or JSON of the wrong shape.
 
 export abstract class AgentError<Code extends AgentErrorCode = AgentErrorCode> extends Error {
   constructor(
@@ -27,13 +28,13 @@ export abstract class AgentError<Code extends AgentErrorCode = AgentErrorCode> e
     super(message, options);
   }
 
-  /** True if the same call can succeed later without a change by anybody. */
+  /** Returns true if a retry can succeed without any change to the request or the configuration. */
   get transient(): boolean {
     return ["unreachable", "timeout", "no-leader", "rate-limited", "server", "protocol"].includes(this.code);
   }
 }
 
-/** Undefined if the call fails with this code. */
+/** Resolves with undefined if the call fails with this error code. Any other error is rethrown. */
 export async function unless<T>(code: AgentErrorCode, call: Promise<T>): Promise<T | undefined> {
   try {
     return await call;

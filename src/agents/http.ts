@@ -1,6 +1,7 @@
 /**
- * One call to a local agent over TCP, TLS or a unix socket: deadline, abort signal, a limit on the size of the answer,
- * and every failure as an error with a code. It does not follow redirects: they could send the token to another host.
+ * The HTTP client for a local agent, over TCP, TLS or a Unix socket. Each call has a timeout, an abort signal and a
+ * limit on the response size. Every failure becomes an AgentError. Redirects are not followed, because they could send
+ * the token to another host.
  */
 import { Agent, type ClientRequest, type IncomingHttpHeaders, type IncomingMessage, request } from "node:http";
 import { Agent as TlsAgent } from "node:https";
@@ -11,20 +12,20 @@ import { type AgentAddress, type AgentTls, displayAddress } from "./settings.js"
 import { tlsOptions } from "./tls.js";
 
 export interface HttpCall {
-  /** Its name in errors. */
+  /** Error messages identify the call by this name. */
   operation: string;
   method?: string;
-  /** Encoded, without the query. */
+  /** The path is already percent-encoded and has no query string. */
   path: string;
   query?: Readonly<Record<string, string>>;
   body?: string | Uint8Array;
   token?: string | null;
-  /** The ACL rule that the call needs: agents do not always name it. */
+  /** The call needs this ACL rule. Error messages name it if the agent does not. */
   needs: string;
   timeoutMs: number;
   maxBytes: number;
   signal?: AbortSignal | undefined;
-  /** 404 is an answer, not an error. */
+  /** If this is true, status 404 is passed to the decoder and is not an error. */
   mayBeAbsent?: boolean;
 }
 
@@ -45,21 +46,21 @@ interface HttpOptions {
   ) => AgentError;
   address: AgentAddress;
   tls: AgentTls;
-  /** USER:PASSWORD */
+  /** The credentials have the form USER:PASSWORD. */
   basicAuth: string | null;
 }
 
-/** How much is read of an error's answer: its reason is at the beginning. */
+/** Only the start of an error response is read, because the reason comes first. */
 const REASON_BYTES = 4_096;
-/** Idle connections that are kept for the next calls. */
+/** The client keeps this many idle connections open for later calls. */
 const MAX_FREE_SOCKETS = 8;
 
 export class AgentHttp {
-  /** Without secrets, for logs. */
+  /** The address contains no secret, so it can be logged. */
   readonly address: string;
   readonly #connections: Agent;
 
-  /** Reads the certificate files, so it can throw SettingsError. Opens no connection. */
+  /** Reads the certificate files, and throws SettingsError if one cannot be used. It opens no connection. */
   constructor(private readonly options: HttpOptions) {
     const { agent, address, tls } = options;
     const keep = { keepAlive: true, maxFreeSockets: MAX_FREE_SOCKETS };
@@ -72,12 +73,11 @@ export class AgentHttp {
         : new TunnelAgent(address.proxy, secure());
   }
 
-  /** Closes the idle connections. */
   close(): void {
     this.#connections.destroy();
   }
 
-  /** Rejects with this agent's error, also if `decode` throws ShapeError. */
+  /** Sends the request and decodes the response. Rejects with an AgentError, also if `decode` throws ShapeError. */
   async call<T>(call: HttpCall, decode: (answer: HttpAnswer) => T): Promise<T> {
     const answer = await this.#exchange(call, (response) => this.#read(call, response));
     try {
@@ -89,7 +89,8 @@ export class AgentHttp {
   }
 
   /**
-   * Resolves when the answer begins, and the deadline is for that. To leave the loop, or to abort, ends the connection.
+   * Streams a response body. The timeout applies only until the headers arrive. The connection closes when the caller
+   * stops iterating or the signal aborts.
    */
   stream(call: HttpCall): Promise<AsyncIterable<Uint8Array>> {
     return this.#exchange(call, async (response) => {
@@ -101,7 +102,7 @@ export class AgentHttp {
   async #exchange<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
     let sent: ClientRequest | undefined;
     let why: AgentError | undefined;
-    // An AbortSignal for each request would take a tenth of its time.
+    // The request is destroyed directly, because an AbortSignal per request would add a tenth to its cost.
     const end = (code: AgentErrorCode, problem: string) => {
       why = this.#error(call, code, problem);
       sent?.destroy(why);
@@ -184,7 +185,7 @@ export class AgentHttp {
     fields: AgentError["fields"] = {},
     cause?: unknown,
   ): AgentError {
-    // If the agent cannot be reached, it is not about the call.
+    // The message omits the operation if the agent is unreachable, because every operation would fail alike.
     const message = code === "unreachable" ? problem : `${operation}: ${problem}`;
     return new this.options.ErrorType(
       code as never,
@@ -214,10 +215,10 @@ export class AgentHttp {
 
   #refusal(call: HttpCall, status: number, body: string): AgentError {
     const { agent } = this.options;
-    // Consul's answer if it did not apply a transaction: the first operation that failed says why.
+    // Consul responds with 409 to a failed transaction. `What` has the reason of the first operation that failed.
     const what = status === 409 ? /"What":\s*("(?:[^"\\]|\\.)*")/.exec(body)?.[1] : undefined;
     const reason = what === undefined ? body : String(JSON.parse(what));
-    // A proxy can repeat the request in its answer.
+    // The token is redacted because a proxy can echo the request in its response.
     const text = call.token ? reason.replaceAll(call.token, "<token>") : reason;
     const code = codeOf(status, text);
     const said = excerpt(text) || "no reason given";
@@ -230,7 +231,9 @@ export class AgentHttp {
   }
 }
 
-/** Beside the status, agents say what is wrong in constant texts only, and servers send some refusals as 500. */
+/**
+ * Servers send some refusals with status 500, so the error code must be derived from the fixed texts of their messages.
+ */
 const REASONS: readonly [RegExp, AgentErrorCode][] = [
   [/Permission denied|ACL not found|ACL token expired/, "permission"],
   [/unknown (service|check)|does not have associated TTL/i, "not-found"],
@@ -243,13 +246,13 @@ const REASONS: readonly [RegExp, AgentErrorCode][] = [
 function codeOf(status: number, text: string): AgentErrorCode {
   if (status === 429) return "rate-limited";
   if (status === 403 || (status === 409 && /Permission denied/.test(text))) return "permission";
-  // Agents say in plain text what they do not know. Any other 404 is from something in their place.
+  // An agent's 404 names the unknown item in plain text. A generic or HTML 404 comes from some other server.
   if (status === 404) return /^\s*(404 |<|$)/.test(text) ? "protocol" : "not-found";
   if (status >= 500) return REASONS.find(([reason]) => reason.test(text))?.[1] ?? "server";
   return status >= 400 ? "rejected" : "protocol";
 }
 
-/** Of `… lacks permission 'key:write' on "ibrl/v1/x"` the words `key:write on "ibrl/v1/x"`. */
+/** Extracts `key:write on "ibrl/v1/x"` from a message such as `… lacks permission 'key:write' on "ibrl/v1/x"`. */
 function permissionNamed(text: string): string | undefined {
   const match = /lacks permission '([a-z_-]+:[a-z]+)'(?: on ("(?:[^"\\]|\\.)*"|[^\s.]+))?/.exec(text);
   return match?.[2] === undefined ? match?.[1] : `${match[1]} on ${excerpt(match[2])}`;

@@ -1,7 +1,7 @@
-/** For tables of fields (beacon/records/fields.ts) of what is kept as JSON, in the meta of jobs and in Consul KV. */
+/** Field codecs (see beacon/records/fields.ts) for values that are stored as JSON in job metadata and in Consul KV. */
 import { type Field, type Fields, message, type Of, RecordError } from "../beacon/records/fields.js";
 
-/** A text, with the field as JSON. */
+/** Returns a codec that stores the field's value as a JSON string. */
 export function json<T>(field: Field<T>): Field<T> {
   return {
     read: (text) => given(field).read(JSON.parse(text as string)),
@@ -9,14 +9,14 @@ export function json<T>(field: Field<T>): Field<T> {
   };
 }
 
-/** An object in JSON, whose names are those of the record. */
+/** Returns a codec for a JSON object whose property names are the keys of `fields`. */
 export function named<F extends Fields>(fields: F): Field<Of<F>> {
   return message(
     Object.fromEntries(Object.entries(fields).map(([key, field]) => [key, { ...given(field), wire: key }])) as F,
   );
 }
 
-/** Absent and null are no 0, no empty text and no empty list: only protobuf leaves those out. */
+/** Rejects an absent or null value for a required field. Only protobuf omits 0, the empty string and the empty list. */
 function given<T>(field: Field<T>): Field<T> {
   return {
     ...field,
@@ -28,7 +28,7 @@ function given<T>(field: Field<T>): Field<T> {
   };
 }
 
-/** What is not valid is as if it were absent. For what anybody may write. */
+/** Returns a codec that reads an invalid value as absent. It suits data that any user can write. */
 export function lax<T>(field: Field<T>): Field<T | undefined> {
   return {
     read(value) {

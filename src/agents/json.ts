@@ -1,12 +1,12 @@
 /**
- * Checks of JSON that an agent sent. Every field that is used is read with one of them. Others are ignored, so that a
- * newer agent can add some. All throw ShapeError, which names the field.
+ * Validates the JSON that an agent sends. Every field that is used is read with one of these functions. Other fields
+ * are ignored, so a newer agent can add some. The functions throw ShapeError, which names the field.
  */
 export class ShapeError extends Error {}
 
 export type Json = Readonly<Record<string, unknown>>;
 
-/** The JSON of an answer. */
+/** Parses a response body as JSON, and throws ShapeError with an excerpt if that fails. */
 export function parse({ headers, text }: { headers: { "content-type"?: string | undefined }; text: string }): unknown {
   try {
     return JSON.parse(text);
@@ -17,7 +17,7 @@ export function parse({ headers, text }: { headers: { "content-type"?: string | 
   }
 }
 
-/** One line of foreign text, for messages. */
+/** Shortens untrusted text to one line without control characters, for use in messages. */
 export function excerpt(text: string): string {
   const line = text
     .slice(0, 1_000)
@@ -37,7 +37,7 @@ export function array(value: unknown, path: string): readonly unknown[] {
   return value as readonly unknown[];
 }
 
-/** A part of an object. It can be absent or null, as Go writes an empty one. */
+/** Reads a nested object. An absent or null value, which is how Go writes an empty map, becomes an empty object. */
 export function part(from: Json, name: string): Json {
   return object(from[name] ?? {}, name);
 }
@@ -46,19 +46,19 @@ export function objects(value: unknown, path: string): Json[] {
   return array(value, path).map((item) => object(item, `an entry of ${path}`));
 }
 
-/** An entry of a list that could not be read. */
+/** Describes a list entry that was skipped because it is malformed. */
 export interface Skipped {
-  /** Its ID or name, as far as it has one. */
+  /** This is the entry's ID or name, if it has one. */
   item: string;
   reason: string;
 }
 
-/** Called for each entry that is left out of the response to `operation`. */
+/** The client calls this for each malformed entry that it skips in the response to `operation`. */
 export type OnSkipped = (operation: string, skipped: Skipped) => void;
 
 /**
- * Decodes each entry of a list. An entry with the wrong shape is left out and reported, so that it does not hide the
- * others. If all have the wrong shape, this is not the list that was asked for, and it throws.
+ * Decodes each entry of a list. A malformed entry is skipped and reported, so that it does not hide the others. If all
+ * entries are malformed, the response is not the expected list, and the function throws.
  */
 export function entries<T>(
   value: unknown,
@@ -87,19 +87,19 @@ function nameOf(entry: unknown): string {
   return excerpt(names.find((name): name is string => typeof name === "string" && name !== "") ?? "an unnamed entry");
 }
 
-/** The objects of a list, which can be absent or null. */
+/** Reads an array of objects. An absent or null value becomes an empty array. */
 export function list(from: Json, name: string): Json[] {
   return objects(from[name] ?? [], name);
 }
 
-/** A string that is not empty. */
+/** Reads a string that must not be empty. */
 export function text(from: Json, name: string): string {
   const value = string(from, name);
   if (value === "") throw new ShapeError(`${name} is empty`);
   return value;
 }
 
-/** Can be empty. */
+/** Reads a string that can be empty. */
 export function string(from: Json, name: string): string {
   const value = from[name];
   if (typeof value !== "string") throw new ShapeError(`${name} is not a text`);
@@ -112,14 +112,14 @@ export function finite(from: Json, name: string): number {
   return value;
 }
 
-/** An integer from 0 on. */
+/** Reads a non-negative integer. */
 export function count(from: Json, name: string): number {
   const value = finite(from, name);
   if (!Number.isSafeInteger(value) || value < 0) throw new ShapeError(`${name} is not a count`);
   return value;
 }
 
-/** Go writes an empty list as null. */
+/** Reads an array of strings. Null is accepted, because Go writes an empty slice as null. */
 export function strings(from: Json, name: string): string[] {
   const all = from[name] === null ? [] : array(from[name], name);
   return all.map((item) => string({ [name]: item }, name));
@@ -131,12 +131,12 @@ export function stringMap(from: Json, name: string): Record<string, string> {
   return Object.fromEntries(Object.keys(all).map((key) => [key, string(all, key)]));
 }
 
-/** Standard base64 with its padding; null, which Go writes for no bytes, is empty. */
+/** Decodes standard, padded base64. Null is accepted, because Go writes an empty byte slice as null. */
 export function base64(from: Json, name: string): Uint8Array {
   const value = from[name];
   if (value === null) return new Uint8Array(0);
   const bytes = Buffer.from(typeof value === "string" ? value : "", "base64");
-  // Node skips what is not base64. To write it again is quicker than to look at each character.
+  // Node.js ignores invalid characters. Encoding the bytes again finds them faster than a check of each character.
   if (bytes.toString("base64") !== value) throw new ShapeError(`${name} is not base64`);
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -1,13 +1,14 @@
-/** Certificates and keys in files that settings name. Errors name the setting, the file and what is wrong with it. */
+/** Reads the PEM certificates and keys that settings name. Errors name the setting, the file and the problem. */
 import { readUpTo, SMALL_FILE_BYTES } from "./read-file.js";
 import { SettingsError } from "./typed-text.js";
 
 /**
- * The whole file. Its first certificate or key is checked here, because OpenSSL skips an authority that it cannot read,
- * and then trusts no server. Throws SettingsError.
+ * Returns the whole file, after validating its first certificate or key. OpenSSL would silently skip a CA certificate
+ * that it cannot parse, and then trust no server. Throws SettingsError.
  */
 export function pemAt(where: string, path: string, kind: "certificate" | "private key"): Buffer {
-  const { X509Certificate, createPrivateKey } = process.getBuiltinModule("node:crypto"); // most commands need no TLS
+  // It is loaded late because most commands need no TLS.
+  const { X509Certificate, createPrivateKey } = process.getBuiltinModule("node:crypto");
   const content = readUpTo(path, SMALL_FILE_BYTES, where);
   let problem = `${path} has no valid ${kind} in PEM`;
   try {

@@ -1,6 +1,6 @@
 /**
- * The proxy between this host and an agent, by the variables and rules of Go's HTTP clients, which `consul` and `nomad`
- * are (golang.org/x/net/http/httpproxy). An agent on this host has none.
+ * Selects the HTTP proxy for an agent. It follows the variables and rules of Go's HTTP clients
+ * (golang.org/x/net/http/httpproxy), as `consul` and `nomad` do. A loopback address is never proxied.
  */
 import { request } from "node:http";
 import { Agent, type AgentOptions } from "node:https";
@@ -15,7 +15,7 @@ export interface Proxy {
 
 const THIS_HOST = "localhost,127.0.0.0/8,::1";
 
-/** Undefined: none. Only HTTP proxies are known. */
+/** Returns undefined if the connection is direct. Only `http:` proxy URLs are supported. */
 export function proxyIn(
   env: Readonly<Record<string, string | undefined>>,
   { secure, host, port }: { secure: boolean; host: string; port: number },
@@ -36,7 +36,10 @@ export function proxyIn(
   };
 }
 
-/** `*`, an address, a range, or a domain with its subdomains; with a port, only that one. */
+/**
+ * Matches one NO_PROXY rule: `*`, an IP address, a CIDR range, or a domain with its subdomains. A rule with a port
+ * matches only that port.
+ */
 function isExcluded(rule: string, host: string, port: number): boolean {
   if (rule === "*") return true;
   const [, bracketed, plain = "", only] = /^(?:\[(.*)\]|([^:]*|.*:.*:.*?))(?::(\d+))?$/.exec(rule) ?? [];
@@ -55,7 +58,7 @@ function isExcluded(rule: string, host: string, port: number): boolean {
   return wanted === domain || wanted.endsWith(domain.startsWith(".") ? domain : `.${domain}`);
 }
 
-/** For HTTPS: the proxy only forwards bytes, and TLS is with the agent. */
+/** Tunnels HTTPS through a proxy with CONNECT. The proxy only forwards bytes, so TLS ends at the agent. */
 export class TunnelAgent extends Agent {
   constructor(
     private readonly proxy: Proxy,

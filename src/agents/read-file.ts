@@ -1,11 +1,11 @@
-/** Reads a file that somebody names, up to a size. Errors name the file and what is wrong with it. */
+/** Reads files that the user names, up to a size limit. Errors name the file and the problem. */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { JsonError, readJson, textOf } from "../beacon/read-json.js";
 import { pathOf, SettingsError, tokenOf } from "./typed-text.js";
 
-/** Settings, job templates, allow-lists, keys, certificates and tokens. */
+/** This limit applies to settings, job templates, allow-lists, keys, certificates and tokens. */
 export const SMALL_FILE_BYTES = 4_000_000;
-/** Run records, traffic reports, decisions and records of all nodes. */
+/** This limit applies to exported files: run records, traffic reports, decisions and the records of all nodes. */
 export const EXPORT_BYTES = 256_000_000;
 
 const PROBLEMS: Partial<Record<string, string>> = {
@@ -15,8 +15,8 @@ const PROBLEMS: Partial<Record<string, string>> = {
 };
 
 /**
- * Reads no more than the limit, also from a pipe. Throws SettingsError, which begins with the flag or variable, if one is
- * given, and the path.
+ * Reads a file or a pipe, and fails if it exceeds `maxBytes`. Throws SettingsError, whose message starts with `flag`
+ * (the flag or variable), if given, and the path.
  */
 export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer {
   const path = pathOf(flag ?? "FILE", given);
@@ -43,17 +43,20 @@ export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer
   return fail(`is too large. The limit is ${Math.round(maxBytes / 10_000) / 100} MB`);
 }
 
-/** Throws SettingsError, which names the line. */
+/** Throws SettingsError, which names the line of a syntax error. */
 export function readJsonFile(path: string, maxBytes = SMALL_FILE_BYTES, flag?: string): unknown {
   return parsed(readJson, path, maxBytes, flag);
 }
 
-/** In UTF-8 or UTF-16. Throws SettingsError, which never contains a part of the text. */
+/** Reads a file in UTF-8 or UTF-16. Throws SettingsError, whose message never quotes the content. */
 export function readTextFile(path: string, flag: string): string {
   return parsed(textOf, path, SMALL_FILE_BYTES, flag);
 }
 
-/** The token in a file, null if it is empty. Throws SettingsError, which never contains the text. */
+/**
+ * Returns the token in a file, or null if the file is empty. Throws SettingsError, whose message never quotes the
+ * content.
+ */
 export function tokenAt(flag: string, path: string): string | null {
   const text = readTextFile(path, flag);
   return text.trim() === "" ? null : tokenOf(`${flag}: ${path}`, text);

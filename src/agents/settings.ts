@@ -1,8 +1,9 @@
 /**
- * What the settings of both agents have in common. They come from the variables of Consul's and Nomad's own command
- * lines and mean the same here. An empty variable is an unset one. If a command line only warns (a boolean that it
- * cannot read), we refuse, because it continues without TLS. No message contains a value: it could be the token, in the
- * wrong variable.
+ * Parses the settings that Consul and Nomad have in common. They come from the environment variables of the `consul`
+ * and `nomad` commands and mean the same here. An empty variable counts as unset.
+ *
+ * An invalid boolean is an error here, although those commands only warn, because they would continue without TLS. No
+ * message quotes a value, because it could be a token in the wrong variable.
  */
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
@@ -11,9 +12,7 @@ import { booleanOf, hostPortIn, pathOf, SettingsError, tokenOf, typed } from "./
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/**
- * Variables of all programs that are written in Go, and of Node.js: whom to trust, and by which proxy to reach others.
- */
+/** Go programs and Node.js share these variables, which set the trusted CAs and the HTTP proxy. */
 export const GENERAL_VARIABLES = [
   "SSL_CERT_FILE",
   "SSL_CERT_DIR",
@@ -23,10 +22,10 @@ export const GENERAL_VARIABLES = [
 
 export interface AgentAddress {
   secure: boolean;
-  /** Without brackets if it is an IPv6 address. */
+  /** An IPv6 address is stored without brackets. */
   host: string;
   port: number;
-  /** "" or "/prefix", of a reverse proxy. */
+  /** The prefix is "/prefix" if the agent is behind a reverse proxy, and otherwise empty. */
   pathPrefix: string;
   socketPath: string | null;
   proxy?: Proxy;
@@ -35,13 +34,13 @@ export interface AgentAddress {
 export interface AgentTls {
   verify: boolean;
   caFile: string | null;
-  /** A folder of PEM files; used if there is no `caFile`. */
+  /** This directory of PEM files is used if there is no `caFile`. */
   caPath: string | null;
   certFile: string | null;
   keyFile: string | null;
-  /** The name that the agent's certificate must have, if it is not the host's. */
+  /** If this is set, the agent's certificate must have this name instead of the address's host name. */
   serverName: string | null;
-  /** Files and folders of authorities beside the system's; used if there is no `caFile` and no `caPath`. */
+  /** These files and directories add CAs to the system's. They are used if there is no `caFile` and no `caPath`. */
   alsoTrusted?: readonly string[];
 }
 
@@ -53,13 +52,15 @@ export function pathIn(env: Environment, variable: string): string | null {
   return env[variable] ? pathOf(variable, env[variable]) : null;
 }
 
-/** Refuses a token in the place of its file, which "does not exist" would print. Throws SettingsError. */
+/**
+ * Throws SettingsError if the path looks like a token, because a later "does not exist" error would print the token.
+ */
 export function tokenPathOf(where: string, path: string): string {
   if (!/^[\da-f-]{32,}$/i.test(path) || existsSync(path)) return path;
   throw new SettingsError(where, "looks like a token. Write the path of the file that contains it");
 }
 
-/** For a client, Go reads `:8500` as this host. */
+/** Completes an address such as `:8500` with 127.0.0.1, as Go's clients do. */
 export function withLocalHost(address: string): string {
   return address.replace(/^(?=:\d+$)/, "127.0.0.1");
 }
@@ -75,13 +76,14 @@ export function tokenIn(env: Environment, variable: string): string | null {
   return env[variable] ? tokenOf(variable, env[variable]) : null;
 }
 
-/** USER:PASSWORD */
+/** Returns the variable's credentials in the form USER:PASSWORD, or null if it is unset. */
 export function basicAuthIn(env: Environment, variable: string): string | null {
-  const value = env[variable]?.replace(/[\r\n]+$/, "") || null; // all other characters can be the password's
+  // Only line ends are trimmed, because a password can contain spaces.
+  const value = env[variable]?.replace(/[\r\n]+$/, "") || null;
   return value === null || value.includes(":") ? value : `${value}:`;
 }
 
-/** Variables are `PREFIX_CACERT` and so on. */
+/** Reads the TLS settings from the variables `PREFIX_CACERT`, `PREFIX_CLIENT_CERT` and so on. */
 export function tlsIn(env: Environment, prefix: "CONSUL" | "NOMAD", verify: boolean): AgentTls {
   const [certFile, keyFile] = [pathIn(env, `${prefix}_CLIENT_CERT`), pathIn(env, `${prefix}_CLIENT_KEY`)];
   if (certFile !== null && keyFile === null)
@@ -108,7 +110,7 @@ export function tlsIn(env: Environment, prefix: "CONSUL" | "NOMAD", verify: bool
   };
 }
 
-/** A port is accepted and dropped, as Consul's command line does (SetupTLSConfig). */
+/** A port is accepted and dropped, as the `consul` command does (SetupTLSConfig). */
 function serverNameIn(env: Environment, variable: string): string | null {
   const value = textIn(env, variable);
   if (value === null) return null;
@@ -123,7 +125,10 @@ function serverNameIn(env: Environment, variable: string): string | null {
 const FORM =
   "write host:port with a port from 1 to 65535, http://host:port, https://host:port, [IPv6]:port or unix:///path/to/socket";
 
-/** Without a port it is the scheme's own, 80 or 443. `ssl`: use TLS also if the address begins with `http://`. */
+/**
+ * Parses an agent's address. The port defaults to 80 or 443, by scheme. `ssl` forces TLS, even for an `http://`
+ * address.
+ */
 export function addressIn(env: Environment, variable: string, fallback: string, ssl = false): AgentAddress {
   const value = textIn(env, variable) ?? fallback;
   const [, given = "", rest = ""] = /^(?:(.*?):\/\/)?(.*)$/s.exec(value) ?? [];
@@ -140,14 +145,14 @@ export function addressIn(env: Environment, variable: string, fallback: string, 
   const [, at = "", path = ""] = /^([^/]*)(\/[^?#\s]*)?$/.exec(rest) ?? [];
   const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : hostPortIn(withLocalHost(at))) ?? {};
   if (host === undefined || port === 0) throw new SettingsError(variable, `not an address: ${FORM}`);
-  const pathPrefix = path.replace(/\/+$/, "").replace(/\/v1$/, ""); // each request adds the version of the API
+  const pathPrefix = path.replace(/\/+$/, "").replace(/\/v1$/, ""); // Each request adds the API version itself.
   if (scheme === "" && pathPrefix !== "")
     throw new SettingsError(variable, "a path needs a scheme: write http://host:port/prefix");
   const proxy = proxyIn(env, { secure, host, port });
   return { secure, host, port, pathPrefix, socketPath: null, ...(proxy && { proxy }) };
 }
 
-/** For messages and logs: an address contains no secret. */
+/** Formats an address for messages and logs. The result contains no secret. */
 export function displayAddress({ secure, host, port, pathPrefix, socketPath }: AgentAddress): string {
   if (socketPath !== null) return `unix://${socketPath}`;
   return `${secure ? "https" : "http"}://${host.includes(":") ? `[${host}]` : host}:${port}${pathPrefix}`;

@@ -1,5 +1,6 @@
 /**
- * TLS to a local agent, from the certificate files that the settings name. They are read once: new ones need a restart.
+ * Builds the TLS options for a local agent from the certificate files in the settings. The files are read once, so new
+ * certificates need a restart.
  */
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import type { AgentOptions } from "node:https";
@@ -10,12 +11,12 @@ import { pemAt } from "./pem.js";
 import type { AgentTls } from "./settings.js";
 import { SettingsError } from "./typed-text.js";
 
-/** Throws SettingsError, which names the variable of the file that cannot be used. */
+/** Throws SettingsError, which names the variable whose file cannot be used. */
 export function tlsOptions(
   { verify, caFile, caPath, certFile, keyFile, serverName, alsoTrusted = [] }: AgentTls,
   prefix: string,
 ): AgentOptions {
-  // The order of both command lines (go-rootcerts).
+  // The `consul` and `nomad` commands use the same precedence (go-rootcerts).
   const ca =
     caFile !== null
       ? [pemAt(`${prefix}_CACERT`, caFile, "certificate")]
@@ -31,11 +32,11 @@ export function tlsOptions(
         };
   return {
     rejectUnauthorized: verify,
-    // One context for all connections: options would be parsed again for each of them.
+    // All connections share one context. Plain options would be parsed again for each connection.
     secureContext: usable(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
       createSecureContext({ ca, ...pair }),
     ),
-    // RFC 6066 has no IP address in SNI. The certificate is checked for it all the same.
+    // RFC 6066 forbids IP addresses in SNI. The certificate is still checked against such an address.
     ...(serverName !== null && {
       servername: isIP(serverName) ? "" : serverName,
       checkServerIdentity: (_, peer) => checkServerIdentity(serverName, peer),
@@ -43,7 +44,7 @@ export function tlsOptions(
   };
 }
 
-/** Every file in the folder and below must be a certificate, as for both command lines. */
+/** Reads a CA directory recursively. Every file must be a certificate, as the `consul` and `nomad` commands require. */
 function certificatesIn(variable: string, folder: string): Buffer[] {
   const names = usable(variable, `cannot read the folder ${folder}`, () =>
     readdirSync(folder, { recursive: true, encoding: "utf8" }).sort(),
@@ -66,8 +67,8 @@ function usable<T>(variable: string, problem: string, attempt: () => T): T {
 }
 
 /**
- * Of a file, or of the files in a folder. What is not a certificate is left out, as by Go and Node.js: the variable is
- * every program's.
+ * Reads the certificates in a file or directory. Other files are ignored, as in Go and Node.js, because the path comes
+ * from a variable that all programs share.
  */
 function certificatesAt(path: string): string[] {
   try {
@@ -82,7 +83,10 @@ function certificatesAt(path: string): string[] {
   }
 }
 
-/** Where Go looks on Linux (crypto/x509/root_linux.go): Node has its own list instead of the system's. */
+/**
+ * Go looks for the system's CAs in these files (crypto/x509/root_linux.go). Node.js by itself uses only its built-in
+ * list.
+ */
 const SYSTEM_BUNDLES = [
   "/etc/ssl/certs/ca-certificates.crt",
   "/etc/pki/tls/certs/ca-bundle.crt",

@@ -1,17 +1,20 @@
 /**
- * Texts as people type, paste and copy them into flags, variables and files. Every reader of settings begins here. It
- * loads nothing that slows a command down.
+ * Parses the values that users type or paste into flags, variables and files. Every reader of settings uses this
+ * module, so it imports nothing that slows the start of a command.
  */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { isIPv4, isIPv6 } from "node:net";
 import { join } from "node:path";
 
-/** A value that cannot be used. The message names where it is from, and what to write. */
+/** Reports an invalid setting. The message names the value's source and says what to write instead. */
 export class SettingsError extends Error {
   override readonly name: string = "SettingsError";
   constructor(
-    /** `--measure-interval`, `IBRL_MEASURE_INTERVAL`, `"measure-interval" in FILE`. */
+    /**
+     * This names the value's source, such as `--measure-interval`, `IBRL_MEASURE_INTERVAL` or `"measure-interval" in
+     * FILE`.
+     */
     readonly where: string,
     problem: string,
     options?: ErrorOptions,
@@ -21,28 +24,29 @@ export class SettingsError extends Error {
 }
 
 /**
- * The error's text. `places`: if a reader named the flag or the variable, it names instead where the value is from.
+ * Returns the error's message. If it starts with a flag or variable that is a key of `places`, that name is replaced by
+ * the place where the value was really set.
  */
 export function messageOf(error: Error, places?: ReadonlyMap<string, string>): string {
   const [named = ""] = error instanceof SettingsError ? error.where.split(": ") : [];
   return error.message.replace(named, () => places?.get(named) ?? named);
 }
 
-/** Without what is not part of it: spaces and line ends around it, and the quotes that Docker's env files keep. */
+/** Strips the whitespace around a value, and the quotes that Docker's env files leave in place. */
 export function typed(text: string): string {
   const bare = text.trim();
   return /^(["'])(.*)\1$/s.exec(bare)?.[2]?.trim() ?? bare;
 }
 
-/** The spellings of Go's strconv.ParseBool. Undefined for any other text. */
+/** Accepts the spellings of Go's strconv.ParseBool, and returns undefined for any other text. */
 export function booleanOf(text: string): boolean | undefined {
   if (/^(1|t|true)$/i.test(text)) return true;
   return /^(0|f|false)$/i.test(text) ? false : undefined;
 }
 
 /**
- * A path in which `~/` is the home directory also if no shell replaced it. A file or folder that has exactly the given
- * name is used as it is, since an earlier start can have made it. Throws SettingsError.
+ * Parses a path and expands a leading `~/` that no shell has expanded. A path that exists exactly as given is used
+ * unchanged, because an earlier run may have created it. Throws SettingsError.
  */
 export function pathOf(where: string, text: string, home: string = homedir()): string {
   if (existsSync(text)) return text;
@@ -54,22 +58,25 @@ export function pathOf(where: string, text: string, home: string = homedir()): s
   return path;
 }
 
-/** An ACL or API token: what an HTTP header can contain. Throws SettingsError, which never contains the text. */
+/**
+ * Parses an ACL or API token, which must be valid in an HTTP header. Throws SettingsError, whose message never quotes
+ * the text.
+ */
 export function tokenOf(where: string, text: string): string {
   const token = typed(text);
   if (/^[\x21-\x7e]+$/.test(token)) return token;
   throw new SettingsError(where, "must contain one token and nothing else, such as the SecretID of an ACL token");
 }
 
-/** Nothing, or what the system takes for an IPv4 address. */
+/** This matches an empty name, or a name that the resolver would read as an IPv4 address. */
 const NUMERIC = /^$|^(\d+|0x[\da-f]+)(\.(\d+|0x[\da-f]+))*\.?$/i;
 
 /**
- * `HOST`, `HOST:PORT`, and an IPv6 address with or without brackets. Undefined for anything else, also for a host of
- * digits: the system would take 8500 for the address 0.0.33.52.
+ * Parses `HOST` or `HOST:PORT`, where an IPv6 address can have brackets. Returns undefined for anything else. A numeric
+ * host is refused too, because the resolver would read 8500 as the address 0.0.33.52.
  */
 export function hostPortIn(text: string): { host: string; port?: number } | undefined {
-  // Node.js needs 5 ms for its first look for an IPv6 address, which has two colons.
+  // The first call of isIPv6() costs 5 ms, so it is skipped unless the text has two colons.
   if (/:.*:/.test(text) && isIPv6(text)) return { host: text };
   const [, bracketed, name = "", digits] =
     /^(?:\[([^\]]+)\]|([\p{L}\p{M}\p{N}._-]+))(?::(\d{1,5}))?$/u.exec(text) ?? [];

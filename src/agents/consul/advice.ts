@@ -1,16 +1,16 @@
 /**
- * What to do if the connection to the Consul agent fails: the cause, and the variable to set. The log, /readyz, the
- * listings and the commands all use these sentences.
+ * Turns a failed connection to the Consul agent into advice for the operator: the cause, and the variable to set. The
+ * log, /readyz, the listings and the commands all use these sentences.
  */
 import type { ConsulError } from "./api.js";
 
 export interface ConnectionAdvice {
   text: string;
-  /** True if the agent is running and a TLS setting is wrong. False if the agent may only have stopped. */
+  /** This is true if the agent is running and a TLS setting is wrong, and false if the agent may simply be down. */
   isMisconfigured: boolean;
 }
 
-/** Each pattern is matched against the codes and messages of Node.js and OpenSSL. The first match counts. */
+/** Each pattern is matched against the error codes and messages of Node.js and OpenSSL. The first match wins. */
 const TLS_FAILURES: readonly [RegExp, (address: string) => string][] = [
   [
     /wrong.version.number|packet.length.too.long/i,
@@ -36,10 +36,10 @@ const TLS_FAILURES: readonly [RegExp, (address: string) => string][] = [
   ],
 ];
 
-/** Undefined if the error is not about the connection, such as a missing permission or a missing leader. */
+/** Returns undefined if the connection itself works, for example if a permission or the leader is missing. */
 export function connectionAdvice({ code, message, fields, cause }: ConsulError): ConnectionAdvice | undefined {
   const { address = "its address", errno = "", status } = fields;
-  // Go's HTTP server and nginx answer plain text on a TLS port with status 400, and say why.
+  // Go's HTTP server and nginx respond to plain HTTP on a TLS port with status 400 and a message that names HTTPS.
   if (status === 400 && /\bHTTPS\b/.test(message)) {
     const text = address.startsWith("http:")
       ? `The agent expects HTTPS. Set CONSUL_HTTP_ADDR to ${address.replace(/^http:/, "https:")}.`
@@ -62,14 +62,14 @@ function addressAdvice(errno: string, address: string): string {
   return `The connection to ${address} fails. If the Consul agent runs, set CONSUL_HTTP_ADDR to its HTTP address.`;
 }
 
-/** A silent source carries its advice at the end of `detail`, so that clients of every release can show it. */
+/** The advice is appended to the `detail` text of an outage, so that clients of every release can show it. */
 const SEPARATOR = ". Advice: ";
 
 export function withAdvice(failure: string, advice: string | undefined): string {
   return advice === undefined ? failure : `${failure.replace(/\.$/, "")}${SEPARATOR}${advice}`;
 }
 
-/** The reverse of withAdvice(). */
+/** Splits a text that withAdvice() made into the failure and the advice. */
 export function splitAdvice(detail: string): { failure: string; advice?: string } {
   const at = detail.lastIndexOf(SEPARATOR);
   return at < 0 ? { failure: detail } : { failure: detail.slice(0, at), advice: detail.slice(at + SEPARATOR.length) };

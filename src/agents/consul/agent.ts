@@ -1,6 +1,6 @@
 /**
- * What the local agent does: who it is, its members, its own service, its ring of user events, and sessions of its
- * node.
+ * Implements the calls that the local Consul agent serves: its identity, gossip members, service registration, user
+ * events and sessions.
  */
 import { recordable } from "../../beacon/records/fields.js";
 import { unless } from "../agent-error.js";
@@ -52,7 +52,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "agent.members",
           needs: "node:read",
           request: requests.agent.members(),
-          // An Enterprise client in a named network segment refuses the request without it.
+          // A Consul Enterprise client in a named network segment refuses the request without this parameter.
           query: { segment: "_all" },
           maxBytes: LIST_ANSWER_BYTES,
           decode: (answer) => answer.list(member),
@@ -60,7 +60,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         options,
       ),
     registerService: ({ check: first, otherChecks = [], ...service }, options) => {
-      // Each begins as passing. As critical, it would be written twice, and the service would seem down in between.
+      // Checks start as passing. A critical start would cost a second write, and the service would briefly look down.
       const checks = [first, ...otherChecks].map((check) => ({
         checkid: check.id,
         name: check.name,
@@ -137,10 +137,12 @@ export function agentCalls(transport: Transport): AgentCalls {
       const needs = `event:read on "${name}"`;
       const request = { method: "GET", path: "/event/list", query: name === "" ? {} : { name } };
       const decode = (answer: ConsulAnswer) => {
-        // The agent sends its last 256 events each time, and most are known from the answer before.
+        // The agent sends its last 256 events in every response, so those of the previous response are not decoded
+        // again.
         const events = answer.list((raw) => ring.get(object(raw, "event")["ID"]) ?? userEvent(raw));
         ring = new Map(events.map((event) => [event.id, event]));
-        // Consul leaves out what the token may not read; of one name that is all there is.
+        // Consul omits events that the token may not read. If one name was requested, filtering means that all are
+        // missing.
         if (name === "" || !answer.isFiltered) return answer.read(events, true);
         throw new ConsulError("permission", "event.list", `event.list: the Consul ACL token lacks ${needs}`, {
           permission: needs,
@@ -194,7 +196,7 @@ export function agentCalls(transport: Transport): AgentCalls {
   };
 }
 
-/** Consul answers 200 without a body; a page would mean that something else answered. */
+/** Consul responds with 200 and no body. Any other content means that a different server responded. */
 function nothing({ text: body }: ConsulAnswer): void {
   if (!/^\s*(true|null)?\s*$/.test(body)) throw new ShapeError("a body where Consul sends none");
 }
@@ -217,7 +219,7 @@ function agentSelf(raw: unknown): AgentSelf {
   const { Server } = config;
   const lan = object(object(self["Stats"], "Stats")["serf_lan"], "serf_lan");
   if (typeof Server !== "boolean") throw new ShapeError("Server is not a boolean");
-  /** Statistics are numbers written as text. */
+  /** Consul writes the numbers in its statistics as strings. */
   const count = (name: string): number => {
     const value = text(lan, name);
     if (!/^\d{1,15}$/.test(value)) throw new ShapeError(`${name} is not a count`);
@@ -235,12 +237,13 @@ function agentSelf(raw: unknown): AgentSelf {
     ...(typeof rack === "string" && rack !== "" && { rack: recordable(rack) }),
     ...(typeof DNSDomain === "string" && { dnsDomain: DNSDomain.replace(/\.$/, "") }),
     serfQueues: { intent: count("intent_queue"), event: count("event_queue"), query: count("query_queue") },
-    // Serf remembers members that left for a day; those that failed it still tries to reach.
+    // Serf remembers members that left for a day, so they are subtracted. Failed members count, because Serf still
+    // contacts them.
     lanMembers: Math.max(1, count("members") - count("left")),
   };
 }
 
-/** Serf's numbers (serf.go, MemberStatus). */
+/** The array index is Serf's status number (serf.go, MemberStatus). */
 const MEMBER_STATUS: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
 
 function member(raw: unknown): Member {

@@ -1,13 +1,15 @@
 /**
- * What the sidecar needs of Consul, and nothing more. connect.ts implements it. Tests that need no agent implement it
- * in memory, and one contract suite runs against both. Times are milliseconds. Indexes are opaque strings:
- * `/v1/event/list` answers with hashes above 2^53 that are compared for equality only.
+ * The part of Consul's API that the sidecar uses. connect.ts implements it. Tests that need no agent implement it in
+ * memory, and one contract suite runs against both.
+ *
+ * Times are in milliseconds. Indexes are opaque strings, because `/v1/event/list` returns hashes above 2^53 that can
+ * only be compared for equality.
  */
 import { AgentError, type AgentErrorCode } from "../agent-error.js";
 
 export interface CallOptions {
   signal?: AbortSignal | undefined;
-  /** Deadline of the whole call. Default: 10 s; blocking reads add `waitMs` to it. */
+  /** The timeout covers the whole call and defaults to 10 s. A blocking query adds `waitMs` to it. */
   timeoutMs?: number;
 }
 
@@ -18,7 +20,7 @@ export interface ReadOptions extends CallOptions {
   datacenter?: string;
 }
 
-/** With `index` a read waits until something newer is there, for at most `waitMs`. */
+/** If `index` is set, the read is a blocking query: it waits for a newer index, for at most `waitMs`. */
 export interface BlockingOptions extends ReadOptions {
   index?: string;
   waitMs?: number;
@@ -27,33 +29,33 @@ export interface BlockingOptions extends ReadOptions {
 export interface Read<T> {
   value: T;
   index: string;
-  /** How long ago the answering server heard from the leader; null if Consul does not say. */
+  /** This is the time since the responding server last heard from the leader, or null if Consul does not report it. */
   lastContactMs: number | null;
-  /** True also for reads of the local agent alone (events), which ask no server. */
+  /** This is also true for reads that the local agent serves without a server (events). */
   knownLeader: boolean;
-  /** Consul left out entries that the token may not read. It does not call that an error. */
+  /** The field is set if Consul omitted entries that the token may not read. Consul still responds with 200. */
   filteredByAcl?: true;
 }
 
 export interface AgentSelf {
   nodeName: string;
-  /** UUID. */
+  /** The node ID is a UUID. */
   nodeId: string;
   datacenter: string;
-  /** The agent's LAN member address, bare. */
+  /** This is the agent's IP address in the LAN gossip pool, without port or brackets. */
   address: string;
   version: string;
   isServer: boolean;
   hasAcls?: true;
-  /** `consul`, if nobody changed it. */
+  /** Consul's default domain is `consul`. */
   dnsDomain?: string;
-  /** Of its locality, otherwise of its node metadata; undefined if neither names one. */
+  /** The zone comes from the agent's locality, or else from its node metadata. It is absent if neither has one. */
   zone?: string;
-  /** The value of `rack` in the node's metadata. */
+  /** The rack comes from the key `rack` in the node's metadata. */
   rack?: string;
-  /** Messages waiting in this agent's three Serf LAN broadcast queues. */
+  /** These are the lengths of the agent's three Serf LAN broadcast queues. */
   serfQueues: { intent: number; event: number; query: number };
-  /** Members of the LAN gossip pool as this agent counts them (its own Stats, no list is read). */
+  /** The size of the LAN gossip pool comes from the agent's statistics, so the member list need not be read. */
   lanMembers: number;
 }
 
@@ -61,10 +63,10 @@ export type MemberStatus = "none" | "alive" | "leaving" | "left" | "failed";
 export interface Member {
   name: string;
   address: string;
-  /** The agent's gossip port, for UDP and TCP. */
+  /** The agent uses this port for gossip, over UDP and TCP. */
   port?: number;
   status: MemberStatus;
-  /** The node ID, if it is a Consul server. */
+  /** This is the member's node ID. Only Consul servers have the field. */
   serverId?: string;
 }
 
@@ -73,7 +75,7 @@ export interface TtlCheck {
   name: string;
   notes: string;
   ttlMs: number;
-  /** The agent removes the service after the check has been critical for so long. */
+  /** The agent deregisters the service after the check has been critical for this time. */
   deregisterAfterMs?: number;
 }
 
@@ -82,7 +84,7 @@ export interface TtlUpdate {
   output: string;
 }
 
-/** A service with its TTL checks, registered at the local agent. */
+/** Describes a service and its TTL checks for registration with the local agent. */
 export interface ServiceRegistration {
   id: string;
   name: string;
@@ -106,9 +108,12 @@ export interface ServiceInstance {
   port: number;
   tags: string[];
   meta: Record<string, string>;
-  /** Every check of the node (serfHealth among them) and of this service. */
+  /** The list has the checks of this service and all node checks, including serfHealth. */
   checks: { id: string; status: CheckStatus }[];
-  /** The catalog has too much about this node, and none of it was read (complete-read.ts). */
+  /**
+   * The field is set if the node's catalog data is too large to read. The service fields are then empty
+   * (complete-read.ts).
+   */
   excessive?: true;
 }
 
@@ -122,13 +127,13 @@ export interface CatalogNode {
 export interface KvEntry {
   key: string;
   value: Uint8Array;
-  /** A decimal string: what `cas` takes. */
+  /** The index is a decimal string, which can be passed as `cas` to kvPut(). */
   modifyIndex: string;
-  /** That holds it as a lock. */
+  /** This is the ID of the session that holds a lock on the key, if any. */
   session?: string;
 }
 
-/** One of a transaction. Deleting a key that is not there is no error. */
+/** One operation in a KV transaction. Deleting a key that does not exist is not an error. */
 export type KvOperation = { set: string; value: string | Uint8Array } | { delete: string };
 
 export interface UserEvent {
@@ -137,7 +142,7 @@ export interface UserEvent {
   payload: Uint8Array;
 }
 
-/** Vivaldi coordinate of a node in the LAN segment; vector, height and adjustment are seconds. */
+/** A node's Vivaldi network coordinate in the LAN segment. Vector, height and adjustment are in seconds. */
 export interface NodeCoordinate {
   node: string;
   vector: number[];
@@ -146,92 +151,99 @@ export interface NodeCoordinate {
   height: number;
 }
 
-/** Every call rejects with ConsulError, and with nothing else. */
+/** Every call rejects only with ConsulError. */
 export interface ConsulApi {
   self(options?: CallOptions): Promise<AgentSelf>;
   members(options?: CallOptions): Promise<Member[]>;
 
   registerService(service: ServiceRegistration, options?: CallOptions): Promise<void>;
-  /** Resolves also if the agent does not know the service. */
+  /** Also succeeds if the agent does not know the service. */
   deregisterService(serviceId: string, options?: CallOptions): Promise<void>;
   /** Rejects with code `not-found` if the agent does not know the check. */
   passTtl(checkId: string, options?: CallOptions): Promise<void>;
-  /** Like passTtl(), with a status and an output. */
+  /** Like passTtl(), this resets the check's TTL. It also sets the check's status and output. */
   updateTtl(checkId: string, update: TtlUpdate, options?: CallOptions): Promise<void>;
-  /** The metadata of a service that is registered at this agent; null if none is. No server is asked. */
+  /** Returns the metadata of a service that is registered with the local agent, or null. No server is contacted. */
   localService(serviceId: string, options?: CallOptions): Promise<Readonly<Record<string, string>> | null>;
 
   /**
-   * All of them, or those with this ID and on this node. Rejects with `too-large` over `maxAnswerBytes` (default 32
-   * MiB).
+   * Lists the instances of a service, optionally filtered by service ID and node. Rejects with `too-large` if the
+   * response exceeds `maxAnswerBytes` (default 32 MiB).
    */
   serviceInstances(
     name: string,
     options?: BlockingOptions & { serviceId?: string; node?: string; maxAnswerBytes?: number },
   ): Promise<Read<ServiceInstance[]>>;
   nodes(options?: BlockingOptions): Promise<Read<CatalogNode[]>>;
-  /** With the index of its last change; null if the catalog does not have it. */
+  /** Returns a node with the Raft index of its last change, or null if the node is not in the catalog. */
   nodeEntry(node: string, options?: ReadOptions): Promise<(CatalogNode & { modifyIndex: number }) | null>;
-  /** Names of the nodes with which Consul has lost contact. */
+  /** Returns the names of the nodes whose serfHealth check is critical. */
   failedNodes(options?: BlockingOptions): Promise<Read<string[]>>;
-  /** Null if the node has none, as in its first seconds. */
+  /** Returns null if the node has no network coordinate yet, as in its first seconds. */
   coordinate(node: string, options?: ReadOptions): Promise<NodeCoordinate | null>;
 
   kvGet(key: string, options?: BlockingOptions): Promise<Read<KvEntry | null>>;
   /**
-   * Entries over `maxValueBytes` are not decoded: `value` is empty, and `oversized` lists their keys. Entries that
-   * `only` refuses are left out. Rejects with `too-large` if the answer has more than `maxAnswerBytes` (default 32
-   * MiB); a byte takes about 1.4.
+   * Lists the entries under a prefix, except those for which `only` returns false. An entry over `maxValueBytes` has an
+   * empty `value`, and its key is listed in `oversized`. Rejects with `too-large` if the response exceeds
+   * `maxAnswerBytes` (default 32 MiB). One stored byte takes about 1.4 bytes of the response.
    */
   kvList(
     prefix: string,
     options?: BlockingOptions & { maxValueBytes?: number; maxAnswerBytes?: number; only?: (key: string) => boolean },
   ): Promise<Read<KvEntry[]> & { oversized: string[] }>;
   /**
-   * Keys without their values, in their order. All that are the same up to the first `separator` after the prefix come
-   * as one, which ends there. Rejects with `too-large` over `maxAnswerBytes`.
+   * Lists the keys under a prefix, sorted and without values. Each key is cut after the first `separator` that follows
+   * the prefix, and duplicates are merged. Rejects with `too-large` if the response exceeds `maxAnswerBytes`.
    */
   kvKeys(
     prefix: string,
     options?: ReadOptions & { separator?: string; maxAnswerBytes?: number },
   ): Promise<Read<string[]>>;
-  /** True when written; false when `cas` lost. `cas: "0"` creates only. */
+  /**
+   * Returns false if the check-and-set (`cas`) failed. With `cas: "0"`, the key is written only if it does not exist.
+   */
   kvPut(key: string, value: string | Uint8Array, options?: CallOptions & { cas?: string }): Promise<boolean>;
   kvDelete(key: string, options?: CallOptions): Promise<void>;
   /**
-   * All of the operations, or none, in one Raft write. Consul accepts 128 operations (64 before 1.14) and a request of
-   * 512 KiB. Over that it rejects with `rejected`; kv-transactions.ts makes several of them.
+   * Applies the operations atomically, in one Raft write. Consul accepts 128 operations (64 before 1.14) and a request
+   * of 512 KiB. A larger transaction fails with `rejected`; kv-transactions.ts splits it into several.
    */
   kvTxn(operations: readonly KvOperation[], options?: CallOptions): Promise<void>;
 
   fireEvent(name: string, payload: Uint8Array, options?: CallOptions): Promise<void>;
   /**
-   * The agent's whole ring (at most 256 events of all names, oldest first), filtered by name; with an
-   * empty name unfiltered, which is what shows whether the ring was overrun between two reads.
+   * Returns the events of this name in the agent's ring buffer, oldest first. The buffer holds 256 events of all names.
+   * An empty name returns all of them, so that the caller can tell whether the buffer overflowed between two reads.
    */
   events(name: string, options?: BlockingOptions): Promise<Read<UserEvent[]>>;
 }
 
 export interface SessionSpec {
   name: string;
-  /** Consul takes 10 s or more, and ends a session that was not renewed after one to two times that. */
+  /** Consul requires at least 10 s. A session that is not renewed expires after one to two times its TTL. */
   ttlMs: number;
-  /** How long a lock stays taken after its session ended. */
+  /** After the session ends, its locks cannot be acquired for this time. */
   lockDelayMs: number;
 }
 
 /**
- * Sessions and the locks that they hold: what placement needs so that one sidecar acts at a time. Every call rejects
- * with ConsulError.
+ * Placement uses Consul's sessions and locks so that only one sidecar acts at a time. Every call rejects with
+ * ConsulError.
  */
 export interface ConsulSessions {
-  /** Of this agent's node: it ends with the node too. Its locks are deleted when it ends. Resolves with its ID. */
+  /**
+   * Returns the ID of a new session. The session also ends if this agent's node fails, and its locked keys are then
+   * deleted.
+   */
   createSession(spec: SessionSpec, options?: CallOptions): Promise<string>;
-  /** False: it has ended. */
+  /** Returns false if the session has already ended. */
   renewSession(id: string, options?: CallOptions): Promise<boolean>;
-  /** Resolves also if it has ended before. */
+  /** Also succeeds if the session has already ended. */
   destroySession(id: string, options?: CallOptions): Promise<void>;
-  /** Creates or takes the key for the session; false if another one holds it. */
+  /**
+   * Locks the key for the session, and creates the key if necessary. Returns false if another session holds the lock.
+   */
   acquireLock(key: string, session: string, value: string, options?: CallOptions): Promise<boolean>;
 }
 

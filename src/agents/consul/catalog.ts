@@ -1,4 +1,4 @@
-/** Reads of the whole cluster: instances of a service with their checks, nodes, coordinates. */
+/** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
 import {
   array,
   count,
@@ -90,7 +90,8 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           needs: `node:read on "${node}"`,
           mayBeAbsent: true,
           request: { method: "GET", path: "/coordinate/node/{node}", params: { node } },
-          // An Enterprise agent also has one for each other network segment, between which coordinates mean nothing.
+          // An Enterprise node also has a coordinate in each named network segment. Coordinates of different segments
+          // cannot be compared.
           decode: (answer) =>
             answer.status === 404
               ? null
@@ -102,7 +103,8 @@ export function catalogCalls(transport: Transport): CatalogCalls {
 }
 
 /**
- * In Consul's filter language, whose strings are Go's but for `\"`: other bytes than a name's are written as `\xNN`.
+ * Builds an expression in Consul's filter language. Its strings follow Go's syntax but lack `\"`, so special bytes are
+ * written as hexadecimal escapes.
  */
 function filterOf(equal: Readonly<Record<string, string | undefined>>): string {
   const quoted = (value: string) =>
@@ -116,7 +118,7 @@ function filterOf(equal: Readonly<Record<string, string | undefined>>): string {
 
 function catalogNode(raw: unknown): CatalogNode {
   const node = object(raw, "node");
-  // The ID is empty for a node that was put into the catalog by hand.
+  // The ID is empty for a node that was registered in the catalog without an agent.
   return {
     node: text(node, "Node"),
     nodeId: string(node, "ID"),
@@ -130,7 +132,7 @@ function instance(raw: unknown): ServiceInstance {
   const { address: nodeAddress, ...node } = catalogNode(Node);
   const service = object(Service, "Service");
   const { Port = 0 } = service;
-  // The health endpoint leaves out a port of 0.
+  // The health endpoint omits a port of 0.
   if (!Number.isInteger(Port) || (Port as number) < 0 || (Port as number) > 65_535)
     throw new ShapeError("Service.Port is not a port");
   return {
@@ -139,7 +141,7 @@ function instance(raw: unknown): ServiceInstance {
     port: Port as number,
     tags: strings(service, "Tags"),
     meta: stringMap(service, "Meta"),
-    // One that is not understood spoils its instance: without it the node could look healthy.
+    // A malformed check invalidates the whole instance, because the node could look healthy without that check.
     checks: objects(Checks, "Checks").map(check),
     nodeAddress,
     ...node,
@@ -148,7 +150,7 @@ function instance(raw: unknown): ServiceInstance {
 
 const STATUSES: readonly unknown[] = ["passing", "warning", "critical"] satisfies CheckStatus[];
 
-/** Maintenance is a critical check of a reserved ID (consul api/health.go, AggregatedStatus). */
+/** Consul reports maintenance mode as a critical check with a reserved ID (consul api/health.go, AggregatedStatus). */
 function check(of: Json): { id: string; status: CheckStatus } {
   const { Status } = of;
   const id = text(of, "CheckID");

@@ -1,6 +1,6 @@
 /**
- * Lists over all nodes, complete or an error. If one node has written so much that the answer is too large, the list is
- * read node by node: then only that node's part is missing, and it is named.
+ * Reads lists that cover all nodes, and never omits data silently. If one node has written so much that the response is
+ * too large, the list is read node by node. Then only that node's part is missing, and the result names the node.
  */
 import { unless } from "../agent-error.js";
 import {
@@ -13,17 +13,17 @@ import {
   type ServiceInstance,
 } from "./api.js";
 
-/** A node can have about 200 checks with the longest output that Consul keeps. */
+/** This limit allows a node about 200 checks, each with the longest output that Consul keeps. */
 const MAX_NODE_BYTES = 1024 * 1024;
-/** 10,000 workloads, placed and with run records, are about 14 MB in their batches. */
+/** The batched records of 10,000 workloads, with their placements and run records, take about 14 MB. */
 const MAX_FOLDER_BYTES = 16 * 1024 * 1024;
 const AT_ONCE = 4;
-/** The index of a list that was read in parts: there is nothing to wait for. */
+/** A list that was read in parts gets this index, because it has no single index for a blocking query. */
 export const NO_INDEX = "0";
 
 /**
- * Rejects with ConsulError if Consul left out what the token may not read. It answers 200 with the rest, in which nodes
- * seem to be gone. `permission` is what the token lacks.
+ * Rejects with ConsulError if Consul omitted entries that the token may not read. Consul responds with 200 and the
+ * remaining entries, so nodes would seem to be gone. `permission` names the missing ACL rule for the message.
  */
 export async function requireComplete<R extends { filteredByAcl?: true }>(
   reading: R | Promise<R>,
@@ -43,8 +43,8 @@ export async function requireComplete<R extends { filteredByAcl?: true }>(
 type InstanceOptions = BlockingOptions & { serviceId?: string; node?: string };
 
 /**
- * The instances of a service, with the checks of their nodes. A node that has too many of them comes as one that is
- * `excessive`.
+ * Lists the instances of a service with their nodes' checks. A node whose data is too large to read is returned as one
+ * placeholder instance that is marked `excessive`.
  */
 export async function nodeInstances(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
@@ -82,18 +82,18 @@ export async function nodeInstances(
   return { ...head, value, index: NO_INDEX };
 }
 
-/** Entries of all nodes, or of one. `excessive`: this node has too many, and none of them was read. */
+/** The KV entries of all nodes, or of one node. `excessive` names a node whose entries were too large to read. */
 export type NodeFolders = Pick<Read<KvEntry[]>, "value" | "filteredByAcl"> & {
   oversized: readonly string[];
   excessive?: string;
 };
 
-/** If more of the folders are of other nodes, the wanted ones are read one by one. */
+/** If a larger share of the per-node prefixes belongs to unwanted nodes, the wanted prefixes are read one by one. */
 const MOST_OTHERS = 0.1;
 
 /**
- * The values below a prefix at which each node has a folder that only it writes. `only`: of these nodes, because Consul
- * keeps what dead hosts wrote. Rejects with ConsulError.
+ * Reads the KV entries under `PREFIX/NODE/` for every node. `only` limits the read to these nodes, because Consul keeps
+ * the entries of dead nodes. Rejects with ConsulError.
  */
 export async function* nodeFolders(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,
@@ -119,7 +119,7 @@ export async function* nodeFolders(
   }
 }
 
-/** Keys directly below the prefix have no folder. */
+/** Returns the names of the sub-prefixes directly under `prefix`. Plain keys at that level are ignored. */
 export async function folderNames(
   consul: Pick<ConsulApi, "kvKeys">,
   prefix: string,
@@ -129,7 +129,7 @@ export async function folderNames(
   return keys.filter((key) => key.endsWith("/")).map((key) => key.slice(prefix.length, -1));
 }
 
-/** The same of one node. */
+/** Reads the KV entries under one node's prefix. If they are too large, the result is empty and marked `excessive`. */
 export async function readFolder(
   consul: Pick<ConsulApi, "kvList">,
   prefix: string,

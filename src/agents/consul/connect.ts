@@ -1,4 +1,6 @@
-/** The connection to Consul: every call of ConsulApi and ConsulSessions. It opens no socket before the first call. */
+/**
+ * Creates the Consul client, which implements ConsulApi and ConsulSessions. It opens no socket before the first call.
+ */
 import { agentCalls } from "./agent.js";
 import type { ConsulApi, ConsulSessions } from "./api.js";
 import { catalogCalls } from "./catalog.js";
@@ -9,12 +11,12 @@ import { type ConnectOptions, Transport } from "./transport.js";
 export type { ConnectOptions };
 
 export interface ConsulConnection extends ConsulApi, ConsulSessions {
-  /** Without secrets, for logs. */
+  /** The address contains no secret, so it can be logged. */
   readonly address: string;
   close(): void;
 }
 
-/** Reads the certificate files; throws SettingsError if one cannot be used. */
+/** Reads the certificate files, and throws SettingsError if one cannot be used. */
 export function connectConsul(settings: ConsulSettings, options: ConnectOptions = {}): ConsulConnection {
   const transport = new Transport(settings, options);
   return {

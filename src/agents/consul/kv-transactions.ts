@@ -1,19 +1,19 @@
 /**
- * Puts operations on KV that are too many for one transaction into several. They keep their order: a value that others
- * refer to can be written before them. Sizes are those of the request to Consul.
+ * Splits a list of KV operations into transactions that fit Consul's limits. The order is kept, so a value can be
+ * written before the values that refer to it. Sizes are measured in bytes of the HTTP request.
  */
 import type { CallOptions, ConsulApi, KvOperation } from "./api.js";
 
-/** Consul accepts 128 (agent/txn_endpoint.go), and accepted 64 before 1.14. */
+/** Consul accepts 128 operations (agent/txn_endpoint.go), but only 64 before 1.14. */
 const MAX_OPERATIONS = 64;
-/** Consul's default of `txn_max_req_len`, and of `kv_max_value_size`. */
+/** This is Consul's default for `txn_max_req_len` and for `kv_max_value_size`. */
 const MAX_REQUEST_BYTES = 512 * 1024;
-/** The rest of an operation's JSON, beside its key and value: 40 for a set. */
+/** This bounds the JSON syntax around an operation's key and value. A set operation needs 40 bytes. */
 const AROUND_BYTES = 48;
 
 /**
- * Makes one Raft write for each transaction, one after another. Rejects with ConsulError: then those before the one
- * that failed are written, and that one may be.
+ * Applies the operations as a sequence of transactions, with one Raft write each. If it rejects with ConsulError, the
+ * earlier transactions are written, and the failed one may be written too.
  */
 export async function applyInOrder(
   consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "kvTxn">,
@@ -22,14 +22,14 @@ export async function applyInOrder(
 ): Promise<void> {
   for (const transaction of inTransactions(operations)) {
     const [only] = transaction;
-    // A single one needs no transaction: base64 would make its value a third larger, and perhaps too large.
+    // A single operation is sent without a transaction, where base64 would add a third and could exceed the size limit.
     if (only === undefined || transaction.length > 1) await consul.kvTxn(transaction, options);
     else if ("set" in only) await consul.kvPut(only.set, only.value, options);
     else await consul.kvDelete(only.delete, options);
   }
 }
 
-/** An operation that is too large for any transaction gets one of its own. */
+/** Groups the operations in order. An operation that exceeds the size limit by itself gets a group of its own. */
 export function inTransactions(operations: readonly KvOperation[]): KvOperation[][] {
   const transactions: KvOperation[][] = [];
   let current: KvOperation[] = [];
@@ -39,7 +39,7 @@ export function inTransactions(operations: readonly KvOperation[]): KvOperation[
     if (current.length === 0 || current.length === MAX_OPERATIONS || sizeBytes + bytes > MAX_REQUEST_BYTES) {
       current = [];
       transactions.push(current);
-      sizeBytes = 2; // the brackets
+      sizeBytes = 2; // The brackets of the JSON array take two bytes.
     }
     current.push(operation);
     sizeBytes += bytes;

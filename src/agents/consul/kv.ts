@@ -1,4 +1,4 @@
-/** The key/value store. Indexes of entries are decimal text, exact above 2^53 too. */
+/** Implements the calls to Consul's key/value store. Indexes are decimal strings, so they stay exact above 2^53. */
 import { array, base64, object, type Json, ShapeError, text } from "../json.js";
 import { isDone } from "./agent.js";
 import type { ConsulApi, ConsulSessions, KvEntry, KvOperation } from "./api.js";
@@ -72,7 +72,7 @@ export function kvCalls(transport: Transport): KvCalls {
     kvPut: (key, value, { cas, ...options } = {}) => {
       const decode = (answer: ConsulAnswer) => {
         const done = isWritten(answer);
-        // Without cas Consul has no reason to say no.
+        // Consul refuses a write with `false` only if the write has `cas`.
         if (!done && cas === undefined) throw new ShapeError("false for a put without cas");
         return done;
       };
@@ -98,10 +98,10 @@ export function kvCalls(transport: Transport): KvCalls {
         options,
       ),
     kvTxn: async (operations, options) => {
-      if (operations.length === 0) return; // Consul takes none for a read
+      if (operations.length === 0) return; // Consul would treat an empty transaction as a read.
       const request = { method: "PUT", path: "/txn", body: operations.map(txnOperation) };
       const decode = (answer: ConsulAnswer) => {
-        // If it was not applied, the status is 409.
+        // A transaction that was rolled back has status 409, so a successful response must have no errors.
         if (object(answer.json(), "the answer")["Errors"] !== null)
           throw new ShapeError("errors in an answer of success");
       };
@@ -132,8 +132,8 @@ function txnOperation(operation: KvOperation): unknown {
 }
 
 /**
- * The JSON of entries, their indexes as text: JSON.parse would round what is above 2^53. Inside a JSON string every
- * quote is escaped, so that the pattern matches properties only.
+ * Parses the entries with each ModifyIndex as a string, because JSON.parse would round numbers above 2^53. The pattern
+ * cannot match inside a JSON string, where every quote is escaped.
  */
 function exactIndexes(answer: ConsulAnswer): unknown {
   return answer.json(answer.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"'));
@@ -144,7 +144,7 @@ function keyOf(entry: unknown): string {
   return typeof key === "string" ? key : "";
 }
 
-/** An entry over the limit keeps its key and index, and comes without its bytes. */
+/** Decodes a KV entry. An entry over `maxValueBytes` keeps its key and index, but gets an empty value. */
 function kvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry; isOversized: boolean } {
   const stored = object(raw, "entry");
   const { Value, Session } = stored;

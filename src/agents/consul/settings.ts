@@ -1,6 +1,6 @@
 /**
- * Settings of the connection to Consul, from the variables of its command line (consul api/api.go). Pure: no file is
- * read.
+ * Parses the settings for Consul from the environment variables that the `consul` command uses (consul api/api.go). No
+ * file is read.
  */
 import {
   addressIn,
@@ -20,19 +20,19 @@ import { SettingsError } from "../typed-text.js";
 export interface ConsulSettings {
   address: AgentAddress;
   tls: AgentTls;
-  /** Used if there is no token file, or if that file is empty. */
+  /** This token is used if there is no token file, or if that file is empty. */
   token: string | null;
   tokenFile: string | null;
-  /** USER:PASSWORD */
+  /** The credentials have the form USER:PASSWORD. */
   basicAuth: string | null;
-  /** null: the datacenter of the agent. */
+  /** Null selects the agent's own datacenter. */
   datacenter: string | null;
 }
 
-/** Throws SettingsError. */
+/** Throws SettingsError if a variable is invalid. */
 export function consulSettingsFrom(env: Environment): ConsulSettings {
   for (const variable of ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]) {
-    // Its only one in open-source Consul.
+    // Open-source Consul has only the namespace and the partition "default".
     if (![null, "default"].includes(textIn(env, variable)))
       throw new SettingsError(
         variable,

@@ -1,7 +1,6 @@
 /**
- * The ACL token for the next call. A token file is checked before each call and read if it changed, so a new token
- * needs no restart. If Consul refuses a call, the file is read again in any case: its time stamp does not show every
- * change.
+ * Provides the ACL token for each call to Consul. A token file is read again when it changes, so a new token needs no
+ * restart. If Consul refuses a call, the file is always read again, because its timestamp can miss a change.
  */
 import { stat } from "node:fs/promises";
 import { tokenAt } from "../read-file.js";
@@ -16,7 +15,10 @@ export class TokenSource {
     private readonly file: string | null,
   ) {}
 
-  /** Null: no token, which Consul calls the anonymous one. Rejects only if no token was ever read. */
+  /**
+   * Returns null if no token is set, so that Consul uses its anonymous token. Rejects only if the file has never been
+   * readable.
+   */
   async current(): Promise<string | null> {
     if (this.file === null) return this.fixed;
     const { ino, size, mtimeNs } = (await stat(this.file, { bigint: true }).catch(() => undefined)) ?? {};
@@ -24,12 +26,12 @@ export class TokenSource {
     try {
       if (this.#read?.mark !== mark) this.#read = { mark, token: tokenAt(VARIABLE, this.file) };
     } catch (error) {
-      if (this.#read === null) throw error; // while the file is being replaced, the last token is still the best one
+      if (this.#read === null) throw error; // The previous token stays in use while the file is being replaced.
     }
     return this.#read.token ?? this.fixed;
   }
 
-  /** Reads the file whatever its time stamp is. True if it contains another token than `used`. */
+  /** Reads the file regardless of its timestamp, and returns true if its token differs from `used`. */
   async changedSince(used: string | null): Promise<boolean> {
     if (this.file === null) return false;
     this.#read = this.#read === null ? null : { ...this.#read, mark: "" };

@@ -1,7 +1,7 @@
 /**
- * Calls to Consul. The `consul` package makes each request: it knows Consul's paths, parameters and fields. http.ts
- * sends it, because the package reads answers of any size, and its methods use them before we can check them. The token
- * is read again if Consul refuses it.
+ * Sends calls to Consul. The `consul` package builds each request, because it knows Consul's paths, parameters and
+ * fields. http.ts sends the request, because the package would read a response of any size and use it before it can be
+ * validated. If Consul refuses the token, the token is read again.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
@@ -11,33 +11,33 @@ import { type BlockingOptions, ConsulError, type Read } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
 
-/** Shorter than any answer worth waiting for; a Consul without a leader holds a call for some 7 s. */
+/** This timeout is longer than the 7 s for which Consul holds a call while it has no leader. */
 const DEFAULT_TIMEOUT_MS = 10_000;
-/** Consul's own default is five minutes, too long to hold a deadline open. */
+/** Consul's own default wait is five minutes, which would make the call's timeout too long. */
 const DEFAULT_WAIT_MS = 60_000;
-/** One value (at most 512 KiB, some 700 KiB in base64), one agent, one ring of events. */
+/** This limit fits one KV value (512 KiB, about 700 KiB in base64), the agent's description, or its event buffer. */
 const SMALL_ANSWER_BYTES = 2 * 1024 * 1024;
-/** A list over the whole cluster: thousands of nodes. */
+/** This limit fits a list that covers a cluster of thousands of nodes. */
 export const LIST_ANSWER_BYTES = 32 * 1024 * 1024;
 
-/** The longest pause before the first retry after a rate limit. It doubles with each retry. */
+/** The first retry after a rate limit waits at most this long. The delay doubles with each further retry. */
 const RETRY_MS = 500;
 const RETRIES = 3;
 
-/** These are answered by the local agent, and no server. All others are of a datacenter, which by default is the agent's. */
+/** The local agent serves these paths itself, so they take no `dc` parameter. */
 const OF_THE_AGENT = /^\/v1\/(agent\/|event\/list)/;
 
-/** What the package's methods give to `_request` of their base class, papi. */
+/** The methods of the `consul` package pass this object to `_request` of their base class, papi. */
 interface Request {
   method: string;
-  /** With the names of `params` in braces. */
+  /** The path has a `{name}` placeholder for each entry of `params`. */
   path: string;
   params?: Record<string, string>;
   query?: Record<string, string>;
   body?: unknown;
 }
 
-/** Its methods resolve with the request instead of sending it. */
+/** This subclass makes the package's methods resolve with the request instead of sending it. */
 class Requests extends Consul {
   async _request(request: Request): Promise<Request> {
     return request;
@@ -46,21 +46,21 @@ class Requests extends Consul {
 
 export interface CallSpec<T> {
   operation: string;
-  /** The ACL rule that the call needs. */
+  /** The call needs this ACL rule. Error messages name it if Consul does not. */
   needs: string;
-  /** Of a method of `requests`, or written here if the package has none. */
+  /** The request comes from a method of Transport.requests, or is written out if the package has no such method. */
   request: Promise<unknown> | Request;
-  /** Beside that of the request. */
+  /** These parameters are added to the request's own query. */
   query?: Record<string, string>;
   maxBytes?: number;
-  /** A 404 is an answer: nothing is there as of its index. */
+  /** If this is set, status 404 is not an error. It means that the item does not exist at the response's index. */
   mayBeAbsent?: true;
   decode: (answer: ConsulAnswer) => T;
 }
 
 export interface ConnectOptions {
   onSkipped?: OnSkipped;
-  /** Repeats a call that Consul's rate limit refused. For commands: the sidecar's loops have their own backoff. */
+  /** If this is true, a rate-limited call is retried. Commands set it; the sidecar's loops have their own backoff. */
   retriesRateLimit?: boolean;
 }
 
@@ -69,7 +69,7 @@ export class Transport {
   readonly #http: AgentHttp;
   readonly #tokens: TokenSource;
 
-  /** Reads the certificate files, so it can throw SettingsError. */
+  /** Reads the certificate files, and throws SettingsError if one cannot be used. */
   constructor(
     private readonly settings: ConsulSettings,
     private readonly options: ConnectOptions,
@@ -87,17 +87,17 @@ export class Transport {
     this.#http.close();
   }
 
-  /** Rejects with ConsulError. */
+  /** Sends the request and decodes the response. Rejects with ConsulError. */
   async call<T>(spec: CallSpec<T>, options: BlockingOptions = {}): Promise<T> {
     for (let retry = 0; ; retry += 1) {
       try {
         return await this.#callOnce(spec, options);
       } catch (error) {
-        // Consul refuses such a call before it acts, so a write can be repeated too.
+        // Consul applies its rate limit before it acts, so a write is safe to retry too.
         const isLimited = error instanceof ConsulError && error.code === "rate-limited";
         if (!isLimited || this.options.retriesRateLimit !== true || retry === RETRIES) throw error;
       }
-      // After an abort, the next call rejects at once.
+      // An abort only ends the sleep. The next attempt then rejects at once.
       await sleep(RETRY_MS * 2 ** retry * (1 - Math.random() / 2), null, { signal: options.signal }).catch(() => {});
     }
   }
@@ -146,18 +146,21 @@ export class Transport {
   }
 }
 
-/** Consistency and blocking. `heldMs`: how long Consul may hold the answer back on purpose. */
+/** Returns the query parameters for consistency and blocking, and the longest time for which Consul may block. */
 function readSpec({ consistency, index, waitMs = DEFAULT_WAIT_MS }: BlockingOptions): {
   query: Record<string, string>;
   heldMs: number;
 } {
   const query = consistency === "stale" || consistency === "consistent" ? { [consistency]: "1" } : {};
   if (index === undefined) return { query, heldMs: 0 };
-  // Consul adds up to a sixteenth at random (agent/blockingquery).
+  // Consul adds random jitter of up to a sixteenth of the wait (agent/blockingquery).
   return { query: { ...query, index, wait: `${Math.max(1, Math.round(waitMs))}ms` }, heldMs: waitMs + waitMs / 16 };
 }
 
-/** Rejects with ConsulError if the package does not accept the arguments, or a name cannot be in a path. */
+/**
+ * Converts the package's request to method, path, query and body. Rejects with ConsulError if the package refuses the
+ * arguments, or if a name cannot be part of a path.
+ */
 async function sendable(operation: string, request: CallSpec<unknown>["request"]) {
   try {
     const { method, path, params = {}, query = {}, body } = (await request) as Request;
@@ -180,8 +183,8 @@ async function sendable(operation: string, request: CallSpec<unknown>["request"]
 }
 
 /**
- * A name is one percent-encoded segment, `/` included: Consul decodes it, and its router would redirect `a//b`, `.` and
- * `..` if they were left as they are (tried on 1.20.6).
+ * Encodes a name as one path segment, including any `/`. Consul decodes it again. Its router would redirect a path with
+ * an unencoded `a//b`, `.` or `..` (observed on 1.20.6).
  */
 function segment(name = ""): string {
   if (name === "") throw new Error("a name is empty");
@@ -200,20 +203,20 @@ export class ConsulAnswer {
     this.text = answer.text;
   }
 
-  /** Throws ShapeError. */
+  /** Parses the body, and throws ShapeError if it is not JSON. */
   json(text = this.text): unknown {
     return parse({ headers: this.answer.headers, text });
   }
 
-  /** Leaves out and reports an entry that has the wrong shape. Throws ShapeError if all have. */
+  /** Decodes a JSON array, and skips and reports malformed entries. Throws ShapeError if all entries are malformed. */
   list<T>(decode: (entry: unknown) => T, raw = this.json()): T[] {
     return entries(raw, "the answer", decode, this.onSkipped);
   }
 
   /**
-   * With how fresh the answer is. The index stays text: a JSON number, or the package's own parsing, would round what
-   * is above
-   * 2^53. `agentLocal`: no server was asked, so the answer says nothing about a leader.
+   * Combines the value with the index and the staleness headers of the response. The index stays a string, because a
+   * number would be rounded above 2^53. `agentLocal` means that no server was involved, so the response has no leader
+   * header.
    */
   read<T>(value: T, agentLocal = false): Read<T> {
     const {
@@ -231,12 +234,15 @@ export class ConsulAnswer {
     };
   }
 
-  /** Consul left out what the token may not read. */
+  /** Returns true if Consul omitted entries that the token may not read. */
   get isFiltered(): boolean {
     return this.#says("results-filtered-by-acls", "true");
   }
 
-  /** The same of a list that is never empty: without a token, Consul does not say that it left something out. */
+  /**
+   * Returns true if the list is empty and ACLs deny by default. Consul does not flag filtered results for requests
+   * without a token, so this is the only sign of filtering in a list that cannot be empty.
+   */
   get isWithheld(): boolean {
     return /^\s*(\[\s*\]|null)\s*$/.test(this.text) && this.#says("default-acl-policy", "deny");
   }

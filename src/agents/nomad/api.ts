@@ -1,7 +1,4 @@
-/**
- * What the sidecar uses of Nomad: its own node, and for placement jobs with their allocations and logs. connect.ts has
- * the calls, and decode.ts what their answers have.
- */
+/** The types and errors of the Nomad client. connect.ts makes the calls, and decode.ts decodes their responses. */
 import { AgentError } from "../agent-error.js";
 import type { NomadConnection } from "./connect.js";
 import type * as decode from "./decode.js";
@@ -10,25 +7,25 @@ export type { Resources } from "./decode.js";
 export type NomadAgentSelf = ReturnType<typeof decode.decodeSelf>;
 export type NomadNode = ReturnType<typeof decode.decodeNode>;
 export type NomadJob = ReturnType<typeof decode.decodeJob>;
-/** What a list of jobs contains. */
+/** A job as it appears in Nomad's job list, without task groups and metadata. */
 export type ListedJob = ReturnType<typeof decode.decodeListedJob>;
 export type JobAllocation = ReturnType<typeof decode.decodeJobAllocation>;
-/** As the list of its own node has it: with its job and addresses. */
+/** An allocation from a node's allocation list, which includes the whole job and the addresses. */
 export type NodeAllocation = ReturnType<typeof decode.decodeNodeAllocation>;
 export type TaskState = ReturnType<typeof decode.decodeTask>;
 export type TaskEvent = ReturnType<typeof decode.decodeEvent>;
 export type AllocationUsage = ReturnType<typeof decode.decodeUsage>;
-/** Work for this node that Nomad has not placed yet. */
+/** An evaluation that stands for work on this node that Nomad has not placed yet. */
 export type NomadEvaluation = ReturnType<typeof decode.decodeWaitingEvaluations>[number];
 export type ReservedWork = Awaited<ReturnType<NomadConnection["reservedWork"]>>[number];
 
-/** Of this node. */
+/** These calls read the local Nomad node and its allocations. */
 export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "usage" | "waitingEvaluations">;
-/** For placement. */
+/** Placement uses these calls to submit, read and stop jobs. */
 export type NomadJobs = Omit<NomadConnection, Exclude<keyof NomadApi, "node"> | "eligibility">;
 export type NomadTokenCheck = NomadConnection["checkToken"];
 
-/** Dynamic metadata of a Nomad node. Null removes the key. */
+/** A change to the dynamic metadata of a Nomad node. A null value removes the key. */
 export type NodeMeta = Readonly<Record<string, string | null>>;
 
 export interface NomadCall {
@@ -38,32 +35,34 @@ export interface NomadCall {
   path: string;
   query?: Record<string, string>;
   body?: unknown;
-  /** Any server can answer: no load on the leader, and it works without one. For readings, not for decisions. */
+  /**
+   * If this is true, any server can respond, even without a leader. The data may be old, so decisions must not use it.
+   */
   stale?: boolean;
   maxBytes?: number;
 }
 
 export interface NomadCallOptions {
-  /** Deadline of the whole call; the client has a default. */
+  /** The timeout covers the whole call. The default is NomadLimits.timeoutMs. */
   timeoutMs?: number;
   signal?: AbortSignal | undefined;
-  /** A caller's, instead of the sidecar's own. */
+  /** This ACL token is sent instead of the sidecar's own, to act on behalf of an API caller. */
   token?: string | undefined;
 }
 
-/** With `index` a read waits up to `waitMs` for something newer. */
+/** If `index` is set, the read is a blocking query: it waits for a newer index, for at most `waitMs`. */
 export type BlockingCallOptions = NomadCallOptions & { index?: string | undefined; waitMs?: number };
 
-/** `index` is for a read that waits for the next change. */
+/** A value with its X-Nomad-Index, which a blocking query needs to wait for the next change. */
 export interface Indexed<T> {
   value: T;
   index: string;
 }
 
-/** A job as in Nomad's JSON API. Only placement/job/job.ts looks into it. */
+/** A job in the format of Nomad's JSON API. Only placement's job.ts depends on its fields. */
 export type JobDocument = Readonly<Record<string, unknown>> & { readonly ID: string };
 
-/** Whether the read of one job or allocation failed because of that item, so that the others can still be read. */
+/** Returns true if the error concerns only the requested job or allocation, so that others can still be read. */
 export function isFaultOfItem(error: unknown): error is NomadError {
   return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
 }
@@ -71,7 +70,10 @@ export function isFaultOfItem(error: unknown): error is NomadError {
 export class NomadError extends AgentError {
   override readonly name = "NomadError";
 
-  /** Nothing listens there. That is no error for the log, because many nodes have no Nomad. */
+  /**
+   * Returns true if nothing listens at Nomad's address. This is not logged as an error, because many nodes run no
+   * Nomad.
+   */
   get absent(): boolean {
     return this.code === "unreachable" && (this.fields.errno === "ECONNREFUSED" || this.fields.errno === "ENOENT");
   }

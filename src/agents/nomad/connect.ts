@@ -1,7 +1,4 @@
-/**
- * The calls of Nomad's HTTP API that this project makes, on one connection. Specification: Nomad's HTTP API, tried with
- * 1.6.1 and 1.10.5.
- */
+/** The client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and 1.10.5. */
 import { unless } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachOf } from "../for-each-of.js";
@@ -45,17 +42,17 @@ import { eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META } from "./job-meta.js";
 import type { NomadSettings } from "./settings.js";
 
-/** Each user declares the part that it needs. Every call rejects with NomadError, and with nothing else. */
+/** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
 export type NomadConnection = ReturnType<typeof connectNomad>;
 
 const READ = "namespace:read-job";
 const SUBMIT = "namespace:submit-job";
 const TOKEN_FORM = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
-/** Nomad adds up to a sixteenth to the wait of a blocking query, so that not all answers come at once. */
+/** Nomad adds random jitter of up to a sixteenth to the wait of a blocking query. */
 const WAIT_SPREAD = 17 / 16;
-/** The longest that a timer of Node can run: 24 days. */
+/** This is the longest delay that a Node.js timer supports, about 24 days. */
 const NEVER_MS = 0x7fff_ffff;
-/** Never registered. */
+/** maySubmit() submits this job to test a token's permission. Nomad never registers it. */
 const probeJob = (Driver: string) => ({
   ID: "ibrl-may-submit",
   Name: "ibrl-may-submit",
@@ -66,12 +63,12 @@ const probeJob = (Driver: string) => ({
 
 export interface NomadLimits {
   timeoutMs: number;
-  /** An agent or a node has some 10 kB, and so has an allocation, which contains its job. */
+  /** This limits the size of a response. An agent, a node, or an allocation with its job takes about 10 kB. */
   maxBytes: number;
 }
 
 const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 1024 };
-/** If a node's allocations are read one by one, each has an equal share of `maxBytes`, but at least this part of it. */
+/** If a node's allocations are read one by one, they share `maxBytes` equally, but each gets at least this fraction. */
 const MIN_SHARE = 1 / 128;
 const READS_AT_ONCE = 4;
 
@@ -80,21 +77,21 @@ export interface LogRequest {
   task: string;
   stream: "stdout" | "stderr";
   follow: boolean;
-  /** Bytes before the end to begin at; absent: from the beginning. */
+  /** The log starts this many bytes before its end. If the field is absent, the whole log is read. */
   lastBytes?: number | undefined;
 }
 
-/** Reads the value of an answer. `next`: its X-Nomad-Index. */
+/** Decodes the JSON of a response. The second parameter is the response's X-Nomad-Index header. */
 type Decode<T> = (value: unknown, next: string | undefined) => T;
 
-/** For a read that can wait for the next change. */
+/** Wraps a decoder so that it also returns the index for the next blocking query. */
 function indexed<T>(of: (value: unknown) => T): Decode<Indexed<T>> {
   return (value, next) => ({ value: of(value), index: decodeIndexed(next) });
 }
 
 /**
- * Reads the certificate files; throws SettingsError if one cannot be used. It opens no connection before the first
- * call.
+ * Creates the client, which opens no connection before the first call. Reads the certificate files, and throws
+ * SettingsError if one cannot be used.
  */
 export function connectNomad(
   settings: NomadSettings,
@@ -135,25 +132,25 @@ export function connectNomad(
     path: "/v1/jobs",
     query,
   });
-  /** Without their tasks. */
+  /** Describes a request for an allocation list without task states. */
   const allocationList = (query: Record<string, string>) => ({
     operation: "allocations",
     needs: READ,
     path: "/v1/allocations",
     query: { ...query, task_states: "false" },
   });
-  /** A call about the whole cluster. */
+  /** Makes a client method that takes no argument except the options. */
   const all =
     <T>(call: NomadCall, read: Decode<T>) =>
     (options?: NomadCallOptions) =>
       get(call, read, options);
-  /** A call about what has this ID, or an ID that begins so. */
+  /** Makes a client method that takes an ID or an ID prefix. */
   const about =
     <T>(call: (id: string) => NomadCall, read: Decode<T>) =>
     (id: string, options?: BlockingCallOptions) =>
       get(call(id), read, options);
 
-  /** Reports the entries that `read` leaves out of a list. */
+  /** Wraps a list decoder so that the entries that it skips are reported to `onSkipped`. */
   const listOf =
     <T>(operation: string, read: (value: unknown, skip: Skip) => T) =>
     (value: unknown) =>
@@ -163,7 +160,10 @@ export function connectNomad(
     needs: READ,
     path: `/v1/allocation/${encodeURIComponent(id)}`,
   });
-  /** Each allocation contains its whole job. If the list is too large, only those of the large jobs are left out. */
+  /**
+   * Reads a node's allocations one by one if their list is too large. Each contains its whole job, so only those of
+   * large jobs are skipped.
+   */
   const oneByOne = async (nodeId: string, skip: Skip, options: NomadCallOptions) => {
     const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
     const read = indexed((value) => decodeAllocations(value, skip));
@@ -183,11 +183,15 @@ export function connectNomad(
   };
 
   const readDocument = about((id) => ({ operation: "job", needs: READ, path: jobPath(id) }), decodeDocument);
-  /** The whole job with its version, to be registered again with a change. Null if Nomad does not know it. */
+  /**
+   * Returns the whole job and its version, so that it can be changed and registered again. Returns null for an unknown
+   * job.
+   */
   const document = async (jobId: string, options?: NomadCallOptions) =>
     (await unless("not-found", readDocument(jobId, options))) ?? null;
   /**
-   * Rejects with `conflict` if the job is not at `expectedIndex` (0: there must be none). Resolves with the new index.
+   * Registers the job and returns its new modify index. Rejects with `conflict` if the current index is not
+   * `expectedIndex`. An index of 0 requires that the job does not exist.
    */
   const register = (job: JobDocument, expectedIndex: number, options?: NomadCallOptions) => {
     const body = { Job: job, EnforceIndex: true, JobModifyIndex: expectedIndex };
@@ -197,7 +201,9 @@ export function connectNomad(
 
   return {
     self: all({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
-    /** `stale`: any server can answer, also without a leader. For readings, not for decisions. */
+    /**
+     * Reads a node. With `stale`, any server can respond, even without a leader, so decisions must not use that option.
+     */
     node: (nodeId: string, options?: BlockingCallOptions & { stale?: boolean }) =>
       get(
         { operation: "node", needs: "node:read", path: nodePath(nodeId), stale: options?.stale ?? false },
@@ -205,8 +211,8 @@ export function connectNomad(
         options,
       ),
     /**
-     * All that Nomad still keeps of this node, the ended ones too. Nomad leaves out namespaces for which the token lacks
-     * `read-job`, and does not say so. `skipped`: how many were left out here, if any.
+     * Lists a node's allocations, including ended ones that Nomad still keeps. Nomad silently omits namespaces in which
+     * the token lacks `read-job`. `skipped` counts the allocations that were malformed or too large.
      */
     allocations: async (
       nodeId: string,
@@ -224,24 +230,27 @@ export function connectNomad(
       const read = (await unless("too-large", get(call, decode, options))) ?? (await oneByOne(nodeId, skip, plain));
       return skipped === 0 ? read : { skipped, ...read };
     },
-    /** Of an allocation. */
+    /** Reads the current CPU and memory use of an allocation. */
     usage: about(
       (id) => ({ operation: "usage", needs: READ, path: `/v1/client/allocation/${encodeURIComponent(id)}/stats` }),
       decodeUsage,
     ),
-    /** Blocked and pending ones for this node, in the namespaces that the token may see. Refused if it may see none. */
+    /**
+     * Lists a node's blocked and pending evaluations in the namespaces that the token may read. Nomad refuses the call
+     * if there is no such namespace.
+     */
     waitingEvaluations: about((nodeId) => {
       const filter = `NodeID == ${JSON.stringify(nodeId)} and (Status == "blocked" or Status == "pending")`;
       const query = { filter, namespace: "*" };
       return { operation: "waitingEvaluations", needs: READ, path: "/v1/evaluations", query, stale: true };
     }, decodeWaitingEvaluations),
 
-    /** The nodes that are ready, eligible, and not draining. */
+    /** Returns the capacity of each node that is ready, eligible and not draining. */
     capacities: all(
       { operation: "nodes", needs: "node:read", path: "/v1/nodes", query: { resources: "true" } },
       listOf("nodes", decodeCapacities),
     ),
-    /** The allocations that run or are to run, with what each has reserved. */
+    /** Lists the running and pending allocations of the cluster, with the resources that each has reserved. */
     reservedWork: async (options?: NomadCallOptions) => {
       const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
       const [promises, work] = await Promise.all([
@@ -258,19 +267,19 @@ export function connectNomad(
       ]);
       return work.map((one) => ({
         ...one,
-        /** Outgoing kbit/s that its job is promised. */
+        /** This is the outgoing bandwidth that the allocation's job reserves, in kbit/s. */
         promisedKbit:
           promises.find(({ namespace, jobId }) => namespace === one.namespace && jobId === one.jobId)?.kbit ?? 0,
       }));
     },
-    /** What each server of this region runs: "1.6.1". */
+    /** Returns the Nomad version of each server in this region, such as "1.6.1". */
     serverVersions: all({ operation: "servers", needs: "node:read", path: "/v1/agent/members" }, decodeServerVersions),
-    /** Of all allocations on this node that the token may see. */
+    /** Returns the stop-on-disconnect settings of a node's allocations, as far as the token may read them. */
     stopsOnClient: about(
       (nodeId) => ({ operation: "node allocations", needs: READ, path: `${nodePath(nodeId)}/allocations` }),
       decodeStopsOnClient,
     ),
-    /** Sets dynamic metadata of a Nomad client. Null removes a key; keys that are not named stay. */
+    /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
       const call = {
         operation: "nodeMetadata",
@@ -285,44 +294,49 @@ export function connectNomad(
     eligibility: eligibilityCalls(get),
 
     document,
-    /** Null if Nomad does not know it. */
+    /** Returns null if Nomad does not know the job. */
     job: async (jobId: string, options?: NomadCallOptions) => (await document(jobId, options))?.job ?? null,
-    /** Whether Nomad's scheduler still has to look at the job, because it is busy. */
+    /**
+     * Returns true if the job has a pending evaluation, which means that Nomad's scheduler has not processed it yet.
+     */
     isQueued: about(
       (jobId) => ({ operation: "job evaluations", needs: READ, path: `${jobPath(jobId)}/evaluations` }),
       decodeIsQueued,
     ),
-    /** Those whose ID begins so. */
+    /** Lists the jobs whose ID starts with the prefix. */
     jobs: about((prefix) => jobList({ prefix }), indexed(listOf("jobs", decodeJobs))),
-    /** Changes nothing. Rejects with `rejected` if Nomad does not accept the job. */
+    /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
       const call = { operation: "plan", needs: SUBMIT, method: "PUT", path: `${jobPath(job.ID)}/plan`, body } as const;
       return get(call, decodePlan, options);
     },
     register,
-    /** `purge`: Nomad also forgets the job at once. Rejects with `not-found`. */
+    /** Stops a job. With `purge`, Nomad also deletes it at once. Rejects with `not-found` for an unknown job. */
     stop: (jobId: string, options?: NomadCallOptions & { purge?: boolean }): Promise<void> => {
       const query = { purge: String(options?.purge ?? false) };
       const call = { operation: "stop", needs: SUBMIT, method: "DELETE", path: jobPath(jobId), query } as const;
       return get(call, () => undefined, options);
     },
 
-    /** Newest first. */
+    /** Lists a job's allocations, newest first. */
     jobAllocations: about(
       (jobId) => ({ operation: "job allocations", needs: READ, path: `${jobPath(jobId)}/allocations` }),
       indexed(decodeJobAllocations),
     ),
-    /** Of all jobs whose ID begins so, newest first, without their tasks. */
+    /** Lists the allocations of all jobs whose ID starts with the prefix, newest first and without task states. */
     allocationsOf: about(
       (prefix) => allocationList({ filter: `JobID matches ${JSON.stringify(`^${prefix}`)}` }),
       indexed(listOf("allocations", decodeAllocations)),
     ),
-    /** By the first eight characters of their ID. */
+    /** Lists the allocations whose ID starts with the prefix, which is normally the ID's first eight characters. */
     allocationsByPrefix: about((prefix) => allocationList({ prefix }), decodeJobAllocations),
-    /** Of an allocation. */
+    /** Returns the host ports of an allocation. */
     ports: about(allocationCall, decodePorts),
-    /** Ends at the end of the log. With `follow` it ends only if the signal aborts or the caller leaves the loop. */
+    /**
+     * Streams a task's log to its end. With `follow`, the stream ends only if the signal aborts or the caller stops
+     * iterating.
+     */
     logs: (
       { allocationId, task, stream, follow, lastBytes }: LogRequest,
       options?: NomadCallOptions,
@@ -336,14 +350,14 @@ export function connectNomad(
         path: `/v1/client/fs/logs/${encodeURIComponent(allocationId)}`,
         query,
       };
-      // Nomad begins its answer with the first bytes of the log, and a quiet workload has none for hours.
+      // A followed log has no timeout: Nomad sends the headers with the first output, which can take hours.
       return http.stream(httpCall(call, { ...options, ...(follow && { timeoutMs: NEVER_MS }) }));
     },
 
     /**
-     * What Nomad says about a caller's token. `accessor` names the token and is no secret. `no-acl`: this Nomad accepts
-     * any token, so one proves nothing. Answered by the servers themselves (no `stale`), so that a revoked token ends at
-     * once. A workload's identity (a JWT) is not taken.
+     * Checks whether Nomad knows an API caller's token. `accessor` identifies the token and is not secret. `no-acl`
+     * means that Nomad accepts any token, so the token proves nothing. The read is not stale, so a revoked token is
+     * refused at once. A workload identity (a JWT) is refused.
      */
     checkToken: async (
       token: string,
@@ -357,9 +371,9 @@ export function connectNomad(
           decodeToken,
           { token, signal },
         );
-        // Nomad without ACLs answers 200 to any text, so only an answer that repeats the token counts.
+        // Nomad without ACLs responds with 200 to any token, so only a response that repeats the token counts.
         if (accessor === "acls-disabled") return { known: false, reason: "no-acl" };
-        // Nomad before 1.10.1 has an expired token until it deletes it, which can take an hour.
+        // Before 1.10.1, Nomad still returns an expired token until it deletes it, which can take an hour.
         if (expiresAtMs <= Date.now()) return refused;
         return accessor !== undefined && TOKEN_FORM.test(accessor) && secret === token
           ? { known: true, accessor }
@@ -367,18 +381,18 @@ export function connectNomad(
       } catch (error) {
         if (!(error instanceof NomadError)) throw error;
         if (error.fields.status === 400) return { known: false, reason: "no-acl" };
-        // 403 for an unknown token, and 404 before 1.10.1.
+        // Nomad responds to an unknown token with 403, or with 404 before 1.10.1.
         if (error.code === "permission" || error.code === "not-found") return refused;
         throw error;
       }
     },
     /**
-     * Whether this token may submit jobs in the sidecar's namespace. Nomad does not say what a token may do, and since
-     * 1.11.2 it plans jobs for tokens that may not submit them. So the job is submitted, as the next version of one that
-     * is not there: Nomad checks the right first, and then refuses.
+     * Returns true if the token may submit jobs in the sidecar's namespace. Nomad has no call that reports this, and
+     * since 1.11.2 it plans jobs for tokens that may not submit them. So a test job is submitted with a modify index
+     * that cannot match: Nomad checks the permission first, and then refuses the job as a conflict.
      *
-     * Before the right, Nomad checks that the namespace allows the job's driver. So each of `drivers` is tried, and
-     * then raw_exec. Rejects with `rejected` if the namespace allows none.
+     * Before the permission, Nomad checks that the namespace allows the job's driver. So each of `drivers` is tried,
+     * and then raw_exec. Rejects with `rejected` if the namespace allows none.
      */
     maySubmit: async (token: string, drivers: readonly string[], signal: AbortSignal): Promise<boolean> => {
       const tried = [...new Set([...drivers, "raw_exec"])];

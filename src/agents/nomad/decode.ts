@@ -1,9 +1,9 @@
 /**
- * What we read of Nomad's JSON: each function says what its value has, and api.ts has the names of these types. Throws
- * ShapeError. Times are milliseconds.
+ * Decodes Nomad's JSON responses. api.ts names the result types. The functions throw ShapeError. Times are in
+ * milliseconds.
  *
- * Nomad accepts names and numbers that no signed record can contain. What goes into a record is bounded here, and
- * nowhere else: decodeNodeAllocation(), decodeUsage() and a node's zone.
+ * Nomad accepts names and numbers that a signed record cannot contain. Only this file bounds the values that go into
+ * records: see decodeNodeAllocation(), decodeUsage() and a node's zone.
  */
 import { MAX_U32, recordable } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -24,17 +24,17 @@ import {
 } from "../json.js";
 import { promisedKbit } from "./job-meta.js";
 
-/** Receives each entry that is left out of a list. */
+/** A list decoder calls this for each malformed entry that it skips. */
 export type Skip = (skipped: Skipped) => void;
 
-/** Decodes a list of objects, without those that have the wrong shape. */
+/** Decodes a list of objects and skips the malformed ones. */
 function each<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: Skip): T[] {
   return entries(value, path, (entry) => decode(object(entry, `an entry of ${path}`)), skip);
 }
 
 /**
- * `GET /v1/agent/self`: the agent that answered. Its statistics are strings, and it has those of `client` only if it is
- * one. A server that is not a client runs nothing and has no node.
+ * Decodes `GET /v1/agent/self`. The statistics are strings, and only a Nomad client has `stats.client`. An agent that
+ * is only a server has no node.
  */
 export function decodeSelf(value: unknown) {
   const self = object(value, "self");
@@ -47,24 +47,24 @@ export function decodeSelf(value: unknown) {
   return {
     aclEnabled,
     isClient: true as const,
-    /** UUID of the node. */
+    /** The node ID is a UUID. */
     nodeId: text(stats, "node_id"),
-    /** Allocations that the client still holds, of all namespaces, the dead and not yet collected included. */
+    /** This counts the client's allocations in all namespaces, including dead ones that await garbage collection. */
     heldAllocations: Number(held),
   };
 }
 
-/** `GET /v1/acl/token/self`. */
+/** Decodes `GET /v1/acl/token/self`. A token without an expiry gets Infinity as `expiresAtMs`. */
 export function decodeToken(value: unknown) {
   const { AccessorID, SecretID, ExpirationTime } = object(value, "token");
   const expiresAtMs = typeof ExpirationTime === "string" ? Date.parse(ExpirationTime) : Number.POSITIVE_INFINITY;
   return { accessor: typeof AccessorID === "string" ? AccessorID : undefined, secret: SecretID, expiresAtMs };
 }
 
-/** Nomad reads them from the clouds' metadata services. */
+/** Nomad fills these attributes from the metadata services of the cloud providers. */
 const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
 
-/** `GET /v1/node/ID`. */
+/** Decodes `GET /v1/node/ID`. */
 export function decodeNode(value: unknown, index: string | undefined) {
   const node = object(value, "node");
   const [attributes, meta] = [decodeMeta(node["Attributes"]), decodeMeta(node["Meta"])];
@@ -72,7 +72,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
   return {
     id: text(node, "ID"),
     name: text(node, "Name"),
-    /** `ready`, `down`, `initializing`, `disconnected`. */
+    /** The status is `ready`, `down`, `initializing` or `disconnected`. */
     status: text(node, "Status"),
     drivers: new Map(
       Object.entries(part(node, "Drivers")).map(([name, entry]) => {
@@ -80,22 +80,22 @@ export function decodeNode(value: unknown, index: string | undefined) {
         return [name, { detected: Detected === true, healthy: Healthy === true }];
       }),
     ),
-    /** As fingerprinted: `unique.consul.name`, `unique.hostname`, … */
+    /** Nomad's fingerprinting sets these attributes, such as `unique.consul.name` and `unique.hostname`. */
     attributes,
-    /** As its operator wrote it. */
+    /** The node's operator sets this metadata. */
     meta,
     ...(zone !== undefined && { zone: recordable(zone) }),
     eligible: isSchedulable(node),
-    /** When its status last changed, by the servers' clock, to the second. */
+    /** The time comes from the servers' clock and has a resolution of one second. */
     statusChangedAtMs: count(node, "StatusUpdatedAt") * 1_000,
-    /** For a read that waits for the next change. */
+    /** A blocking query uses this index to wait for the node's next change. */
     index: decodeIndexed(index),
   };
 }
 
 /**
- * `GET /v1/evaluations`, filtered to what waits: another status is a filter that Nomad did not apply. `blocked`: nothing
- * fits until capacity frees up. `pending`: waits for a scheduler.
+ * Decodes `GET /v1/evaluations`, filtered to two statuses. A `blocked` evaluation waits for free capacity, and a
+ * `pending` one for a scheduler. Any other status means that Nomad ignored the filter.
  */
 export function decodeWaitingEvaluations(value: unknown) {
   return objects(value, "evaluations").map((entry) => {
@@ -105,12 +105,12 @@ export function decodeWaitingEvaluations(value: unknown) {
   });
 }
 
-/** `GET /v1/job/ID/evaluations`. */
+/** Decodes `GET /v1/job/ID/evaluations`, and returns true if an evaluation is pending. */
 export function decodeIsQueued(value: unknown): boolean {
   return objects(value, "evaluations").some((entry) => text(entry, "Status") === "pending");
 }
 
-/** Null means none. */
+/** Decodes a map of strings. Null becomes an empty map, and values that are not strings are dropped. */
 function decodeMeta(value: unknown): ReadonlyMap<string, string> {
   return new Map(
     Object.entries(object(value ?? {}, "Meta")).flatMap(([key, entry]) =>
@@ -119,7 +119,9 @@ function decodeMeta(value: unknown): ReadonlyMap<string, string> {
   );
 }
 
-/** `GET /v1/nodes?resources=true`, by ID: what all allocations of a node together may reserve. */
+/**
+ * Decodes `GET /v1/nodes?resources=true` into a map from node ID to the total resources that allocations can reserve.
+ */
 export function decodeCapacities(value: unknown, skip: Skip) {
   const decode = (node: Json): [string, Resources][] => {
     if (!isSchedulable(node)) return [];
@@ -130,7 +132,7 @@ export function decodeCapacities(value: unknown, skip: Skip) {
   return new Map(each(value, "nodes", decode, skip).flat());
 }
 
-/** `GET /v1/jobs?meta=true`: what each job is promised, in kbit/s. */
+/** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
 export function decodePromises(value: unknown, skip: Skip) {
   const decode = (job: Json) => ({
     namespace: text(job, "Namespace"),
@@ -140,7 +142,7 @@ export function decodePromises(value: unknown, skip: Skip) {
   return each(value, "jobs", decode, skip);
 }
 
-/** `GET /v1/allocations?resources=true`. */
+/** Decodes `GET /v1/allocations?resources=true` into the resources that each allocation reserves. */
 export function decodeReservedWork(value: unknown, skip: Skip) {
   const decode = (entry: Json) => {
     const resources = object(entry["AllocatedResources"], "AllocatedResources");
@@ -153,7 +155,7 @@ export function decodeReservedWork(value: unknown, skip: Skip) {
       jobId: text(entry, "JobID"),
       cpuMhz: sum("cpuMhz"),
       memoryMb: sum("memoryMb"),
-      /** Its host ports on a loopback address, which only a local cluster has. */
+      /** These host ports are bound to a loopback address, which happens only in a local development cluster. */
       loopbackPorts: ports.flatMap((port) =>
         typeof port["HostIP"] === "string" && port["HostIP"].startsWith("127.") ? [count(port, "Value")] : [],
       ),
@@ -175,25 +177,34 @@ function resourcesOf(value: unknown, path: string): Resources {
   };
 }
 
-/** `GET /v1/node/ID/allocations`: those that the client stops by itself if it loses the servers. */
+/**
+ * Decodes `GET /v1/node/ID/allocations`. Only allocations that the client stops when it is disconnected from the
+ * servers count.
+ */
 export function decodeStopsOnClient(value: unknown) {
   const stops = objects(value, "allocations").flatMap((entry) => {
     const group = list(part(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
-    // The first is its name before Nomad 1.8.
+    // Before Nomad 1.8, the setting was called StopAfterClientDisconnect.
     const stopNs = group["StopAfterClientDisconnect"] ?? part(group, "Disconnect")["StopOnClientAfter"];
     return typeof stopNs === "number"
       ? [{ atMs: timeMs(entry, "CreateTime"), stopMs: timeMs({ stopNs }, "stopNs") }]
       : [];
   });
   return omitUndefined({
-    /** When the newest was made, by the servers' clock. Absent if there are none. */
+    /**
+     * The newest of these allocations was created at this time, by the servers' clock. The field is absent if there are
+     * none.
+     */
     newestAtMs: stops.length === 0 ? undefined : Math.max(...stops.map(({ atMs }) => atMs)),
-    /** After how long each is stopped. */
+    /** The list has each allocation's delay from the disconnect to its stop. */
     timesMs: stops.map(({ stopMs }) => stopMs),
   });
 }
 
-/** `GET /v1/agent/members`, which has the servers of all regions, and for a while those that left. */
+/**
+ * Decodes `GET /v1/agent/members`. That list also has servers of other regions and servers that left, which are
+ * dropped.
+ */
 export function decodeServerVersions(value: unknown): string[] {
   const { ServerRegion, Members } = object(value, "members");
   return objects(Members, "Members")
@@ -206,18 +217,18 @@ function isSchedulable(node: Json): boolean {
   return node["Status"] === "ready" && node["SchedulingEligibility"] === "eligible" && node["Drain"] !== true;
 }
 
-/** `GET /v1/job/ID`. */
+/** Decodes `GET /v1/job/ID`. */
 export function decodeJob(value: unknown) {
   const job = object(value, "job");
   return {
     ...decodeListedJob(job),
     meta: decodeMeta(job["Meta"]),
-    /** Names, in the job's order. */
+    /** The list has the task names in the order of the job specification. */
     tasks: list(job, "TaskGroups").flatMap((group) => list(group, "Tasks").map((task) => string(task, "Name"))),
   };
 }
 
-/** `GET /v1/job/ID`, to be written again. */
+/** Decodes `GET /v1/job/ID` and keeps the whole JSON, so that the job can be registered again. */
 export function decodeDocument(value: unknown) {
   const document = object(value, "job");
   return {
@@ -227,7 +238,7 @@ export function decodeDocument(value: unknown) {
   };
 }
 
-/** `GET /v1/jobs`. */
+/** Decodes `GET /v1/jobs`. */
 export function decodeJobs(value: unknown, skip: Skip) {
   return each(value, "jobs", decodeListedJob, skip);
 }
@@ -236,46 +247,49 @@ export function decodeListedJob(job: Json) {
   return {
     id: text(job, "ID"),
     name: string(job, "Name"),
-    /** It was stopped. False if it ended by itself. */
+    /** This is true if the job was stopped, and false if it runs or ended by itself. */
     stopped: job["Stop"] === true,
-    /** For `register`. */
+    /** register() needs this index for its check-and-set. */
     modifyIndex: count(job, "JobModifyIndex"),
   };
 }
 
-/** `PUT /v1/job/ID/plan`. */
+/** Decodes `PUT /v1/job/ID/plan`. `answer` is Nomad's complete response. */
 export function decodePlan(value: unknown) {
-  /** Nomad's, whole. */
   const answer = object(value, "plan");
-  /** Why a new allocation cannot be placed, in words. Empty if the job would run. */
+  /** These texts say why a new allocation cannot be placed. The list is empty if the job would run. */
   const problems = objects(Object.values(part(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(problemsOf);
   return { problems, answer };
 }
 
-/** Which constraint left out how many nodes, and which resource was used up on how many. */
+/**
+ * Lists the constraints that excluded nodes and the resources that were exhausted, from a task group's placement
+ * metrics.
+ */
 function problemsOf(metric: Json): string[] {
   const filtered = Object.entries(part(metric, "ConstraintFiltered"))
-    .filter(([constraint]) => !constraint.startsWith("${node.unique.id} ")) // ours: it leaves out all other nodes
+    // Our own constraint always excludes all other nodes.
+    .filter(([constraint]) => !constraint.startsWith("${node.unique.id} "))
     .map(([constraint]) => constraint);
   const exhausted = Object.keys(part(metric, "DimensionExhausted")).map((dimension) => `${dimension} exhausted`);
   const found = [...filtered, ...exhausted];
   return found.length > 0 ? found : ["no node takes it"];
 }
 
-/** `PUT /v1/jobs`. */
+/** Decodes `PUT /v1/jobs` into the job's new modify index. */
 export function decodeRegistered(value: unknown): number {
   return count(object(value, "registration"), "JobModifyIndex");
 }
 
 /**
- * `GET /v1/job/ID/allocations`. Newest first. The list is complete or an error: without one of its allocations, the job
- * could be started a second time.
+ * Decodes `GET /v1/job/ID/allocations`, newest first. A malformed entry fails the whole list, because a missing
+ * allocation could cause the job to be started twice.
  */
 export function decodeJobAllocations(value: unknown) {
   return objects(value, "allocations").map(decodeJobAllocation).sort(newestFirst);
 }
 
-/** `GET /v1/allocations`, which has those of many jobs. Newest first. */
+/** Decodes `GET /v1/allocations`, newest first. The list covers many jobs, so malformed entries are skipped. */
 export function decodeAllocations(value: unknown, skip: Skip) {
   return each(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
 }
@@ -292,28 +306,31 @@ export function decodeJobAllocation(entry: Json) {
     nodeId: text(entry, "NodeID"),
     nodeName: string(entry, "NodeName"),
     taskGroup: text(entry, "TaskGroup"),
-    /** The version of the job that it runs. */
+    /** The allocation runs this version of its job. */
     jobVersion: count(entry, "JobVersion"),
     clientStatus: text(entry, "ClientStatus"),
     desiredStatus: text(entry, "DesiredStatus"),
     createdAtMs: timeMs(entry, "CreateTime"),
-    /** When its client or a server last changed it. */
+    /** The allocation's client or a server last changed it at this time. */
     modifiedAtMs: timeMs(entry, "ModifyTime"),
-    /** By name, in no order. Empty until its client has reported. */
+    /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
     tasks: new Map(Object.entries(part(entry, "TaskStates")).map(([name, state]) => [name, decodeTask(state)])),
   };
 }
 
-/** A run record has the names of an allocation's drivers in one text. */
+/** These limits exist because a run record joins the names of an allocation's drivers into one string. */
 const MAX_DRIVER = 63;
 const MAX_DRIVERS = 16;
 
-/** `GET /v1/node/ID/allocations`, which has whole jobs. */
+/** Decodes `GET /v1/node/ID/allocations`, in which each allocation contains its whole job. */
 export function decodeNodeAllocations(value: unknown, skip: Skip) {
   return each(value, "allocations", decodeNodeAllocation, skip);
 }
 
-/** Its names are as a record can contain them. Only its ID can be used to ask Nomad for more. */
+/**
+ * Decodes an allocation and sanitizes its names for signed records. Only the ID is sure to be unchanged, so use only
+ * the ID in further requests.
+ */
 export function decodeNodeAllocation(entry: Json) {
   const job = object(entry["Job"], "Job");
   const own = part(entry, "NetworkStatus")["Address"];
@@ -326,20 +343,23 @@ export function decodeNodeAllocation(entry: Json) {
     namespace: recordable(given.namespace),
     taskGroup: recordable(given.taskGroup),
     tasks: withRecordableNames(given.tasks),
-    /** Nomad's own document. */
+    /** This is the job's unmodified JSON. */
     job,
-    /** Of its tasks, sorted and unique. */
+    /** The list has the drivers of the allocation's tasks, sorted and without duplicates. */
     drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
-    /** Of the job. */
+    /** This is the job's metadata. */
     meta: decodeMeta(job["Meta"]),
-    /** Its host ports. */
+    /** The endpoints are the allocation's host ports. */
     endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
-    /** Of a network of its own (bridge mode), once it has one. */
+    /** The allocation has an address of its own only in bridge mode, once its network is set up. */
     ...(typeof own === "string" && own !== "" && { ownAddress: own }),
   };
 }
 
-/** If a changed name is that of another task too, it gets a number. */
+/**
+ * Sanitizes the task names for signed records. A changed name that collides with another task's gets a number as
+ * prefix.
+ */
 function withRecordableNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   const named = new Map<string, T>();
   for (const [given, task] of tasks) {
@@ -359,42 +379,44 @@ function tasksOf(job: Json, taskGroup: unknown): Json[] {
 export function decodeTask(value: unknown) {
   const task = object(value, "task state");
   return omitUndefined({
-    /** `pending`, `running`, `dead`. */
+    /** The state is `pending`, `running` or `dead`. */
     state: text(task, "State"),
     failed: task["Failed"] === true,
     restarts: Math.min(MAX_U32, count(task, "Restarts")),
-    /** Of its last start; absent if it never started. */
+    /** This is the time of the task's last start. The field is absent if the task never started. */
     startedAtMs: dateMs(task, "StartedAt"),
-    /** Absent while it runs. */
+    /** The field is absent while the task runs. */
     finishedAtMs: dateMs(task, "FinishedAt"),
-    /** The last ten, oldest first. */
+    /** Nomad keeps the task's last ten events, oldest first. */
     events: list(task, "Events").map(decodeEvent),
   });
 }
 
 const MAX_SIGNAL = 255;
 
-/** Every event has an exit code and a signal in Nomad's JSON; they mean something only if a task ended. */
+/**
+ * Decodes a task event. Nomad gives every event an exit code and a signal, but they are valid only for `Terminated`.
+ */
 export function decodeEvent(entry: Json) {
   const { DisplayMessage, ExitCode, Signal } = entry;
-  /** `Received`, `Driver Failure`, `Started`, … */
+  /** Examples of types are `Received`, `Driver Failure` and `Started`. */
   const type = recordable(string(entry, "Type"));
   const hasEnded = type === "Terminated";
   return omitUndefined({
     type,
     message: typeof DisplayMessage === "string" ? DisplayMessage : "",
-    /** As exact as a double holds it: it orders the events of a task. */
+    /** The time keeps the full precision of a double, because it is used to order a task's events. */
     atNs: timeNs(entry, "Time"),
-    /** A signed 32-bit integer. Windows reports the same bits without a sign. */
+    /** The code is normalized to a signed 32-bit integer, because Windows reports the same bits as unsigned. */
     exitCode: hasEnded && Number.isSafeInteger(ExitCode) ? (ExitCode as number) | 0 : undefined,
     signal: hasEnded && isWithin(Signal, 1, MAX_SIGNAL) ? Signal : undefined,
   });
 }
 
-/** The longest IPv6 address, with the name of an interface. */
+/** This length fits the longest IPv6 address with an interface name. */
 const MAX_ADDRESS = 64;
 
-/** The host ports of `GET /v1/allocation/ID`, with bare addresses. One that cannot be reached is left out. */
+/** Decodes the host ports of `GET /v1/allocation/ID`. A port without an IP address or a valid number is skipped. */
 export function decodePorts(value: unknown) {
   const shared = part(part(object(value, "allocation"), "AllocatedResources"), "Shared");
   return list(shared, "Ports").flatMap((port) =>
@@ -404,18 +426,21 @@ export function decodePorts(value: unknown) {
   );
 }
 
-/** The X-Nomad-Index of an answer. Of a table that was never written it is 0, with which a query would not wait. */
+/**
+ * Validates the X-Nomad-Index header. Index 0, of a table that was never written, becomes 1, because a query with 0
+ * would not block.
+ */
 export function decodeIndexed(header: string | undefined): string {
   if (header === undefined || !/^\d{1,20}$/.test(header)) throw new ShapeError("X-Nomad-Index is not an index");
   return header === "0" ? "1" : header;
 }
 
-/** From Unix nanoseconds: beyond 2^53 JSON.parse rounds them by less than a microsecond. */
+/** Converts Unix nanoseconds to milliseconds. JSON.parse rounds such large numbers, but by less than a microsecond. */
 function timeMs(from: Json, name: string): number {
   return Math.floor(timeNs(from, name) / 1e6);
 }
 
-/** Nomad keeps times in 64 bits with a sign. */
+/** Nomad stores times as signed 64-bit integers. */
 const MAX_NS = 2 ** 63;
 
 function timeNs(from: Json, name: string): number {
@@ -428,7 +453,7 @@ function isWithin(value: unknown, min: number, max: number): value is number {
   return typeof value === "number" && Number.isInteger(value) && value >= min && value <= max;
 }
 
-/** RFC 3339; null, or the year 1, is no time. */
+/** Parses an RFC 3339 time. Returns undefined for null and for Go's zero time, the year 1. */
 function dateMs(from: Json, name: string): number | undefined {
   if (from[name] === null || from[name] === undefined) return undefined;
   const ms = Date.parse(text(from, name));
@@ -437,17 +462,17 @@ function dateMs(from: Json, name: string): number | undefined {
 }
 
 /**
- * `GET /v1/client/allocation/ID/stats`, over the allocation's tasks. A figure counts only if Nomad lists it as measured,
- * and is absent if its driver does not measure it.
+ * Decodes `GET /v1/client/allocation/ID/stats`, which sums up the allocation's tasks. A value is absent if Nomad does
+ * not list it as measured by the driver.
  */
 export function decodeUsage(value: unknown) {
   const usage = part(object(value, "stats"), "ResourceUsage");
   const [cpu, memory] = [measured(part(usage, "CpuStats")), measured(part(usage, "MemoryStats"))];
-  // A counter of the kernel that wraps around gives a figure near 2^64.
+  // A value near 2^64 is dropped, because it comes from a kernel counter that wrapped around.
   const whole = (figure: number | undefined, factor = 1) =>
     figure === undefined || figure * factor > Number.MAX_SAFE_INTEGER ? undefined : Math.round(figure * factor);
   return omitUndefined({
-    /** Millionths of a core. */
+    /** CPU use is given in millionths of a core. */
     cpuPpm: whole(cpu("Percent"), 1e4),
     memoryBytes: whole(memory("RSS") ?? memory("Usage")),
   });

@@ -1,12 +1,13 @@
 /**
- * The calls that keep jobs off a host: a client's scheduling eligibility, and the allocations that can be moved off it.
- * They need nomad/acl/nomad-eligibility.hcl. connect.ts sends them. Times are Unix milliseconds by Nomad's servers.
+ * The Nomad calls that keep jobs off a bad node: they set a client's scheduling eligibility and move its allocations.
+ * They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by the clock of Nomad's
+ * servers.
  */
 import { count, type Json, list, object, objects, part, text } from "../json.js";
 import type { NomadCall, NomadCallOptions } from "./api.js";
 import { decodePlan } from "./decode.js";
 
-/** A job with this key in its `meta`, set to "true", has its allocations moved off bad hosts. */
+/** A job sets this key in its `meta` to "true" to have its allocations moved off bad nodes. */
 const MOVE_META = "ibrl_leave_bad_hosts";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
@@ -46,7 +47,7 @@ export function eligibilityCalls(send: Send) {
       const path = `${nodePath(id)}/eligibility`;
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
-    /** The service jobs that have MOVE_META, in all namespaces that the token may list. */
+    /** Lists the service jobs that opted in with MOVE_META, in all namespaces that the token may list. */
     movableJobs: (options?: NomadCallOptions): Promise<JobName[]> => {
       const query = { meta: "true", namespace: "*", filter: `"${MOVE_META}" in Meta` };
       const decode = (value: unknown) =>
@@ -63,7 +64,10 @@ export function eligibilityCalls(send: Send) {
         (value) => objects(value, "allocations").map(decodeGroupAllocation),
         options,
       ),
-    /** Plans the job with one more copy of the group, which changes nothing. Returns why that copy has no room. */
+    /**
+     * Plans the job with one more allocation of the group, as a dry run. Returns the reasons why that allocation would
+     * not fit.
+     */
     planExtraCopy: (job: MovableJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
       // A scaling policy's maximum would make Nomad refuse the higher count.
       const TaskGroups = list(job.document, "TaskGroups").map((one) =>
@@ -73,7 +77,7 @@ export function eligibilityCalls(send: Send) {
       const call = { operation: "plan", needs: "namespace:submit-job", method: "PUT", body } as const;
       return send({ ...call, ...ofJob(job, "/plan") }, decodeObstacles, options);
     },
-    /** Nomad then places a replacement. */
+    /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
       const call = { operation: "stop allocation", needs: "namespace:alloc-lifecycle", method: "POST" } as const;
       const path = `/v1/allocation/${encodeURIComponent(id)}/stop`;
@@ -90,7 +94,7 @@ function decodeListedClient(node: Json) {
   };
 }
 
-/** Nomad's node events have no type, only these messages. */
+/** Nomad's node events have no type, so changes of eligibility are recognized by their messages. */
 const ELIGIBILITY_EVENTS: ReadonlyMap<unknown, boolean> = new Map([
   ["Node marked as eligible for scheduling", true],
   ["Node marked as ineligible for scheduling", false],
@@ -105,15 +109,15 @@ function decodeClient(value: unknown) {
   const { StartedAt } = part(node, "LastDrain");
   return {
     ...decodeListedClient(node),
-    /** The Consul agent beside the client, as the client reports it. */
+    /** The client reports this node name for its local Consul agent. */
     consulNode: attribute("unique.consul.name"),
     consulDatacenter: attribute("consul.datacenter"),
     isDraining: node["Drain"] === true || (node["DrainStrategy"] ?? null) !== null,
-    /** Identifies the client's last drain by its start. Empty if it was never drained. */
+    /** The start time identifies the client's last drain. The string is empty if the client was never drained. */
     lastDrain: typeof StartedAt === "string" ? StartedAt : "",
-    /** The Raft index of the client's last change. */
+    /** This is the Raft index of the client's last change. */
     index: count(node, "ModifyIndex"),
-    /** The changes of eligibility among the client's last ten events, oldest first. */
+    /** The list has the changes of eligibility among the client's last ten events, oldest first. */
     changes: list(node, "Events").flatMap((event) => {
       const isEligible = ELIGIBILITY_EVENTS.get(event["Message"]);
       if (isEligible === undefined) return [];
@@ -127,7 +131,7 @@ function decodeMovableJob(value: unknown) {
   return {
     namespace: text(document, "Namespace"),
     jobId: text(document, "ID"),
-    /** How many copies each group should have. */
+    /** The map gives the desired number of allocations for each task group name. */
     counts: new Map(list(document, "TaskGroups").map((group) => [text(group, "Name"), count(group, "Count")])),
     document,
   };
@@ -140,9 +144,11 @@ function decodeGroupAllocation(entry: Json) {
     id: text(entry, "ID"),
     clientId: text(entry, "NodeID"),
     group: text(entry, "TaskGroup"),
-    /** It runs or is about to, and nothing has asked it to stop. */
+    /** This is true if the allocation is running or pending, and is not marked to stop or migrate. */
     isLive: isWanted && (status === "running" || status === "pending"),
-    /** It runs, and passed the health checks of its `update` or `migrate` block after it started. */
+    /**
+     * This is true if the allocation is running and has passed the health checks of its `update` or `migrate` block.
+     */
     isHealthy: isWanted && status === "running" && part(entry, "DeploymentStatus")["Healthy"] === true,
   };
 }

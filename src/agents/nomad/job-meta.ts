@@ -1,7 +1,9 @@
 /**
- * What we write into the Nomad meta of our jobs: the request, and the decision that chose the node. The job is the only
- * record of a placement, so a sidecar that is killed loses nothing, and any other one can continue. Nomad shows meta to
- * the task as NOMAD_META_… variables. The request's env is not in it, because it can contain secrets.
+ * Encodes and decodes the `meta` block of the Nomad jobs that the sidecar places. It holds the request and the decision
+ * that chose the node. The job is the only record of a placement, so any sidecar can take over from one that is killed.
+ *
+ * Nomad passes the block to the task as NOMAD_META_… variables. The request's environment is not stored in it, because
+ * it can contain secrets.
  */
 import {
   as,
@@ -19,22 +21,22 @@ import { NAME_RULE } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { json, lax, named } from "../json-fields.js";
 
-/** Begins the IDs of our jobs; the rest is made from the request ID. */
+/** The ID of every job that the sidecar places starts with this prefix. The rest is derived from the request ID. */
 export const JOB_PREFIX = "ibrl-";
-/** Begins the names in meta. */
+/** All of the sidecar's keys in a job's `meta` start with this prefix. */
 const META_PREFIX = "ibrl_";
 
-/** Nomad's default, and that of the templates. */
+/** This is the default `kill_timeout` of Nomad and of the job templates. */
 export const DEFAULT_KILL_MS = 5_000;
 
-/** The policy of the request, in base64. */
+/** This `meta` key holds the request's policy file, in base64. */
 export const POLICY_META = "ibrl_policy";
 
-/** Outgoing Mbit/s that are kept for each allocation of the job. Anybody's job can have it. */
+/** This `meta` key reserves outgoing bandwidth, in Mbit/s, for each allocation of a job. Any Nomad job can set it. */
 export const BANDWIDTH_META = "ibrl_bandwidth_mbit";
 export const MAX_BANDWIDTH_MBIT = 1_000_000;
 
-/** What the job is promised, in kbit/s. 0: nothing, or a text that is no such number. */
+/** Returns the bandwidth that the job's `meta` reserves, in kbit/s. Returns 0 if the key is absent or invalid. */
 export function promisedKbit(meta: ReadonlyMap<string, string>): number {
   return kbitIn(meta.get(BANDWIDTH_META));
 }
@@ -44,10 +46,13 @@ function kbitIn(text = "0"): number {
   return mbit > 0 && mbit <= MAX_BANDWIDTH_MBIT ? Math.round(mbit * 1_000) : 0;
 }
 
-/** What a signed record can contain and a terminal can show. */
+/** An image reference is limited to printable ASCII, so that it is safe in signed records and in terminals. */
 export const IMAGE_REF = /^[\x21-\x7e]{1,1024}$/;
 export const REQUEST_ID = /^[A-Za-z0-9][A-Za-z0-9._:-]{0,63}$/;
-/** A name for people. It cannot be taken for the ID of a workload, an allocation or a decision. */
+/**
+ * A user chooses this name. The pattern excludes anything that looks like the ID of a workload, an allocation or a
+ * decision.
+ */
 export const WORKLOAD_NAME = /^(?!ibrl-|[0-9a-f-]{8,}$)[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const DECISION_ID = /^[0-9a-f]{32}$/;
 export const MAX_PORTS = 64;
@@ -64,27 +69,29 @@ const count = int(MAX_U32);
 const port = int(65_535, 1);
 
 const placed = {
-  /** Consul's name of the node. */
+  /** This is the node's name in Consul. */
   node: name,
-  /** Unix milliseconds, by the clock of the sidecar that placed it. */
+  /** The job was placed at this time, in Unix milliseconds by the clock of the placing sidecar. */
   atMs: int(),
-  /** How often it moved without a lasting run in between; 0 for the first placement. */
+  /** This counts the job's moves since it last ran for a longer time. It is 0 for the first placement. */
   moves: count,
-  /** The nodes that it was on during these moves. */
+  /** The job was on these nodes during those moves. */
   tried: list(name, MAX_TRIED),
-  /** After how long a client that lost the servers stops it; 0 if a second copy is allowed. */
+  /**
+   * A client that is disconnected from the servers stops the job after this time. It is 0 if two copies may overlap.
+   */
   stopAfterMs: count,
-  /** How long its tasks then have to end by themselves. */
+  /** After that stop, the tasks have this time to exit before they are killed. */
   killMs: count,
-  /** If Nomad starts it again on this node, it has this version of the job, and stops after this time. */
+  /** If Nomad restarts the job on the same node, the new allocation has this job version and this stop delay. */
   again: lax(named({ version: count, stopAfterMs: count })),
-  /** Better nodes that could not run it. Absent if there were none. */
+  /** These nodes ranked higher but could not run the job. The field is absent if there were none. */
   passedOver: {
     read: (value: unknown) => passedOverIn(value).passedOver,
     write: (value: readonly PassedOver[]) => value,
   } as Field<readonly PassedOver[] | undefined>,
 };
-/** Where the job is, and how it got there. */
+/** Records the node on which a job is placed, and the moves that led there. */
 export interface Placed extends Of<typeof placed> {}
 
 const asked = named({
@@ -93,7 +100,7 @@ const asked = named({
   memoryMb: count,
   ports: list(named({ host: port, workload: port }), MAX_PORTS),
 });
-/** A WorkloadSource, as signed records have it. */
+/** This codec reads and writes the request as the WorkloadSource that signed records contain. */
 const source = as(
   message(
     {
@@ -114,24 +121,24 @@ const source = as(
 const fields = {
   source: { ...source, wire: "" },
   orderHash: matching(/^\w+$/),
-  /** What is reserved of the node's CPU. Absent in jobs of older versions: 1,000 for each core. */
+  /** The job reserves this much CPU. Jobs of earlier releases lack the field and reserve 1,000 MHz per core. */
   cpuMhz: lax(json(count)),
-  /** Absent or 0: nothing was promised. */
+  /** The field is absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {
     read: (text) => kbitIn(text as string | undefined) / 1_000 || undefined,
     write: (mbit) => (mbit === 0 ? undefined : String(mbit)),
   } as Field<number | undefined>,
-  /** It runs once. Absent or false for a service. */
+  /** This is true for a batch job, which runs once. It is absent or false for a service. */
   batch: {
     read: (text) => text === "true" || undefined,
     write: (isBatch) => (isBatch ? "true" : undefined),
   } as Field<boolean | undefined>,
-  /** The request's own policy file. */
+  /** These are the bytes of the policy file that came with the request, if any. */
   policy: optional<Uint8Array>({
     read: (text) => Buffer.from(text as string, "base64"),
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
-  /** Absent in jobs that other programs wrote: they are not moved. */
+  /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
   placed: lax(json(named(placed))),
 };
 export interface JobMeta extends Of<typeof fields> {}
@@ -141,12 +148,18 @@ export function metaOf(meta: JobMeta): Record<string, string> {
   return omitUndefined(META.write(meta) as Record<string, string>);
 }
 
-/** Undefined if the job is not ours, whatever its name is. Everybody who may submit jobs can write this. */
+/**
+ * Returns undefined if the `meta` is not that of a placed job. The result is untrusted: anyone who may submit jobs can
+ * write it.
+ */
 export function readMeta(meta: ReadonlyMap<string, string>): JobMeta | undefined {
   return lax(META).read(Object.fromEntries(meta));
 }
 
-/** A short text for each node, because Nomad gives meta to the workload as environment variables. */
+/**
+ * Validates and truncates the list of skipped nodes. It must be short, because Nomad passes `meta` to the task as
+ * environment variables.
+ */
 export function passedOverIn(value: unknown): { passedOver?: readonly PassedOver[] } {
   const all = (Array.isArray(value) ? value : []).flatMap((each: unknown) => {
     const { node, reason } = (each ?? {}) as Record<string, unknown>;

@@ -1,4 +1,4 @@
-/** Settings of the connection to Nomad, from the variables of its command line. Pure: no file is read. */
+/** Parses the settings for Nomad from the environment variables that the `nomad` command uses. No file is read. */
 import {
   addressIn,
   type AgentAddress,
@@ -16,15 +16,15 @@ export interface NomadSettings {
   address: AgentAddress;
   tls: AgentTls;
   token: string | null;
-  /** USER:PASSWORD */
+  /** The credentials have the form USER:PASSWORD. */
   basicAuth: string | null;
   region: string | null;
   namespace: string | null;
 }
 
-/** Throws SettingsError. */
+/** Throws SettingsError if a variable is invalid. */
 export function nomadSettingsFrom(env: Environment): NomadSettings {
-  // Nomad's command line takes no address without a scheme, and ignores a path.
+  // The `nomad` command refuses an address without a scheme, and ignores a path.
   if (!/^(https?|unix):\/\/|^$/i.test(textIn(env, "NOMAD_ADDR") ?? ""))
     throw new SettingsError("NOMAD_ADDR", "write http://HOST:PORT, https://HOST:PORT or unix:///PATH");
   const address = addressIn(env, "NOMAD_ADDR", "http://127.0.0.1:4646");
