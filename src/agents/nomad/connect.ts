@@ -8,12 +8,11 @@ import {
   type Indexed,
   isFaultOfItem,
   type JobDocument,
-  type NodeAllocation,
   type NodeMeta,
   type NomadCall,
   type NomadCallOptions,
   NomadError,
-} from "./api.js";
+} from "./call.js";
 import {
   decodeAllocations,
   decodeCapacities,
@@ -44,6 +43,8 @@ import type { NomadSettings } from "./settings.js";
 
 /** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
 export type NomadConnection = ReturnType<typeof connectNomad>;
+
+type NodeAllocation = ReturnType<typeof decodeNodeAllocation>;
 
 const READ = "namespace:read-job";
 const SUBMIT = "namespace:submit-job";

@@ -4,7 +4,7 @@
  * servers.
  */
 import { count, type Json, list, object, objects, part, text } from "../json.js";
-import type { NomadCall, NomadCallOptions } from "./api.js";
+import type { NomadCall, NomadCallOptions } from "./call.js";
 import { decodePlan } from "./decode.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off bad nodes. */

@@ -1,0 +1,56 @@
+/** The arguments, results and errors that all calls to Nomad share. Code outside this directory imports them from api.ts. */
+import { AgentError } from "../agent-error.js";
+
+/** A change to the dynamic metadata of a Nomad node. A null value removes the key. */
+export type NodeMeta = Readonly<Record<string, string | null>>;
+
+export interface NomadCall {
+  operation: string;
+  needs: string;
+  method?: "PUT" | "POST" | "DELETE";
+  path: string;
+  query?: Record<string, string>;
+  body?: unknown;
+  /**
+   * If this is true, any server can respond, even without a leader. The data may be old, so decisions must not use it.
+   */
+  stale?: boolean;
+  maxBytes?: number;
+}
+
+export interface NomadCallOptions {
+  /** The timeout covers the whole call. The default is NomadLimits.timeoutMs. */
+  timeoutMs?: number;
+  signal?: AbortSignal | undefined;
+  /** This ACL token is sent instead of the sidecar's own, to act on behalf of an API caller. */
+  token?: string | undefined;
+}
+
+/** If `index` is set, the read is a blocking query: it waits for a newer index, for at most `waitMs`. */
+export type BlockingCallOptions = NomadCallOptions & { index?: string | undefined; waitMs?: number };
+
+/** A value with its X-Nomad-Index, which a blocking query needs to wait for the next change. */
+export interface Indexed<T> {
+  value: T;
+  index: string;
+}
+
+/** A job in the format of Nomad's JSON API. Only placement's job.ts depends on its fields. */
+export type JobDocument = Readonly<Record<string, unknown>> & { readonly ID: string };
+
+/** Returns true if the error concerns only the requested job or allocation, so that others can still be read. */
+export function isFaultOfItem(error: unknown): error is NomadError {
+  return error instanceof NomadError && ["too-large", "protocol", "not-found"].includes(error.code);
+}
+
+export class NomadError extends AgentError {
+  override readonly name = "NomadError";
+
+  /**
+   * Returns true if nothing listens at Nomad's address. This is not logged as an error, because many nodes run no
+   * Nomad.
+   */
+  get absent(): boolean {
+    return this.code === "unreachable" && (this.fields.errno === "ECONNREFUSED" || this.fields.errno === "ENOENT");
+  }
+}
