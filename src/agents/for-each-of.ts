@@ -1,12 +1,12 @@
 /** Calls `work` for each item, with at most `concurrency` calls in progress. Rejects with the first error. */
 export async function forEachOf<T>(
   items: Iterable<T>,
-  atOnce: number,
+  concurrency: number,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
   const next = [...items].values(); // All workers share this iterator.
   const workNext = async (): Promise<void> => {
     for (const item of next) await work(item);
   };
-  await Promise.all(Array.from({ length: atOnce }, workNext));
+  await Promise.all(Array.from({ length: concurrency }, workNext));
 }

@@ -29,7 +29,7 @@ export interface HttpCall {
   mayBeAbsent?: boolean;
 }
 
-export interface HttpAnswer {
+export interface HttpResponse {
   status: number;
   headers: IncomingHttpHeaders;
   text: string;
@@ -51,7 +51,7 @@ interface HttpOptions {
 }
 
 /** Only the start of an error response is read, because the reason comes first. */
-const REASON_BYTES = 4_096;
+const MAX_ERROR_BODY_BYTES = 4_096;
 /** The client keeps this many idle connections open for later calls. */
 const MAX_FREE_SOCKETS = 8;
 
@@ -78,10 +78,10 @@ export class AgentHttp {
   }
 
   /** Sends the request and decodes the response. Rejects with an AgentError, also if `decode` throws ShapeError. */
-  async call<T>(call: HttpCall, decode: (answer: HttpAnswer) => T): Promise<T> {
-    const answer = await this.#exchange(call, (response) => this.#read(call, response));
+  async call<T>(call: HttpCall, decode: (result: HttpResponse) => T): Promise<T> {
+    const result = await this.#exchange(call, (response) => this.#readBody(call, response));
     try {
-      return decode(answer);
+      return decode(result);
     } catch (error) {
       if (!(error instanceof ShapeError)) throw error;
       throw this.#error(call, "protocol", `not an answer of ${this.options.agent}: ${error.message}`);
@@ -94,18 +94,18 @@ export class AgentHttp {
    */
   stream(call: HttpCall): Promise<AsyncIterable<Uint8Array>> {
     return this.#exchange(call, async (response) => {
-      if (response.statusCode !== 200) await this.#read(call, response);
+      if (response.statusCode !== 200) await this.#readBody(call, response);
       return this.#chunks(call, response);
     });
   }
 
   async #exchange<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
     let sent: ClientRequest | undefined;
-    let why: AgentError | undefined;
+    let interruption: AgentError | undefined;
     // The request is destroyed directly, because an AbortSignal per request would add a tenth to its cost.
     const end = (code: AgentErrorCode, problem: string) => {
-      why = this.#error(call, code, problem);
-      sent?.destroy(why);
+      interruption = this.#error(call, code, problem);
+      sent?.destroy(interruption);
     };
     const onAbort = () => end("aborted", "aborted");
     const timer = setTimeout(
@@ -120,7 +120,7 @@ export class AgentHttp {
       });
       return await use(response);
     } catch (error) {
-      throw why ?? this.#failure(call, error);
+      throw interruption ?? this.#connectionError(call, error);
     } finally {
       clearTimeout(timer);
       call.signal?.removeEventListener("abort", onAbort);
@@ -147,20 +147,20 @@ export class AgentHttp {
     });
   }
 
-  async #read(call: HttpCall, response: IncomingMessage): Promise<HttpAnswer> {
+  async #readBody(call: HttpCall, response: IncomingMessage): Promise<HttpResponse> {
     const { statusCode: status = 0, headers } = response;
-    const isAnswer = status === 200 || (status === 404 && call.mayBeAbsent === true);
+    const isSuccess = status === 200 || (status === 404 && call.mayBeAbsent === true);
     const chunks: Buffer[] = [];
     let sizeBytes = 0;
     for await (const chunk of response as AsyncIterable<Buffer>) {
       chunks.push(chunk);
       sizeBytes += chunk.length;
-      if (!isAnswer && sizeBytes > REASON_BYTES) break;
+      if (!isSuccess && sizeBytes > MAX_ERROR_BODY_BYTES) break;
       if (sizeBytes > call.maxBytes)
         throw this.#error(call, "too-large", `the answer has more than ${call.maxBytes} bytes`);
     }
     const text = Buffer.concat(chunks).toString();
-    if (!isAnswer) throw this.#refusal(call, status, text);
+    if (!isSuccess) throw this.#statusError(call, status, text);
     return { status, headers, text };
   }
 
@@ -171,7 +171,7 @@ export class AgentHttp {
       if (call.signal?.aborted === true) end();
       yield* response as AsyncIterable<Buffer>;
     } catch (error) {
-      throw this.#failure(call, error);
+      throw this.#connectionError(call, error);
     } finally {
       call.signal?.removeEventListener("abort", end);
       response.destroy();
@@ -196,7 +196,7 @@ export class AgentHttp {
     );
   }
 
-  #failure(call: HttpCall, error: unknown): AgentError {
+  #connectionError(call: HttpCall, error: unknown): AgentError {
     const { agent } = this.options;
     if (error instanceof AgentError) return error;
     const { code: errno = "unknown error", message } = error as NodeJS.ErrnoException;
@@ -213,20 +213,20 @@ export class AgentHttp {
     );
   }
 
-  #refusal(call: HttpCall, status: number, body: string): AgentError {
+  #statusError(call: HttpCall, status: number, body: string): AgentError {
     const { agent } = this.options;
     // Consul responds with 409 to a failed transaction. `What` has the reason of the first operation that failed.
     const what = status === 409 ? /"What":\s*("(?:[^"\\]|\\.)*")/.exec(body)?.[1] : undefined;
     const reason = what === undefined ? body : String(JSON.parse(what));
     // The token is redacted because a proxy can echo the request in its response.
     const text = call.token ? reason.replaceAll(call.token, "<token>") : reason;
-    const code = codeOf(status, text);
-    const said = excerpt(text) || "no reason given";
-    if (code !== "permission") return this.#error(call, code, `${agent} answered ${status}: ${said}`, { status });
+    const code = errorCodeFor(status, text);
+    const detail = excerpt(text) || "no reason given";
+    if (code !== "permission") return this.#error(call, code, `${agent} answered ${status}: ${detail}`, { status });
     if (/ACL (token )?(not found|expired)/.test(text))
       return this.#error(call, code, `${agent} does not know the ACL token (expired, deleted or mistyped)`, { status });
-    const permission = permissionNamed(text) ?? (/Permission denied/.test(text) ? call.needs : undefined);
-    if (permission === undefined) return this.#error(call, code, `${agent} refused: ${said}`, { status });
+    const permission = parseMissingPermission(text) ?? (/Permission denied/.test(text) ? call.needs : undefined);
+    if (permission === undefined) return this.#error(call, code, `${agent} refused: ${detail}`, { status });
     return this.#error(call, code, `the ${agent} ACL token lacks ${permission}`, { status, permission });
   }
 }
@@ -234,7 +234,7 @@ export class AgentHttp {
 /**
  * Servers send some refusals with status 500, so the error code must be derived from the fixed texts of their messages.
  */
-const REASONS: readonly [RegExp, AgentErrorCode][] = [
+const ERROR_CODES_BY_MESSAGE: readonly [RegExp, AgentErrorCode][] = [
   [/Permission denied|ACL not found|ACL token expired/, "permission"],
   [/unknown (service|check)|does not have associated TTL/i, "not-found"],
   [/no cluster leader|no known (consul )?servers|no servers|no path to region/i, "no-leader"],
@@ -243,17 +243,17 @@ const REASONS: readonly [RegExp, AgentErrorCode][] = [
   [/exceeds (configured )?limit of \d+ bytes|validation failed|not allowed in namespace/i, "rejected"],
 ];
 
-function codeOf(status: number, text: string): AgentErrorCode {
+function errorCodeFor(status: number, text: string): AgentErrorCode {
   if (status === 429) return "rate-limited";
   if (status === 403 || (status === 409 && /Permission denied/.test(text))) return "permission";
   // An agent's 404 names the unknown item in plain text. A generic or HTML 404 comes from some other server.
   if (status === 404) return /^\s*(404 |<|$)/.test(text) ? "protocol" : "not-found";
-  if (status >= 500) return REASONS.find(([reason]) => reason.test(text))?.[1] ?? "server";
+  if (status >= 500) return ERROR_CODES_BY_MESSAGE.find(([reason]) => reason.test(text))?.[1] ?? "server";
   return status >= 400 ? "rejected" : "protocol";
 }
 
 /** Extracts `key:write on "ibrl/v1/x"` from a message such as `… lacks permission 'key:write' on "ibrl/v1/x"`. */
-function permissionNamed(text: string): string | undefined {
+function parseMissingPermission(text: string): string | undefined {
   const match = /lacks permission '([a-z_-]+:[a-z]+)'(?: on ("(?:[^"\\]|\\.)*"|[^\s.]+))?/.exec(text);
   return match?.[2] === undefined ? match?.[1] : `${match[1]} on ${excerpt(match[2])}`;
 }

@@ -4,7 +4,7 @@ import { type Field, type Fields, message, type Of, RecordError } from "../beaco
 /** Returns a codec that stores the field's value as a JSON string. */
 export function json<T>(field: Field<T>): Field<T> {
   return {
-    read: (text) => given(field).read(JSON.parse(text as string)),
+    read: (text) => rejectMissing(field).read(JSON.parse(text as string)),
     write: (value) => JSON.stringify(field.write(value)),
   };
 }
@@ -12,12 +12,14 @@ export function json<T>(field: Field<T>): Field<T> {
 /** Returns a codec for a JSON object whose property names are the keys of `fields`. */
 export function named<F extends Fields>(fields: F): Field<Of<F>> {
   return message(
-    Object.fromEntries(Object.entries(fields).map(([key, field]) => [key, { ...given(field), wire: key }])) as F,
+    Object.fromEntries(
+      Object.entries(fields).map(([key, field]) => [key, { ...rejectMissing(field), wire: key }]),
+    ) as F,
   );
 }
 
 /** Rejects an absent or null value for a required field. Only protobuf omits 0, the empty string and the empty list. */
-function given<T>(field: Field<T>): Field<T> {
+function rejectMissing<T>(field: Field<T>): Field<T> {
   return {
     ...field,
     read(value) {

@@ -7,7 +7,13 @@ export class ShapeError extends Error {}
 export type Json = Readonly<Record<string, unknown>>;
 
 /** Parses a response body as JSON, and throws ShapeError with an excerpt if that fails. */
-export function parse({ headers, text }: { headers: { "content-type"?: string | undefined }; text: string }): unknown {
+export function parseJsonBody({
+  headers,
+  text,
+}: {
+  headers: { "content-type"?: string | undefined };
+  text: string;
+}): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -38,7 +44,7 @@ export function array(value: unknown, path: string): readonly unknown[] {
 }
 
 /** Reads a nested object. An absent or null value, which is how Go writes an empty map, becomes an empty object. */
-export function part(from: Json, name: string): Json {
+export function optionalObject(from: Json, name: string): Json {
   return object(from[name] ?? {}, name);
 }
 
@@ -47,24 +53,24 @@ export function objects(value: unknown, path: string): Json[] {
 }
 
 /** Describes a list entry that was skipped because it is malformed. */
-export interface Skipped {
+export interface SkippedEntry {
   /** This is the entry's ID or name, if it has one. */
   item: string;
   reason: string;
 }
 
 /** The client calls this for each malformed entry that it skips in the response to `operation`. */
-export type OnSkipped = (operation: string, skipped: Skipped) => void;
+export type OnSkipped = (operation: string, skipped: SkippedEntry) => void;
 
 /**
  * Decodes each entry of a list. A malformed entry is skipped and reported, so that it does not hide the others. If all
  * entries are malformed, the response is not the expected list, and the function throws.
  */
-export function entries<T>(
+export function decodeEntries<T>(
   value: unknown,
   path: string,
   decode: (entry: unknown) => T,
-  skip: (skipped: Skipped) => void,
+  skip: (skipped: SkippedEntry) => void,
 ): T[] {
   let problem: ShapeError | undefined;
   const decoded = array(value, path).flatMap((entry) => {

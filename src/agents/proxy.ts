@@ -13,18 +13,20 @@ export interface Proxy {
   headers: Readonly<Record<string, string>>;
 }
 
-const THIS_HOST = "localhost,127.0.0.0/8,::1";
+const LOOPBACK_NO_PROXY = "localhost,127.0.0.0/8,::1";
 
 /** Returns undefined if the connection is direct. Only `http:` proxy URLs are supported. */
-export function proxyIn(
+export function proxyFromEnv(
   env: Readonly<Record<string, string | undefined>>,
   { secure, host, port }: { secure: boolean; host: string; port: number },
 ): Proxy | undefined {
   const name = secure ? "HTTPS_PROXY" : "HTTP_PROXY";
   const value = env[name] || env[name.toLowerCase()] || "";
   const text = value.includes("://") ? value : `http://${value}`;
-  const rules = `${THIS_HOST},${env["NO_PROXY"] || env["no_proxy"] || ""}`.split(",").map((rule) => rule.trim());
-  if (!URL.canParse(text) || rules.some((rule) => rule !== "" && isExcluded(rule.toLowerCase(), host, port)))
+  const rules = `${LOOPBACK_NO_PROXY},${env["NO_PROXY"] || env["no_proxy"] || ""}`
+    .split(",")
+    .map((rule) => rule.trim());
+  if (!URL.canParse(text) || rules.some((rule) => rule !== "" && matchesNoProxyRule(rule.toLowerCase(), host, port)))
     return undefined;
   const url = new URL(text);
   if (url.protocol !== "http:") return undefined;
@@ -40,7 +42,7 @@ export function proxyIn(
  * Matches one NO_PROXY rule: `*`, an IP address, a CIDR range, or a domain with its subdomains. A rule with a port
  * matches only that port.
  */
-function isExcluded(rule: string, host: string, port: number): boolean {
+function matchesNoProxyRule(rule: string, host: string, port: number): boolean {
   if (rule === "*") return true;
   const [, bracketed, plain = "", only] = /^(?:\[(.*)\]|([^:]*|.*:.*:.*?))(?::(\d+))?$/.exec(rule) ?? [];
   const name = bracketed ?? plain;

@@ -8,7 +8,7 @@ export const SMALL_FILE_BYTES = 4_000_000;
 /** This limit applies to exported files: run records, traffic reports, decisions and the records of all nodes. */
 export const EXPORT_BYTES = 256_000_000;
 
-const PROBLEMS: Partial<Record<string, string>> = {
+const MESSAGES_BY_ERRNO: Partial<Record<string, string>> = {
   ENOENT: "does not exist",
   EISDIR: "is a folder. Name a file in it",
   EACCES: "cannot be read by this user",
@@ -21,7 +21,7 @@ const PROBLEMS: Partial<Record<string, string>> = {
 export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer {
   const path = pathOf(flag ?? "FILE", given);
   const fail = (problem: string): never => {
-    throw refusal(path, flag, problem);
+    throw fileError(path, flag, problem);
   };
   let file: number | undefined;
   try {
@@ -36,7 +36,7 @@ export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer
     }
   } catch (error) {
     const { code = "", message } = error as NodeJS.ErrnoException;
-    fail(PROBLEMS[code] ?? message);
+    fail(MESSAGES_BY_ERRNO[code] ?? message);
   } finally {
     if (file !== undefined) closeSync(file);
   }
@@ -45,12 +45,12 @@ export function readUpTo(given: string, maxBytes: number, flag?: string): Buffer
 
 /** Throws SettingsError, which names the line of a syntax error. */
 export function readJsonFile(path: string, maxBytes = SMALL_FILE_BYTES, flag?: string): unknown {
-  return parsed(readJson, path, maxBytes, flag);
+  return readAndParse(readJson, path, maxBytes, flag);
 }
 
 /** Reads a file in UTF-8 or UTF-16. Throws SettingsError, whose message never quotes the content. */
 export function readTextFile(path: string, flag: string): string {
-  return parsed(textOf, path, SMALL_FILE_BYTES, flag);
+  return readAndParse(textOf, path, SMALL_FILE_BYTES, flag);
 }
 
 /**
@@ -62,15 +62,15 @@ export function tokenAt(flag: string, path: string): string | null {
   return text.trim() === "" ? null : tokenOf(`${flag}: ${path}`, text);
 }
 
-function parsed<T>(parse: (bytes: Buffer) => T, path: string, maxBytes: number, flag: string | undefined): T {
+function readAndParse<T>(parse: (bytes: Buffer) => T, path: string, maxBytes: number, flag: string | undefined): T {
   const bytes = readUpTo(path, maxBytes, flag);
   try {
     return parse(bytes);
   } catch (error) {
-    throw error instanceof JsonError ? refusal(path, flag, error.message) : error;
+    throw error instanceof JsonError ? fileError(path, flag, error.message) : error;
   }
 }
 
-function refusal(path: string, flag: string | undefined, problem: string): SettingsError {
+function fileError(path: string, flag: string | undefined, problem: string): SettingsError {
   return flag === undefined ? new SettingsError(path, problem) : new SettingsError(flag, `${path}: ${problem}`);
 }

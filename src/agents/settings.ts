@@ -7,7 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
-import { type Proxy, proxyIn } from "./proxy.js";
+import { type Proxy, proxyFromEnv } from "./proxy.js";
 import { booleanOf, hostPortIn, pathOf, SettingsError, tokenOf, typed } from "./typed-text.js";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -44,11 +44,11 @@ export interface AgentTls {
   alsoTrusted?: readonly string[];
 }
 
-export function textIn(env: Environment, variable: string): string | null {
+export function textFromEnv(env: Environment, variable: string): string | null {
   return typed(env[variable] ?? "") || null;
 }
 
-export function pathIn(env: Environment, variable: string): string | null {
+export function pathFromEnv(env: Environment, variable: string): string | null {
   return env[variable] ? pathOf(variable, env[variable]) : null;
 }
 
@@ -65,27 +65,27 @@ export function withLocalHost(address: string): string {
   return address.replace(/^(?=:\d+$)/, "127.0.0.1");
 }
 
-export function booleanIn(env: Environment, variable: string): boolean | null {
-  const value = textIn(env, variable);
+export function booleanFromEnv(env: Environment, variable: string): boolean | null {
+  const value = textFromEnv(env, variable);
   const found = booleanOf(value ?? "");
   if (value !== null && found === undefined) throw new SettingsError(variable, "not a boolean: write true or false");
   return found ?? null;
 }
 
-export function tokenIn(env: Environment, variable: string): string | null {
+export function tokenFromEnv(env: Environment, variable: string): string | null {
   return env[variable] ? tokenOf(variable, env[variable]) : null;
 }
 
 /** Returns the variable's credentials in the form USER:PASSWORD, or null if it is unset. */
-export function basicAuthIn(env: Environment, variable: string): string | null {
+export function basicAuthFromEnv(env: Environment, variable: string): string | null {
   // Only line ends are trimmed, because a password can contain spaces.
   const value = env[variable]?.replace(/[\r\n]+$/, "") || null;
   return value === null || value.includes(":") ? value : `${value}:`;
 }
 
 /** Reads the TLS settings from the variables `PREFIX_CACERT`, `PREFIX_CLIENT_CERT` and so on. */
-export function tlsIn(env: Environment, prefix: "CONSUL" | "NOMAD", verify: boolean): AgentTls {
-  const [certFile, keyFile] = [pathIn(env, `${prefix}_CLIENT_CERT`), pathIn(env, `${prefix}_CLIENT_KEY`)];
+export function tlsFromEnv(env: Environment, prefix: "CONSUL" | "NOMAD", verify: boolean): AgentTls {
+  const [certFile, keyFile] = [pathFromEnv(env, `${prefix}_CLIENT_CERT`), pathFromEnv(env, `${prefix}_CLIENT_KEY`)];
   if (certFile !== null && keyFile === null)
     throw new SettingsError(
       `${prefix}_CLIENT_KEY`,
@@ -96,13 +96,13 @@ export function tlsIn(env: Environment, prefix: "CONSUL" | "NOMAD", verify: bool
       `${prefix}_CLIENT_CERT`,
       `needed beside ${prefix}_CLIENT_KEY: the path of the certificate's PEM file`,
     );
-  const serverName = serverNameIn(env, `${prefix}_TLS_SERVER_NAME`);
+  const serverName = serverNameFromEnv(env, `${prefix}_TLS_SERVER_NAME`);
   const { SSL_CERT_FILE, SSL_CERT_DIR = "", NODE_EXTRA_CA_CERTS } = env;
   const alsoTrusted = [SSL_CERT_FILE, ...SSL_CERT_DIR.split(":"), NODE_EXTRA_CA_CERTS].flatMap((path) => path || []);
   return {
     verify,
-    caFile: pathIn(env, `${prefix}_CACERT`),
-    caPath: pathIn(env, `${prefix}_CAPATH`),
+    caFile: pathFromEnv(env, `${prefix}_CACERT`),
+    caPath: pathFromEnv(env, `${prefix}_CAPATH`),
     certFile,
     keyFile,
     serverName,
@@ -111,8 +111,8 @@ export function tlsIn(env: Environment, prefix: "CONSUL" | "NOMAD", verify: bool
 }
 
 /** A port is accepted and dropped, as the `consul` command does (SetupTLSConfig). */
-function serverNameIn(env: Environment, variable: string): string | null {
-  const value = textIn(env, variable);
+function serverNameFromEnv(env: Environment, variable: string): string | null {
+  const value = textFromEnv(env, variable);
   if (value === null) return null;
   const name = hostPortIn(value)?.host;
   if (name !== undefined) return name;
@@ -122,15 +122,15 @@ function serverNameIn(env: Environment, variable: string): string | null {
   );
 }
 
-const FORM =
+const ADDRESS_HINT =
   "write host:port with a port from 1 to 65535, http://host:port, https://host:port, [IPv6]:port or unix:///path/to/socket";
 
 /**
  * Parses an agent's address. The port defaults to 80 or 443, by scheme. `ssl` forces TLS, even for an `http://`
  * address.
  */
-export function addressIn(env: Environment, variable: string, fallback: string, ssl = false): AgentAddress {
-  const value = textIn(env, variable) ?? fallback;
+export function addressFromEnv(env: Environment, variable: string, fallback: string, ssl = false): AgentAddress {
+  const value = textFromEnv(env, variable) ?? fallback;
   const [, given = "", rest = ""] = /^(?:(.*?):\/\/)?(.*)$/s.exec(value) ?? [];
   const scheme = given.toLowerCase();
   const secure = ssl || scheme === "https";
@@ -140,15 +140,15 @@ export function addressIn(env: Environment, variable: string, fallback: string, 
       throw new SettingsError(variable, "the socket's path is not absolute: write unix:///path/to/socket");
     return { secure, host: "localhost", port: defaultPort, pathPrefix: "", socketPath: rest };
   }
-  if (!["", "http", "https"].includes(scheme)) throw new SettingsError(variable, `unknown scheme: ${FORM}`);
+  if (!["", "http", "https"].includes(scheme)) throw new SettingsError(variable, `unknown scheme: ${ADDRESS_HINT}`);
   if (rest.includes("@")) throw new SettingsError(variable, "a user name is not allowed here");
   const [, at = "", path = ""] = /^([^/]*)(\/[^?#\s]*)?$/.exec(rest) ?? [];
   const { host, port = defaultPort } = (isIP(at) === 6 ? undefined : hostPortIn(withLocalHost(at))) ?? {};
-  if (host === undefined || port === 0) throw new SettingsError(variable, `not an address: ${FORM}`);
+  if (host === undefined || port === 0) throw new SettingsError(variable, `not an address: ${ADDRESS_HINT}`);
   const pathPrefix = path.replace(/\/+$/, "").replace(/\/v1$/, ""); // Each request adds the API version itself.
   if (scheme === "" && pathPrefix !== "")
     throw new SettingsError(variable, "a path needs a scheme: write http://host:port/prefix");
-  const proxy = proxyIn(env, { secure, host, port });
+  const proxy = proxyFromEnv(env, { secure, host, port });
   return { secure, host, port, pathPrefix, socketPath: null, ...(proxy && { proxy }) };
 }
 

@@ -21,8 +21,8 @@ export function tlsOptions(
     caFile !== null
       ? [pemAt(`${prefix}_CACERT`, caFile, "certificate")]
       : caPath !== null
-        ? certificatesIn(`${prefix}_CAPATH`, caPath)
-        : [...rootCertificates, ...systemBundle(), ...alsoTrusted.flatMap(certificatesAt)];
+        ? readCaDirectory(`${prefix}_CAPATH`, caPath)
+        : [...rootCertificates, ...systemBundle(), ...alsoTrusted.flatMap(findCertificates)];
   const pair =
     certFile === null || keyFile === null
       ? {}
@@ -33,7 +33,7 @@ export function tlsOptions(
   return {
     rejectUnauthorized: verify,
     // All connections share one context. Plain options would be parsed again for each connection.
-    secureContext: usable(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
+    secureContext: orSettingsError(`${prefix}_CLIENT_KEY`, `${keyFile} is not the PEM key of ${certFile}`, () =>
       createSecureContext({ ca, ...pair }),
     ),
     // RFC 6066 forbids IP addresses in SNI. The certificate is still checked against such an address.
@@ -45,18 +45,18 @@ export function tlsOptions(
 }
 
 /** Reads a CA directory recursively. Every file must be a certificate, as the `consul` and `nomad` commands require. */
-function certificatesIn(variable: string, folder: string): Buffer[] {
-  const names = usable(variable, `cannot read the folder ${folder}`, () =>
-    readdirSync(folder, { recursive: true, encoding: "utf8" }).sort(),
+function readCaDirectory(variable: string, directory: string): Buffer[] {
+  const names = orSettingsError(variable, `cannot read the folder ${directory}`, () =>
+    readdirSync(directory, { recursive: true, encoding: "utf8" }).sort(),
   );
   const files = names
-    .map((name) => join(folder, name))
+    .map((name) => join(directory, name))
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true);
-  if (files.length === 0) throw new SettingsError(variable, `${folder} contains no file`);
+  if (files.length === 0) throw new SettingsError(variable, `${directory} contains no file`);
   return files.map((path) => pemAt(variable, path, "certificate"));
 }
 
-function usable<T>(variable: string, problem: string, attempt: () => T): T {
+function orSettingsError<T>(variable: string, problem: string, attempt: () => T): T {
   try {
     return attempt();
   } catch (cause) {
@@ -70,11 +70,11 @@ function usable<T>(variable: string, problem: string, attempt: () => T): T {
  * Reads the certificates in a file or directory. Other files are ignored, as in Go and Node.js, because the path comes
  * from a variable that all programs share.
  */
-function certificatesAt(path: string): string[] {
+function findCertificates(path: string): string[] {
   try {
     if (statSync(path).isDirectory())
       return readdirSync(path, { withFileTypes: true }).flatMap((entry) =>
-        entry.isDirectory() ? [] : certificatesAt(join(path, entry.name)),
+        entry.isDirectory() ? [] : findCertificates(join(path, entry.name)),
       );
     const text = readFileSync(path, "utf8");
     return text.includes("-----BEGIN CERTIFICATE-----") ? [text] : [];
@@ -96,5 +96,5 @@ const SYSTEM_BUNDLES = [
 ];
 
 function systemBundle(): string[] {
-  return SYSTEM_BUNDLES.map(certificatesAt).find((found) => found.length > 0) ?? [];
+  return SYSTEM_BUNDLES.map(findCertificates).find((found) => found.length > 0) ?? [];
 }

@@ -69,7 +69,7 @@ export function tokenOf(where: string, text: string): string {
 }
 
 /** This matches an empty name, or a name that the resolver would read as an IPv4 address. */
-const NUMERIC = /^$|^(\d+|0x[\da-f]+)(\.(\d+|0x[\da-f]+))*\.?$/i;
+const NUMERIC_HOST = /^$|^(\d+|0x[\da-f]+)(\.(\d+|0x[\da-f]+))*\.?$/i;
 
 /**
  * Parses `HOST` or `HOST:PORT`, where an IPv6 address can have brackets. Returns undefined for anything else. A numeric
@@ -80,7 +80,7 @@ export function hostPortIn(text: string): { host: string; port?: number } | unde
   if (/:.*:/.test(text) && isIPv6(text)) return { host: text };
   const [, bracketed, name = "", digits] =
     /^(?:\[([^\]]+)\]|([\p{L}\p{M}\p{N}._-]+))(?::(\d{1,5}))?$/u.exec(text) ?? [];
-  const isHost = bracketed === undefined ? isIPv4(name) || !NUMERIC.test(name) : isIPv6(bracketed);
+  const isHost = bracketed === undefined ? isIPv4(name) || !NUMERIC_HOST.test(name) : isIPv6(bracketed);
   if (!isHost || Number(digits ?? 0) > 65_535) return undefined;
   return { host: bracketed ?? name, ...(digits !== undefined && { port: Number(digits) }) };
 }

@@ -3,7 +3,7 @@
  */
 import { randomUUID } from "node:crypto";
 import { type ConsulApi, ConsulError, type KvOperation } from "../../src/agents/consul/api.js";
-import { applyInOrder, inTransactions } from "../../src/agents/consul/kv-transactions.js";
+import { applyInOrder, splitIntoTransactions } from "../../src/agents/consul/kv-transactions.js";
 
 type Kv = Pick<ConsulApi, "kvGet" | "kvList" | "kvPut" | "kvDelete" | "kvTxn">;
 
@@ -76,7 +76,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
       }));
       const large: KvOperation = { set: `${prefix}cut/large`, value: Buffer.alloc(512 * 1024, "x") };
       const operations = [...values, large, { delete: `${prefix}cut/000` }];
-      const transactions = inTransactions(operations);
+      const transactions = splitIntoTransactions(operations);
       expect(transactions.flat()).toEqual(operations);
       expect(transactions.length).toBeGreaterThan(4);
       await applyInOrder(subject(), operations);
@@ -86,7 +86,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
       // The largest that is put into a transaction of two is taken.
       const key = `${prefix}full/a`;
       const fits = (bytes: number) =>
-        inTransactions([{ delete: `${prefix}full/b` }, { set: key, value: Buffer.alloc(bytes) }]).length === 1;
+        splitIntoTransactions([{ delete: `${prefix}full/b` }, { set: key, value: Buffer.alloc(bytes) }]).length === 1;
       let bytes = 380 * 1024;
       expect(fits(bytes)).toBe(true);
       while (fits(bytes + 3)) bytes += 3;

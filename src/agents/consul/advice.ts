@@ -63,14 +63,16 @@ function addressAdvice(errno: string, address: string): string {
 }
 
 /** The advice is appended to the `detail` text of an outage, so that clients of every release can show it. */
-const SEPARATOR = ". Advice: ";
+const ADVICE_SEPARATOR = ". Advice: ";
 
 export function withAdvice(failure: string, advice: string | undefined): string {
-  return advice === undefined ? failure : `${failure.replace(/\.$/, "")}${SEPARATOR}${advice}`;
+  return advice === undefined ? failure : `${failure.replace(/\.$/, "")}${ADVICE_SEPARATOR}${advice}`;
 }
 
 /** Splits a text that withAdvice() made into the failure and the advice. */
 export function splitAdvice(detail: string): { failure: string; advice?: string } {
-  const at = detail.lastIndexOf(SEPARATOR);
-  return at < 0 ? { failure: detail } : { failure: detail.slice(0, at), advice: detail.slice(at + SEPARATOR.length) };
+  const at = detail.lastIndexOf(ADVICE_SEPARATOR);
+  return at < 0
+    ? { failure: detail }
+    : { failure: detail.slice(0, at), advice: detail.slice(at + ADVICE_SEPARATOR.length) };
 }

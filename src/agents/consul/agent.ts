@@ -4,7 +4,7 @@
  */
 import { recordable } from "../../beacon/records/fields.js";
 import { unless } from "../agent-error.js";
-import { array, base64, finite, object, part, ShapeError, stringMap, text } from "../json.js";
+import { array, base64, finite, object, optionalObject, ShapeError, stringMap, text } from "../json.js";
 import {
   type AgentSelf,
   type ConsulApi,
@@ -14,7 +14,7 @@ import {
   type MemberStatus,
   type UserEvent,
 } from "./api.js";
-import { type ConsulAnswer, LIST_ANSWER_BYTES, type Transport } from "./transport.js";
+import { type ConsulResponse, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 
 type AgentCalls = Pick<
   ConsulApi,
@@ -30,11 +30,11 @@ type AgentCalls = Pick<
 > &
   Omit<ConsulSessions, "acquireLock">;
 
-const SESSION = "session:write on this node";
+const SESSION_PERMISSION = "session:write on this node";
 
 export function agentCalls(transport: Transport): AgentCalls {
   const { requests } = transport;
-  let ring: ReadonlyMap<unknown, UserEvent> = new Map();
+  let previousEvents: ReadonlyMap<unknown, UserEvent> = new Map();
   return {
     self: (options) =>
       transport.call(
@@ -42,7 +42,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "agent.self",
           needs: "agent:read",
           request: requests.agent.self(),
-          decode: (answer) => agentSelf(answer.json()),
+          decode: (response) => decodeAgentSelf(response.json()),
         },
         options,
       ),
@@ -54,8 +54,8 @@ export function agentCalls(transport: Transport): AgentCalls {
           request: requests.agent.members(),
           // A Consul Enterprise client in a named network segment refuses the request without this parameter.
           query: { segment: "_all" },
-          maxBytes: LIST_ANSWER_BYTES,
-          decode: (answer) => answer.list(member),
+          maxBytes: MAX_LIST_RESPONSE_BYTES,
+          decode: (response) => response.list(decodeMember),
         },
         options,
       ),
@@ -72,7 +72,12 @@ export function agentCalls(transport: Transport): AgentCalls {
       }));
       const request = requests.agent.service.register({ ...service, tags: [...service.tags], checks });
       return transport.call(
-        { operation: "agent.service.register", needs: `service:write on "${service.name}"`, request, decode: nothing },
+        {
+          operation: "agent.service.register",
+          needs: `service:write on "${service.name}"`,
+          request,
+          decode: expectEmptyBody,
+        },
         options,
       );
     },
@@ -84,7 +89,7 @@ export function agentCalls(transport: Transport): AgentCalls {
             operation: "agent.service.deregister",
             needs: `service:write of service ID "${id}"`,
             request: requests.agent.service.deregister(id),
-            decode: nothing,
+            decode: expectEmptyBody,
           },
           options,
         ),
@@ -96,7 +101,8 @@ export function agentCalls(transport: Transport): AgentCalls {
           needs: `service:read of service ID "${id}"`,
           mayBeAbsent: true,
           request: { method: "GET", path: "/agent/service/{id}", params: { id } },
-          decode: (answer) => (answer.status === 404 ? null : stringMap(object(answer.json(), "the answer"), "Meta")),
+          decode: (response) =>
+            response.status === 404 ? null : stringMap(object(response.json(), "the answer"), "Meta"),
         },
         options,
       ),
@@ -106,7 +112,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "agent.check.pass",
           needs: `service:write of check ID "${id}"`,
           request: requests.agent.check.pass(id),
-          decode: nothing,
+          decode: expectEmptyBody,
         },
         options,
       ),
@@ -116,7 +122,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "agent.check.update",
           needs: `service:write of check ID "${id}"`,
           request: requests.agent.check[status === "passing" ? "pass" : "warn"]({ id, note }),
-          decode: nothing,
+          decode: expectEmptyBody,
         },
         options,
       ),
@@ -128,7 +134,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           operation: "event.fire",
           needs: `event:write on "${name}"`,
           request,
-          decode: (answer) => void idOf(answer.json()),
+          decode: (response) => void decodeId(response.json()),
         },
         options,
       );
@@ -136,14 +142,14 @@ export function agentCalls(transport: Transport): AgentCalls {
     events: (name, options) => {
       const needs = `event:read on "${name}"`;
       const request = { method: "GET", path: "/event/list", query: name === "" ? {} : { name } };
-      const decode = (answer: ConsulAnswer) => {
+      const decode = (response: ConsulResponse) => {
         // The agent sends its last 256 events in every response, so those of the previous response are not decoded
         // again.
-        const events = answer.list((raw) => ring.get(object(raw, "event")["ID"]) ?? userEvent(raw));
-        ring = new Map(events.map((event) => [event.id, event]));
+        const events = response.list((raw) => previousEvents.get(object(raw, "event")["ID"]) ?? decodeUserEvent(raw));
+        previousEvents = new Map(events.map((event) => [event.id, event]));
         // Consul omits events that the token may not read. If one name was requested, filtering means that all are
         // missing.
-        if (name === "" || !answer.isFiltered) return answer.read(events, true);
+        if (name === "" || !response.isFiltered) return response.read(events, true);
         throw new ConsulError("permission", "event.list", `event.list: the Consul ACL token lacks ${needs}`, {
           permission: needs,
           address: transport.address,
@@ -162,20 +168,20 @@ export function agentCalls(transport: Transport): AgentCalls {
       return transport.call(
         {
           operation: "session.create",
-          needs: SESSION,
+          needs: SESSION_PERMISSION,
           request,
-          decode: (answer) => idOf(answer.json()),
+          decode: (response) => decodeId(response.json()),
         },
         options,
       );
     },
     renewSession: (id, options) => {
-      const decode = (answer: ConsulAnswer) =>
-        answer.status !== 404 && idOf(array(answer.json(), "the answer")[0]) !== "";
+      const decode = (response: ConsulResponse) =>
+        response.status !== 404 && decodeId(array(response.json(), "the answer")[0]) !== "";
       return transport.call(
         {
           operation: "session.renew",
-          needs: SESSION,
+          needs: SESSION_PERMISSION,
           request: requests.session.renew(id),
           mayBeAbsent: true,
           decode,
@@ -187,9 +193,9 @@ export function agentCalls(transport: Transport): AgentCalls {
       transport.call(
         {
           operation: "session.destroy",
-          needs: SESSION,
+          needs: SESSION_PERMISSION,
           request: requests.session.destroy(id),
-          decode: isDone,
+          decode: expectTrue,
         },
         options,
       ),
@@ -197,24 +203,24 @@ export function agentCalls(transport: Transport): AgentCalls {
 }
 
 /** Consul responds with 200 and no body. Any other content means that a different server responded. */
-function nothing({ text: body }: ConsulAnswer): void {
+function expectEmptyBody({ text: body }: ConsulResponse): void {
   if (!/^\s*(true|null)?\s*$/.test(body)) throw new ShapeError("a body where Consul sends none");
 }
 
-export function isDone(answer: ConsulAnswer): void {
-  if (answer.json() !== true) throw new ShapeError("not true");
+export function expectTrue(response: ConsulResponse): void {
+  if (response.json() !== true) throw new ShapeError("not true");
 }
 
-function idOf(raw: unknown): string {
+function decodeId(raw: unknown): string {
   return text(object(raw, "the answer"), "ID");
 }
 
-function agentSelf(raw: unknown): AgentSelf {
+function decodeAgentSelf(raw: unknown): AgentSelf {
   const self = object(raw, "the answer");
-  const debug = part(self, "DebugConfig");
+  const debug = optionalObject(self, "DebugConfig");
   const { DNSDomain, ACLsEnabled } = debug;
-  const zone = part(debug, "Locality")["Zone"] || part(self, "Meta")["zone"];
-  const { rack } = part(self, "Meta");
+  const zone = optionalObject(debug, "Locality")["Zone"] || optionalObject(self, "Meta")["zone"];
+  const { rack } = optionalObject(self, "Meta");
   const config = object(self["Config"], "Config");
   const { Server } = config;
   const lan = object(object(self["Stats"], "Stats")["serf_lan"], "serf_lan");
@@ -246,9 +252,9 @@ function agentSelf(raw: unknown): AgentSelf {
 /** The array index is Serf's status number (serf.go, MemberStatus). */
 const MEMBER_STATUS: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
 
-function member(raw: unknown): Member {
+function decodeMember(raw: unknown): Member {
   const entry = object(raw, "member");
-  const { role, id } = part(entry, "Tags");
+  const { role, id } = optionalObject(entry, "Tags");
   const status = MEMBER_STATUS[finite(entry, "Status")];
   if (status === undefined) throw new ShapeError("Status is not a member's status");
   return {
@@ -260,7 +266,7 @@ function member(raw: unknown): Member {
   };
 }
 
-function userEvent(raw: unknown): UserEvent {
+function decodeUserEvent(raw: unknown): UserEvent {
   const event = object(raw, "event");
   return { id: text(event, "ID"), name: text(event, "Name"), payload: base64(event, "Payload") };
 }

@@ -21,7 +21,7 @@ import type {
   Read,
   ServiceInstance,
 } from "./api.js";
-import { type CallSpec, LIST_ANSWER_BYTES, type Transport } from "./transport.js";
+import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 
 type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "coordinate">;
 
@@ -37,10 +37,11 @@ export function catalogCalls(transport: Transport): CatalogCalls {
       {
         ...spec,
         query: filter === "" ? {} : { filter },
-        maxBytes: options.maxAnswerBytes ?? LIST_ANSWER_BYTES,
-        decode: (answer) => ({
-          ...answer.read(answer.list(entry)),
-          ...(spec.operation === "catalog.nodes" && answer.isWithheld && { filteredByAcl: true as const }),
+        maxBytes: options.maxAnswerBytes ?? MAX_LIST_RESPONSE_BYTES,
+        decode: (response) => ({
+          ...response.read(response.list(entry)),
+          ...(spec.operation === "catalog.nodes" &&
+            response.isEmptyUnderDenyPolicy && { filteredByAcl: true as const }),
         }),
       },
       options,
@@ -53,14 +54,14 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           needs: `service:read on "${service}"`,
           request: requests.health.service(service),
         },
-        instance,
+        decodeInstance,
         options,
-        filterOf({ "Service.ID": options.serviceId, "Node.Node": options.node }),
+        filterExpression({ "Service.ID": options.serviceId, "Node.Node": options.node }),
       ),
     nodes: (options) =>
       list(
         { operation: "catalog.nodes", needs: "node:read", request: requests.catalog.node.list() },
-        catalogNode,
+        decodeCatalogNode,
         options,
       ),
     nodeEntry: (node, options) =>
@@ -69,9 +70,11 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           operation: "catalog.node",
           needs: `node:read on "${node}"`,
           request: requests.catalog.node.services(node),
-          decode: (answer) => {
-            const { Node } = object(answer.json() ?? {}, "the answer");
-            return Node ? { ...catalogNode(Node), modifyIndex: count(object(Node, "Node"), "ModifyIndex") } : null;
+          decode: (response) => {
+            const { Node } = object(response.json() ?? {}, "the answer");
+            return Node
+              ? { ...decodeCatalogNode(Node), modifyIndex: count(object(Node, "Node"), "ModifyIndex") }
+              : null;
           },
         },
         options,
@@ -81,7 +84,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
         { operation: "health.state", needs: "node:read", request: requests.health.state("critical") },
         (raw) => text(object(raw, "check"), "Node"),
         options,
-        filterOf({ CheckID: "serfHealth" }),
+        filterExpression({ CheckID: "serfHealth" }),
       ),
     coordinate: (node, options) =>
       transport.call(
@@ -92,10 +95,10 @@ export function catalogCalls(transport: Transport): CatalogCalls {
           request: { method: "GET", path: "/coordinate/node/{node}", params: { node } },
           // An Enterprise node also has a coordinate in each named network segment. Coordinates of different segments
           // cannot be compared.
-          decode: (answer) =>
-            answer.status === 404
+          decode: (response) =>
+            response.status === 404
               ? null
-              : (answer.list(coordinateIn).find(({ segment }) => segment === "")?.coordinate ?? null),
+              : (response.list(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
         },
         options,
       ),
@@ -106,7 +109,7 @@ export function catalogCalls(transport: Transport): CatalogCalls {
  * Builds an expression in Consul's filter language. Its strings follow Go's syntax but lack `\"`, so special bytes are
  * written as hexadecimal escapes.
  */
-function filterOf(equal: Readonly<Record<string, string | undefined>>): string {
+function filterExpression(equal: Readonly<Record<string, string | undefined>>): string {
   const quoted = (value: string) =>
     `"${Buffer.from(value)
       .toString("latin1")
@@ -116,7 +119,7 @@ function filterOf(equal: Readonly<Record<string, string | undefined>>): string {
     .join(" and ");
 }
 
-function catalogNode(raw: unknown): CatalogNode {
+function decodeCatalogNode(raw: unknown): CatalogNode {
   const node = object(raw, "node");
   // The ID is empty for a node that was registered in the catalog without an agent.
   return {
@@ -127,9 +130,9 @@ function catalogNode(raw: unknown): CatalogNode {
   };
 }
 
-function instance(raw: unknown): ServiceInstance {
+function decodeInstance(raw: unknown): ServiceInstance {
   const { Node, Service, Checks } = object(raw, "instance");
-  const { address: nodeAddress, ...node } = catalogNode(Node);
+  const { address: nodeAddress, ...node } = decodeCatalogNode(Node);
   const service = object(Service, "Service");
   const { Port = 0 } = service;
   // The health endpoint omits a port of 0.
@@ -142,24 +145,24 @@ function instance(raw: unknown): ServiceInstance {
     tags: strings(service, "Tags"),
     meta: stringMap(service, "Meta"),
     // A malformed check invalidates the whole instance, because the node could look healthy without that check.
-    checks: objects(Checks, "Checks").map(check),
+    checks: objects(Checks, "Checks").map(decodeCheck),
     nodeAddress,
     ...node,
   };
 }
 
-const STATUSES: readonly unknown[] = ["passing", "warning", "critical"] satisfies CheckStatus[];
+const CHECK_STATUSES: readonly unknown[] = ["passing", "warning", "critical"] satisfies CheckStatus[];
 
 /** Consul reports maintenance mode as a critical check with a reserved ID (consul api/health.go, AggregatedStatus). */
-function check(of: Json): { id: string; status: CheckStatus } {
-  const { Status } = of;
-  const id = text(of, "CheckID");
-  if (!STATUSES.includes(Status)) throw new ShapeError("Status is not a check's status");
+function decodeCheck(check: Json): { id: string; status: CheckStatus } {
+  const { Status } = check;
+  const id = text(check, "CheckID");
+  if (!CHECK_STATUSES.includes(Status)) throw new ShapeError("Status is not a check's status");
   const isMaintenance = id === "_node_maintenance" || id.startsWith("_service_maintenance:");
   return { id, status: isMaintenance ? "maintenance" : (Status as CheckStatus) };
 }
 
-function coordinateIn(raw: unknown): { segment: string; coordinate: NodeCoordinate } {
+function decodeCoordinate(raw: unknown): { segment: string; coordinate: NodeCoordinate } {
   const entry: Json = { Segment: "", ...object(raw, "coordinate") };
   const at = object(entry["Coord"], "Coord");
   const vector = array(at["Vec"], "Vec").map((Vec) => finite({ Vec }, "Vec"));

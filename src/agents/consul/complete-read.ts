@@ -14,10 +14,10 @@ import {
 } from "./api.js";
 
 /** This limit allows a node about 200 checks, each with the longest output that Consul keeps. */
-const MAX_NODE_BYTES = 1024 * 1024;
+const MAX_NODE_CATALOG_BYTES = 1024 * 1024;
 /** The batched records of 10,000 workloads, with their placements and run records, take about 14 MB. */
-const MAX_FOLDER_BYTES = 16 * 1024 * 1024;
-const AT_ONCE = 4;
+const MAX_NODE_PREFIX_BYTES = 16 * 1024 * 1024;
+const MAX_CONCURRENT_READS = 4;
 /** A list that was read in parts gets this index, because it has no single index for a blocking query. */
 export const NO_INDEX = "0";
 
@@ -58,12 +58,13 @@ export async function nodeInstances(
   if (all !== undefined) return all;
   const { index: _, waitMs: __, ...plain } = options;
   const { value: nodes, ...head } = await requireComplete(consul.nodes(plain), "catalog.nodes", "node:read");
-  const asked = options.node === undefined ? nodes : nodes.filter(({ node }) => node === options.node);
+  const wanted = options.node === undefined ? nodes : nodes.filter(({ node }) => node === options.node);
   const value: ServiceInstance[] = [];
-  for (let i = 0; i < asked.length; i += AT_ONCE) {
-    const parts = asked.slice(i, i + AT_ONCE).map(
+  for (let i = 0; i < wanted.length; i += MAX_CONCURRENT_READS) {
+    const parts = wanted.slice(i, i + MAX_CONCURRENT_READS).map(
       async ({ address, ...node }): Promise<ServiceInstance[]> =>
-        (await unless("too-large", read({ ...plain, node: node.node, maxAnswerBytes: MAX_NODE_BYTES })))?.value ?? [
+        (await unless("too-large", read({ ...plain, node: node.node, maxAnswerBytes: MAX_NODE_CATALOG_BYTES })))
+          ?.value ?? [
           {
             ...node,
             nodeAddress: address,
@@ -89,7 +90,7 @@ export type NodeFolders = Pick<Read<KvEntry[]>, "value" | "filteredByAcl"> & {
 };
 
 /** If a larger share of the per-node prefixes belongs to unwanted nodes, the wanted prefixes are read one by one. */
-const MOST_OTHERS = 0.1;
+const MAX_UNWANTED_SHARE = 0.1;
 
 /**
  * Reads the KV entries under `PREFIX/NODE/` for every node. `only` limits the read to these nodes, because Consul keeps
@@ -106,7 +107,7 @@ export async function* nodeFolders(
   const isWanted = (key: string): boolean => only?.has(key.slice(prefix.length).split("/", 1)[0] ?? "") !== false;
   const folders = only === undefined ? [] : await folderNames(consul, prefix, options);
   const others = folders.filter((node) => only?.has(node) === false).length;
-  if (others <= folders.length * MOST_OTHERS) {
+  if (others <= folders.length * MAX_UNWANTED_SHARE) {
     const all = await unless("too-large", consul.kvList(prefix, { ...options, only: isWanted }));
     if (all !== undefined) {
       yield all;
@@ -114,8 +115,10 @@ export async function* nodeFolders(
     }
   }
   const nodes = (await folderNames(consul, prefix, options)).filter((node) => only?.has(node) !== false);
-  for (let i = 0; i < nodes.length; i += AT_ONCE) {
-    yield* await Promise.all(nodes.slice(i, i + AT_ONCE).map((node) => readFolder(consul, prefix, node, options)));
+  for (let i = 0; i < nodes.length; i += MAX_CONCURRENT_READS) {
+    yield* await Promise.all(
+      nodes.slice(i, i + MAX_CONCURRENT_READS).map((node) => readFolder(consul, prefix, node, options)),
+    );
   }
 }
 
@@ -139,7 +142,7 @@ export async function readFolder(
   return (
     (await unless(
       "too-large",
-      consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_FOLDER_BYTES }),
+      consul.kvList(`${prefix}${node}/`, { ...options, maxAnswerBytes: MAX_NODE_PREFIX_BYTES }),
     )) ?? {
       value: [],
       oversized: [],

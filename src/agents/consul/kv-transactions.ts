@@ -9,7 +9,7 @@ const MAX_OPERATIONS = 64;
 /** This is Consul's default for `txn_max_req_len` and for `kv_max_value_size`. */
 const MAX_REQUEST_BYTES = 512 * 1024;
 /** This bounds the JSON syntax around an operation's key and value. A set operation needs 40 bytes. */
-const AROUND_BYTES = 48;
+const OPERATION_OVERHEAD_BYTES = 48;
 
 /**
  * Applies the operations as a sequence of transactions, with one Raft write each. If it rejects with ConsulError, the
@@ -20,7 +20,7 @@ export async function applyInOrder(
   operations: readonly KvOperation[],
   options: CallOptions = {},
 ): Promise<void> {
-  for (const transaction of inTransactions(operations)) {
+  for (const transaction of splitIntoTransactions(operations)) {
     const [only] = transaction;
     // A single operation is sent without a transaction, where base64 would add a third and could exceed the size limit.
     if (only === undefined || transaction.length > 1) await consul.kvTxn(transaction, options);
@@ -30,7 +30,7 @@ export async function applyInOrder(
 }
 
 /** Groups the operations in order. An operation that exceeds the size limit by itself gets a group of its own. */
-export function inTransactions(operations: readonly KvOperation[]): KvOperation[][] {
+export function splitIntoTransactions(operations: readonly KvOperation[]): KvOperation[][] {
   const transactions: KvOperation[][] = [];
   let current: KvOperation[] = [];
   let sizeBytes = 0;
@@ -51,7 +51,7 @@ function requestBytes(operation: KvOperation): number {
   const isSet = "set" in operation;
   const valueBytes = isSet ? Buffer.byteLength(operation.value) : 0;
   return (
-    AROUND_BYTES +
+    OPERATION_OVERHEAD_BYTES +
     Buffer.byteLength(JSON.stringify(isSet ? operation.set : operation.delete)) +
     4 * Math.ceil(valueBytes / 3)
   );

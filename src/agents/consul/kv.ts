@@ -1,8 +1,8 @@
 /** Implements the calls to Consul's key/value store. Indexes are decimal strings, so they stay exact above 2^53. */
 import { array, base64, object, type Json, ShapeError, text } from "../json.js";
-import { isDone } from "./agent.js";
+import { expectTrue } from "./agent.js";
 import type { ConsulApi, ConsulSessions, KvEntry, KvOperation } from "./api.js";
-import { type ConsulAnswer, LIST_ANSWER_BYTES, type Transport } from "./transport.js";
+import { type ConsulResponse, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 
 type KvCalls = Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn"> &
   Pick<ConsulSessions, "acquireLock">;
@@ -11,11 +11,11 @@ export function kvCalls(transport: Transport): KvCalls {
   const { requests } = transport;
   return {
     kvGet: (key, options) => {
-      const decode = (answer: ConsulAnswer) => {
-        if (answer.status === 404) return answer.read(null);
-        const [entry] = array(exactIndexes(answer), "the answer").map((raw) => kvEntry(raw).entry);
+      const decode = (response: ConsulResponse) => {
+        if (response.status === 404) return response.read(null);
+        const [entry] = array(parseWithExactIndexes(response), "the answer").map((raw) => decodeKvEntry(raw).entry);
         if (entry?.key !== key) throw new ShapeError("another key than the one asked for");
-        return answer.read(entry);
+        return response.read(entry);
       };
       return transport.call(
         {
@@ -28,13 +28,18 @@ export function kvCalls(transport: Transport): KvCalls {
         options,
       );
     },
-    kvList: (prefix, { maxValueBytes, maxAnswerBytes = LIST_ANSWER_BYTES, only = () => true, ...options } = {}) => {
-      const decode = (answer: ConsulAnswer) => {
+    kvList: (
+      prefix,
+      { maxValueBytes, maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, only = () => true, ...options } = {},
+    ) => {
+      const decode = (response: ConsulResponse) => {
         const raw =
-          answer.status === 404 ? [] : array(exactIndexes(answer), "the answer").filter((entry) => only(keyOf(entry)));
-        const found = answer.list((entry) => kvEntry(entry, maxValueBytes), raw);
+          response.status === 404
+            ? []
+            : array(parseWithExactIndexes(response), "the answer").filter((entry) => only(keyOf(entry)));
+        const found = response.list((entry) => decodeKvEntry(entry, maxValueBytes), raw);
         return {
-          ...answer.read(found.map(({ entry }) => entry)),
+          ...response.read(found.map(({ entry }) => entry)),
           oversized: found.flatMap(({ entry, isOversized }) => (isOversized ? [entry.key] : [])),
         };
       };
@@ -50,12 +55,12 @@ export function kvCalls(transport: Transport): KvCalls {
         options,
       );
     },
-    kvKeys: (prefix, { separator = "", maxAnswerBytes = LIST_ANSWER_BYTES, ...options } = {}) => {
-      const decode = (answer: ConsulAnswer) =>
-        answer.read(
-          answer.status === 404
+    kvKeys: (prefix, { separator = "", maxAnswerBytes = MAX_LIST_RESPONSE_BYTES, ...options } = {}) => {
+      const decode = (response: ConsulResponse) =>
+        response.read(
+          response.status === 404
             ? []
-            : answer.list((key) => text({ key }, "key")).filter((key) => key.startsWith(prefix)),
+            : response.list((key) => text({ key }, "key")).filter((key) => key.startsWith(prefix)),
         );
       return transport.call(
         {
@@ -70,8 +75,8 @@ export function kvCalls(transport: Transport): KvCalls {
       );
     },
     kvPut: (key, value, { cas, ...options } = {}) => {
-      const decode = (answer: ConsulAnswer) => {
-        const done = isWritten(answer);
+      const decode = (response: ConsulResponse) => {
+        const done = decodeWriteResult(response);
         // Consul refuses a write with `false` only if the write has `cas`.
         if (!done && cas === undefined) throw new ShapeError("false for a put without cas");
         return done;
@@ -93,16 +98,16 @@ export function kvCalls(transport: Transport): KvCalls {
           operation: "kv.delete",
           needs: `key:write on "${key}"`,
           request: requests.kv.del(key),
-          decode: isDone,
+          decode: expectTrue,
         },
         options,
       ),
     kvTxn: async (operations, options) => {
       if (operations.length === 0) return; // Consul would treat an empty transaction as a read.
-      const request = { method: "PUT", path: "/txn", body: operations.map(txnOperation) };
-      const decode = (answer: ConsulAnswer) => {
+      const request = { method: "PUT", path: "/txn", body: operations.map(encodeTxnOperation) };
+      const decode = (response: ConsulResponse) => {
         // A transaction that was rolled back has status 409, so a successful response must have no errors.
-        if (object(answer.json(), "the answer")["Errors"] !== null)
+        if (object(response.json(), "the answer")["Errors"] !== null)
           throw new ShapeError("errors in an answer of success");
       };
       await transport.call({ operation: "kv.txn", needs: "key:write", request, decode }, options);
@@ -113,20 +118,20 @@ export function kvCalls(transport: Transport): KvCalls {
           operation: "kv.acquire",
           needs: `key:write on "${key}"`,
           request: requests.kv.set({ key, value, acquire: session }),
-          decode: isWritten,
+          decode: decodeWriteResult,
         },
         options,
       ),
   };
 }
 
-function isWritten(answer: ConsulAnswer): boolean {
-  const done = answer.json();
+function decodeWriteResult(response: ConsulResponse): boolean {
+  const done = response.json();
   if (typeof done !== "boolean") throw new ShapeError("neither true nor false");
   return done;
 }
 
-function txnOperation(operation: KvOperation): unknown {
+function encodeTxnOperation(operation: KvOperation): unknown {
   if ("delete" in operation) return { KV: { Verb: "delete", Key: operation.delete } };
   return { KV: { Verb: "set", Key: operation.set, Value: Buffer.from(operation.value).toString("base64") } };
 }
@@ -135,8 +140,8 @@ function txnOperation(operation: KvOperation): unknown {
  * Parses the entries with each ModifyIndex as a string, because JSON.parse would round numbers above 2^53. The pattern
  * cannot match inside a JSON string, where every quote is escaped.
  */
-function exactIndexes(answer: ConsulAnswer): unknown {
-  return answer.json(answer.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"'));
+function parseWithExactIndexes(response: ConsulResponse): unknown {
+  return response.json(response.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"'));
 }
 
 function keyOf(entry: unknown): string {
@@ -145,7 +150,7 @@ function keyOf(entry: unknown): string {
 }
 
 /** Decodes a KV entry. An entry over `maxValueBytes` keeps its key and index, but gets an empty value. */
-function kvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry; isOversized: boolean } {
+function decodeKvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry; isOversized: boolean } {
   const stored = object(raw, "entry");
   const { Value, Session } = stored;
   const [key, modifyIndex] = [text(stored, "Key"), text(stored, "ModifyIndex")];

@@ -3,16 +3,16 @@
  * file is read.
  */
 import {
-  addressIn,
+  addressFromEnv,
   type AgentAddress,
   type AgentTls,
-  basicAuthIn,
-  booleanIn,
+  basicAuthFromEnv,
+  booleanFromEnv,
   type Environment,
-  pathIn,
-  textIn,
-  tlsIn,
-  tokenIn,
+  pathFromEnv,
+  textFromEnv,
+  tlsFromEnv,
+  tokenFromEnv,
   tokenPathOf,
 } from "../settings.js";
 import { SettingsError } from "../typed-text.js";
@@ -33,22 +33,22 @@ export interface ConsulSettings {
 export function consulSettingsFrom(env: Environment): ConsulSettings {
   for (const variable of ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]) {
     // Open-source Consul has only the namespace and the partition "default".
-    if (![null, "default"].includes(textIn(env, variable)))
+    if (![null, "default"].includes(textFromEnv(env, variable)))
       throw new SettingsError(
         variable,
         "IBRL does not support namespaces and admin partitions of Consul Enterprise: unset it",
       );
   }
-  const datacenter = textIn(env, "CONSUL_DATACENTER");
+  const datacenter = textFromEnv(env, "CONSUL_DATACENTER");
   if (datacenter !== null && !/^[\w-]+$/.test(datacenter))
     throw new SettingsError("CONSUL_DATACENTER", "not a datacenter name: letters, digits, - and _ only");
-  const tokenFile = pathIn(env, "CONSUL_HTTP_TOKEN_FILE");
+  const tokenFile = pathFromEnv(env, "CONSUL_HTTP_TOKEN_FILE");
   return {
-    address: addressIn(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", booleanIn(env, "CONSUL_HTTP_SSL") ?? false),
-    tls: tlsIn(env, "CONSUL", booleanIn(env, "CONSUL_HTTP_SSL_VERIFY") ?? true),
-    token: tokenIn(env, "CONSUL_HTTP_TOKEN"),
+    address: addressFromEnv(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", booleanFromEnv(env, "CONSUL_HTTP_SSL") ?? false),
+    tls: tlsFromEnv(env, "CONSUL", booleanFromEnv(env, "CONSUL_HTTP_SSL_VERIFY") ?? true),
+    token: tokenFromEnv(env, "CONSUL_HTTP_TOKEN"),
     tokenFile: tokenFile && tokenPathOf("CONSUL_HTTP_TOKEN_FILE", tokenFile),
-    basicAuth: basicAuthIn(env, "CONSUL_HTTP_AUTH"),
+    basicAuth: basicAuthFromEnv(env, "CONSUL_HTTP_AUTH"),
     datacenter,
   };
 }

@@ -5,13 +5,13 @@
 import { stat } from "node:fs/promises";
 import { tokenAt } from "../read-file.js";
 
-const VARIABLE = "CONSUL_HTTP_TOKEN_FILE";
+const TOKEN_FILE_VARIABLE = "CONSUL_HTTP_TOKEN_FILE";
 
 export class TokenSource {
-  #read: { mark: string; token: string | null } | null = null;
+  #cached: { fingerprint: string; token: string | null } | null = null;
 
   constructor(
-    private readonly fixed: string | null,
+    private readonly staticToken: string | null,
     private readonly file: string | null,
   ) {}
 
@@ -20,21 +20,22 @@ export class TokenSource {
    * readable.
    */
   async current(): Promise<string | null> {
-    if (this.file === null) return this.fixed;
+    if (this.file === null) return this.staticToken;
     const { ino, size, mtimeNs } = (await stat(this.file, { bigint: true }).catch(() => undefined)) ?? {};
-    const mark = `${ino}:${size}:${mtimeNs}`;
+    const fingerprint = `${ino}:${size}:${mtimeNs}`;
     try {
-      if (this.#read?.mark !== mark) this.#read = { mark, token: tokenAt(VARIABLE, this.file) };
+      if (this.#cached?.fingerprint !== fingerprint)
+        this.#cached = { fingerprint, token: tokenAt(TOKEN_FILE_VARIABLE, this.file) };
     } catch (error) {
-      if (this.#read === null) throw error; // The previous token stays in use while the file is being replaced.
+      if (this.#cached === null) throw error; // The previous token stays in use while the file is being replaced.
     }
-    return this.#read.token ?? this.fixed;
+    return this.#cached.token ?? this.staticToken;
   }
 
   /** Reads the file regardless of its timestamp, and returns true if its token differs from `used`. */
   async changedSince(used: string | null): Promise<boolean> {
     if (this.file === null) return false;
-    this.#read = this.#read === null ? null : { ...this.#read, mark: "" };
+    this.#cached = this.#cached === null ? null : { ...this.#cached, fingerprint: "" };
     return (await this.current()) !== used;
   }
 }

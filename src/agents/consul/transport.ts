@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
-import { AgentHttp, type HttpAnswer } from "../http.js";
-import { entries, type OnSkipped, parse, ShapeError, type Skipped } from "../json.js";
+import { AgentHttp, type HttpResponse } from "../http.js";
+import { decodeEntries, type OnSkipped, parseJsonBody, ShapeError, type SkippedEntry } from "../json.js";
 import { type BlockingOptions, ConsulError, type Read } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
@@ -14,21 +14,21 @@ import { TokenSource } from "./token.js";
 /** This timeout is longer than the 7 s for which Consul holds a call while it has no leader. */
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Consul's own default wait is five minutes, which would make the call's timeout too long. */
-const DEFAULT_WAIT_MS = 60_000;
+const DEFAULT_BLOCKING_WAIT_MS = 60_000;
 /** This limit fits one KV value (512 KiB, about 700 KiB in base64), the agent's description, or its event buffer. */
-const SMALL_ANSWER_BYTES = 2 * 1024 * 1024;
+const DEFAULT_MAX_RESPONSE_BYTES = 2 * 1024 * 1024;
 /** This limit fits a list that covers a cluster of thousands of nodes. */
-export const LIST_ANSWER_BYTES = 32 * 1024 * 1024;
+export const MAX_LIST_RESPONSE_BYTES = 32 * 1024 * 1024;
 
 /** The first retry after a rate limit waits at most this long. The delay doubles with each further retry. */
-const RETRY_MS = 500;
-const RETRIES = 3;
+const FIRST_RETRY_DELAY_MS = 500;
+const MAX_RATE_LIMIT_RETRIES = 3;
 
 /** The local agent serves these paths itself, so they take no `dc` parameter. */
-const OF_THE_AGENT = /^\/v1\/(agent\/|event\/list)/;
+const AGENT_LOCAL_PATHS = /^\/v1\/(agent\/|event\/list)/;
 
 /** The methods of the `consul` package pass this object to `_request` of their base class, papi. */
-interface Request {
+interface ConsulRequest {
   method: string;
   /** The path has a `{name}` placeholder for each entry of `params`. */
   path: string;
@@ -38,8 +38,8 @@ interface Request {
 }
 
 /** This subclass makes the package's methods resolve with the request instead of sending it. */
-class Requests extends Consul {
-  async _request(request: Request): Promise<Request> {
+class RequestBuilder extends Consul {
+  async _request(request: ConsulRequest): Promise<ConsulRequest> {
     return request;
   }
 }
@@ -49,13 +49,13 @@ export interface CallSpec<T> {
   /** The call needs this ACL rule. Error messages name it if Consul does not. */
   needs: string;
   /** The request comes from a method of Transport.requests, or is written out if the package has no such method. */
-  request: Promise<unknown> | Request;
+  request: Promise<unknown> | ConsulRequest;
   /** These parameters are added to the request's own query. */
   query?: Record<string, string>;
   maxBytes?: number;
   /** If this is set, status 404 is not an error. It means that the item does not exist at the response's index. */
   mayBeAbsent?: true;
-  decode: (answer: ConsulAnswer) => T;
+  decode: (response: ConsulResponse) => T;
 }
 
 export interface ConnectOptions {
@@ -65,7 +65,7 @@ export interface ConnectOptions {
 }
 
 export class Transport {
-  readonly requests = new Requests();
+  readonly requests = new RequestBuilder();
   readonly #http: AgentHttp;
   readonly #tokens: TokenSource;
 
@@ -95,35 +95,37 @@ export class Transport {
       } catch (error) {
         // Consul applies its rate limit before it acts, so a write is safe to retry too.
         const isLimited = error instanceof ConsulError && error.code === "rate-limited";
-        if (!isLimited || this.options.retriesRateLimit !== true || retry === RETRIES) throw error;
+        if (!isLimited || this.options.retriesRateLimit !== true || retry === MAX_RATE_LIMIT_RETRIES) throw error;
       }
       // An abort only ends the sleep. The next attempt then rejects at once.
-      await sleep(RETRY_MS * 2 ** retry * (1 - Math.random() / 2), null, { signal: options.signal }).catch(() => {});
+      await sleep(FIRST_RETRY_DELAY_MS * 2 ** retry * (1 - Math.random() / 2), null, { signal: options.signal }).catch(
+        () => {},
+      );
     }
   }
 
   async #callOnce<T>(
-    { operation, request, query, maxBytes = SMALL_ANSWER_BYTES, decode, ...spec }: CallSpec<T>,
+    { operation, request, query, maxBytes = DEFAULT_MAX_RESPONSE_BYTES, decode, ...spec }: CallSpec<T>,
     options: BlockingOptions,
   ): Promise<T> {
     const { signal, timeoutMs = DEFAULT_TIMEOUT_MS, datacenter = this.settings.datacenter } = options;
     const startedMs = performance.now();
-    const asked = await sendable(operation, request);
-    const { query: reading, heldMs } = readSpec(options);
-    const dc = datacenter === null || OF_THE_AGENT.test(asked.path) ? {} : { dc: datacenter };
+    const httpRequest = await toHttpRequest(operation, request);
+    const { query: readParams, maxBlockMs } = readQuery(options);
+    const dc = datacenter === null || AGENT_LOCAL_PATHS.test(httpRequest.path) ? {} : { dc: datacenter };
     const send = (token: string | null, spentMs = 0) =>
       this.#http.call(
         {
           ...spec,
-          ...asked,
-          query: { ...asked.query, ...dc, ...reading, ...query },
+          ...httpRequest,
+          query: { ...httpRequest.query, ...dc, ...readParams, ...query },
           operation,
           token,
           maxBytes,
           signal,
-          timeoutMs: Math.max(1, timeoutMs + heldMs - spentMs),
+          timeoutMs: Math.max(1, timeoutMs + maxBlockMs - spentMs),
         },
-        (answer) => decode(new ConsulAnswer(answer, (skipped) => this.options.onSkipped?.(operation, skipped))),
+        (response) => decode(new ConsulResponse(response, (skipped) => this.options.onSkipped?.(operation, skipped))),
       );
     const token = await this.#token(operation);
     try {
@@ -147,27 +149,27 @@ export class Transport {
 }
 
 /** Returns the query parameters for consistency and blocking, and the longest time for which Consul may block. */
-function readSpec({ consistency, index, waitMs = DEFAULT_WAIT_MS }: BlockingOptions): {
+function readQuery({ consistency, index, waitMs = DEFAULT_BLOCKING_WAIT_MS }: BlockingOptions): {
   query: Record<string, string>;
-  heldMs: number;
+  maxBlockMs: number;
 } {
   const query = consistency === "stale" || consistency === "consistent" ? { [consistency]: "1" } : {};
-  if (index === undefined) return { query, heldMs: 0 };
+  if (index === undefined) return { query, maxBlockMs: 0 };
   // Consul adds random jitter of up to a sixteenth of the wait (agent/blockingquery).
-  return { query: { ...query, index, wait: `${Math.max(1, Math.round(waitMs))}ms` }, heldMs: waitMs + waitMs / 16 };
+  return { query: { ...query, index, wait: `${Math.max(1, Math.round(waitMs))}ms` }, maxBlockMs: waitMs + waitMs / 16 };
 }
 
 /**
  * Converts the package's request to method, path, query and body. Rejects with ConsulError if the package refuses the
  * arguments, or if a name cannot be part of a path.
  */
-async function sendable(operation: string, request: CallSpec<unknown>["request"]) {
+async function toHttpRequest(operation: string, request: CallSpec<unknown>["request"]) {
   try {
-    const { method, path, params = {}, query = {}, body } = (await request) as Request;
+    const { method, path, params = {}, query = {}, body } = (await request) as ConsulRequest;
     const isRaw = body === undefined || typeof body === "string" || body instanceof Uint8Array;
     return {
       method,
-      path: `/v1${path.replace(/\{(\w+)\}/g, (_, name: string) => segment(params[name]))}`,
+      path: `/v1${path.replace(/\{(\w+)\}/g, (_, name: string) => encodePathSegment(params[name]))}`,
       query,
       ...(body !== undefined && { body: isRaw ? body : JSON.stringify(body) }),
     };
@@ -186,31 +188,31 @@ async function sendable(operation: string, request: CallSpec<unknown>["request"]
  * Encodes a name as one path segment, including any `/`. Consul decodes it again. Its router would redirect a path with
  * an unencoded `a//b`, `.` or `..` (observed on 1.20.6).
  */
-function segment(name = ""): string {
+function encodePathSegment(name = ""): string {
   if (name === "") throw new Error("a name is empty");
   return /^\.{1,2}$/.test(name) ? name.replaceAll(".", "%2E") : encodeURIComponent(name);
 }
 
-export class ConsulAnswer {
+export class ConsulResponse {
   readonly status: number;
   readonly text: string;
 
   constructor(
-    private readonly answer: HttpAnswer,
-    private readonly onSkipped: (skipped: Skipped) => void,
+    private readonly response: HttpResponse,
+    private readonly onSkipped: (skipped: SkippedEntry) => void,
   ) {
-    this.status = answer.status;
-    this.text = answer.text;
+    this.status = response.status;
+    this.text = response.text;
   }
 
   /** Parses the body, and throws ShapeError if it is not JSON. */
   json(text = this.text): unknown {
-    return parse({ headers: this.answer.headers, text });
+    return parseJsonBody({ headers: this.response.headers, text });
   }
 
   /** Decodes a JSON array, and skips and reports malformed entries. Throws ShapeError if all entries are malformed. */
   list<T>(decode: (entry: unknown) => T, raw = this.json()): T[] {
-    return entries(raw, "the answer", decode, this.onSkipped);
+    return decodeEntries(raw, "the answer", decode, this.onSkipped);
   }
 
   /**
@@ -223,7 +225,7 @@ export class ConsulAnswer {
       "x-consul-index": index,
       "x-consul-lastcontact": lastContact,
       "x-consul-knownleader": knownLeader,
-    } = this.answer.headers;
+    } = this.response.headers;
     if (typeof index !== "string" || !/^\d{1,20}$/.test(index)) throw new ShapeError("no X-Consul-Index");
     return {
       value,
@@ -236,18 +238,18 @@ export class ConsulAnswer {
 
   /** Returns true if Consul omitted entries that the token may not read. */
   get isFiltered(): boolean {
-    return this.#says("results-filtered-by-acls", "true");
+    return this.#hasHeader("results-filtered-by-acls", "true");
   }
 
   /**
    * Returns true if the list is empty and ACLs deny by default. Consul does not flag filtered results for requests
    * without a token, so this is the only sign of filtering in a list that cannot be empty.
    */
-  get isWithheld(): boolean {
-    return /^\s*(\[\s*\]|null)\s*$/.test(this.text) && this.#says("default-acl-policy", "deny");
+  get isEmptyUnderDenyPolicy(): boolean {
+    return /^\s*(\[\s*\]|null)\s*$/.test(this.text) && this.#hasHeader("default-acl-policy", "deny");
   }
 
-  #says(header: string, value: string): boolean {
-    return this.answer.headers[`x-consul-${header}`] === value;
+  #hasHeader(header: string, value: string): boolean {
+    return this.response.headers[`x-consul-${header}`] === value;
   }
 }

@@ -2,7 +2,7 @@
 import { unless } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachOf } from "../for-each-of.js";
-import { object, type OnSkipped, parse } from "../json.js";
+import { object, type OnSkipped, parseJsonBody } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
@@ -17,7 +17,7 @@ import {
   decodeAllocations,
   decodeCapacities,
   decodeDocument,
-  decodeIndexed,
+  decodeIndexHeader,
   decodeIsQueued,
   decodeJobAllocations,
   decodeJobs,
@@ -26,7 +26,7 @@ import {
   decodeNodeAllocations,
   decodePlan,
   decodePorts,
-  decodePromises,
+  decodeBandwidthReservations,
   decodeRegistered,
   decodeReservedWork,
   decodeSelf,
@@ -35,10 +35,10 @@ import {
   decodeToken,
   decodeUsage,
   decodeWaitingEvaluations,
-  type Skip,
+  type SkipHandler,
 } from "./decode.js";
 import { eligibilityCalls } from "./eligibility.js";
-import { BANDWIDTH_META } from "./job-meta.js";
+import { BANDWIDTH_META_KEY } from "./job-meta.js";
 import type { NomadSettings } from "./settings.js";
 
 /** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
@@ -46,15 +46,15 @@ export type NomadConnection = ReturnType<typeof connectNomad>;
 
 type NodeAllocation = ReturnType<typeof decodeNodeAllocation>;
 
-const READ = "namespace:read-job";
-const SUBMIT = "namespace:submit-job";
-const TOKEN_FORM = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const READ_JOB_PERMISSION = "namespace:read-job";
+const SUBMIT_JOB_PERMISSION = "namespace:submit-job";
+const UUID_PATTERN = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 /** Nomad adds random jitter of up to a sixteenth to the wait of a blocking query. */
-const WAIT_SPREAD = 17 / 16;
+const WAIT_JITTER_FACTOR = 17 / 16;
 /** This is the longest delay that a Node.js timer supports, about 24 days. */
-const NEVER_MS = 0x7fff_ffff;
+const MAX_TIMER_MS = 0x7fff_ffff;
 /** maySubmit() submits this job to test a token's permission. Nomad never registers it. */
-const probeJob = (Driver: string) => ({
+const permissionTestJob = (Driver: string) => ({
   ID: "ibrl-may-submit",
   Name: "ibrl-may-submit",
   Type: "batch",
@@ -70,8 +70,8 @@ export interface NomadLimits {
 
 const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 1024 };
 /** If a node's allocations are read one by one, they share `maxBytes` equally, but each gets at least this fraction. */
-const MIN_SHARE = 1 / 128;
-const READS_AT_ONCE = 4;
+const MIN_ALLOCATION_SHARE = 1 / 128;
+const MAX_CONCURRENT_READS = 4;
 
 export interface LogRequest {
   allocationId: string;
@@ -87,7 +87,7 @@ type Decode<T> = (value: unknown, next: string | undefined) => T;
 
 /** Wraps a decoder so that it also returns the index for the next blocking query. */
 function indexed<T>(of: (value: unknown) => T): Decode<Indexed<T>> {
-  return (value, next) => ({ value: of(value), index: decodeIndexed(next) });
+  return (value, next) => ({ value: of(value), index: decodeIndexHeader(next) });
 }
 
 /**
@@ -116,14 +116,16 @@ export function connectNomad(
   });
   const get = <T>(call: NomadCall, read: Decode<T>, options: BlockingCallOptions = {}): Promise<T> => {
     const { index, waitMs = 0, timeoutMs = limits.timeoutMs } = options;
-    const asked =
+    const request =
       index === undefined
         ? httpCall(call, options)
         : httpCall(
             { ...call, query: { ...call.query, index, wait: `${waitMs}ms` } },
-            { ...options, timeoutMs: timeoutMs + waitMs * WAIT_SPREAD },
+            { ...options, timeoutMs: timeoutMs + waitMs * WAIT_JITTER_FACTOR },
           );
-    return http.call(asked, (answer) => read(parse(answer), answer.headers["x-nomad-index"]?.toString()));
+    return http.call(request, (response) =>
+      read(parseJsonBody(response), response.headers["x-nomad-index"]?.toString()),
+    );
   };
   const jobPath = (id: string) => `/v1/job/${encodeURIComponent(id)}`;
   const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
@@ -136,43 +138,43 @@ export function connectNomad(
   /** Describes a request for an allocation list without task states. */
   const allocationList = (query: Record<string, string>) => ({
     operation: "allocations",
-    needs: READ,
+    needs: READ_JOB_PERMISSION,
     path: "/v1/allocations",
     query: { ...query, task_states: "false" },
   });
   /** Makes a client method that takes no argument except the options. */
-  const all =
+  const fixedCall =
     <T>(call: NomadCall, read: Decode<T>) =>
     (options?: NomadCallOptions) =>
       get(call, read, options);
   /** Makes a client method that takes an ID or an ID prefix. */
-  const about =
+  const callById =
     <T>(call: (id: string) => NomadCall, read: Decode<T>) =>
     (id: string, options?: BlockingCallOptions) =>
       get(call(id), read, options);
 
   /** Wraps a list decoder so that the entries that it skips are reported to `onSkipped`. */
-  const listOf =
-    <T>(operation: string, read: (value: unknown, skip: Skip) => T) =>
+  const reportingSkips =
+    <T>(operation: string, read: (value: unknown, skip: SkipHandler) => T) =>
     (value: unknown) =>
       read(value, (skipped) => onSkipped(operation, skipped));
   const allocationCall = (id: string) => ({
     operation: "allocation",
-    needs: READ,
+    needs: READ_JOB_PERMISSION,
     path: `/v1/allocation/${encodeURIComponent(id)}`,
   });
   /**
    * Reads a node's allocations one by one if their list is too large. Each contains its whole job, so only those of
    * large jobs are skipped.
    */
-  const oneByOne = async (nodeId: string, skip: Skip, options: NomadCallOptions) => {
+  const readAllocationsSingly = async (nodeId: string, skip: SkipHandler, options: NomadCallOptions) => {
     const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
     const read = indexed((value) => decodeAllocations(value, skip));
     const { value: listed, index } = await get({ ...allocationList(query), stale: true }, read, options);
-    const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SHARE, 1 / listed.length));
+    const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_ALLOCATION_SHARE, 1 / listed.length));
     const decode = (value: unknown) => decodeNodeAllocation(object(value, "allocation"));
     const found = new Map<string, NodeAllocation>();
-    await forEachOf(listed, READS_AT_ONCE, async ({ id }) => {
+    await forEachOf(listed, MAX_CONCURRENT_READS, async ({ id }) => {
       try {
         found.set(id, await get({ ...allocationCall(id), stale: true, maxBytes }, decode, options));
       } catch (error) {
@@ -183,7 +185,10 @@ export function connectNomad(
     return { value: listed.flatMap(({ id }) => found.get(id) ?? []), index };
   };
 
-  const readDocument = about((id) => ({ operation: "job", needs: READ, path: jobPath(id) }), decodeDocument);
+  const readDocument = callById(
+    (id) => ({ operation: "job", needs: READ_JOB_PERMISSION, path: jobPath(id) }),
+    decodeDocument,
+  );
   /**
    * Returns the whole job and its version, so that it can be changed and registered again. Returns null for an unknown
    * job.
@@ -196,12 +201,18 @@ export function connectNomad(
    */
   const register = (job: JobDocument, expectedIndex: number, options?: NomadCallOptions) => {
     const body = { Job: job, EnforceIndex: true, JobModifyIndex: expectedIndex };
-    const call = { operation: "register", needs: SUBMIT, method: "PUT", path: "/v1/jobs", body } as const;
+    const call = {
+      operation: "register",
+      needs: SUBMIT_JOB_PERMISSION,
+      method: "PUT",
+      path: "/v1/jobs",
+      body,
+    } as const;
     return get(call, decodeRegistered, options);
   };
 
   return {
-    self: all({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
+    self: fixedCall({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
     /**
      * Reads a node. With `stale`, any server can respond, even without a leader, so decisions must not use that option.
      */
@@ -220,49 +231,60 @@ export function connectNomad(
       options: BlockingCallOptions = {},
     ): Promise<Indexed<NodeAllocation[]> & { skipped?: number }> => {
       let skipped = 0;
-      const skip: Skip = (entry) => {
+      const skip: SkipHandler = (entry) => {
         skipped += 1;
         onSkipped("allocations", entry);
       };
       const path = `${nodePath(nodeId)}/allocations`;
-      const call = { operation: "allocations", needs: `node:read, ${READ}`, path, stale: true };
+      const call = { operation: "allocations", needs: `node:read, ${READ_JOB_PERMISSION}`, path, stale: true };
       const decode = indexed((value) => decodeNodeAllocations(value, skip));
       const { index: _, waitMs: __, ...plain } = options;
-      const read = (await unless("too-large", get(call, decode, options))) ?? (await oneByOne(nodeId, skip, plain));
+      const read =
+        (await unless("too-large", get(call, decode, options))) ?? (await readAllocationsSingly(nodeId, skip, plain));
       return skipped === 0 ? read : { skipped, ...read };
     },
     /** Reads the current CPU and memory use of an allocation. */
-    usage: about(
-      (id) => ({ operation: "usage", needs: READ, path: `/v1/client/allocation/${encodeURIComponent(id)}/stats` }),
+    usage: callById(
+      (id) => ({
+        operation: "usage",
+        needs: READ_JOB_PERMISSION,
+        path: `/v1/client/allocation/${encodeURIComponent(id)}/stats`,
+      }),
       decodeUsage,
     ),
     /**
      * Lists a node's blocked and pending evaluations in the namespaces that the token may read. Nomad refuses the call
      * if there is no such namespace.
      */
-    waitingEvaluations: about((nodeId) => {
+    waitingEvaluations: callById((nodeId) => {
       const filter = `NodeID == ${JSON.stringify(nodeId)} and (Status == "blocked" or Status == "pending")`;
       const query = { filter, namespace: "*" };
-      return { operation: "waitingEvaluations", needs: READ, path: "/v1/evaluations", query, stale: true };
+      return {
+        operation: "waitingEvaluations",
+        needs: READ_JOB_PERMISSION,
+        path: "/v1/evaluations",
+        query,
+        stale: true,
+      };
     }, decodeWaitingEvaluations),
 
     /** Returns the capacity of each node that is ready, eligible and not draining. */
-    capacities: all(
+    capacities: fixedCall(
       { operation: "nodes", needs: "node:read", path: "/v1/nodes", query: { resources: "true" } },
-      listOf("nodes", decodeCapacities),
+      reportingSkips("nodes", decodeCapacities),
     ),
     /** Lists the running and pending allocations of the cluster, with the resources that each has reserved. */
     reservedWork: async (options?: NomadCallOptions) => {
       const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
-      const [promises, work] = await Promise.all([
+      const [reservations, work] = await Promise.all([
         get(
-          jobList({ meta: "true", namespace: "*", filter: `"${BANDWIDTH_META}" in Meta` }),
-          listOf("jobs", decodePromises),
+          jobList({ meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` }),
+          reportingSkips("jobs", decodeBandwidthReservations),
           options,
         ),
         get(
           allocationList({ resources: "true", namespace: "*", filter }),
-          listOf("allocations", decodeReservedWork),
+          reportingSkips("allocations", decodeReservedWork),
           options,
         ),
       ]);
@@ -270,14 +292,21 @@ export function connectNomad(
         ...one,
         /** This is the outgoing bandwidth that the allocation's job reserves, in kbit/s. */
         promisedKbit:
-          promises.find(({ namespace, jobId }) => namespace === one.namespace && jobId === one.jobId)?.kbit ?? 0,
+          reservations.find(({ namespace, jobId }) => namespace === one.namespace && jobId === one.jobId)?.kbit ?? 0,
       }));
     },
     /** Returns the Nomad version of each server in this region, such as "1.6.1". */
-    serverVersions: all({ operation: "servers", needs: "node:read", path: "/v1/agent/members" }, decodeServerVersions),
+    serverVersions: fixedCall(
+      { operation: "servers", needs: "node:read", path: "/v1/agent/members" },
+      decodeServerVersions,
+    ),
     /** Returns the stop-on-disconnect settings of a node's allocations, as far as the token may read them. */
-    stopsOnClient: about(
-      (nodeId) => ({ operation: "node allocations", needs: READ, path: `${nodePath(nodeId)}/allocations` }),
+    stopsOnClient: callById(
+      (nodeId) => ({
+        operation: "node allocations",
+        needs: READ_JOB_PERMISSION,
+        path: `${nodePath(nodeId)}/allocations`,
+      }),
       decodeStopsOnClient,
     ),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
@@ -300,40 +329,52 @@ export function connectNomad(
     /**
      * Returns true if the job has a pending evaluation, which means that Nomad's scheduler has not processed it yet.
      */
-    isQueued: about(
-      (jobId) => ({ operation: "job evaluations", needs: READ, path: `${jobPath(jobId)}/evaluations` }),
+    isQueued: callById(
+      (jobId) => ({ operation: "job evaluations", needs: READ_JOB_PERMISSION, path: `${jobPath(jobId)}/evaluations` }),
       decodeIsQueued,
     ),
     /** Lists the jobs whose ID starts with the prefix. */
-    jobs: about((prefix) => jobList({ prefix }), indexed(listOf("jobs", decodeJobs))),
+    jobs: callById((prefix) => jobList({ prefix }), indexed(reportingSkips("jobs", decodeJobs))),
     /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
-      const call = { operation: "plan", needs: SUBMIT, method: "PUT", path: `${jobPath(job.ID)}/plan`, body } as const;
+      const call = {
+        operation: "plan",
+        needs: SUBMIT_JOB_PERMISSION,
+        method: "PUT",
+        path: `${jobPath(job.ID)}/plan`,
+        body,
+      } as const;
       return get(call, decodePlan, options);
     },
     register,
     /** Stops a job. With `purge`, Nomad also deletes it at once. Rejects with `not-found` for an unknown job. */
     stop: (jobId: string, options?: NomadCallOptions & { purge?: boolean }): Promise<void> => {
       const query = { purge: String(options?.purge ?? false) };
-      const call = { operation: "stop", needs: SUBMIT, method: "DELETE", path: jobPath(jobId), query } as const;
+      const call = {
+        operation: "stop",
+        needs: SUBMIT_JOB_PERMISSION,
+        method: "DELETE",
+        path: jobPath(jobId),
+        query,
+      } as const;
       return get(call, () => undefined, options);
     },
 
     /** Lists a job's allocations, newest first. */
-    jobAllocations: about(
-      (jobId) => ({ operation: "job allocations", needs: READ, path: `${jobPath(jobId)}/allocations` }),
+    jobAllocations: callById(
+      (jobId) => ({ operation: "job allocations", needs: READ_JOB_PERMISSION, path: `${jobPath(jobId)}/allocations` }),
       indexed(decodeJobAllocations),
     ),
     /** Lists the allocations of all jobs whose ID starts with the prefix, newest first and without task states. */
-    allocationsOf: about(
+    allocationsOf: callById(
       (prefix) => allocationList({ filter: `JobID matches ${JSON.stringify(`^${prefix}`)}` }),
-      indexed(listOf("allocations", decodeAllocations)),
+      indexed(reportingSkips("allocations", decodeAllocations)),
     ),
     /** Lists the allocations whose ID starts with the prefix, which is normally the ID's first eight characters. */
-    allocationsByPrefix: about((prefix) => allocationList({ prefix }), decodeJobAllocations),
+    allocationsByPrefix: callById((prefix) => allocationList({ prefix }), decodeJobAllocations),
     /** Returns the host ports of an allocation. */
-    ports: about(allocationCall, decodePorts),
+    ports: callById(allocationCall, decodePorts),
     /**
      * Streams a task's log to its end. With `follow`, the stream ends only if the signal aborts or the caller stops
      * iterating.
@@ -352,7 +393,7 @@ export function connectNomad(
         query,
       };
       // A followed log has no timeout: Nomad sends the headers with the first output, which can take hours.
-      return http.stream(httpCall(call, { ...options, ...(follow && { timeoutMs: NEVER_MS }) }));
+      return http.stream(httpCall(call, { ...options, ...(follow && { timeoutMs: MAX_TIMER_MS }) }));
     },
 
     /**
@@ -365,7 +406,7 @@ export function connectNomad(
       signal?: AbortSignal,
     ): Promise<{ known: true; accessor: string } | { known: false; reason: "refused" | "no-acl" }> => {
       const refused = { known: false, reason: "refused" } as const;
-      if (!TOKEN_FORM.test(token)) return refused;
+      if (!UUID_PATTERN.test(token)) return refused;
       try {
         const { accessor, secret, expiresAtMs } = await get(
           { operation: "token", needs: "a known token", path: "/v1/acl/token/self" },
@@ -376,7 +417,7 @@ export function connectNomad(
         if (accessor === "acls-disabled") return { known: false, reason: "no-acl" };
         // Before 1.10.1, Nomad still returns an expired token until it deletes it, which can take an hour.
         if (expiresAtMs <= Date.now()) return refused;
-        return accessor !== undefined && TOKEN_FORM.test(accessor) && secret === token
+        return accessor !== undefined && UUID_PATTERN.test(accessor) && secret === token
           ? { known: true, accessor }
           : refused;
       } catch (error) {
@@ -399,7 +440,7 @@ export function connectNomad(
       const tried = [...new Set([...drivers, "raw_exec"])];
       for (const driver of tried) {
         try {
-          await register(probeJob(driver), Number.MAX_SAFE_INTEGER, { token, signal });
+          await register(permissionTestJob(driver), Number.MAX_SAFE_INTEGER, { token, signal });
           return true;
         } catch (error) {
           if (!(error instanceof NomadError)) throw error;

@@ -10,26 +10,26 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import {
   array,
   count,
-  entries,
+  decodeEntries,
   finite,
   type Json,
   list,
   object,
   objects,
-  part,
+  optionalObject,
   ShapeError,
-  type Skipped,
+  type SkippedEntry,
   string,
   text,
 } from "../json.js";
 import { promisedKbit } from "./job-meta.js";
 
 /** A list decoder calls this for each malformed entry that it skips. */
-export type Skip = (skipped: Skipped) => void;
+export type SkipHandler = (skipped: SkippedEntry) => void;
 
 /** Decodes a list of objects and skips the malformed ones. */
-function each<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: Skip): T[] {
-  return entries(value, path, (entry) => decode(object(entry, `an entry of ${path}`)), skip);
+function decodeEach<T>(value: unknown, path: string, decode: (entry: Json) => T, skip: SkipHandler): T[] {
+  return decodeEntries(value, path, (entry) => decode(object(entry, `an entry of ${path}`)), skip);
 }
 
 /**
@@ -38,7 +38,7 @@ function each<T>(value: unknown, path: string, decode: (entry: Json) => T, skip:
  */
 export function decodeSelf(value: unknown) {
   const self = object(value, "self");
-  const aclEnabled = part(object(self["config"], "config"), "ACL")["Enabled"] === true;
+  const aclEnabled = optionalObject(object(self["config"], "config"), "ACL")["Enabled"] === true;
   const { client } = object(self["stats"], "stats");
   if (client === undefined) return { aclEnabled, isClient: false as const };
   const stats = object(client, "stats.client");
@@ -75,7 +75,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
     /** The status is `ready`, `down`, `initializing` or `disconnected`. */
     status: text(node, "Status"),
     drivers: new Map(
-      Object.entries(part(node, "Drivers")).map(([name, entry]) => {
+      Object.entries(optionalObject(node, "Drivers")).map(([name, entry]) => {
         const { Detected, Healthy } = object(entry, "Drivers entry");
         return [name, { detected: Detected === true, healthy: Healthy === true }];
       }),
@@ -89,7 +89,7 @@ export function decodeNode(value: unknown, index: string | undefined) {
     /** The time comes from the servers' clock and has a resolution of one second. */
     statusChangedAtMs: count(node, "StatusUpdatedAt") * 1_000,
     /** A blocking query uses this index to wait for the node's next change. */
-    index: decodeIndexed(index),
+    index: decodeIndexHeader(index),
   };
 }
 
@@ -122,32 +122,32 @@ function decodeMeta(value: unknown): ReadonlyMap<string, string> {
 /**
  * Decodes `GET /v1/nodes?resources=true` into a map from node ID to the total resources that allocations can reserve.
  */
-export function decodeCapacities(value: unknown, skip: Skip) {
+export function decodeCapacities(value: unknown, skip: SkipHandler) {
   const decode = (node: Json): [string, Resources][] => {
     if (!isSchedulable(node)) return [];
     const all = resourcesOf(node["NodeResources"], "NodeResources");
     const reserved = resourcesOf(node["ReservedResources"] ?? {}, "ReservedResources");
     return [[text(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }]];
   };
-  return new Map(each(value, "nodes", decode, skip).flat());
+  return new Map(decodeEach(value, "nodes", decode, skip).flat());
 }
 
 /** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
-export function decodePromises(value: unknown, skip: Skip) {
+export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
   const decode = (job: Json) => ({
     namespace: text(job, "Namespace"),
     jobId: text(job, "ID"),
     kbit: promisedKbit(decodeMeta(job["Meta"])),
   });
-  return each(value, "jobs", decode, skip);
+  return decodeEach(value, "jobs", decode, skip);
 }
 
 /** Decodes `GET /v1/allocations?resources=true` into the resources that each allocation reserves. */
-export function decodeReservedWork(value: unknown, skip: Skip) {
+export function decodeReservedWork(value: unknown, skip: SkipHandler) {
   const decode = (entry: Json) => {
     const resources = object(entry["AllocatedResources"], "AllocatedResources");
-    const ports = list(part(resources, "Shared"), "Ports");
-    const tasks = Object.values(part(resources, "Tasks")).map((task) => resourcesOf(task, "Tasks entry"));
+    const ports = list(optionalObject(resources, "Shared"), "Ports");
+    const tasks = Object.values(optionalObject(resources, "Tasks")).map((task) => resourcesOf(task, "Tasks entry"));
     const sum = (key: keyof Resources): number => tasks.reduce((total, task) => total + task[key], 0);
     return {
       nodeId: text(entry, "NodeID"),
@@ -161,7 +161,7 @@ export function decodeReservedWork(value: unknown, skip: Skip) {
       ),
     };
   };
-  return each(value, "allocations", decode, skip);
+  return decodeEach(value, "allocations", decode, skip);
 }
 
 export interface Resources {
@@ -172,8 +172,8 @@ export interface Resources {
 function resourcesOf(value: unknown, path: string): Resources {
   const resources = object(value, path);
   return {
-    cpuMhz: count({ CpuShares: 0, ...part(resources, "Cpu") }, "CpuShares"),
-    memoryMb: count({ MemoryMB: 0, ...part(resources, "Memory") }, "MemoryMB"),
+    cpuMhz: count({ CpuShares: 0, ...optionalObject(resources, "Cpu") }, "CpuShares"),
+    memoryMb: count({ MemoryMB: 0, ...optionalObject(resources, "Memory") }, "MemoryMB"),
   };
 }
 
@@ -183,9 +183,10 @@ function resourcesOf(value: unknown, path: string): Resources {
  */
 export function decodeStopsOnClient(value: unknown) {
   const stops = objects(value, "allocations").flatMap((entry) => {
-    const group = list(part(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
+    const group =
+      list(optionalObject(entry, "Job"), "TaskGroups").find(({ Name }) => Name === entry["TaskGroup"]) ?? {};
     // Before Nomad 1.8, the setting was called StopAfterClientDisconnect.
-    const stopNs = group["StopAfterClientDisconnect"] ?? part(group, "Disconnect")["StopOnClientAfter"];
+    const stopNs = group["StopAfterClientDisconnect"] ?? optionalObject(group, "Disconnect")["StopOnClientAfter"];
     return typeof stopNs === "number"
       ? [{ atMs: timeMs(entry, "CreateTime"), stopMs: timeMs({ stopNs }, "stopNs") }]
       : [];
@@ -239,8 +240,8 @@ export function decodeDocument(value: unknown) {
 }
 
 /** Decodes `GET /v1/jobs`. */
-export function decodeJobs(value: unknown, skip: Skip) {
-  return each(value, "jobs", decodeListedJob, skip);
+export function decodeJobs(value: unknown, skip: SkipHandler) {
+  return decodeEach(value, "jobs", decodeListedJob, skip);
 }
 
 export function decodeListedJob(job: Json) {
@@ -258,7 +259,9 @@ export function decodeListedJob(job: Json) {
 export function decodePlan(value: unknown) {
   const answer = object(value, "plan");
   /** These texts say why a new allocation cannot be placed. The list is empty if the job would run. */
-  const problems = objects(Object.values(part(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(problemsOf);
+  const problems = objects(Object.values(optionalObject(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(
+    placementProblems,
+  );
   return { problems, answer };
 }
 
@@ -266,12 +269,14 @@ export function decodePlan(value: unknown) {
  * Lists the constraints that excluded nodes and the resources that were exhausted, from a task group's placement
  * metrics.
  */
-function problemsOf(metric: Json): string[] {
-  const filtered = Object.entries(part(metric, "ConstraintFiltered"))
+function placementProblems(metric: Json): string[] {
+  const filtered = Object.entries(optionalObject(metric, "ConstraintFiltered"))
     // Our own constraint always excludes all other nodes.
     .filter(([constraint]) => !constraint.startsWith("${node.unique.id} "))
     .map(([constraint]) => constraint);
-  const exhausted = Object.keys(part(metric, "DimensionExhausted")).map((dimension) => `${dimension} exhausted`);
+  const exhausted = Object.keys(optionalObject(metric, "DimensionExhausted")).map(
+    (dimension) => `${dimension} exhausted`,
+  );
   const found = [...filtered, ...exhausted];
   return found.length > 0 ? found : ["no node takes it"];
 }
@@ -290,8 +295,8 @@ export function decodeJobAllocations(value: unknown) {
 }
 
 /** Decodes `GET /v1/allocations`, newest first. The list covers many jobs, so malformed entries are skipped. */
-export function decodeAllocations(value: unknown, skip: Skip) {
-  return each(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
+export function decodeAllocations(value: unknown, skip: SkipHandler) {
+  return decodeEach(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
 }
 
 function newestFirst(a: { createdAtMs: number }, b: { createdAtMs: number }): number {
@@ -314,17 +319,19 @@ export function decodeJobAllocation(entry: Json) {
     /** The allocation's client or a server last changed it at this time. */
     modifiedAtMs: timeMs(entry, "ModifyTime"),
     /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
-    tasks: new Map(Object.entries(part(entry, "TaskStates")).map(([name, state]) => [name, decodeTask(state)])),
+    tasks: new Map(
+      Object.entries(optionalObject(entry, "TaskStates")).map(([name, state]) => [name, decodeTask(state)]),
+    ),
   };
 }
 
 /** These limits exist because a run record joins the names of an allocation's drivers into one string. */
-const MAX_DRIVER = 63;
+const MAX_DRIVER_NAME_LENGTH = 63;
 const MAX_DRIVERS = 16;
 
 /** Decodes `GET /v1/node/ID/allocations`, in which each allocation contains its whole job. */
-export function decodeNodeAllocations(value: unknown, skip: Skip) {
-  return each(value, "allocations", decodeNodeAllocation, skip);
+export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
+  return decodeEach(value, "allocations", decodeNodeAllocation, skip);
 }
 
 /**
@@ -333,10 +340,12 @@ export function decodeNodeAllocations(value: unknown, skip: Skip) {
  */
 export function decodeNodeAllocation(entry: Json) {
   const job = object(entry["Job"], "Job");
-  const own = part(entry, "NetworkStatus")["Address"];
+  const own = optionalObject(entry, "NetworkStatus")["Address"];
   const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
   if (recordable(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
-  const drivers = tasksOf(job, given.taskGroup).map((task) => recordable(string(task, "Driver"), MAX_DRIVER));
+  const drivers = tasksOf(job, given.taskGroup).map((task) =>
+    recordable(string(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
+  );
   return {
     ...given,
     jobId: recordable(given.jobId),
@@ -414,15 +423,21 @@ export function decodeEvent(entry: Json) {
 }
 
 /** This length fits the longest IPv6 address with an interface name. */
-const MAX_ADDRESS = 64;
+const MAX_ADDRESS_LENGTH = 64;
 
 /** Decodes the host ports of `GET /v1/allocation/ID`. A port without an IP address or a valid number is skipped. */
 export function decodePorts(value: unknown) {
-  const shared = part(part(object(value, "allocation"), "AllocatedResources"), "Shared");
+  const shared = optionalObject(optionalObject(object(value, "allocation"), "AllocatedResources"), "Shared");
   return list(shared, "Ports").flatMap((port) =>
     port["HostIP"] === "" || !isWithin(port["Value"], 1, 65_535)
       ? []
-      : [{ label: string(port, "Label"), address: recordable(text(port, "HostIP"), MAX_ADDRESS), port: port["Value"] }],
+      : [
+          {
+            label: string(port, "Label"),
+            address: recordable(text(port, "HostIP"), MAX_ADDRESS_LENGTH),
+            port: port["Value"],
+          },
+        ],
   );
 }
 
@@ -430,7 +445,7 @@ export function decodePorts(value: unknown) {
  * Validates the X-Nomad-Index header. Index 0, of a table that was never written, becomes 1, because a query with 0
  * would not block.
  */
-export function decodeIndexed(header: string | undefined): string {
+export function decodeIndexHeader(header: string | undefined): string {
   if (header === undefined || !/^\d{1,20}$/.test(header)) throw new ShapeError("X-Nomad-Index is not an index");
   return header === "0" ? "1" : header;
 }
@@ -441,11 +456,11 @@ function timeMs(from: Json, name: string): number {
 }
 
 /** Nomad stores times as signed 64-bit integers. */
-const MAX_NS = 2 ** 63;
+const MAX_TIME_NS = 2 ** 63;
 
 function timeNs(from: Json, name: string): number {
   const value = finite(from, name);
-  if (value < 0 || value > MAX_NS) throw new ShapeError(`${name} is not a time`);
+  if (value < 0 || value > MAX_TIME_NS) throw new ShapeError(`${name} is not a time`);
   return value;
 }
 
@@ -457,7 +472,7 @@ function isWithin(value: unknown, min: number, max: number): value is number {
 function dateMs(from: Json, name: string): number | undefined {
   if (from[name] === null || from[name] === undefined) return undefined;
   const ms = Date.parse(text(from, name));
-  if (Number.isNaN(ms) || ms > MAX_NS / 1e6) throw new ShapeError(`${name} is not a time`);
+  if (Number.isNaN(ms) || ms > MAX_TIME_NS / 1e6) throw new ShapeError(`${name} is not a time`);
   return ms > 0 ? ms : undefined;
 }
 
@@ -466,19 +481,22 @@ function dateMs(from: Json, name: string): number | undefined {
  * not list it as measured by the driver.
  */
 export function decodeUsage(value: unknown) {
-  const usage = part(object(value, "stats"), "ResourceUsage");
-  const [cpu, memory] = [measured(part(usage, "CpuStats")), measured(part(usage, "MemoryStats"))];
+  const usage = optionalObject(object(value, "stats"), "ResourceUsage");
+  const [cpu, memory] = [
+    measuredValues(optionalObject(usage, "CpuStats")),
+    measuredValues(optionalObject(usage, "MemoryStats")),
+  ];
   // A value near 2^64 is dropped, because it comes from a kernel counter that wrapped around.
-  const whole = (figure: number | undefined, factor = 1) =>
+  const toSafeInteger = (figure: number | undefined, factor = 1) =>
     figure === undefined || figure * factor > Number.MAX_SAFE_INTEGER ? undefined : Math.round(figure * factor);
   return omitUndefined({
     /** CPU use is given in millionths of a core. */
-    cpuPpm: whole(cpu("Percent"), 1e4),
-    memoryBytes: whole(memory("RSS") ?? memory("Usage")),
+    cpuPpm: toSafeInteger(cpu("Percent"), 1e4),
+    memoryBytes: toSafeInteger(memory("RSS") ?? memory("Usage")),
   });
 }
 
-function measured(stats: Json): (name: string) => number | undefined {
+function measuredValues(stats: Json): (name: string) => number | undefined {
   const names = array(stats["Measured"] ?? [], "Measured");
   return (name) => {
     const figure = stats[name];

@@ -3,12 +3,12 @@
  * They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by the clock of Nomad's
  * servers.
  */
-import { count, type Json, list, object, objects, part, text } from "../json.js";
+import { count, type Json, list, object, objects, optionalObject, text } from "../json.js";
 import type { NomadCall, NomadCallOptions } from "./call.js";
 import { decodePlan } from "./decode.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off bad nodes. */
-const MOVE_META = "ibrl_leave_bad_hosts";
+const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
 export type NomadClient = ReturnType<typeof decodeClient>;
@@ -23,11 +23,11 @@ export interface JobName {
 
 type Send = <T>(call: NomadCall, decode: (value: unknown) => T, options?: NomadCallOptions) => Promise<T>;
 
-const READ = "namespace:read-job";
+const READ_JOB_PERMISSION = "namespace:read-job";
 
 export function eligibilityCalls(send: Send) {
   const nodePath = (id: string) => `/v1/node/${encodeURIComponent(id)}`;
-  const ofJob = ({ namespace, jobId }: JobName, rest = "") => ({
+  const jobEndpoint = ({ namespace, jobId }: JobName, rest = "") => ({
     path: `/v1/job/${encodeURIComponent(jobId)}${rest}`,
     query: { namespace },
   });
@@ -47,20 +47,25 @@ export function eligibilityCalls(send: Send) {
       const path = `${nodePath(id)}/eligibility`;
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
-    /** Lists the service jobs that opted in with MOVE_META, in all namespaces that the token may list. */
+    /** Lists the service jobs that opted in with MOVE_OPT_IN_META_KEY, in all namespaces that the token may list. */
     movableJobs: (options?: NomadCallOptions): Promise<JobName[]> => {
-      const query = { meta: "true", namespace: "*", filter: `"${MOVE_META}" in Meta` };
+      const query = { meta: "true", namespace: "*", filter: `"${MOVE_OPT_IN_META_KEY}" in Meta` };
       const decode = (value: unknown) =>
         objects(value, "jobs")
-          .filter((job) => job["Type"] === "service" && job["Stop"] !== true && part(job, "Meta")[MOVE_META] === "true")
+          .filter(
+            (job) =>
+              job["Type"] === "service" &&
+              job["Stop"] !== true &&
+              optionalObject(job, "Meta")[MOVE_OPT_IN_META_KEY] === "true",
+          )
           .map((job) => ({ namespace: text(job, "Namespace"), jobId: text(job, "ID") }));
       return send({ operation: "jobs", needs: "namespace:list-jobs", path: "/v1/jobs", query }, decode, options);
     },
     job: (job: JobName, options?: NomadCallOptions) =>
-      send({ operation: "job", needs: READ, ...ofJob(job) }, decodeMovableJob, options),
+      send({ operation: "job", needs: READ_JOB_PERMISSION, ...jobEndpoint(job) }, decodeMovableJob, options),
     allocations: (job: JobName, options?: NomadCallOptions) =>
       send(
-        { operation: "job allocations", needs: READ, ...ofJob(job, "/allocations") },
+        { operation: "job allocations", needs: READ_JOB_PERMISSION, ...jobEndpoint(job, "/allocations") },
         (value) => objects(value, "allocations").map(decodeGroupAllocation),
         options,
       ),
@@ -75,7 +80,7 @@ export function eligibilityCalls(send: Send) {
       );
       const body = { Job: { ...job.document, TaskGroups } };
       const call = { operation: "plan", needs: "namespace:submit-job", method: "PUT", body } as const;
-      return send({ ...call, ...ofJob(job, "/plan") }, decodeObstacles, options);
+      return send({ ...call, ...jobEndpoint(job, "/plan") }, decodeObstacles, options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -103,10 +108,10 @@ const ELIGIBILITY_EVENTS: ReadonlyMap<unknown, boolean> = new Map([
 function decodeClient(value: unknown) {
   const node = object(value, "node");
   const attribute = (name: string) => {
-    const found = part(node, "Attributes")[name];
+    const found = optionalObject(node, "Attributes")[name];
     return typeof found === "string" ? found : undefined;
   };
-  const { StartedAt } = part(node, "LastDrain");
+  const { StartedAt } = optionalObject(node, "LastDrain");
   return {
     ...decodeListedClient(node),
     /** The client reports this node name for its local Consul agent. */
@@ -139,7 +144,7 @@ function decodeMovableJob(value: unknown) {
 
 function decodeGroupAllocation(entry: Json) {
   const status = text(entry, "ClientStatus");
-  const isWanted = entry["DesiredStatus"] === "run" && part(entry, "DesiredTransition")["Migrate"] !== true;
+  const isWanted = entry["DesiredStatus"] === "run" && optionalObject(entry, "DesiredTransition")["Migrate"] !== true;
   return {
     id: text(entry, "ID"),
     clientId: text(entry, "NodeID"),
@@ -149,12 +154,12 @@ function decodeGroupAllocation(entry: Json) {
     /**
      * This is true if the allocation is running and has passed the health checks of its `update` or `migrate` block.
      */
-    isHealthy: isWanted && status === "running" && part(entry, "DeploymentStatus")["Healthy"] === true,
+    isHealthy: isWanted && status === "running" && optionalObject(entry, "DeploymentStatus")["Healthy"] === true,
   };
 }
 
 function decodeObstacles(value: unknown): string[] {
   const { problems, answer } = decodePlan(value);
-  const preempts = list(part(answer, "Annotations"), "PreemptedAllocs").length > 0;
+  const preempts = list(optionalObject(answer, "Annotations"), "PreemptedAllocs").length > 0;
   return preempts ? [...problems, "it would preempt other allocations"] : problems;
 }

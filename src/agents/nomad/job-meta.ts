@@ -33,15 +33,15 @@ export const DEFAULT_KILL_MS = 5_000;
 export const POLICY_META = "ibrl_policy";
 
 /** This `meta` key reserves outgoing bandwidth, in Mbit/s, for each allocation of a job. Any Nomad job can set it. */
-export const BANDWIDTH_META = "ibrl_bandwidth_mbit";
+export const BANDWIDTH_META_KEY = "ibrl_bandwidth_mbit";
 export const MAX_BANDWIDTH_MBIT = 1_000_000;
 
 /** Returns the bandwidth that the job's `meta` reserves, in kbit/s. Returns 0 if the key is absent or invalid. */
 export function promisedKbit(meta: ReadonlyMap<string, string>): number {
-  return kbitIn(meta.get(BANDWIDTH_META));
+  return parseMbitAsKbit(meta.get(BANDWIDTH_META_KEY));
 }
 
-function kbitIn(text = "0"): number {
+function parseMbitAsKbit(text = "0"): number {
   const mbit = Number(text);
   return mbit > 0 && mbit <= MAX_BANDWIDTH_MBIT ? Math.round(mbit * 1_000) : 0;
 }
@@ -56,9 +56,9 @@ export const REQUEST_ID = /^[A-Za-z0-9][A-Za-z0-9._:-]{0,63}$/;
 export const WORKLOAD_NAME = /^(?!ibrl-|[0-9a-f-]{8,}$)[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const DECISION_ID = /^[0-9a-f]{32}$/;
 export const MAX_PORTS = 64;
-const MAX_TRIED = 64;
-const MAX_PASSED_OVER = 10;
-const MAX_REASON = 300;
+const MAX_TRIED_NODES = 64;
+const MAX_PASSED_OVER_NODES = 10;
+const MAX_REASON_LENGTH = 300;
 
 export interface PassedOver {
   node: string;
@@ -68,7 +68,7 @@ export interface PassedOver {
 const count = int(MAX_U32);
 const port = int(65_535, 1);
 
-const placed = {
+const placedFields = {
   /** This is the node's name in Consul. */
   node: name,
   /** The job was placed at this time, in Unix milliseconds by the clock of the placing sidecar. */
@@ -76,7 +76,7 @@ const placed = {
   /** This counts the job's moves since it last ran for a longer time. It is 0 for the first placement. */
   moves: count,
   /** The job was on these nodes during those moves. */
-  tried: list(name, MAX_TRIED),
+  tried: list(name, MAX_TRIED_NODES),
   /**
    * A client that is disconnected from the servers stops the job after this time. It is 0 if two copies may overlap.
    */
@@ -92,9 +92,9 @@ const placed = {
   } as Field<readonly PassedOver[] | undefined>,
 };
 /** Records the node on which a job is placed, and the moves that led there. */
-export interface Placed extends Of<typeof placed> {}
+export interface Placed extends Of<typeof placedFields> {}
 
-const asked = named({
+const orderCodec = named({
   imageRef: matching(IMAGE_REF),
   cores: count,
   memoryMb: count,
@@ -108,7 +108,7 @@ const source = as(
       name: lax(matching(WORKLOAD_NAME)),
       decisionId: matching(DECISION_ID),
       generation: json(int(MAX_U32, 1)),
-      order: json(asked),
+      order: json(orderCodec),
       allowOverlap: { read: (text: unknown) => text === "true", write: String } as Field<boolean>,
     },
     undefined,
@@ -125,7 +125,7 @@ const fields = {
   cpuMhz: lax(json(count)),
   /** The field is absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {
-    read: (text) => kbitIn(text as string | undefined) / 1_000 || undefined,
+    read: (text) => parseMbitAsKbit(text as string | undefined) / 1_000 || undefined,
     write: (mbit) => (mbit === 0 ? undefined : String(mbit)),
   } as Field<number | undefined>,
   /** This is true for a batch job, which runs once. It is absent or false for a service. */
@@ -139,13 +139,13 @@ const fields = {
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
   /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
-  placed: lax(json(named(placed))),
+  placed: lax(json(named(placedFields))),
 };
 export interface JobMeta extends Of<typeof fields> {}
-const META = message(fields, undefined, META_PREFIX);
+const META_CODEC = message(fields, undefined, META_PREFIX);
 
 export function metaOf(meta: JobMeta): Record<string, string> {
-  return omitUndefined(META.write(meta) as Record<string, string>);
+  return omitUndefined(META_CODEC.write(meta) as Record<string, string>);
 }
 
 /**
@@ -153,7 +153,7 @@ export function metaOf(meta: JobMeta): Record<string, string> {
  * write it.
  */
 export function readMeta(meta: ReadonlyMap<string, string>): JobMeta | undefined {
-  return lax(META).read(Object.fromEntries(meta));
+  return lax(META_CODEC).read(Object.fromEntries(meta));
 }
 
 /**
@@ -164,8 +164,8 @@ export function passedOverIn(value: unknown): { passedOver?: readonly PassedOver
   const all = (Array.isArray(value) ? value : []).flatMap((each: unknown) => {
     const { node, reason } = (each ?? {}) as Record<string, unknown>;
     return typeof node === "string" && NAME_RULE.test(node) && typeof reason === "string"
-      ? [{ node, reason: reason.slice(0, MAX_REASON) }]
+      ? [{ node, reason: reason.slice(0, MAX_REASON_LENGTH) }]
       : [];
   });
-  return all.length === 0 ? {} : { passedOver: all.slice(-MAX_PASSED_OVER) };
+  return all.length === 0 ? {} : { passedOver: all.slice(-MAX_PASSED_OVER_NODES) };
 }

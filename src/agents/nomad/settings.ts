@@ -1,14 +1,14 @@
 /** Parses the settings for Nomad from the environment variables that the `nomad` command uses. No file is read. */
 import {
-  addressIn,
+  addressFromEnv,
   type AgentAddress,
   type AgentTls,
-  basicAuthIn,
-  booleanIn,
+  basicAuthFromEnv,
+  booleanFromEnv,
   type Environment,
-  textIn,
-  tlsIn,
-  tokenIn,
+  textFromEnv,
+  tlsFromEnv,
+  tokenFromEnv,
 } from "../settings.js";
 import { SettingsError } from "../typed-text.js";
 
@@ -25,16 +25,16 @@ export interface NomadSettings {
 /** Throws SettingsError if a variable is invalid. */
 export function nomadSettingsFrom(env: Environment): NomadSettings {
   // The `nomad` command refuses an address without a scheme, and ignores a path.
-  if (!/^(https?|unix):\/\/|^$/i.test(textIn(env, "NOMAD_ADDR") ?? ""))
+  if (!/^(https?|unix):\/\/|^$/i.test(textFromEnv(env, "NOMAD_ADDR") ?? ""))
     throw new SettingsError("NOMAD_ADDR", "write http://HOST:PORT, https://HOST:PORT or unix:///PATH");
-  const address = addressIn(env, "NOMAD_ADDR", "http://127.0.0.1:4646");
+  const address = addressFromEnv(env, "NOMAD_ADDR", "http://127.0.0.1:4646");
   if (address.pathPrefix !== "") throw new SettingsError("NOMAD_ADDR", "a path is not allowed here");
   return {
     address,
-    tls: tlsIn(env, "NOMAD", booleanIn(env, "NOMAD_SKIP_VERIFY") !== true),
-    token: tokenIn(env, "NOMAD_TOKEN"),
-    basicAuth: basicAuthIn(env, "NOMAD_HTTP_AUTH"),
-    region: textIn(env, "NOMAD_REGION"),
-    namespace: textIn(env, "NOMAD_NAMESPACE"),
+    tls: tlsFromEnv(env, "NOMAD", booleanFromEnv(env, "NOMAD_SKIP_VERIFY") !== true),
+    token: tokenFromEnv(env, "NOMAD_TOKEN"),
+    basicAuth: basicAuthFromEnv(env, "NOMAD_HTTP_AUTH"),
+    region: textFromEnv(env, "NOMAD_REGION"),
+    namespace: textFromEnv(env, "NOMAD_NAMESPACE"),
   };
 }

@@ -1,5 +1,5 @@
 /** Which agents are reached by a proxy: the rules of Go's HTTP clients, so the same as for `consul` and `nomad`. */
-import { proxyIn } from "../../../src/agents/proxy.js";
+import { proxyFromEnv } from "../../../src/agents/proxy.js";
 
 const PROXY = { host: "proxy.example", port: 3128, headers: {} };
 const AGENT = { secure: false, host: "consul.corp.example", port: 8500 };
@@ -13,7 +13,7 @@ test.each<[object, object | undefined]>([
   [{ HTTPS_PROXY: "proxy.example:3128" }, undefined],
   [{ HTTP_PROXY: "socks5://proxy.example:3128" }, undefined],
 ])("%j", (env, expected) => {
-  expect(proxyIn(env as Record<string, string>, AGENT)).toEqual(expected);
+  expect(proxyFromEnv(env as Record<string, string>, AGENT)).toEqual(expected);
 });
 
 test.each([
@@ -39,5 +39,5 @@ test.each([
 ])("with NO_PROXY=%s, %s is reached by the proxy: %s", (rules, host, isByProxy) => {
   const env = { HTTP_PROXY: "proxy.example:3128", HTTPS_PROXY: "proxy.example:3128", NO_PROXY: rules };
   for (const secure of [false, true])
-    expect(proxyIn(env, { secure, host, port: 8500 })).toEqual(isByProxy ? PROXY : undefined);
+    expect(proxyFromEnv(env, { secure, host, port: 8500 })).toEqual(isByProxy ? PROXY : undefined);
 });
