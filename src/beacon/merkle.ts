@@ -1,6 +1,6 @@
 /**
- * Merkle trees over hashes, by RFC 6962 (Certificate Transparency), section 2.1. Leaves and inner nodes are hashed with
- * different prefixes, so that one cannot replace the other. Hashes are 32 bytes of SHA-256.
+ * Merkle trees as in RFC 6962 (Certificate Transparency), section 2.1, with SHA-256. Leaves and inner nodes are hashed
+ * with different prefixes, so that one cannot pass for the other.
  */
 import { createHash } from "node:crypto";
 
@@ -8,7 +8,7 @@ export const HASH_BYTES = 32;
 const LEAF = Uint8Array.of(0);
 const NODE = Uint8Array.of(1);
 
-/** Without leaves it is the hash of nothing, by the RFC. */
+/** Returns the root hash. The root of an empty tree is the hash of the empty string, as the RFC says. */
 export function merkleRoot(leaves: readonly Uint8Array[]): Uint8Array {
   if (leaves.length === 0) return sha256();
   const [only] = leaves;
@@ -17,7 +17,7 @@ export function merkleRoot(leaves: readonly Uint8Array[]): Uint8Array {
   return sha256(NODE, merkleRoot(leaves.slice(0, at)), merkleRoot(leaves.slice(at)));
 }
 
-/** The hashes that lead from leaf `index` to the root, the lowest first. Throws RangeError if there is no such leaf. */
+/** Returns the sibling hashes on the path from leaf `index` to the root. Throws RangeError if there is no such leaf. */
 export function inclusionProof(leaves: readonly Uint8Array[], index: number): Uint8Array[] {
   if (!(index >= 0 && index < leaves.length)) throw new RangeError(`no leaf ${index} of ${leaves.length}`);
   if (leaves.length === 1) return [];
@@ -28,7 +28,7 @@ export function inclusionProof(leaves: readonly Uint8Array[], index: number): Ui
     : [...inclusionProof(right, index - at), merkleRoot(left)];
 }
 
-/** `merkleRoot` and every leaf's `inclusionProof`, in one pass over the tree. */
+/** Computes the root and the inclusion proof of every leaf in one pass over the tree. */
 export function merkleTree(leaves: readonly Uint8Array[]): { root: Uint8Array; proofs: Uint8Array[][] } {
   if (leaves.length <= 1) return { root: merkleRoot(leaves), proofs: leaves.map(() => []) };
   const at = split(leaves.length);
@@ -38,7 +38,7 @@ export function merkleTree(leaves: readonly Uint8Array[]): { root: Uint8Array; p
   return { root: sha256(NODE, left.root, right.root), proofs: [...left.proofs, ...right.proofs] };
 }
 
-/** Whether `leaf` is number `index` of the `count` leaves under `root`. Never throws. RFC 9162, section 2.1.3.2. */
+/** Verifies that `leaf` is number `index` of `count` leaves under `root` (RFC 9162, section 2.1.3.2). Never throws. */
 export function isIncluded(
   leaf: Uint8Array,
   index: number,
@@ -61,7 +61,7 @@ export function isIncluded(
   return last === 0 && Buffer.compare(hash, root) === 0;
 }
 
-/** The largest power of two that is less than `count`. */
+/** Returns the largest power of two that is less than `count`. */
 function split(count: number): number {
   return 2 ** Math.ceil(Math.log2(count) - 1);
 }

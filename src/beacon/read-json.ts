@@ -1,16 +1,16 @@
 /**
- * Reads JSON that people, editors and other programs wrote: files, and the bodies of HTTP requests. A byte order mark,
- * UTF-16 and any line ends are read. What can be misread is refused: a name that is there twice, and deep nesting.
- * Errors name the line and the usual cause. What this program stored itself is read with JSON.parse.
+ * Parses JSON that people, editors and other programs wrote: files and the bodies of HTTP requests. The parser accepts
+ * a byte order mark, UTF-16 and any line ending. It rejects duplicate property names and deep nesting. Its errors name
+ * the line and the likely cause. JSON that this program stored itself is read with JSON.parse.
  */
 
-/** Nothing that we read has more than 20. */
+/** No valid input is nested more than 20 levels deep. */
 const MAX_LEVELS = 100;
 
 export class JsonError extends SyntaxError {
   override readonly name = "JsonError";
   constructor(
-    /** `line 7`, or empty for the text as a whole. */
+    /** The position is a text such as `line 7`. It is empty if the error concerns the whole input. */
     readonly where: string,
     readonly fault: string,
   ) {
@@ -19,18 +19,18 @@ export class JsonError extends SyntaxError {
 }
 
 export interface ReadOptions {
-  /** The value to use if an object has a name twice. Default: the text is refused. */
+  /** Returns the value to use if an object has a property name twice. By default such an input is rejected. */
   twice?: (name: string, earlier: unknown, later: unknown, where: string) => unknown;
-  /** Reads the name `Max_Latency` as `max_latency`. */
+  /** If this is true, property names are converted to lower case: `Max_Latency` becomes `max_latency`. */
   lowerCase?: boolean;
 }
 
-/** Throws JsonError. */
+/** Throws JsonError if the input is not valid JSON. */
 export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase = false }: ReadOptions = {}): unknown {
   const text = typeof input === "string" ? input : textOf(input);
   let at = 0;
 
-  /** The next token, if it is of this kind. */
+  /** Consumes and returns the next token if it matches `kind`. */
   function take(kind: RegExp): string | undefined {
     SPACE.lastIndex = at;
     SPACE.test(text);
@@ -42,7 +42,7 @@ export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase
   function need(kind: RegExp): void {
     if (take(kind) === undefined) throw faultAt(text, at);
   }
-  /** Its first quote is taken. */
+  /** Reads the rest of a string whose opening quote was already consumed. */
   function string(): string {
     let end = at - 1;
     do end = text.indexOf('"', end + 1);
@@ -68,7 +68,7 @@ export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase
       fields.set(name, fields.has(name) ? twice(name, fields.get(name), value, lineAt(text, start)) : value);
     } while (take(COMMA) !== undefined);
     need(OBJECT_END);
-    return Object.fromEntries(fields); // which keeps __proto__ a name like any other
+    return Object.fromEntries(fields); // Object.fromEntries treats __proto__ as an ordinary name.
   }
   function list(levels: number): unknown[] {
     const items: unknown[] = [];
@@ -97,7 +97,7 @@ const SPACE = /[ \t\r\n]*/y;
 const [QUOTE, COLON, COMMA, END] = [/"/y, /:/y, /,/y, /$/y];
 const [OBJECT, OBJECT_END, LIST, LIST_END] = [/\{/y, /\}/y, /\[/y, /\]/y];
 const LITERAL = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
-/** Escapes, or what is wrong in a string. */
+/** This pattern skips valid escapes and captures a character that is not allowed in a JSON string. */
 const IN_STRING = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})|([^ !#-[\]-\uffff])/g;
 
 function isEscaped(text: string, at: number): boolean {
@@ -114,7 +114,7 @@ function lineAt(text: string, at: number): string {
   return `line ${text.slice(0, at).split(/\r\n?|\n/).length}`;
 }
 
-/** By what is before and after the place where a text stops being JSON. The first that fits counts. */
+/** Each rule matches the text before and after a syntax error and gives its likely cause. The first match wins. */
 const FAULTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
   [/^\s*$/, /^$/, "is empty"],
   [/(?:)/, /^```/, "this is a mark of Markdown. Delete this line"],
@@ -146,9 +146,9 @@ function faultAt(text: string, at: number): JsonError {
   return new JsonError(text.trim() === "" ? "" : lineAt(text, at), fault);
 }
 
-/** A text in UTF-8, or in UTF-16 as Windows writes it, without its byte order mark. Throws JsonError. */
+/** Decodes UTF-8, or UTF-16 as Windows writes it, and drops the byte order mark. Throws JsonError. */
 export function textOf(bytes: Uint8Array): string {
-  // JSON begins with an ASCII character, of which UTF-16 makes a zero and that character.
+  // JSON begins with an ASCII character, so in UTF-16 one of the first two bytes is zero.
   const [a, b] = bytes;
   const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0);
   const isBig = (a === 0xfe && b === 0xff) || (a === 0 && b !== 0);

@@ -1,6 +1,6 @@
-/** The binomial tail, by which counts of lost probes are told from chance. Pure. */
+/** Computes the binomial tail, which tells whether a number of lost probes can be due to chance. Pure. */
 
-/** The probability of `hits` or more in so many independent trials, each a hit with `probability`. */
+/** Returns the probability of at least `hits` successes in `trials` independent trials with the given `probability`. */
 export function binomialTail(hits: number, trials: number, probability: number): number {
   if (hits <= 0 || probability >= 1) return 1;
   if (hits > trials || probability <= 0) return 0;

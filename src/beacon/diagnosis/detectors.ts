@@ -1,46 +1,54 @@
 /**
- * What the newest steady probes of one link show: silence, loss, interruptions and delays, and when each of them ended.
- * Pure. fault-log.ts keeps the results, and docs/explain/faults.md has the thresholds.
+ * Detects outages, loss, interruptions and delays in the newest regular probes of one link, and when each of them
+ * ended. fault-log.ts keeps the results, and docs/explain/faults.md lists the thresholds. Pure.
  */
 import { type DiscardedProbe, type LostProbe, median, percentile, type ReceivedProbe } from "../quality/statistics.js";
 import type { LinkFault } from "../records/record.js";
 import { isSlow } from "./link-issue.js";
 
-/** Each probe once. `isLate`: its reply came after the timeout. */
+/** Each probe appears once in this form. A lost probe has `isLate` if its reply came after the timeout. */
 export type CountedProbe = ReceivedProbe | DiscardedProbe | (LostProbe & { isLate?: true });
 
-/** Fewer probes say nothing. */
+/** The detectors need at least this many probes. */
 export const MIN_PROBES = 20;
-/** A slow link is then named within half a minute, with all that it takes to publish and read it. */
+/**
+ * With this window, a slow link is reported within half a minute, including the time to publish and read the record.
+ */
 const RECENT_MS = 24_000;
-/** A link is silent after this time and so many probes without a reply. A restart takes less. */
+/** An outage needs both this time and this many probes without a reply. A sidecar restarts faster than that. */
 const SILENT_MS = 12_000;
 const SILENT_PROBES = 5;
-/** In the CUSUM of loss, a lost probe adds 1 and a reply takes this much away. */
+/** In the CUSUM for loss, each lost probe adds 1 and each reply subtracts this drift. */
 const LOSS_DRIFT = 0.01;
-/** Three of 30 probes are loss, or six of 300. */
+/** The CUSUM reaches this threshold if 3 of 30 probes are lost, or 6 of 300. */
 const LOSS_THRESHOLD = 2.7;
-/** If scans confirm loss, the steady probes alone must lose twice as many. A usual loss of 0.3 % never gets there. */
+/**
+ * A scanned link has twice the threshold, because its scans detect smaller losses. A background loss of 0.3 % never
+ * reaches it.
+ */
 const SCANNED_LOSS_THRESHOLD = 5.5;
-/** A loss is over if the replies since would be less likely than this with the same loss. */
+/** A loss has ended if the run of replies since the last lost probe is less likely than this at the same loss rate. */
 const STILL_LOSSY = 0.05;
-/** A slow link is good again if at most this share of the recent replies is late. */
+/** A slow link has recovered if at most this share of its recent replies is slow. */
 const STILL_LATE = 1 / 4;
-/** Slow replies differ widely if their quartiles are so far apart. */
+/** Slow replies count as scattered if their upper quartile exceeds the lower one by this factor. */
 const SCATTER_FACTOR = 1.25;
-/** An interruption has at least so many lost probes in a row, and so many replies before it. */
+/** An interruption is a run of at least this many lost probes, after at least REPLIES_BEFORE_INTERRUPTION replies. */
 const INTERRUPTION_PROBES = 3;
 const REPLIES_BEFORE_INTERRUPTION = 10;
 /**
- * A host stood still if the first probe of an interruption got its reply late, or so many of them did. A dead link loses
- * the first one, and ARP holds back only the last few.
+ * An interruption is a stall of the peer if its first probe, or this many probes, got a late reply. A dead link loses
+ * the first probe, and ARP queues only the last few.
  */
 const STALLED_PROBES = 5;
-/** A slight delay takes three quarters of so many replies to this multiple of the fastest one, and this much above usual. */
+/**
+ * A link has a slight delay if three quarters of this many replies take DELAY_FACTOR times as long as the fastest one,
+ * and DELAY_US longer than usual.
+ */
 const DELAY_PROBES = 48;
 const DELAY_FACTOR = 3;
 const DELAY_US = 2_000;
-/** A link has a late tail if this many of its last replies were this much late, each apart from the others. */
+/** A link has a late tail if its last TAIL_PROBES replies include TAIL_EPISODES separate runs that are TAIL_US late. */
 const TAIL_PROBES = 100;
 const TAIL_US = 20_000;
 const TAIL_EPISODES = 8;
@@ -49,11 +57,11 @@ const TAIL_EPISODES_AT_END = 2;
 export interface Interruption {
   sinceMs: number;
   untilMs: number;
-  /** The probes arrived, and waited for a host that stood still. */
+  /** The field is true if the probes arrived but the peer was stalled, so that their replies came late. */
   isStall: boolean;
 }
 
-/** Whether no detector can find anything: none of the probes is lost, and few are delayed. It is much cheaper than they. */
+/** Returns true if no probe is lost and few are delayed. The caller can then skip the more expensive detectors. */
 export function isCalm(probes: readonly CountedProbe[], usualUs: number): boolean {
   let delayed = 0;
   for (const probe of probes) {
@@ -71,14 +79,14 @@ export function silenceIn(probes: readonly CountedProbe[]): LinkFault | undefine
   return last.sentAtMs - sinceMs < SILENT_MS ? undefined : { what: "no-answer", sinceMs, lossRatio: 1 };
 }
 
-/** The first probe that got a reply after the silence. */
+/** Returns the first probe that got a reply after the outage, or undefined if the outage continues. */
 export function silenceEnd(probes: readonly CountedProbe[]): CountedProbe | undefined {
   return changePoint(probes, (probe) => (isLost(probe) ? -1 : 1)).since[0];
 }
 
 /**
- * An interruption by itself is no loss, however long it is: two of its probes count. On a link that is scanned, none
- * does, because interruptions that come back are named as flapping.
+ * Detects packet loss with a CUSUM. An interruption alone is not loss, so only its first two probes count. On a scanned
+ * link none of them counts, because repeated interruptions are reported as flapping.
  */
 export function lossIn(probes: readonly CountedProbe[], isScanned: boolean): LinkFault | undefined {
   const isThird = (i: number): boolean => i >= 2 && probes.slice(i - 2, i + 1).filter(isLost).length === 3;
@@ -97,7 +105,7 @@ export function lossEnd(probes: readonly CountedProbe[]): CountedProbe | undefin
   return good.length >= recentCount(probes) && (1 - lossRatio) ** good.length < STILL_LOSSY ? good[0] : undefined;
 }
 
-/** Those that are over, the oldest first. A run of lost probes on a lossy link is none. */
+/** Returns the interruptions that have ended, oldest first. A run of lost probes on a lossy link does not count. */
 export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[] {
   const found: Interruption[] = [];
   let [replies, run] = [0, [] as CountedProbe[]];
@@ -122,7 +130,7 @@ export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[]
   return found;
 }
 
-/** Half of the recent replies are slow. */
+/** Returns a `slow` fault if the median of the recent replies is slow and the delay is uniform. */
 export function slownessIn(probes: readonly CountedProbe[], usualUs: number): LinkFault | undefined {
   const rttUs = recentMedianUs(probes);
   if (rttUs === undefined || !isSlow(rttUs, usualUs)) return undefined;
@@ -132,8 +140,8 @@ export function slownessIn(probes: readonly CountedProbe[], usualUs: number): Li
 }
 
 /**
- * A longer path delays all replies alike. If so many runs of slow replies have fast ones between them, and the slow ones
- * differ widely, they waited for a busy host or a queue. That is a late tail.
+ * Returns whether the slow replies come in at least `runs` separate runs and vary widely. They then waited in a queue
+ * or for a busy node, which is a late tail. A longer path would delay all replies equally.
  */
 function isScattered(replies: readonly ReceivedProbe[], usualUs: number, runs: number): boolean {
   const isLate = (reply: ReceivedProbe | undefined): boolean => reply !== undefined && isSlow(reply.rttUs, usualUs);
@@ -145,7 +153,7 @@ function isScattered(replies: readonly ReceivedProbe[], usualUs: number, runs: n
   return percentile(lateUs, 0.75) > SCATTER_FACTOR * percentile(lateUs, 0.25);
 }
 
-/** The same over a longer time, in which chance cannot hide it. */
+/** Checks for scattered delays over a longer window, in which chance cannot hide them. */
 function hasBeenScattered(probes: readonly CountedProbe[], usualUs: number): boolean {
   return isScattered(probes.filter(isTimed).slice(-DELAY_PROBES), usualUs, TAIL_EPISODES / 2);
 }
@@ -158,28 +166,30 @@ export function slownessEnd(probes: readonly CountedProbe[], usualUs = 0): Count
   return changePoint(replies, ({ rttUs }) => (isSlow(rttUs, usualUs) ? -1 : 1)).since[0];
 }
 
-/** A delay that is too small for `slow`. `isOpen`: it was found before, so that less keeps it. */
+/**
+ * Detects a delay that is too small for `slow`. If the fault is already active, lower thresholds keep it (hysteresis).
+ */
 export function slightDelayIn(
   probes: readonly CountedProbe[],
   usualUs: number,
   isOpen: boolean,
 ): LinkFault | undefined {
   const replies = probes.filter(isTimed);
-  // The fastest reply is the path's own time, also on a busy host.
+  // The fastest reply shows the path's own delay, even on a busy node.
   const fastestUs = Math.min(usualUs, ...replies.map(({ rttUs }) => rttUs));
   const limitUs = Math.max(DELAY_FACTOR * fastestUs, usualUs + DELAY_US);
   const isDelayed = ({ rttUs }: ReceivedProbe): boolean => rttUs >= (isOpen ? (usualUs + limitUs) / 2 : limitUs);
   const recent = replies.slice(isOpen ? -DELAY_PROBES / 2 : -DELAY_PROBES);
   const needed = isOpen ? recent.length / 4 : DELAY_PROBES * (3 / 4);
   if (recent.filter(isDelayed).length < needed) return undefined;
-  // Replies that are as fast as ever show a busy host, not a longer path.
+  // A fast reply weighs heavily against a delay, because it shows that the node is busy and the path is not longer.
   const { since } = changePoint(replies, (reply) => (isDelayed(reply) ? 1 : -9));
   const first = (isOpen ? recent : since.length >= needed ? since : [])[0];
   const rttUs = median(recent.filter(isDelayed).map((reply) => reply.rttUs));
   return first && rttUs !== undefined ? { what: "slight-delay", sinceMs: first.sentAtMs, rttUs, usualUs } : undefined;
 }
 
-/** Again and again a reply is much later than the others. `isOpen`: it was found before, so that less keeps it. */
+/** Detects replies that are repeatedly much later than the rest. An active fault needs fewer of them (hysteresis). */
 export function lateTailIn(probes: readonly CountedProbe[], usualUs: number, isOpen: boolean): LinkFault | undefined {
   const replies = probes.filter(isTimed).slice(-TAIL_PROBES);
   const isLate = (reply: ReceivedProbe | undefined): boolean =>
@@ -193,7 +203,7 @@ export function lateTailIn(probes: readonly CountedProbe[], usualUs: number, isO
   return { what: "late-tail", sinceMs: first.sentAtMs, rttUs: median(late) ?? 0, usualUs, shareRatio };
 }
 
-/** When the newest probe left that was lost or slow. */
+/** Returns when the newest lost or slow probe was sent, or 0 if there is none. */
 export function lastBadMs(probes: readonly CountedProbe[], usualUs: number): number {
   return probes.findLast((probe) => isLost(probe) || (isTimed(probe) && isSlow(probe.rttUs, usualUs)))?.sentAtMs ?? 0;
 }
@@ -211,7 +221,7 @@ function isTimed(probe: CountedProbe): probe is ReceivedProbe {
   return probe.outcome === "received";
 }
 
-/** How many probes were sent in the last `RECENT_MS`, but at least `MIN_PROBES`. */
+/** Returns the number of probes in the recent window, but at least MIN_PROBES. */
 function recentCount(probes: readonly CountedProbe[]): number {
   const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_MS;
   return Math.max(MIN_PROBES, probes.length - 1 - probes.findLastIndex(({ sentAtMs }) => sentAtMs <= fromMs));
@@ -223,7 +233,10 @@ function recentReplies(probes: readonly CountedProbe[]): ReceivedProbe[] {
   return newest.length === count ? newest : probes.filter(isTimed).slice(-count);
 }
 
-/** A CUSUM from the newest probe backwards: the probes since the likeliest change point, and the sum of their weights. */
+/**
+ * Runs a CUSUM backwards from the newest probe. Returns the probes since the likeliest change point and their total
+ * weight.
+ */
 function changePoint<P>(
   probes: readonly P[],
   weightOf: (probe: P, i: number) => number,

@@ -1,10 +1,10 @@
 /**
- * The faults that one end signs of its links: what is wrong, since when and until when. It joins what the steady probes
- * show (detectors.ts) with what scans found. No I/O and no clock.
+ * Tracks the faults that a node signs for its links, with their start and end. It combines what the regular probes show
+ * (detectors.ts) with what scans found. It does no I/O and reads no clock.
  *
- * If most links of a node turn bad at once, the cause may be the node itself, or something that all have in common. Such
- * faults are held back for a minute, unless a scan confirms them, and their links are undecided meanwhile. If the cause
- * is the node, the other ends do not wait.
+ * If most links of a node turn bad at once, the cause may be the node itself or something that all links share. Such
+ * faults are held back for a minute unless a scan confirms them, and their links are undecided meanwhile. If the node
+ * is the cause, its peers report the fault without waiting.
  */
 import { SILENT_PROBES } from "../quality/node-summary.js";
 import { MAX_FAULTS, MAX_OTHER_FAULTS } from "../records/link-codec.js";
@@ -32,56 +32,59 @@ import { cutShort } from "./signed-faults.js";
 
 export type { CountedProbe };
 
-/** What the scans of a link say now. */
+/** This is the current result of a link's scans. */
 export interface ScanResult {
   faults: readonly LinkFault[];
-  /** Absent until a scan has got through. */
+  /** The field is absent until a scan has succeeded. */
   coverage?: ScanCoverage;
-  /** All probes since the link's loss last changed, and the lost ones of them that count (link-loss.ts). */
+  /** `sent` counts all probes since the link's loss last changed, and `events` the losses that count (link-loss.ts). */
   counts?: { sent: number; events: number };
-  /** A TCP handshake succeeded while no probe got a reply. */
+  /** The field is true if a TCP handshake succeeded although no probe got a reply. */
   tcpPasses: boolean;
-  /** A burst is finding out how much the link loses, and on which paths. */
+  /** The field is true while a burst of probes measures how much the link loses, and on which paths. */
   isBursting?: boolean;
-  /** Another link of this host has a fault, and this one is being scanned for it. */
+  /** The field is true while this link is scanned for a fault that another link of this node has. */
   isUndecided?: true;
 }
 
 export interface ProbedLink {
-  /** The other node's name. */
+  /** This is the other node's name. */
   peer: string;
-  /** The newest steady probes, in their order. */
+  /** These are the link's newest regular probes, oldest first. */
   probes: readonly CountedProbe[];
-  /** Its usual round trip, if that is known. */
+  /** This is the link's usual round-trip time, or undefined if it is not known yet. */
   usualUs: number | undefined;
-  /** Absent if the link is not scanned. */
+  /** The field is absent if the link is not scanned. */
   scan?: ScanResult | undefined;
 }
 
 interface LinkMemory {
   watchedSinceMs: number;
   judgedMs: number;
-  /** Its best median, which stands in for the usual round trip while that is not known. */
+  /** This is the lowest median round-trip time so far. It replaces the usual one while that is unknown. */
   minUs: number;
-  /** The interruptions of its present series, or the last one. */
+  /** The list has the interruptions of the current flapping series, or only the last interruption. */
   interruptions: Interruption[];
   isUndecided: boolean;
 }
 
 const HOLD_MS = 60_000;
-/** A fault that comes back so soon is the same. */
+/** A fault that returns within this time counts as the same fault. */
 export const PAUSE_MS = 120_000;
 const DAY_MS = 86_400_000;
-/** A link flaps if an interruption follows the one before it within this time. A longer one is an outage. */
+/**
+ * A link flaps if interruptions begin within this time of each other. One longer than MAX_INTERRUPTION_MS is an outage
+ * instead.
+ */
 const MAX_FLAP_PERIOD_MS = 1_800_000;
 const MAX_INTERRUPTION_MS = 60_000;
-/** Flapping is over if the link has been steady for so many of its longest periods. */
+/** Flapping has ended if the link has been stable for this many times its longest period between interruptions. */
 const FLAP_PERIODS = 2.5;
-/** One link keeps at most so many faults, which leaves room in the record for those of other links. */
+/** One link keeps at most this many faults, so that the record has space for those of other links. */
 const MAX_LINK_FAULTS = 32;
 const DELAYS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-tail"]);
 
-/** The last day's faults of one node's links. */
+/** Keeps the last day's faults of one node's links. */
 export class FaultLog {
   /** Maps each peer to its faults. Active faults come first, then the most recently ended ones. */
   readonly #faults: Map<string, readonly LinkFault[]>;
@@ -91,12 +94,12 @@ export class FaultLog {
     this.#faults = new Map(before);
   }
 
-  /** The faults that are signed as part of the link. */
+  /** Returns the faults that are signed in the link report for this peer. */
   of(peer: string): readonly LinkFault[] {
     return (this.#faults.get(peer) ?? []).filter(({ what }) => what !== "interruption").slice(0, MAX_FAULTS);
   }
 
-  /** All faults of the last day. Those of a peer that is not `probed` any more ended when it was judged last. */
+  /** Returns all faults of the last day. If a peer is not in `probed`, its active faults end at its last evaluation. */
   all(probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
     return [...this.#faults].flatMap(([peer, faults]) => {
       const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
@@ -106,7 +109,10 @@ export class FaultLog {
     });
   }
 
-  /** The faults that are signed beside the links with the `linked` peers. If there are too many, the worst stay. */
+  /**
+   * Returns the faults that are not in the link reports of the `linked` peers. If there are too many, the worst are
+   * kept.
+   */
   others(linked: ReadonlySet<string>, probed: ReadonlySet<string>, nowMs: number): PeerFault[] {
     const signed = new Set([...linked].flatMap((peer) => this.of(peer)));
     return this.all(probed, nowMs)
@@ -123,12 +129,18 @@ export class FaultLog {
     return this.#links.get(peer)?.watchedSinceMs;
   }
 
-  /** Whether the link is slower than usual now. A new link to that peer would take the delay as usual. */
+  /**
+   * Returns whether the link is currently slower than usual. A new link to that peer would mistake the delay for
+   * normal.
+   */
   isDelayed(peer: string): boolean {
     return this.of(peer).some((fault) => isLasting(fault) && MEANINGS[fault.what].kind === "slow");
   }
 
-  /** `canJudge`: otherwise only the faults begin that a scan found, since a stall does not affect scans. */
+  /**
+   * Updates the faults from the links' probes. If `canJudge` is false, as after a stall of this process, only faults
+   * that a scan found can begin, because a stall does not affect scans.
+   */
   judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
     const judged = links.map((link) => this.#judgeOne(link, nowMs));
     const isAlarm = ({ what, untilMs }: LinkFault): boolean => untilMs === undefined && MEANINGS[what].level === "bad";
@@ -155,12 +167,12 @@ export class FaultLog {
     const known = this.#known(link.peer, nowMs);
     const [firstBefore] = this.#links.get(link.peer)?.interruptions ?? [];
     const memory = this.#remember(link, nowMs);
-    // The later interruptions of a series are signed as flapping.
+    // Only the first interruption of a series is signed by itself. The later ones are signed as flapping.
     const [first] = memory.interruptions;
     const interruption = first === firstBefore || first?.isStall === true ? undefined : first;
     if (known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs))
       memory.minUs = recentMedianUs(link.probes) ?? Infinity;
-    // While a link is delayed, its usual round trip is the one from before.
+    // While a link is delayed, it keeps the usual round-trip time from before the delay.
     const delay = known.find((fault) => DELAYS.has(fault.what) && isLasting(fault));
     const usualUs = delay?.usualUs ?? link.usualUs ?? memory.minUs;
     const found = faultsIn(link, usualUs, memory.interruptions, nowMs, known);
@@ -177,8 +189,8 @@ export class FaultLog {
   }
 
   /**
-   * The faults of the last day. What lasted when a link was judged last, a while ago, ended then, as far as this node
-   * knows. A delay that has lasted for a day ends, because it is the usual round trip now.
+   * Returns the peer's faults of the last day. If the link was not evaluated for a while, its active faults end at the
+   * last evaluation. A delay ends after a day, because it has then become the usual round-trip time.
    */
   #known(peer: string, nowMs: number): LinkFault[] {
     const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
@@ -210,7 +222,9 @@ export class FaultLog {
     return memory;
   }
 
-  /** Peers come and go with autoscaling. */
+  /**
+   * Drops peers that were not probed for a day, because autoscaling would otherwise make the maps grow without limit.
+   */
   #forget(nowMs: number): void {
     for (const [peer, { judgedMs }] of this.#links) {
       if (nowMs - judgedMs < DAY_MS) continue;
@@ -232,13 +246,13 @@ function faultsIn(
   const isOpen = (what: FaultCode): boolean => hasOpen(known, what);
   const scanned = scan?.faults ?? [];
   const silence = silenceIn(probes);
-  // The handshake shows that the peer is there, so a silence needs no more probes than its own.
+  // The TCP handshake shows that the peer is up, so this outage is reported even before there are MIN_PROBES probes.
   const blocked = silence && scan?.tcpPasses === true ? [{ ...silence, tcpPasses: true as const }] : [];
   if (probes.length < MIN_PROBES) return [...scanned, ...blocked];
   if (interruptions.length === 0 && !known.some(isLasting) && isCalm(probes, usualUs)) return [...scanned];
   const slow = slownessIn(probes, usualUs);
   const isSlow = slow !== undefined || isOpen("slow");
-  // The probes of a fault that is over are no evidence for the next one.
+  // Probes from a fault that has ended are not evidence for a new one.
   const since = (what: FaultCode): CountedProbe[] => {
     const fromMs = known.find((fault) => fault.what === what)?.untilMs ?? 0;
     return probes.filter(({ sentAtMs }) => sentAtMs >= fromMs);
@@ -273,14 +287,16 @@ function flappingIn(series: readonly Interruption[], nowMs: number): LinkFault |
   return { what: "flapping", sinceMs: first.sinceMs, interruptions: series.length, lossRatio };
 }
 
-/** A stall is named for a while after it, because only its end shows what it was. */
+/** Reports a stall for a while after it ended, because only the late replies at its end reveal it. */
 function stallIn(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
   const last = series.at(-1);
   if (last?.isStall !== true || nowMs - last.untilMs > PAUSE_MS) return undefined;
   return { what: "host-stalled", sinceMs: last.sinceMs, rttUs: (last.untilMs - last.sinceMs) * 1_000 };
 }
 
-/** Whether more than one look at the steady probes is behind the fault. */
+/**
+ * Returns whether the fault has more evidence than one evaluation of the regular probes, such as a scan or a handshake.
+ */
 function isConfirmed(fault: LinkFault): boolean {
   const isSimple = fault.what === "no-answer" || fault.what === "loss" || fault.what === "slow";
   return !isSimple || fault.tcpPasses === true;
@@ -302,7 +318,7 @@ function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
   return isPast(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS;
 }
 
-/** Sorts the faults that are worth most first: lasting, bad, degraded, interruptions. Of equals, the newest is first. */
+/** Sorts faults by their priority for being kept: active, bad, degraded, then interruptions. The newest wins a tie. */
 function compareWorth(a: LinkFault, b: LinkFault): number {
   const rank = (fault: LinkFault): number =>
     isLasting(fault) ? 0 : MEANINGS[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
@@ -323,13 +339,13 @@ function withFault(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
   return [...known.filter((fault) => fault !== same), withFigures(before, begun)];
 }
 
-/** The fault with the figures of `now`. Loss and slowness keep their worst value. */
+/** Updates the fault with newly measured values. A `loss` or `slow` fault keeps its worst value. */
 function withFigures(fault: LinkFault, now: LinkFault): LinkFault {
   const isBetter = (fault.what === "loss" || fault.what === "slow") && badness(now) <= badness(fault);
   return isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
 }
 
-/** The fault with its end, or with its new figures. `found`: what is wrong now. */
+/** Ends an active fault, or updates its values from the faults that were just `found`. */
 function follow(
   fault: LinkFault,
   link: ProbedLink,
@@ -341,16 +357,17 @@ function follow(
   const now = found.find(({ what }) => what === fault.what);
   const untilMs = endMsOf(fault, link, now !== undefined, nowMs);
   if (untilMs !== undefined) {
-    // A stall and flapping are named for a while after their last interruption, with which they ended.
+    // Stalls and flapping stay active for a while after their last interruption, but their end is that interruption's
+    // end.
     const last = fault.what === "host-stalled" || fault.what === "flapping" ? series.at(-1) : undefined;
     return { ...fault, untilMs: last?.untilMs ?? untilMs };
   }
-  // The probes to a host that has just died would make its loss look worse than it was.
+  // The loss is not updated from probes to a node that has just died, because they would overstate it.
   const isFallingSilent = fault.what === "loss" && link.probes.slice(-SILENT_PROBES).every(isLost);
   return now === undefined || isFallingSilent ? fault : withFigures(fault, now);
 }
 
-/** Undefined while the fault lasts. */
+/** Returns when the fault ended, or undefined if it is still active. */
 function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: number): number | undefined {
   const since = link.probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
   switch (fault.what) {
@@ -366,7 +383,7 @@ function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: nu
   }
 }
 
-/** Comparable between faults of one kind. */
+/** The result is comparable only between faults of the same kind. */
 function badness({ lossRatio = 0, rttUs = 0 }: LinkFault): number {
   return lossRatio + rttUs;
 }

@@ -1,6 +1,6 @@
 /**
- * The diagnosis: from the faults that the ends of all links sign to findings, each with a kind, a place and a level.
- * Every output takes them from here, through verdict.ts. Pure.
+ * Turns the faults that the ends of all links signed into findings, each with a kind, a location and a level. Every
+ * output gets its findings from here, through verdict.ts. Pure.
  */
 import { isSettled } from "../quality/judged.js";
 import type { LinkView } from "../quality/links.js";
@@ -15,46 +15,49 @@ import { compareTrouble, pairOf, type LinkIssue } from "./link-issue.js";
 export interface Finding extends Omit<Place, "troubles"> {
   kind: FindingKind;
   level: Level;
-  /** Unix milliseconds. */
+  /** The fault began at this time, in Unix milliseconds. */
   sinceMs?: number;
-  /** How many faulty links it explains, and the worst of them. A host that is down can have none. */
+  /**
+   * `links` counts the faulty links that the finding explains, and `worst` is one of them. A node that is down can have
+   * none.
+   */
   links: number;
   worst?: LinkIssue;
-  /** The share of the flows that is affected, or of the replies that are late: the median of its links. */
+  /** This is the links' median share of affected flows or late replies. */
   shareRatio?: number;
-  /** What the hosts say of themselves. It changes the advice only. */
+  /** The hint comes from what the nodes report about themselves. It refines the advice, but never the level. */
   hint?: Hint;
 }
 
 export type Hint =
-  /** The node's sidecar stood still, or gets too little processor time. */
+  /** The node's sidecar stalled or gets too little CPU time. */
   | { type: "stalled"; node: string }
-  /** The probes arrive, and their replies do not. */
+  /** The probes arrive, but their replies do not. */
   | { type: "replies-blocked" }
-  /** The node gets probes from an address that no node has. */
+  /** The node receives probes from an address that belongs to no node. */
   | { type: "unknown-sender"; node: string; address: string };
 
 export interface DiagnosisInputs {
-  /** The links between the nodes that count. */
+  /** These are the links between the nodes that are being diagnosed. */
   links: readonly LinkView[];
-  /** The worst fault of each of those links that has one. */
+  /** The list has the worst fault of each faulty link. */
   troubles: readonly LinkIssue[];
   nodes: ReadonlyMap<string, NodeView>;
 }
 
-/** A half must be so much newer than a silence to say whether the probes still arrive. */
+/** A link report must end this long after an outage began to show whether probes still arrive. */
 const RECEIVING_MS = 10_000;
-/** All links of one fault recover within this time. */
+/** All links that share a fault recover within this time of each other. */
 const RECOVERY_MS = 90_000;
-/** A sidecar that goes on stalling signs that again within this time. */
+/** A sidecar that keeps stalling signs a new stall time at least this often. */
 const STALL_MS = 120_000;
 
-/** Whether both ends have made up their minds. A link with a fault that one end signs is judged in any case. */
+/** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 export function isDecided(link: LinkView): boolean {
   return isSettled(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
 }
 
-/** The worst first. */
+/** Returns the findings, worst first. */
 export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const { links, troubles, nodes } = inputs;
   if (troubles.length === 0) return [];
@@ -62,8 +65,8 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const placesFor = (faulty: readonly LinkIssue[]): Place[] => {
     const [mildest] = faulty.toSorted(compareKinds).slice(-1);
     if (mildest === undefined) return [];
-    // A link names its worst fault only, so a worse one can hide this kind, and a milder one cannot. A silent
-    // link shows nothing.
+    // A link reports only its worst fault. A worse fault can hide this kind and a milder one cannot, so only links with
+    // a milder fault are counter-evidence. A link without replies shows nothing.
     const others = links.filter(({ a, b }) => {
       const trouble = byPair.get(pairOf({ from: a, to: b }));
       if (trouble === undefined) return true;
@@ -71,11 +74,11 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
     });
     return placesOf(evidenceFor(faulty, others, nodes));
   };
-  // Each kind is placed by itself first, so that a fault of the cluster does not hide another one of a host.
+  // Each kind is located separately first, so that a cluster-wide fault does not hide a node's fault of another kind.
   const byKind = [...new Set(troubles.map(({ kind }) => kind))].flatMap((kind) =>
     placesFor(troubles.filter((trouble) => trouble.kind === kind)),
   );
-  // A host's links can also be bad in different ways, such as some silent and some lossy.
+  // One node's links can also be bad in different ways, such as some dead and some lossy.
   const isSingle = ({ scope }: Place): boolean => scope === "link";
   const single = byKind.filter(isSingle).flatMap((place) => place.troubles);
   const mixed = placesFor(single.filter(isBad)).filter(({ scope }) => scope === "host");
@@ -91,7 +94,7 @@ export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   return [...findings.map(({ finding }) => finding), ...ofLinks].sort(compareFindings);
 }
 
-/** Sorts the worst first: by level, then hosts before the cluster, boundaries and links. */
+/** Sorts the worst finding first: by level, and then by scope in the order host, cluster, boundary, link. */
 export function compareFindings(a: Finding, b: Finding): number {
   const rank = ({ scope }: Finding): number => (scope === "host" ? -SCOPES.length : -SCOPES.indexOf(scope));
   return (
@@ -106,7 +109,7 @@ function isBad({ level }: LinkIssue): boolean {
   return level === "bad";
 }
 
-/** `others`: the links that do not have this fault. */
+/** Collects the evidence for locating a fault. `others` are the links that do not have it. */
 function evidenceFor(
   faulty: readonly LinkIssue[],
   others: readonly LinkView[],
@@ -115,7 +118,7 @@ function evidenceFor(
   const isDelay = faulty.every(({ kind }) => kind === "slow");
   const sinceMs = faulty.reduce((first, trouble) => Math.min(first, trouble.sinceMs ?? Infinity), Infinity);
   const isScanned = faulty.every(({ kind }) => SCANNED_KINDS.has(kind));
-  // A link is evidence only if it could have shown the fault.
+  // A good link is evidence only if its measurements could have shown the fault.
   const couldShow = ({ fromA, fromB }: LinkView): boolean =>
     [fromA?.half, fromB?.half].some(
       (half) =>
@@ -124,7 +127,7 @@ function evidenceFor(
         (!isDelay || (half.watchedSinceMs ?? 0) < sinceMs) &&
         (!isScanned || half.scanned !== undefined),
     );
-  // After a repair the links recover one by one. The first ones must not clear all but the hosts of the last ones.
+  // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
   const kinds = new Set(faulty.map(({ kind }) => kind));
   const hasJustRecovered = ({ fromA, fromB }: LinkView): boolean =>
     [fromA?.half, fromB?.half].some((half) =>
@@ -135,7 +138,7 @@ function evidenceFor(
     );
   const isGood = (link: LinkView): boolean => isDecided(link) && !hasJustRecovered(link);
   const ends = ({ a, b }: LinkView): Ends => [a.name, b.name];
-  // These are the directions in which nothing is probed.
+  // The set has the directions ("FROM TO") in which no probes are sent.
   const unprobed = new Set(
     others.flatMap(({ a, b, probedBy }) =>
       probedBy === "a" ? [`${b.name} ${a.name}`] : probedBy === "b" ? [`${a.name} ${b.name}`] : [],
@@ -150,10 +153,10 @@ function evidenceFor(
   };
 }
 
-/** Only scans find these. */
+/** Only scans can detect these kinds of faults. */
 const SCANNED_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
 
-/** A host keeps its worst place, which then also explains its links that have another fault. */
+/** Keeps only the worst location of each node, and adds the node's links with other faults to it. */
 function oneForEachHost(places: readonly Place[], troubles: readonly LinkIssue[]): Place[] {
   const taken = new Set(places.flatMap(({ scope, troubles: own }) => (scope === "host" ? [] : own)));
   const badLinks = ({ troubles: own }: Place): number => own.filter(isBad).length;
@@ -168,12 +171,12 @@ function oneForEachHost(places: readonly Place[], troubles: readonly LinkIssue[]
   return [...places.filter(({ scope }) => scope !== "host"), ...hosts.values()];
 }
 
-/** The first of the place's troubles has the kind by which the place was found. */
+/** Builds the finding for a location. Its kind is that of the location's first link issue. */
 function findingOf({ troubles, ...place }: Place, inputs: DiagnosisInputs): Finding {
   const alike = troubles.filter(({ kind }) => kind === troubles[0]?.kind).sort(compareTrouble);
   const worst = alike[0] as LinkIssue;
   const [node = ""] = place.nodes;
-  // One host's word cannot make another host bad.
+  // A single node's report cannot make another node bad.
   const level = place.scope === "host" && !isWitnessed(node, troubles, "bad") ? "degraded" : worst.level;
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
   const sinceMs = times.length === 0 ? undefined : beginningOf(times);

@@ -1,7 +1,10 @@
-/** The kinds of faults, and what each fault that an end signs means to a reader. Pure. */
+/** Defines the kinds and levels of findings, and maps each signed fault code to them. Pure. */
 import type { FaultCode, LINK_FAULTS } from "../records/record.js";
 
-/** If a link has several of one level, the first one here is named. It explains those after it. */
+/**
+ * If a link has several faults of one level, the first kind in this list is reported, because it explains the later
+ * ones.
+ */
 export const FINDING_KINDS = [
   "some-paths",
   "probe-port",
@@ -19,11 +22,11 @@ export const FINDING_KINDS = [
 ] as const;
 export type FindingKind = (typeof FINDING_KINDS)[number];
 
-/** `bad` is an alarm. `degraded` ends the green, and moves no work. */
+/** `bad` raises an alarm. `degraded` is a warning, and no workload is moved for it. */
 export const LEVELS = ["bad", "degraded"] as const;
 export type Level = (typeof LEVELS)[number];
 
-/** The words that programs written for release 0.2 know. */
+/** Programs written for release 0.2 know only these kinds. */
 export type CoarseKind = (typeof LINK_FAULTS)[number] | "disputed";
 
 export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Level }>> = {
@@ -40,7 +43,7 @@ export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Le
   "host-stalled": { kind: "host-stalled", level: "degraded" },
   "slight-loss": { kind: "loss", level: "degraded" },
   "slight-delay": { kind: "slow", level: "degraded" },
-  // It is over when it is signed, and never part of a link, so it is only in the list of past faults.
+  // An interruption has already ended when it is signed, so it appears only in the list of past faults.
   interruption: { kind: "no-answer", level: "degraded" },
 };
 
@@ -60,7 +63,7 @@ export function coarseKindOf(kind: FindingKind): CoarseKind {
   }
 }
 
-/** Sorts the worst first. */
+/** Sorts the worst first: by level, and then by kind. */
 export function compareKinds(a: { kind: FindingKind; level: Level }, b: { kind: FindingKind; level: Level }): number {
   return (
     LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level) || FINDING_KINDS.indexOf(a.kind) - FINDING_KINDS.indexOf(b.kind)

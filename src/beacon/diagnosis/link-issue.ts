@@ -1,4 +1,7 @@
-/** What is wrong with one link, by what its two ends signed. The same for the page, the commands and the alerts. Pure. */
+/**
+ * Determines the worst fault of one link from what its two ends signed. The web page, the commands and the alerts all
+ * use this result. Pure.
+ */
 import { isAccusation } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
@@ -8,32 +11,37 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
   level: Level;
   what: CoarseKind;
-  /** The direction that is worse. If it is not known: the end that probes first. */
+  /** `from` and `to` give the worse direction. If that is unknown, `from` is an end that sends probes. */
   from: LinkNode;
   to: LinkNode;
-  /** 0..1. */
+  /** The ratio is between 0 and 1. */
   lossRatio: number;
-  /** Unix milliseconds. Absent if neither end signs it. */
+  /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
   sinceMs?: number;
-  /** The ends that sign a fault of the link, by name, each with the level of its worst one. */
+  /** The list names the ends that signed a fault of the link, each with the level of its worst fault. */
   signers: readonly { node: string; level: Level }[];
 }
 
-/** A fault as one end signs it. */
+/** A claim is a fault as one end of the link reports it. */
 type Claim = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
 export interface TroubleOptions {
-  /** The link's usual round trip, for ends of the first release, which do not judge. */
+  /** This usual round-trip time is needed only if both ends run release 0.1, which signs no faults. */
   usualUs?: number | undefined;
-  /** A fault that ended later counts as if it lasted, since it comes and goes. Silence is over with the first reply. */
+  /** A fault that ended after this time still counts as active, because it may be intermittent. Outages are exempt. */
   badAfterMs?: number | undefined;
-  /** Whether the node's sidecar has run since that time. If it has, and TCP passes, something blocks its probes. */
+  /**
+   * Returns whether the node's sidecar has been running since that time. If so and TCP works, its probe port is
+   * blocked.
+   */
   hasRunSince?: (node: string, sinceMs: number) => boolean;
 }
 
-/** TCP needs about twice as long for a transfer with this loss. */
+/** At this loss, a TCP transfer takes about twice as long. */
 const LOSS_RATIO = 0.02;
-/** A round trip is slow if it takes so many times as long as usually, and so much longer that people notice. */
+/**
+ * A round trip is slow if it takes this many times as long as usual, and also SLOW_US longer, so that users notice it.
+ */
 const SLOW_FACTOR = 2;
 const SLOW_US = 10_000;
 
@@ -45,7 +53,10 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
   return rttUs >= SLOW_FACTOR * usualUs && rttUs - usualUs >= SLOW_US;
 }
 
-/** Judges a link by the faults that its ends sign, or by its five-minute values if neither end reports faults. */
+/**
+ * Returns the link's worst fault, or undefined if it has none. If neither end's release signs faults, its values
+ * decide.
+ */
 export function troubleOf(link: LinkView, options: TroubleOptions = {}): LinkIssue | undefined {
   const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return undefined;
@@ -54,7 +65,7 @@ export function troubleOf(link: LinkView, options: TroubleOptions = {}): LinkIss
     ...[worstClaim(fromA, b, options), worstClaim(fromB, a, options)].flatMap((claim, i) =>
       claim === undefined ? [] : [{ node: (i === 0 ? a : b).name, claim }],
     ),
-    // What is computed from both halves has the signatures of both.
+    // A fault that is computed from both reports counts as signed by both ends.
     ...[isJudged ? undefined : claimByValues(link, options.usualUs), disputeOf(link)].flatMap((claim) =>
       claim === undefined ? [] : [a, b].map(({ name }) => ({ node: name, claim })),
     ),
@@ -77,14 +88,14 @@ export function troubleOf(link: LinkView, options: TroubleOptions = {}): LinkIss
   };
 }
 
-/** A fault that `from` signed of its link with `to`. */
+/** Converts a fault that `from` signed for its link with `to` into a link issue. */
 export function troubleSigned({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
   const { kind, level } = MEANINGS[what];
   const signers = [{ node: from.name, level }];
   return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
 }
 
-/** Bad paths explain why the one flow of the steady probes is silent or lossy. */
+/** Drops outages and losses that overlap a bad-path fault. They only mean that the regular probes took the bad path. */
 export function withoutExplained(faults: readonly LinkFault[]): LinkFault[] {
   const paths = faults.filter(({ what }) => MEANINGS[what].kind === "some-paths");
   const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
@@ -120,7 +131,7 @@ function disputeOf({ reason }: LinkView): Claim | undefined {
   return isAccusation(reason) ? { kind: "disputed", level: "bad" } : undefined;
 }
 
-/** Sorts the worst first. */
+/** Sorts the worst issue first. */
 export function compareTrouble(a: LinkIssue, b: LinkIssue): number {
   return (
     compareKinds(a, b) ||
@@ -131,7 +142,7 @@ export function compareTrouble(a: LinkIssue, b: LinkIssue): number {
   );
 }
 
-/** The same for both directions of a link. */
+/** Returns a key that is the same for both directions of a link. */
 export function pairOf({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return from.name < to.name ? `${from.name} ${to.name}` : `${to.name} ${from.name}`;
 }

@@ -1,6 +1,6 @@
 /**
- * The diagnosis of one host by itself, from its own record and those of its peers. The peers' links with other hosts are
- * evidence too: a witness counts only if its other links are good. Pure.
+ * Lets a node diagnose its own network from its own state and those of its peers. The peers' links to other nodes are
+ * evidence too, because a peer counts as a witness only if its other links are good. Pure.
  */
 import { isSettled, joinedLinks } from "../quality/judged.js";
 import { type LinkView, probeLoss } from "../quality/links.js";
@@ -14,21 +14,21 @@ import type { LinkIssue } from "./link-issue.js";
 import { verdictOf } from "./verdict.js";
 
 export interface HostDiagnosis {
-  /** Absent while no link of the host is measured. */
+  /** The state is absent while none of the node's links has enough probes. */
   state?: NetworkState;
-  /** The findings that name the host, and those of the whole cluster that it has a part in. The worst first. */
+  /** The list has the findings that name the node, and the cluster-wide ones that affect it. The worst is first. */
   findings: readonly Finding[];
-  /** The host's faulty links, the worst first. */
+  /** The list has the node's faulty links, worst first. */
   troubles: readonly LinkIssue[];
 }
 
 export interface HostInputs {
   own: NodeView;
-  /** The peers whose present records are known. */
+  /** The list has only the peers whose current state is known. */
   peers: readonly NodeView[];
-  /** Whether a node of this name runs a sidecar. Links with other names are no evidence. */
+  /** Returns whether a node of this name runs a sidecar. Links to other names are not evidence. */
   isMember: (node: string) => boolean;
-  /** Whether a fault of this kind has just ended, so that what is left of it in the records must not name the host. */
+  /** Returns whether a fault of this kind has just ended, so that outdated records must not blame the node for it. */
   isEnding: (kind: FindingKind) => boolean;
   nowMs: number;
 }
@@ -54,7 +54,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
   const ofHost = findings.find(({ scope }) => scope === "host");
   if (ofHost !== undefined) return { state: ofHost.level, findings, troubles };
 
-  // Only faults that the host signs itself count from here on, so that one lying peer changes nothing.
+  // From here on only faults that the node signed itself count, so that one lying peer changes nothing.
   const blamed = new Set(verdict.findings.flatMap(({ scope, nodes }) => (scope === "host" ? nodes : [])));
   const unexplained = signed.filter(
     (trouble) => !endsOf(trouble).some((node) => node !== own.name && blamed.has(node)),
@@ -65,12 +65,12 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
   return { state: isAffected ? "degraded" : "good", findings, troubles };
 }
 
-/** Whether the finding is about many hosts at once. */
+/** Returns whether the finding concerns a boundary or the whole cluster, rather than one node or link. */
 export function isWide({ scope }: Pick<Finding, "scope">): boolean {
   return scope === "boundary" || scope === "cluster";
 }
 
-/** The links that a node probes to nodes whose records were not read. Each has this one end only. */
+/** Returns the links from a node to peers whose states were not read. Each has only this node's report. */
 function outerLinks({ name, state, alive }: NodeView, isOuter: (node: string) => boolean, nowMs: number): LinkView[] {
   if (state === undefined || alive === false) return [];
   return (state.record.links ?? []).flatMap((half): LinkView[] => {

@@ -1,13 +1,13 @@
 /**
- * Finds the place of a fault: the fewest parts of the network that explain a set of faulty links. Pure. It tries, in this
- * order, each on the links that are still unexplained:
+ * Locates a fault by finding the fewest parts of the network that explain a set of faulty links. It tries these scopes
+ * in order, each on the links that are still unexplained. Pure.
  *
- *   boundary   most links between two groups of hosts are faulty, and those within each group are good
- *   host       most of its links are faulty, and two other hosts sign that, whose own other links are mostly good
- *   cluster    more than two thirds of all links are faulty
- *   link       whatever is left
+ *   boundary   Most links between two groups of nodes are faulty, and the links within each group are good.
+ *   host       Most of a node's links are faulty, and two peers whose other links are mostly good sign that.
+ *   cluster    More than two thirds of all links are faulty.
+ *   link       Each remaining faulty link is a fault of its own.
  *
- * A link that is undecided is no evidence: it neither accuses its ends nor clears anything.
+ * An undecided link is not evidence: it neither blames nor clears its ends.
  */
 import type { Level } from "./kinds.js";
 import type { LinkIssue } from "./link-issue.js";
@@ -15,7 +15,7 @@ import type { LinkIssue } from "./link-issue.js";
 export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
 export type Scope = (typeof SCOPES)[number];
 
-/** The names of a link's two ends. */
+/** These are the node names of a link's two ends. */
 export type Ends = readonly [string, string];
 
 export interface HostLabels {
@@ -24,18 +24,21 @@ export interface HostLabels {
 }
 
 export interface Side {
-  /** The zone or rack that all of its hosts are in, and none of the other side's. */
+  /** All nodes of this side are in this zone or rack, and no node of the other side is. */
   label?: { type: keyof HostLabels; name: string };
   nodes: readonly string[];
 }
 
 export interface Place {
   scope: Scope;
-  /** The host, the link's two ends, or all hosts at the faulty links of a boundary. Empty for the cluster. */
+  /**
+   * The list has the faulty node, the link's two ends, or all ends of a boundary's faulty links. It is empty for the
+   * cluster.
+   */
   nodes: readonly string[];
   /** The smaller side of a boundary comes first. */
   sides?: readonly [Side, Side];
-  /** The faulty links that it explains. */
+  /** This location explains these faulty links. */
   troubles: readonly LinkIssue[];
 }
 
@@ -44,11 +47,11 @@ export interface LinkEvidence {
   good: readonly Ends[];
   undecided: readonly Ends[];
   labelsOf(node: string): HostLabels;
-  /** Whether `node` probes its good link with `peer`. If this is absent, both ends of each link do. */
+  /** Returns whether `node` probes its good link with `peer`. By default both ends probe every link. */
   probes?(node: string, peer: string): boolean;
 }
 
-/** A single host can lie, and a single faulty link can be the fault of either end. */
+/** Two witnesses are needed because a single node can lie, and a single faulty link can be the fault of either end. */
 const MIN_WITNESSES = 2;
 const MIN_SIDE_HOSTS = 2;
 const MIN_CLUSTER_LINKS = 3;
@@ -70,7 +73,9 @@ export function placesOf(evidence: LinkEvidence): Place[] {
   return [...places, ...faulty.map((link): Place => ({ scope: "link", nodes: endsOf(link), troubles: [link] }))];
 }
 
-/** The names of the other hosts that sign a fault of their link with `node`: with this level, or with any. */
+/**
+ * Returns the other nodes that signed a fault of their link with `node`. If `level` is given, only that level counts.
+ */
 export function witnessesOf(node: string, troubles: readonly LinkIssue[], level?: Level): string[] {
   const signers = troubles.flatMap((trouble) => (endsOf(trouble).includes(node) ? trouble.signers : []));
   const others = signers.filter((signer) => signer.node !== node && signer.level === (level ?? signer.level));
@@ -90,14 +95,14 @@ function without(evidence: LinkEvidence, { troubles }: Place): LinkEvidence {
   return { ...evidence, faulty: evidence.faulty.filter((trouble) => !explained.has(trouble)) };
 }
 
-/** Hosts are taken one by one, the one with the most faulty links first. */
+/** Finds the faulty nodes greedily, beginning with the node that has the most faulty links. */
 function hostsIn({ faulty, good, undecided, probes = () => true }: LinkEvidence): Place[] {
   const peers = { faulty: peersIn(faulty.map(endsOf)), good: peersIn(good), undecided: peersIn(undecided) };
   const suspects = new Set<string>();
-  // A link with a suspect says nothing of its other end.
+  // A link to a suspect is not evidence about its other end.
   const count = (kind: keyof typeof peers, node: string): number =>
     peers[kind].get(node)?.filter((peer) => !suspects.has(peer)).length ?? 0;
-  // A host cannot clear itself with links that it alone probes.
+  // A node cannot clear itself with links that only it probes.
   const clearing = (node: string): number =>
     peers.good.get(node)?.filter((peer) => !suspects.has(peer) && probes(peer, node)).length ?? 0;
   const isSuspect = (node: string): boolean =>
@@ -116,7 +121,7 @@ function hostsIn({ faulty, good, undecided, probes = () => true }: LinkEvidence)
   return [...suspects].flatMap((node): Place[] => {
     const troubles = faulty.filter((trouble) => endsOf(trouble).includes(node));
     const isProven = witnessesOf(node, troubles).filter(isSound).length >= MIN_WITNESSES;
-    // The links between two faulty hosts are faulty too. If they are not, the hosts are one side of a boundary.
+    // The links between two faulty nodes must be faulty too. Otherwise the nodes form one side of a boundary.
     const withSuspects = (kind: keyof typeof peers): number => (peers[kind].get(node)?.length ?? 0) - count(kind, node);
     const isApart = withSuspects("faulty") >= withSuspects("good") + withSuspects("undecided");
     return isProven && isApart ? [{ scope: "host", nodes: [node], troubles }] : [];
@@ -133,7 +138,10 @@ function boundaryIn(evidence: LinkEvidence): Place | undefined {
 
 type Cut = readonly [ReadonlySet<string>, ReadonlySet<string>];
 
-/** Each zone or rack against all other hosts, and against each other one that it has a faulty link with. */
+/**
+ * Returns candidate cuts: each zone or rack against all other nodes, and against each one to which it has a faulty
+ * link.
+ */
 function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEvidence): Cut[] {
   return (["zone", "rack"] as const).flatMap((type) => {
     const hostsWhere = (test: (label: string | undefined) => boolean): Set<string> =>
@@ -151,7 +159,7 @@ function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEviden
   });
 }
 
-/** Colours the hosts in two colours, so that faulty links join different ones. The host with the most begins. */
+/** Two-colours the graph of faulty links by breadth-first search, beginning at the node with the most faulty links. */
 function cutByLinks({ faulty }: LinkEvidence): Cut {
   const peers = peersIn(faulty.map(endsOf));
   const [[first] = [""]] = [...peers].sort(([, a], [, b]) => b.length - a.length);
@@ -175,9 +183,9 @@ function fit(
   const isSound = (hosts: ReadonlySet<string>, i: number): boolean => {
     const within = (links: readonly Ends[]): number => links.filter(([a, b]) => hosts.has(a) && hosts.has(b)).length;
     const [goodLinks, otherLinks] = [within(good), within(faulty.map(endsOf)) + within(undecided)];
-    // In a large cluster, the few hosts of a rack may have no link with each other.
+    // In a large cluster, the few nodes of a rack may have no link with each other.
     const isWhole = goodLinks > otherLinks || (goodLinks + otherLinks === 0 && sides[i]?.label !== undefined);
-    // One bad host, or one liar, has all of the faulty links itself.
+    // If one node has nearly all of the faulty links, it is faulty or lying, and there is no boundary.
     const hit = [...hosts].map((host) => peers.get(host)?.length ?? 0).filter((links) => links > 0);
     return isWhole && hit.length >= MIN_SIDE_HOSTS && Math.max(...hit) * 4 <= troubles.length * 3;
   };

@@ -1,24 +1,24 @@
 /**
- * Collects every fault that the hosts signed, also about hosts that are down or gone, and gives each its true end. Pure.
- * past.ts makes a list of them.
+ * Collects every fault that the nodes signed, including those about nodes that are down or gone, and corrects their end
+ * times. past.ts builds the list of past faults from them. Pure.
  */
 import type { LinkFault, NodeState } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Ends, HostLabels } from "./places.js";
 import { pairOf, type LinkIssue, troubleSigned, withoutExplained } from "./link-issue.js";
 
-/** One end's fault. `from` signed it. If it lasts, `untilMs` is now. */
+/** The node `from` signed this fault. While the fault is active, `untilMs` is the current time. */
 export interface SignedFault extends LinkIssue {
   sinceMs: number;
   untilMs: number;
   isLasting: boolean;
-  /** The same for both ends of the link. */
+  /** This key identifies the link, and is the same for both of its ends. */
   pair: string;
 }
 
 export interface ProbedPair {
   ends: Ends;
-  /** An end has probed the link without a break since then. */
+  /** At least one end has probed the link without a break since this time. */
   watchedSinceMs: number;
 }
 
@@ -30,10 +30,10 @@ export interface SignedFaults {
 }
 
 const DAY_MS = 86_400_000;
-/** After a silence, an end needs this time to see that an earlier fault is gone too. */
+/** After an outage, an end needs this long to notice that an earlier fault has also ended. */
 const NOTICE_MS = 60_000;
 
-/** `isDown`: the verdict names the host as down, so that its silence is a present fault. */
+/** Collects the last day's signed faults. Outages towards a node for which `isDown` returns true stay active. */
 export function signedFaultsOf(
   nodes: readonly NodeView[],
   isDown: (node: string) => boolean,
@@ -51,7 +51,7 @@ export function signedFaultsOf(
       const [from, to] = [nodeOf(signer), nodeOf(peer)];
       const ended = (fault: LinkFault): LinkFault => {
         const isOutage = fault.what === "no-answer" && isDown(peer);
-        // A host that is still down did not recover when its peer stopped probing it.
+        // The outage of a node that is still down did not end when its peer stopped probing it.
         if (isOutage && fault.isCutShort === true && fault === signed.find(isSilence)) return withoutEnd(fault);
         return !isOutage && (isGone(signer) || isGone(peer)) ? cutShort(fault, state.issuedAtMs) : fault;
       };
@@ -77,7 +77,7 @@ export function signedFaultsOf(
   return { faults, links, labelsOf: (node) => states.get(node) ?? {} };
 }
 
-/** Each peer's faults, the one that began last first. */
+/** Groups the state's faults by peer name, with the most recently begun fault first. */
 export function faultsByPeer({ links = [], otherFaults = [] }: NodeState): Map<string, LinkFault[]> {
   const byPeer = new Map<string, LinkFault[]>();
   const add = (peer: string, fault: LinkFault): void =>
@@ -89,8 +89,8 @@ export function faultsByPeer({ links = [], otherFaults = [] }: NodeState): Map<s
 }
 
 /**
- * A silence that turns out to be a stall is left out. A fault that the link had when it fell silent ends there, unless it
- * is still there afterwards.
+ * Drops outages that turned out to be stalls. A fault that was active when an outage began ends at that moment, unless
+ * it was still active after the outage.
  */
 function withTrueEnds(faults: readonly LinkFault[]): LinkFault[] {
   const isInStall = ({ sinceMs }: LinkFault): boolean =>
@@ -108,7 +108,7 @@ function withTrueEnds(faults: readonly LinkFault[]): LinkFault[] {
   });
 }
 
-/** Ends the fault at that time if it lasts, because the link is not probed any more. */
+/** Ends an active fault at the given time and marks it as cut short, because the link is not probed any more. */
 export function cutShort(fault: LinkFault, untilMs: number): LinkFault {
   return fault.untilMs === undefined
     ? { ...fault, untilMs: Math.max(untilMs, fault.sinceMs), isCutShort: true }

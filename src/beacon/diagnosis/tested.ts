@@ -1,21 +1,21 @@
-/** What a good verdict rests on: what was tested on each of its links. Pure. */
+/** Summarizes what was tested on the links, which is the evidence for reporting the network as good. Pure. */
 import type { LinkView } from "../quality/links.js";
 import { omitUndefined } from "../omit-undefined.js";
 
 export interface Tested {
   /** No link loses more than this, with 95 % confidence. */
   maxLossRatio: number;
-  /** How many links no scan has got through, such as those with hosts of earlier releases. */
+  /** This counts the links without a successful scan, such as those to nodes with release 0.1 or 0.2. */
   unscanned: number;
-  /** What holds for each of the other links: the size of the packets that passed, and the flows that were tried. */
+  /** Every scanned link passed packets of `packetBytes` bytes, and was tried with at least `paths` flows. */
   packetBytes?: number;
   paths?: number;
-  /** Whether a TCP handshake succeeded on each of those links. */
+  /** The field is true if a TCP handshake succeeded on every scanned link. */
   tcp: boolean;
   slowest?: { from: string; to: string; rttUs: number };
 }
 
-/** Undefined without a link. */
+/** Returns undefined if there is no link. */
 export function testedOf(links: readonly LinkView[]): Tested | undefined {
   if (links.length === 0) return undefined;
   const tested: Tested = { maxLossRatio: 0, unscanned: 0, tcp: true };

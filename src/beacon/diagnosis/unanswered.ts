@@ -1,6 +1,6 @@
 /**
- * The links of hosts that do not answer. Their peers stop signing such links, or have not published again yet, so the
- * verdict says what they are. Pure.
+ * Marks the links of unresponsive nodes as lost. The signed records do not show this reliably, because peers stop
+ * reporting such links or have not published again yet. Pure.
  */
 import { joinedLinks } from "../quality/judged.js";
 import { linksOfNode, type LinkView } from "../quality/links.js";
@@ -10,18 +10,18 @@ import type { Verdict } from "./verdict.js";
 
 type Losses = Pick<Verdict, "missed" | "known">;
 
-/** Each link with such a host at one end loses all its packets, and has no round trip. */
+/** Gives each link of an unresponsive node total loss and no round-trip time. */
 export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeView[], verdict: Losses): LinkView[] {
   const silent = new Set(silentHosts(nodes, verdict).map(({ name }) => name));
   return links.map((link) => {
     if (!silent.has(link.a.name) && !silent.has(link.b.name)) return link;
     const { rtt: _rtt, jitterUs: _jitter, aToBLossRatio: _to, bToALossRatio: _from, ...rest } = link;
-    // An estimate never stands in for a link without an answer.
+    // A link without replies must not be shown with an estimated round-trip time.
     return { isUnanswered: true, ...rest, state: link.state === "estimated" ? "unknown" : link.state, lossRatio: 1 };
   });
 }
 
-/** The links that are probed, and those that a host had before it fell silent. */
+/** Returns the probed links, and also the links that unresponsive nodes had before they failed. */
 export function listedLinks(nodes: readonly NodeView[], verdict: Losses, nowMs: number): LinkView[] {
   const links = joinedLinks(nodes, nowMs);
   const silent = silentHosts(nodes, verdict);
@@ -37,7 +37,10 @@ export function listedLinks(nodes: readonly NodeView[], verdict: Losses, nowMs: 
   return withUnanswered([...byPair.values()], nodes, verdict);
 }
 
-/** A host still answers if only its Consul agent is down, or if Consul calls it failed because of its network. */
+/**
+ * Returns the unresponsive nodes. It leaves out nodes whose Consul agent alone is down, or that Consul lost through a
+ * network fault.
+ */
 function silentHosts(nodes: readonly NodeView[], { missed, known }: Losses): NodeView[] {
   const names = new Set([
     ...missed.filter(({ cause }) => cause === undefined).map(({ node }) => node),

@@ -1,7 +1,7 @@
 /**
- * Whether it is the network: which hosts and links are bad, how, and since when. The page, its title, `top`, the first
- * line of the listings and the alerts all say what stands here. Pure.
- * findings.ts makes the diagnosis, and this adds what Consul and the operator know of the hosts.
+ * Assesses the health of the cluster's network: which nodes and links are bad, how, and since when. It adds what Consul
+ * and the operator know about the nodes to the diagnosis of findings.ts. The web page, `top`, the status line of the
+ * listings and the alerts all show this result. Pure.
  */
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
@@ -18,7 +18,7 @@ import { compareTrouble, pairOf, type LinkIssue, troubleOf } from "./link-issue.
 
 export type { PastFault };
 
-/** The first that applies leads; what follows it stands in the proof. */
+/** The cluster's state is the first one in this list that applies. */
 export const VERDICTS = [
   "consul-silent",
   "hosts-down",
@@ -31,69 +31,78 @@ export const VERDICTS = [
   "nothing-measured",
 ] as const;
 
-/** Hosts that are counted and colour nothing. */
+/** A node in one of these categories is counted, but does not affect the cluster's health. */
 export const ASIDE = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
 
 export interface Verdict {
   state: (typeof VERDICTS)[number];
-  /** Somebody should look. */
+  /** The field is true if an operator should investigate. */
   isBad: boolean;
-  /** `degraded` is not bad, and not good either. `unknown`: too little is measured. */
+  /** `degraded` lies between good and bad. `unknown` means that too little has been measured. */
   level: Level | "good" | "unknown";
-  /** What is wrong with the network, the worst first. */
+  /** The findings are sorted with the worst first. */
   findings: readonly Finding[];
-  /** Trusted hosts with a sidecar, also those that do not answer. */
+  /** This counts the trusted nodes with a sidecar, including unresponsive ones. */
   hosts: number;
-  /** Of them, those that Consul or the reader's own probes know to be up. */
+  /** This counts the nodes that Consul or the reader's own probes know to be up. */
   reached: number;
   silent: readonly DependencyOutage[];
-  /** Hosts that had a sidecar and do not answer. */
+  /** These nodes had a sidecar and are unresponsive. */
   missed: readonly MissedHost[];
-  /** The hosts that a bad finding names, and that are not missed. The worst first. */
+  /** These nodes are responsive, but a bad finding names them. The worst is first. */
   suspects: readonly SuspectHost[];
-  /** All bad links, the worst first. Those of missed hosts are not among them. */
+  /** The list has all bad links, worst first, except those of unresponsive nodes. */
   bad: readonly LinkIssue[];
-  /** The same for the degraded links. */
+  /** The list has all degraded links, worst first, except those of unresponsive nodes. */
   degraded: readonly LinkIssue[];
-  /** What the measured links were tested for. Absent if there is none. */
+  /** This says what the measured links were tested for. It is absent if no link is measured. */
   tested?: Tested;
-  /** Hosts whose key or record contradicts what is known of them. */
+  /** These nodes have a pin conflict or an ID collision, or have equivocated. */
   refused: readonly { node: string; trust: TrustState }[];
-  /** Links that are judged, and those that need more probes, are undecided, or are still to come. */
+  /**
+   * `measured` counts the links with a result. `waiting` counts those that are undecided, need more probes or are still
+   * expected.
+   */
   measured: number;
   waiting: number;
-  /** How long the waiting links still need, if all of them are probed already. */
+  /**
+   * The waiting links need about this much more time. The field is absent unless all of them are already being probed.
+   */
   readyInMs?: number;
-  /** Hosts that have no link yet. */
+  /** These nodes have no link yet. */
   unlinked: readonly string[];
-  /** The bad faults of the last day that are over, the newest first. There are at most 100. */
+  /** The list has at most 100 bad faults that ended in the last day, newest first. */
   past: readonly PastFault[];
-  /** The same for degraded faults and single interruptions, which colour nothing once they are over. */
+  /**
+   * The list has the degraded faults and single interruptions that ended in the last day. They do not affect the state.
+   */
   pastDegraded: readonly PastFault[];
-  /** What an operator knows already: it colours nothing until that time. */
+  /** An operator has acknowledged these faults, so they do not affect the state until `untilMs`. */
   known: readonly KnownTrouble[];
   aside: Readonly<Record<(typeof ASIDE)[number], number>>;
 }
 
-/** By its last signed record. */
+/** These details come from the node's last signed state. */
 interface HostRecord {
   zone?: string;
-  /** What people call them. */
+  /** The list has the display names of the node's running and pending workloads. */
   workloads: readonly string[];
 }
 
 export interface MissedHost extends HostRecord {
   node: string;
   what: NodeFault["what"];
-  /** By Consul. Otherwise it only does not answer. */
+  /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
   isDown: boolean;
   sinceMs?: number;
-  /** When its peers got their last replies, by what they signed. `sinceMs` is when this reader noticed it. */
+  /** The peers' signed faults say that replies stopped at this time. `sinceMs` is when this reader noticed it. */
   silentSinceMs?: number;
-  /** How many of the hosts that probe it get no answer. */
+  /** `observers` counts the nodes that probe this one, and `witnesses` those of them that get no reply. */
   witnesses: number;
   observers: number;
-  /** The fault of its network for which Consul calls it failed, while the host runs. */
+  /**
+   * The field is present if the node is running, and Consul reports it as failed only because of this network fault.
+   */
   cause?: Finding;
 }
 
@@ -112,19 +121,22 @@ export interface VerdictInputs {
   nodes: readonly NodeView[];
   silent: readonly DependencyOutage[];
   nowMs: number;
-  /** If the caller has them. */
+  /** The caller can pass the probed links if it has them. Otherwise they are computed from the nodes. */
   links?: readonly LinkView[];
-  /** A fault that ended later counts as if it lasted. Default: none does. */
+  /** A fault that ended after this time still counts as active. By default no ended fault does. */
   badAfterMs?: number;
 }
 
-/** All others are trusted, or are on their way there: new, or back after a while. */
+/** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
 const CONTRADICTED: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
-/** So long a host is named that is good again. */
+/** A recovered fault is still reported for this long. */
 const OVER_MS = 300_000;
-/** Consul's check of a sidecar that stopped is critical within this time. If it still passes, the sidecar runs. */
+/**
+ * The Consul check of a stopped sidecar turns critical within this time. If it still passes then, the sidecar is
+ * running.
+ */
 const HAS_RUN_MS = 20_000;
-/** Each host has a link with so many others, or with all if there are fewer. */
+/** Each node has links to this many peers, or to all peers in a smaller cluster. */
 export const USUAL_LINKS = 8;
 
 export function verdictOf({
@@ -140,7 +152,7 @@ export function verdictOf({
   const known = new Map<string, KnownTrouble>();
   const missed: MissedHost[] = [];
   const refused: Verdict["refused"][number][] = [];
-  /** Their links count. */
+  /** Only the links between these nodes are diagnosed. */
   const present = new Map<string, NodeView>();
   for (const view of nodes) {
     const { name, trust } = view;
@@ -153,7 +165,7 @@ export function verdictOf({
     } else if (untilMs === undefined) missed.push(missedHost(view, nodes));
     else known.set(name, { node: name, untilMs, what: "down" });
   }
-  // Consul can call a host failed because of its network, so the links of such a host are diagnosed too.
+  // Consul can report a node as failed because of its network, so the links of such a node are diagnosed too.
   const failed = new Set(missed.filter(({ node }) => isFailedInConsul(byName.get(node))).map(({ node }) => node));
   const isCounted = (name: string): boolean => present.has(name) || failed.has(name);
   const isOwn = ([a, b]: Ends): boolean => present.has(a) && present.has(b);
@@ -227,7 +239,7 @@ export function verdictOf({
   };
 }
 
-/** A signed fault keeps its worst value. While it lasts, the sentence has the same figure as the tables. */
+/** Replaces an active fault's worst value with the link's current value, so that the status line matches the tables. */
 function withPresent(trouble: LinkIssue | undefined, { rtt, lossRatio = 1 }: LinkView): LinkIssue[] {
   if (trouble === undefined) return [];
   if (trouble.untilMs !== undefined || lossRatio === 1) return [trouble];
@@ -236,7 +248,7 @@ function withPresent(trouble: LinkIssue | undefined, { rtt, lossRatio = 1 }: Lin
   return [trouble.kind === "loss" && lossRatio > 0 ? { ...trouble, lossRatio } : trouble];
 }
 
-/** What is wrong with a link by the verdict, of either level. */
+/** Returns a function that looks up a link's bad or degraded issue. */
 export function troubledLinks({
   bad,
   degraded,
@@ -245,32 +257,35 @@ export function troubledLinks({
   return ({ a, b }) => troubles.get(pairOf({ from: a, to: b }));
 }
 
-/** An agent that only refuses to say its own name still forwards what Consul's servers know. */
+/**
+ * Returns whether this outage hides the nodes' current state. An agent that only refuses to describe itself still
+ * forwards requests.
+ */
 export function hidesNodes({ source, reason }: DependencyOutage, all: readonly DependencyOutage[]): boolean {
   const ofConsul = all.filter((one) => one.source !== "this-host");
   return source !== "this-host" && (source !== "consul-agent" || reason === "no-answer" || ofConsul.length > 1);
 }
 
 function stateOf(applies: Partial<Record<Verdict["state"], boolean>>): Verdict["state"] {
-  // Without a second host there is nothing to wait for.
+  // With fewer than two nodes there is no link to wait for.
   const order = VERDICTS.filter((state) => state !== "measuring" || applies["nothing-measured"] !== true);
   return order.find((state) => applies[state]) ?? "good";
 }
 
 function asideOf({ trust, fault, beacon }: NodeView): (typeof ASIDE)[number] | undefined {
   if (trust === "federated") return "other-cluster";
-  // Consul removes a dead server from its catalog.
+  // A dead server also has no sidecar, because Consul removes it from the catalog, but it must count as down.
   if (trust === "no-sidecar" && fault?.what !== "node-down" && fault?.what !== "agent-down")
     return fault?.what === "removed" ? "left" : "no-sidecar";
   if (fault?.isMaintenance === true) return "maintenance";
-  // An operator decides who is listed, and in open mode nobody is trusted. A record that is not checked yet is not
-  // shown.
+  // An unlisted node, and any node in open mode, is untrusted by the operator's choice. An `unverified` node has a
+  // beacon only in open mode.
   return trust === "unlisted" || (trust === "unverified" && beacon !== undefined) ? "not-trusted" : undefined;
 }
 
 /**
- * Its sidecar ran within the last day, or Consul would not have it any more. If only this reader's probes miss it, its
- * links say so.
+ * Returns whether the node, its agent or its sidecar is down. Consul lists only sidecars that ran within the last day.
+ * A live node that only this reader's probes cannot reach is left to the diagnosis of its links.
  */
 function isMissed({ alive, fault }: NodeView): boolean {
   if (alive === false) return true;
@@ -299,8 +314,8 @@ function missedHost(view: NodeView, nodes: readonly NodeView[]): MissedHost {
 }
 
 /**
- * Whether the sidecar has run for a while since that time, so that it would have answered probes. After a start or a
- * stall, its peers' records still tell of the silence for some seconds.
+ * Returns whether the sidecar has been running long enough since that time to have replied to probes. After a start or
+ * a stall, its peers' records still show the outage for some seconds.
  */
 function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boolean {
   if (view?.state === undefined) return false;
@@ -310,17 +325,23 @@ function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boo
   return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > HAS_RUN_MS;
 }
 
-/** Consul's gossip fails at a host whose network is bad or whose gossip port is blocked, although its agent runs. */
+/**
+ * Sets `host.cause` if Consul's gossip fails because of the node's network or a blocked port, although the node is
+ * running.
+ */
 function explain(host: MissedHost, findings: readonly Finding[], troubles: readonly LinkIssue[]): void {
   const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
   if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
-  // Only some faults show that the host runs. The others may be from before it died.
+  // Only some faults prove that the node is running. The others may be from before it died.
   const isSilent = troubles.some((trouble) => trouble.kind === "no-answer" && endsOf(trouble).includes(host.node));
   const needsReplies = cause.kind === "consul-port" || cause.kind === "some-paths";
   if (host.what === "agent-down" || (needsReplies && !isSilent)) host.cause = cause;
 }
 
-/** An agent that is really down is no fault of the network. */
+/**
+ * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
+ * fault.
+ */
 function findingOfMissed({ node, what, sinceMs, witnesses, cause }: MissedHost): Finding[] {
   if (cause !== undefined) return [cause];
   if (what === "agent-down") return [];
@@ -341,9 +362,9 @@ function recordOf(view: NodeView | undefined): HostRecord {
 }
 
 /**
- * In a cluster in which each host has a link with each other, all of them count, also those to hosts that have none
- * yet. In larger ones a quarter of the links is drawn anew now and then: a host is known if it has more settled links
- * than others.
+ * Counts the links that are not measured yet. In a fully meshed cluster every link counts, including those that new
+ * nodes do not have yet. A larger cluster resamples a quarter of its links regularly, so there a node's new links count
+ * only until most of its links are settled.
  */
 function waitingLinks(
   hosts: readonly string[],
@@ -364,10 +385,10 @@ function waitingLinks(
   const unsettled = links.filter((link) => !settled.has(link) && (isSettled(link) || isNew(link.a) || isNew(link.b)));
   const unlinked = hosts.filter((name) => counts.get(name)?.settled === 0 && counts.get(name)?.new === 0);
   const bare = unlinked.length;
-  // Each of them with all others, each pair once.
+  // In a small cluster, each unlinked node will get a link to every other node. Each pair counts once.
   const toCome = isSmall ? bare * (hosts.length - bare) + (bare * (bare - 1)) / 2 : bare * USUAL_LINKS;
   const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, settlesInMs(link)), 0);
-  // One or two probes do not show their pace.
+  // A very long estimate is dropped, because one or two probes do not show the probe rate.
   const isKnown = toCome === 0 && readyInMs > 0 && readyInMs < 60_000;
   return { waiting: unsettled.length + toCome, unlinked, ...(isKnown ? { readyInMs } : {}) };
 }

@@ -1,4 +1,4 @@
-/** Findings in words: what is wrong, the figures that prove it, and what to do. All outputs use the same ones. Pure. */
+/** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
 import type { Place, Side } from "./places.js";
@@ -6,9 +6,9 @@ import type { LinkIssue } from "./link-issue.js";
 
 interface KindWords {
   verbs: readonly [one: string, several: string];
-  /** When it is over. */
+  /** This verb phrase describes a fault that has ended. */
   past: string;
-  /** For a column. */
+  /** This short form is used in table columns. */
   short: string;
 }
 
@@ -34,26 +34,26 @@ export const KIND_WORDS: Readonly<Record<FindingKind, KindWords>> = {
   disputed: words("measures what others contradict", "measure what others contradict", "was disputed", "contradicted"),
 };
 
-/** A side of a boundary lists at most so many hosts. */
+/** The text for one side of a boundary lists at most this many nodes. */
 const MAX_NAMES = 3;
 
-/** `node-3`, `node-1 → node-4`, `The line between zone a and zone b`, `The whole network`. */
+/** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
 export function placeText({ scope, nodes, sides }: Pick<Place, "scope" | "nodes" | "sides">): string {
   if (sides !== undefined) return `The line between ${sides.map(sideText).join(" and ")}`;
   return scope === "cluster" ? "The whole network" : nodes.join(" → ");
 }
 
-/** `node-3 drops large packets.` */
+/** Returns a sentence such as `node-3 drops large packets.` */
 export function findingText(finding: Finding): string {
   const { kind, scope, hint, worst } = finding;
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
-  // A stall is a fault of a host, so the text names the stalled end instead of the link.
+  // A stall is a fault of a node, so the text names the stalled end instead of the link.
   const stalled =
     kind === "host-stalled" && scope === "link" ? (hint?.type === "stalled" ? hint.node : worst?.to.name) : undefined;
   return `${stalled ?? placeText(finding)} ${KIND_WORDS[kind].verbs[0]}.`;
 }
 
-/** `12 % loss`, `41 ms (usually 0.5 ms)`. */
+/** Returns the figures of a link issue, such as `12 % loss` or `41 ms (usually 0.5 ms)`. */
 export function troubleText(trouble: Omit<LinkIssue, "from" | "to" | "signers" | "what" | "level">): string {
   const { kind, lossRatio, rttUs = 0, usualUs = 0, shareRatio = 0, packetBytes = 0, interruptions = 0 } = trouble;
   switch (kind) {
@@ -85,7 +85,7 @@ export function troubleText(trouble: Omit<LinkIssue, "from" | "to" | "signers" |
   }
 }
 
-/** What to do about a finding. */
+/** Returns the advice that tells an operator what to do about a finding. */
 export function adviceText(finding: Finding): string {
   const { kind, scope, nodes, worst, hint } = finding;
   const [node = ""] = nodes;
@@ -149,7 +149,7 @@ export function bytesText(bytes: number): string {
   return `${bytes.toLocaleString("en-US")} bytes`;
 }
 
-/** Two digits are enough to see what is wrong. */
+/** Rounds for display. Two significant digits are enough to see what is wrong. */
 function rounded(value: number): number {
   return value >= 10 ? Math.round(value) : Number(value.toPrecision(value < 1 ? 1 : 2));
 }

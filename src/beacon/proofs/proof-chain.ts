@@ -1,17 +1,20 @@
 /**
- * The chain of an allocation's run records: what the next one is, and whether a row of them is one. Where the oldest were
- * pruned a chain begins later; the last segment says, signed, where.
+ * Builds and checks the hash chain of an allocation's run records (segments). If the oldest segments were pruned, the
+ * chain begins later, at an index that the last segment signs.
  */
 import type { Signed } from "../records/envelope.js";
 import { addSpans, endOf, type ProofSegment, type ProofSpan, type ProofSubject } from "./proof-record.js";
 import type { ProofTotals } from "../records/record.js";
 
-/** What a segment says beyond its subject, before it has its place in a chain. */
+/** This is the content of a segment before it gets its subject and its position in a chain. */
 export type NewSegment = Pick<ProofSegment, "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended"> & {
   restarts: number;
 };
 
-/** The segment after `last`, or the first of a chain that starts at `startedMs`; after it, at most `keep` are kept. */
+/**
+ * Returns the segment that follows `last`, or the first one of a chain that starts at `startedMs`. At most `keep`
+ * segments are retained.
+ */
 export function nextSegment(
   subject: ProofSubject,
   last: Signed<ProofSegment> | undefined,
@@ -42,15 +45,17 @@ export type ChainVerdict =
       prunedSegments: number;
       gaps: { reason: string; ms: number }[];
     }
-  /** `position` counts the given segments from 1: the first that breaks the chain. */
+  /** `position` is that of the first segment that breaks the chain, counted from 1. */
   | { ok: false; position: number; detail: string };
 
-/** Nomad changes a running allocation's job in place where it can: the version then rises, and the hash with it. */
+/**
+ * These fields must be equal in all segments. The job's version and hash can change, because Nomad updates jobs in
+ * place.
+ */
 const SUBJECT = ["node", "datacenter", "allocation", "job", "namespace", "taskGroup"] as const;
 
 /**
- * Whether opened segments, oldest first, are one unbroken chain. Signatures and keys were checked when they were
- * opened.
+ * Checks that the segments, oldest first, form one unbroken chain. The caller has verified their signatures and keys.
  */
 export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainVerdict {
   const [first, final] = [segments[0], segments.at(-1)];

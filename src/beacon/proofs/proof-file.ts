@@ -1,8 +1,8 @@
 /**
- * The file of `proof export`: chains of run records as they were signed, the beacons and the decision that they name, the
- * rotations of the node's key, and where a chain stands under the node's published root. All that it says is covered: by
- * a signature, by the order of the chain, or by the root. How it was saved does not matter. Verifying takes the file and
- * pinned keys, and nothing else.
+ * Defines and verifies the file of `proof export`. It contains chains of signed run records, the beacons and the
+ * decision that they refer to, the node's key rotations, and each chain's inclusion proof under the node's published
+ * Merkle root. A signature, the hash chain or the root covers all of its content, but not its JSON formatting.
+ * Verification needs only the file and the pinned keys.
  */
 import { isDeepStrictEqual } from "node:util";
 import { omitUndefined } from "../omit-undefined.js";
@@ -15,7 +15,7 @@ import type { Beacon } from "../records/record.js";
 import { verifyRotation, ROTATION, type Rotation } from "../records/rotation.js";
 import { chainFrom, keysBefore } from "../trust/rotation-chain.js";
 
-/** In its one spelling. */
+/** This field accepts only canonical base64. */
 const base64: Field<string> = {
   read(value) {
     if (typeof value === "string" && Buffer.from(value, "base64").toString("base64") === value) return value;
@@ -23,38 +23,41 @@ const base64: Field<string> = {
   },
   write: (value) => value,
 };
-/** In hex. */
+/** This field holds a SHA-256 in lower-case hex. */
 export const hash = matching(/^[0-9a-f]{64}$/);
 export const version = int(1, 1);
 
 const rootPlace = {
-  /** A sealed ProofAggregate. */
+  /** This is a signed ProofAggregate, which contains the root. */
   sealed: base64,
   index: int(),
-  /** Beside the way to the root. */
+  /** The path has the sibling hashes from the leaf to the root. */
   path: list(hash),
 };
 export interface RootPlace extends Of<typeof rootPlace> {}
 
 const chain = {
   segments: list(base64),
-  /** The sealed beacons that the segments name, in the order of their first naming; all of them or none. */
+  /** The list has all signed beacons that the segments refer to, in the order of first reference, or is absent. */
   beacons: optional(list(base64)),
-  /** The sealed decision that placed the job. */
+  /** This is the signed decision that placed the job. */
   decision: optional(base64),
   root: optional(message(rootPlace)),
 };
 const fields = {
   v: version,
-  /** In the order of their allocations. */
+  /** The chains are sorted by allocation ID. */
   chains: list(message(chain)),
-  /** Sealed by the old key and by the new one. */
+  /** Each rotation is a pair of envelopes, signed by the old key and by the new key. */
   rotations: list(list(base64, 2)),
 };
 export interface ProofFile extends Of<typeof fields> {}
 export const PROOF_FILE = message(fields);
 
-/** With its fields in their order, which other programs can change; undefined if it has others, or other values. */
+/**
+ * Parses JSON content and restores the canonical order of its properties. Returns undefined if it has extra properties
+ * or invalid values.
+ */
 export function exactly<T>(field: Field<T>, content: unknown): T | undefined {
   try {
     const read = field.read(content);
@@ -66,20 +69,22 @@ export function exactly<T>(field: Field<T>, content: unknown): T | undefined {
 
 export type VerifiedChain = ReturnType<typeof verifyChain>;
 
-/** Why the job was placed here, by whoever's key signed it. */
+/** This summarizes the signed decision that placed the job on the node. */
 export interface ProvedDecision {
   id: string;
-  /** Hex. Whether it is to be believed is for who reads: it may be another node's. */
+  /**
+   * This is the signer's public key in hex. It can belong to another node, and the caller decides whether to trust it.
+   */
   deciderKey: string;
   decider: { node: string; datacenter: string };
   decidedAtMs: number;
-  /** From 1, of `candidates`: the placer takes the next one where a better one refuses. */
+  /** This is the node's rank among the `candidates`, from 1. It is above 1 if better nodes refused the job. */
   place: number;
   candidates: number;
   policies: readonly { role: string; name: string; sha256: string }[];
 }
 
-/** A sealed decision opened (src/policy): how it stands to a node, or what is wrong. */
+/** Verifies a signed decision (src/policy) and returns how it ranks the given node, or why it is invalid. */
 export type DecisionOpener = (
   sealed: Uint8Array,
   node: string,
@@ -87,7 +92,7 @@ export type DecisionOpener = (
 
 export type ProofFileVerdict = { ok: true; chains: VerifiedChain[] } | Broken;
 
-/** The first thing that is wrong. `chain` and `position` count from 1. */
+/** This describes the first verification failure. `chain` and `position` count from 1. */
 export interface Broken {
   ok: false;
   step: "file" | "rotations" | "signature" | "key" | "chain" | "beacon" | "decision" | "root" | "aggregate";
@@ -96,7 +101,7 @@ export interface Broken {
   detail: string;
 }
 
-/** Ends the verification of a file. */
+/** This error aborts the verification of a proof file, and names the step that failed. */
 export class Fault extends Error {
   chain: number | undefined;
 
@@ -109,7 +114,7 @@ export class Fault extends Error {
   }
 }
 
-/** What `verify` returns, or the Fault that it throws. */
+/** Runs `verify` and returns its result. If it throws a VerificationError, returns that as a failure instead. */
 export function verdictOf<T extends object>(verify: () => T): ({ ok: true } & T) | Broken {
   try {
     return { ok: true, ...verify() };
@@ -120,7 +125,7 @@ export function verdictOf<T extends object>(verify: () => T): ({ ok: true } & T)
   }
 }
 
-/** A Fault gets the number of the chain. */
+/** Verifies each chain, and adds the chain's number to a VerificationError. */
 export function eachChain<C, V>(chains: readonly C[], verify: (chain: C, i: number) => V): V[] {
   return chains.map((chain, i) => {
     try {
@@ -132,14 +137,14 @@ export function eachChain<C, V>(chains: readonly C[], verify: (chain: C, i: numb
   });
 }
 
-/** A node gives up a key some times a year. */
+/** The limit is generous, because a node rotates its key only a few times a year. */
 const MAX_ROTATIONS = 256;
 
 export function proofFileText(file: ProofFile): string {
   return `${JSON.stringify(file, undefined, 1)}\n`;
 }
 
-/** `content`: the JSON of the file. `trusted`: hex of whole keys. Never throws. */
+/** Verifies the parsed JSON of a proof file. `trusted` has whole public keys in hex. Never throws. */
 export function verifyProofFile(
   content: unknown,
   trusted: ReadonlySet<string>,
@@ -148,7 +153,7 @@ export function verifyProofFile(
   return verdictOf(() => ({ chains: chainsIn(content, trusted, verifyDecision) }));
 }
 
-/** The same. Throws Fault. */
+/** Verifies the parsed JSON of a proof file and returns its chains. Throws VerificationError. */
 export function chainsIn(
   content: unknown,
   trusted: ReadonlySet<string>,
@@ -172,8 +177,8 @@ export function chainsIn(
 }
 
 /**
- * Only those are verified that a given key leads to, step by step: whoever has none of those keys costs nothing.
- * `unreached`: the first of the others, from 1.
+ * Verifies only the rotations that are connected to a trusted key, so that forged ones cost no signature checks.
+ * `unreached` is the position of the first unconnected rotation, from 1.
  */
 function verifyRotations(
   sealed: ProofFile["rotations"],
@@ -204,7 +209,7 @@ function verifyRotations(
 }
 
 export interface KeyTrust {
-  /** Hex of whole keys. */
+  /** The set has whole public keys in hex. */
   trusted: ReadonlySet<string>;
   rotations: readonly Rotation[];
 }
@@ -213,10 +218,12 @@ interface Trust extends KeyTrust {
   verifyDecision: DecisionOpener;
 }
 
-/** For which node, and after which of its starts. */
+/** These fields say for which node and in which epoch a record was signed. */
 type SignedFor = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
 
-/** A record of the chain's node, in base64. `steps`: of a wrong signature, and of a wrong key. */
+/**
+ * Verifies a base64 record's signature and key. `steps` names the step to report for a bad signature and for a bad key.
+ */
 function open<R extends SignedFor>(
   purpose: Purpose<R>,
   sealed: string,
@@ -239,15 +246,18 @@ function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, tr
   return omitUndefined({
     last,
     segments: opened.length,
-    /** Hex, each in the order of its first segment. */
+    /** The list has the signing keys in hex, in the order of their first segments. */
     signers: [...new Set(opened.map(({ key }) => key.hex))],
     verdict,
     events: opened.flatMap(({ record }) => record.events),
     spans: opened.flatMap(({ record }) => record.spans),
-    /** What the node said of itself while it ran; absent where the file has them not. */
+    /** The node published these beacons while the workload ran. The field is absent if the file has none. */
     beacons: beacons && verifyBeacons(beacons, opened, trust),
     decision: decision === undefined ? undefined : verifyChoice(decision, last.record, trust),
-    /** Absent where the node had published no root with it yet; `position` of the segment that the root holds, from 1. */
+    /**
+     * `position` says which segment the root covers, from 1. The field is absent if no published root covered the chain
+     * yet.
+     */
     root: root && verifyRoot(root, opened, trust),
   });
 }
@@ -259,7 +269,7 @@ function verifyChoice(sealed: string, { decisionId, node }: ProofSegment, { veri
   throw new Fault("decision", `decision ${found.decision.id}; the chain names ${decisionId ?? "none"}`);
 }
 
-/** Each is the one that the segments name, by its hash, and the node's own word. */
+/** Checks that the beacons are exactly those whose hashes the segments contain, and that the same node signed them. */
 function verifyBeacons(beacons: readonly string[], opened: readonly Signed<ProofSegment>[], trust: KeyTrust): Beacon[] {
   const named = [...new Map(opened.map(({ record }) => [record.beaconHash, record] as const))];
   const said = beacons.map((sealed, i) => {
@@ -274,7 +284,7 @@ function verifyBeacons(beacons: readonly string[], opened: readonly Signed<Proof
   throw new Fault("beacon", `the chain names ${named.length} beacons`, said.length + 1);
 }
 
-/** The root holds one of the segments; it was the newest when the root was signed. */
+/** Checks that the signed Merkle root includes one of the segments, which was the newest when the root was signed. */
 function verifyRoot(
   { sealed, index, path: hashes }: RootPlace,
   opened: readonly Signed<ProofSegment>[],
@@ -294,7 +304,10 @@ function isSameNode(a: SignedFor, b: SignedFor | undefined): boolean {
   return a.node === b?.node && a.datacenter === b.datacenter;
 }
 
-/** A key speaks in its own epochs only: who holds a key that was given up cannot add to what came after it. */
+/**
+ * Returns why the record's key is not trusted, or undefined if it is. A key is valid only in its own epochs, so that
+ * the holder of a replaced key cannot add later records.
+ */
 export function keyFaultOf({ record, key }: Signed<SignedFor>, { trusted, rotations }: KeyTrust): string | undefined {
   const own = rotations.filter(({ node, datacenter }) => node === record.node && datacenter === record.datacenter);
   for (const start of trusted) {

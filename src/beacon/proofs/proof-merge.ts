@@ -1,12 +1,11 @@
 /**
- * The file of `proof merge`: proof files of many allocations, from whichever nodes, under one Merkle root (RFC 6962),
- * each with its way to it. Of `proof extract`: one of them out of it, which proves by log2 of their number of hashes
- * that it belongs there. Nobody signs the root: it counts for who holds it from somewhere.
+ * Implements `proof merge` and `proof extract`. Merging puts the proof files of many allocations, from any nodes, under
+ * one Merkle root (RFC 6962). Extracting returns one of them with its inclusion proof. Nobody signs the root, so it is
+ * useful only to a reader who got it from a trusted source.
  *
- *   leaf i = SHA-256 of `i COUNT\n` and the proof file of allocation i alone, as proofFileText() spells it; in the order of allocations
- *
- * Place and count are in the leaf, because a root alone does not bind them: one way may lead to it from trees of
- * several sizes.
+ * Leaves are sorted by allocation ID. Leaf i is the SHA-256 of the line `i COUNT` and the `proofFileText` of allocation
+ * i alone. The leaf includes the index and the count because the root does not bind them: one path can be valid in
+ * trees of several sizes.
  */
 import { createHash } from "node:crypto";
 import { int, list, message, type Of, text } from "../records/fields.js";
@@ -30,25 +29,25 @@ import {
 
 const proof = {
   allocation: text,
-  /** From 0. */
+  /** The leaf's index counts from 0. */
   index: int(),
-  /** Beside the way to the root, the lowest first. */
+  /** The path has the sibling hashes from the leaf to the root. */
   path: list(hash),
-  /** Of this allocation alone. */
+  /** This proof file contains only this allocation's chain. */
   file: PROOF_FILE,
 };
 const fields = {
   v: version,
   aggregate: message({ count: int(), root: hash }),
-  /** All `count` of them, or some. */
+  /** A merged file has all `count` proofs, and an extracted file has one. */
   proofs: list(message(proof)),
 };
 export interface MergedProofs extends Of<typeof fields> {}
 
-/** Of what does not verify as of a proof file; `chain` counts the allocations in this file from 1. */
+/** In a failure, `chain` is the position of the allocation in the merged file, counted from 1. */
 export type MergedVerdict = { ok: true; aggregate: MergedProofs["aggregate"]; chains: VerifiedChain[] } | Broken;
 
-/** Matched by code. */
+/** Callers distinguish the causes of this error by `code`. */
 export class MergeError extends Error {
   override readonly name = "MergeError";
   constructor(
@@ -63,21 +62,21 @@ export function mergedFileText(merged: MergedProofs): string {
   return `${JSON.stringify(merged, undefined, 1)}\n`;
 }
 
-/** Whether this is the JSON of a file of merge or extract, sound or not. */
+/** Returns whether parsed JSON looks like a file of `proof merge` or `proof extract`. Does not validate it. */
 export function isMerged(content: unknown): boolean {
   return typeof content === "object" && content !== null && "aggregate" in content;
 }
 
 export interface MergeInput {
-  /** What errors call it. */
+  /** Error messages use this name for the file. */
   name: string;
-  /** The JSON of a proof file. */
+  /** This is the parsed JSON of a proof file. */
   content: unknown;
 }
 
 /**
- * The same whatever the order of the files. Throws MergeError: one does not verify, or two tell an allocation
- * differently.
+ * Merges the files, with the same result in any order. Throws MergeError if a file fails verification, or two files
+ * differ about one allocation.
  */
 export function mergeProofs(
   inputs: readonly MergeInput[],
@@ -123,8 +122,8 @@ export function mergeProofs(
 }
 
 /**
- * `workload`: an allocation ID, of which eight characters are enough. Throws MergeError; verifies nothing but the place
- * under the root.
+ * Extracts the proof of one allocation. `workload` is its ID, or at least the first eight characters. Checks only the
+ * inclusion proof, not the signatures. Throws MergeError.
  */
 export function extractProof(content: unknown, workload: string): MergedProofs {
   const merged = mergedIn(content);
@@ -140,7 +139,7 @@ export function extractProof(content: unknown, workload: string): MergedProofs {
   return { ...merged, proofs: [proof] };
 }
 
-/** `root`: hex of one that the reader holds. Never throws. */
+/** Verifies a merged or extracted file. If `root` (in hex) is given, the file must have that root. Never throws. */
 export function verifyMerged(
   content: unknown,
   root: string | undefined,

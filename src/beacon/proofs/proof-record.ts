@@ -1,8 +1,8 @@
 /**
- * A run record: what a node signs of an allocation that it ran. In the code one is a segment, over a stretch of time
- * without a hole, all of an allocation are a chain by their hashes, and a file of them is a proof (proof-file.ts).
- * src/features/run-records makes them. One proves that the node's key said so at the time; what it does not prove is in
- * docs/how-to/report-traffic.md. Times are Unix milliseconds.
+ * Defines run records, which a node signs for each allocation that it runs. The code calls one record a segment: it
+ * covers a continuous period. An allocation's segments form a hash chain, and a file of chains is a proof
+ * (proof-file.ts). src/features/run-records creates them. A record proves only what the node's key stated at the time;
+ * docs/how-to/report-traffic.md lists the limits. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";
 import { omitUndefined } from "../omit-undefined.js";
@@ -27,22 +27,31 @@ import type { ProofReference, ProofTotals, Traffic } from "../records/record.js"
 import { totals, traffic } from "../records/workload-codec.js";
 
 const wire = ibrl.v1;
-/** Nomad keeps ten events of a task, and a segment has some ten spans: room for a group of fifty tasks. */
+/** A segment has about ten spans, and Nomad keeps ten events per task, so these limits allow a group of fifty tasks. */
 const MAX_SPANS = 64;
 const MAX_EVENTS = 512;
 const hash = hex(HASH_BYTES);
 
 const span = {
   endMs: time,
-  /** Why nobody looked for more than a period; absent where the node did, at its end. */
+  /**
+   * If the allocation was not sampled for more than a period, this gives the reason. It is absent if the span ends with
+   * a sample.
+   */
   gap: filled(text),
-  /** At the span's end, over the allocation's tasks, in millionths of a core; absent where Nomad does not tell. */
+  /**
+   * This is the CPU use of all tasks at the span's end, in millionths of a core. It is absent if Nomad does not report
+   * it.
+   */
   cpuPpm: optional(int()),
   memoryBytes: optional(int()),
-  /** Within the span; absent where nothing counted. A gap may have it: it is the kernel that counts. */
+  /**
+   * The traffic within the span is absent if it was not metered. A gap can have traffic, because the kernel keeps
+   * counting.
+   */
   traffic,
 };
-/** From the end of the span before to `endMs`. */
+/** A span lasts from the end of the previous span to `endMs`. */
 export interface ProofSpan extends Of<typeof span> {}
 
 const event = {
@@ -52,7 +61,7 @@ const event = {
   exitCode: optional(int(2 ** 31 - 1, -(2 ** 31))),
   signal: optional(int(MAX_U32)),
 };
-/** A task's event in Nomad's words. */
+/** This is a task event as Nomad reports it. */
 export interface ProofEvent extends Of<typeof event> {}
 
 const subject = {
@@ -63,23 +72,25 @@ const subject = {
   namespace: text,
   taskGroup: text,
   jobVersion: int(),
-  /** Lower-case hex SHA-256 of the job (src/features/run-records/allocation-run.ts says of what in it). */
+  /**
+   * This is the job's SHA-256 in lower-case hex. src/features/run-records/allocation-run.ts says which parts it covers.
+   */
   jobHash: hash,
   driver: text,
-  /** Of the decision that placed the job; absent where none of ours did. */
+  /** This decision placed the job. The field is absent if no sidecar placed it. */
   decisionId: { ...filled(text), wire: "decision" },
 };
-/** The allocation that a chain is about; Nomad may change its job in place, with a new version. */
+/** The subject identifies the allocation that a chain describes. Nomad can update its job in place to a new version. */
 export interface ProofSubject extends Of<typeof subject> {}
 
 const segment = {
   ...subject,
   epoch: int(),
   issuedAtMs: time,
-  /** Hash of the node's sealed beacon when it signed. */
+  /** This is the hash of the node's current signed beacon at the time of signing. */
   beaconHash: { ...hash, wire: "beacon" },
   index: int(MAX_U32),
-  /** Hash of the sealed segment before; absent at index 0. */
+  /** This is the hash of the previous signed segment. It is absent at index 0. */
   previousHash: { ...filled(hash), wire: "previous" },
   fromMs: time,
   spans: list(
@@ -91,9 +102,9 @@ const segment = {
   ),
   events: list(message(event), MAX_EVENTS),
   totals,
-  /** Nomad's word on how the allocation ended; empty while it has not. */
+  /** This is Nomad's final status of the allocation. It is empty while the allocation runs. */
   ended: text,
-  /** Index of the oldest segment that the node still kept. */
+  /** This is the index of the oldest segment that the node had not pruned. */
   keptFrom: int(MAX_U32),
 };
 export interface ProofSegment extends Of<typeof segment> {}
@@ -123,7 +134,7 @@ const aggregate = {
   epoch: int(),
   issuedAtMs: time,
   count: int(MAX_U32),
-  /** Lower-case hex: merkleRoot over the hashes of the newest segments. */
+  /** This is the Merkle root over the hashes of each chain's newest segment, in lower-case hex. */
   root: hash,
 };
 export interface ProofAggregate extends Of<typeof aggregate> {}
@@ -135,7 +146,7 @@ export const PROOF_AGGREGATE: Purpose<ProofAggregate> = {
   ...payload(() => wire.ProofAggregate, message(aggregate)),
 };
 
-/** What a signed state says of the chain. */
+/** Returns the reference to this segment that the node includes in its signed state. */
 export function referenceTo({ record, hash, signature }: Signed<ProofSegment>): ProofReference {
   const { issuedAtMs, driver, totals, spans } = record;
   const { cpuPpm, memoryBytes } = spans.at(-1) ?? {};
@@ -147,7 +158,7 @@ export function endOf(segment: { fromMs: number; spans: readonly ProofSpan[] }):
   return segment.spans.at(-1)?.endMs ?? segment.fromMs;
 }
 
-/** `before` and a segment's own spans. */
+/** Adds the segment's watched time, gaps and traffic to the totals `before`. */
 export function addSpans(
   before: Omit<ProofTotals, "restarts">,
   segment: Pick<ProofSegment, "fromMs" | "spans">,

@@ -1,8 +1,8 @@
 /**
- * A traffic report, in the code a usage statement: what a node signs of the bytes that it carried for its workloads in a
- * period. It has the node's own counters, and what it exchanged with workloads of its peers, by which others can check
- * theirs. Not how it is counted (src/features/run-records) and not how the two are put together (usage.ts). In and out are the
- * workload's, in bytes of IP packets, headers included. Times are Unix milliseconds.
+ * Defines traffic reports, which the code calls usage statements. In one, a node signs its workloads' traffic in a
+ * period. It also signs what it exchanged with its peers' workloads, so that their reports can be cross-checked.
+ * src/features/run-records counts the traffic, and usage.ts compares the reports. Directions are as seen from the
+ * workload, bytes include IP headers, and times are Unix milliseconds.
  */
 
 import { ibrl } from "../../proto/messages.js";
@@ -29,7 +29,7 @@ import { KEY_BYTES } from "../records/keys.js";
 import { HASH_BYTES } from "../merkle.js";
 
 const wire = ibrl.v1;
-/** More than fits in one: a node with so much in a period signs several parts. */
+/** The size limit of a report is reached before this one. A node with more traffic entries signs several parts. */
 const MAX_ENTRIES = 10_000;
 const MAX_PERIOD_MS = 86_400_000;
 
@@ -38,14 +38,14 @@ export interface Carried extends Of<typeof carried> {}
 const price = { ...optional(int()), wire: "price_microusd_per_gb" };
 
 const peer = {
-  /** Lower-case hex of the whole key, and the node's name for people. */
+  /** `key` is the peer's whole public key in lower-case hex, and `node` is its name. */
   key: hex(KEY_BYTES),
   node: name,
   ...carried,
 };
 const pricedPeer = {
   ...peer,
-  /** Of this traffic, if it is not that of the row. */
+  /** The price is present only if the traffic with this peer has another price than the row. */
   priceMicroUsdPerGb: price,
 };
 export interface UsagePeer extends Of<typeof pricedPeer> {}
@@ -54,12 +54,12 @@ const row = {
   allocation: text,
   job: text,
   namespace: text,
-  /** How long of the period its packets were counted. */
+  /** The allocation's packets were counted for this long within the period. */
   meteredMs: int(),
   ...carried,
-  /** While it was carried, to where no node of the cluster is; absent where the node had none. */
+  /** This price applied to traffic with addresses outside the cluster. It is absent if the node had no price. */
   priceMicroUsdPerGb: price,
-  /** Of these bytes, what was exchanged with peers. In the order of their keys. */
+  /** The list has the part of the row's bytes that was exchanged with each peer, sorted by key. */
   peers: list(message(pricedPeer), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
 };
 export interface UsageRow extends Of<typeof row> {}
@@ -67,10 +67,10 @@ export interface UsageRow extends Of<typeof row> {}
 const seen = {
   ...peer,
   allocation: text,
-  /** One that was counted and exchanged nothing is there with 0 bytes: it contradicts who says otherwise. */
+  /** A metered workload without traffic is listed with 0 bytes, so that a false claim by its node is contradicted. */
   meteredMs: int(),
 };
-/** By the key of the node that the workload runs on. */
+/** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
 export interface UsageSeen extends Of<typeof seen> {}
 
 const ENTRIES = { rows: message(row), seen: message(seen) };
@@ -87,20 +87,20 @@ const statement = {
   issuedAtMs: time,
   periodStartMs: time,
   periodMs: seconds("period_s", MAX_PERIOD_MS),
-  /** Of a period with more rows than fit, from 0. */
+  /** If a period has more rows than fit into one report, its parts are numbered from 0. */
   part: int(MAX_U32),
-  /** The figures are those up to here. */
+  /** The figures cover the period up to this time. */
   untilMs: int(),
-  /** Lower-case hex SHA-256 of the node's sealed statement before; absent in its first. */
+  /** This is the SHA-256 of the node's previous signed report in lower-case hex. It is absent in the first one. */
   previousHash: { ...filled(hex(HASH_BYTES)), wire: "previous" },
   rows: list(message(row), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
-  /** Nobody set the price in them. */
+  /** The field is true if the operator set no price, so that the rows have the default price. */
   isDefaultPrice: { ...mark, wire: "default_price" },
   seen: list(message(seen), MAX_ENTRIES, (a, b) => compareSeen(a, b) < 0),
 };
 export interface UsageStatement extends Of<typeof statement> {}
 
-/** In base64 inside its JSON document it stays under Consul's 512 KiB for a KV value. */
+/** The size limit keeps a report, in base64 inside a JSON document, below Consul's 512 KiB for a KV value. */
 export const USAGE: Purpose<UsageStatement> = {
   domain: "ibrl/v1/usage",
   type: wire.PayloadType.USAGE,
@@ -117,7 +117,7 @@ export const USAGE: Purpose<UsageStatement> = {
   ),
 };
 
-/** Its figures are those of the whole period. */
+/** Returns whether the report covers its whole period. */
 export function isClosed({
   untilMs,
   periodStartMs,
@@ -126,7 +126,7 @@ export function isClosed({
   return untilMs >= periodStartMs + periodMs;
 }
 
-/** Of a node's statement among its others: in KV, and on its disk. */
+/** Returns the name under which a node stores this report in KV and on disk. */
 export function statementName({ periodStartMs, part }: Pick<UsageStatement, "periodStartMs" | "part">): string {
   return `${periodStartMs}-${part}`;
 }
@@ -135,12 +135,12 @@ export function periodStartIn(name: string): number {
   return Number(name.split("-")[0]);
 }
 
-/** Of two statements of a node: which period and part comes first. */
+/** Sorts one node's reports by period, then by part, and then by how much of the period they cover. */
 export function compareStatements(a: UsageStatement, b: UsageStatement): number {
   return a.periodStartMs - b.periodStartMs || a.part - b.part || a.untilMs - b.untilMs;
 }
 
-/** Rows stand in one order, so that one account has one spelling. */
+/** Defines the canonical order of rows, so that the same figures always have the same encoding. */
 export function compareRows(a: UsageRow, b: UsageRow): number {
   return ordered(a.allocation, b.allocation) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
 }
@@ -163,15 +163,15 @@ export function usageKey(record: Pick<UsageStatement, "node" | "datacenter" | "p
   return usagePrefix(record.datacenter, record.node) + statementName(record);
 }
 
-/** The node and the beginning of the period that a key is of; undefined for a key that is none of ours. */
+/** Parses a traffic report's KV key into its node and period start. Returns undefined for any other key. */
 export function placeOfUsage(key: string): { node: string; periodStartMs: number } | undefined {
   const [, node, start] = /([^/]+)\/(\d{1,16})-\d{1,6}$/.exec(key) ?? [];
   return node === undefined || start === undefined ? undefined : { node, periodStartMs: Number(start) };
 }
 
-/** Of periods that begin within it; an end of 0 is none. */
+/** The query selects the periods that begin from `fromMs` until before `toMs`. A `toMs` of 0 means no end. */
 export interface UsageQuery {
-  /** Absent: all nodes'. */
+  /** If the field is absent, the query selects all nodes. */
   node?: string;
   fromMs: number;
   toMs: number;
@@ -208,7 +208,7 @@ export function usageDocument({ record, sealed }: Signed<UsageStatement>): strin
   );
 }
 
-/** The sealed bytes, unverified; null for what is no such document. */
+/** Returns the signed bytes without verifying them, or null if the document has none. */
 export function sealedUsageIn(document: Uint8Array): Uint8Array | null {
   return parseSignedDocument(document)?.sealed ?? null;
 }

@@ -1,7 +1,6 @@
 /**
- * What nodes carried for their workloads, put together from verified traffic reports: of each period, node and allocation
- * the node's own bytes, what they cost at the node's price, and what the peers that it exchanged them with counted at
- * their end. Pure.
+ * Combines verified traffic reports. For each period, node and allocation it gives the node's own byte counts, their
+ * cost at the node's price, and what the peers counted at their end. Pure.
  */
 import type { Signed } from "../records/envelope.js";
 import {
@@ -15,16 +14,17 @@ import {
 } from "./usage-record.js";
 
 /**
- * How far two ends' counts may lie apart. One end counts segments as the network carries them, the other what its card
- * joined or is still to split, so one header of 52 bytes may stand for many of 1,448 bytes of payload: 3.6 %. And
- * packets that one counted before the period's end and the other after it.
+ * The two ends' counts may differ by this much. One end can count packets on the wire and the other before segmentation
+ * offload, which omits a 52-byte header per 1,448 bytes (3.6 %). Packets in flight at the end of a period also fall
+ * into different periods.
  */
 const TOLERANCE_RATIO = 0.05;
 const TOLERANCE_BYTES = 64 * 1024;
 
 /**
- * `agreed`: both ends counted the same; `differs`: they did not, by loss on the way or because one says what is not so;
- * `unconfirmed`: the peer counted for a shorter time, or says nothing of it; `open`: the period has not ended at both.
+ * `agreed` means that both ends counted the same. `differs` means that packets were lost or one end reports false
+ * counts. `unconfirmed` means that the peer counted for a shorter time or not at all. `open` means that the period has
+ * not ended at both ends.
  */
 export type PeerVerdict = "agreed" | "differs" | "unconfirmed" | "open";
 
@@ -34,12 +34,15 @@ interface Seen extends Carried {
 
 export type AllocationUsage = ReturnType<typeof usageOf>[number];
 
-/** In the order of period, node and allocation. Several statements of one node, period and part: the latest counts. */
+/**
+ * Returns the usage sorted by period, node and allocation. Only the latest report for each node, period and part
+ * counts.
+ */
 export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   const newest = newestOf(statements);
   const latest = new Map<string, number>();
   for (const { record, key } of newest) latest.set(key.hex, Math.max(latest.get(key.hex) ?? 0, record.periodStartMs));
-  // One that was cut short, by a restart in a later period, is not gone on with.
+  // A report that a restart left incomplete is final once the node has signed a later period.
   const isOver = (key: string, { periodStartMs, periodMs }: Period, untilMs: number): boolean =>
     isClosed({ untilMs, periodStartMs, periodMs }) || (latest.get(key) ?? 0) > periodStartMs;
   const witnesses = seenIn(newest);
@@ -65,10 +68,13 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
         isOver(usage.key, usage, usage.untilMs) &&
         (seen === undefined || isOver(peer.key, usage, witness?.untilMs ?? 0));
       const verdict = areOver ? verdictOf(peer, seen, usage.meteredMs) : "open";
-      /** `seen`: at the peer's end, and for how long it counted; absent where it says nothing of it. */
+      /**
+       * `seen` has the peer's own counts and metering time. It is absent if the peer reports nothing about the
+       * workload.
+       */
       return { ...peer, ...(seen && { seen }), verdict };
     });
-    /** Of the bytes, those that a peer counted too: the lesser of the two counts. */
+    /** The confirmed bytes are those that a peer counted too: the lower of the two ends' counts. */
     const confirmed = peers.reduce(
       (sum, { bytesIn, bytesOut, seen }) =>
         plus(sum, {
@@ -89,7 +95,7 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   );
 }
 
-/** What one statement says of an allocation, at one price. */
+/** This is one report's row for an allocation at one price. */
 interface Part {
   record: UsageStatement;
   key: string;
@@ -110,25 +116,25 @@ function sumOf(parts: readonly Part[]) {
     untilMs: Math.max(...parts.map((part) => part.record.untilMs)),
     node,
     datacenter,
-    /** Lower-case hex of the key that signed. */
+    /** This is the signer's public key in lower-case hex. */
     key,
     job,
     namespace,
     allocation,
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
     ...rows.reduce<Carried>(plus, NOTHING),
-    /** Of each price that was in force, once. */
+    /** The list has each price that applied during the period, without duplicates. */
     pricesMicroUsdPerGb: [...new Set(prices)],
-    /** Hashes of the statements that it is from. */
+    /** The list has the hashes of the reports that were summed. */
     statements: [...new Set(parts.map(({ hash }) => hash))],
-    /** Nobody set the price. */
+    /** The field is true if the operator set no price. */
     ...(parts.some((part) => part.record.isDefaultPrice) && { isDefaultPrice: true as const }),
-    /** In 1e-15 US dollars; absent where a part was carried without a price. */
+    /** The amount is in 1e-15 US dollars. It is absent if some of the traffic had no price. */
     ...(amounts.length === rows.length && { amountFemtoUsd: amounts.reduce((sum, amount) => sum + amount) }),
   };
 }
 
-/** The latest word on each node's period and part, whichever of its keys said it. */
+/** Returns the latest report for each node, period and part, whichever of the node's keys signed it. */
 export function newestOf(statements: readonly Signed<UsageStatement>[]): Signed<UsageStatement>[] {
   const newest = new Map<string, Signed<UsageStatement>>();
   for (const one of [...statements].sort((a, b) => compareStatements(a.record, b.record))) {
@@ -142,11 +148,11 @@ type Period = Pick<UsageStatement, "periodStartMs" | "periodMs">;
 
 interface Witness {
   untilMs: number;
-  /** By the key of the node that the workload runs on, and the allocation. */
+  /** The map is keyed by the public key of the workload's node and the allocation ID. */
   seen: ReadonlyMap<string, Seen>;
 }
 
-/** By the key of the node that saw, and the period. */
+/** Collects what each node counted for its peers' workloads, keyed by the counting node's key and the period. */
 function seenIn(statements: readonly Signed<UsageStatement>[]): Map<string, Witness> {
   const witnesses = new Map<string, Witness & { seen: Map<string, Seen> }>();
   for (const { record, key } of statements) {
@@ -163,12 +169,14 @@ function seenIn(statements: readonly Signed<UsageStatement>[]): Map<string, Witn
   return witnesses;
 }
 
-/** `peer`: what the node exchanged with it. `seen`: what the peer says of that. Both periods have ended. */
+/**
+ * Compares the node's count of its traffic with a peer (`peer`) with that peer's own count (`seen`) for a finished
+ * period.
+ */
 function verdictOf(peer: Carried, seen: Seen | undefined, meteredMs: number): PeerVerdict {
   if (seen === undefined) return "unconfirmed";
   if (isNear(peer.bytesIn, seen.bytesIn) && isNear(peer.bytesOut, seen.bytesOut)) return "agreed";
-  // What was exchanged before the peer heard of the workload it cannot know; more than the node's own it cannot have
-  // seen.
+  // The peer misses traffic from before it learned of the workload, but it cannot have counted more than the node did.
   const later =
     seen.meteredMs < (1 - TOLERANCE_RATIO) * meteredMs &&
     seen.bytesIn <= peer.bytesIn &&
@@ -185,8 +193,8 @@ function isNear(a: number, b: number): boolean {
 }
 
 /**
- * What was exchanged with peers costs their price, and the rest that of the row. Undefined if there was none; but
- * nothing carried costs nothing.
+ * Returns the row's cost in 1e-15 US dollars. Traffic with a peer has that peer's price, and the rest has the row's
+ * price. Returns undefined if the row has traffic but no price.
  */
 function amountOf({ priceMicroUsdPerGb: price, peers, ...carried }: UsageRow): bigint | undefined {
   if (price === undefined) return bytesOf(carried) === 0n ? 0n : undefined;

@@ -1,27 +1,27 @@
 /**
- * What each node can send, from tests by other nodes that both ends signed. Pure. In a test, one node receives as much
- * as the other can send.
+ * Computes each node's outgoing bandwidth from the tests that both ends signed. In a test, the node sends to a tester
+ * as fast as it can. Pure.
  *
- *   tester's word, sender's word ──▶ the lower one ──▶ of n testers, the best value that more than n/3 reach ──▶ capacity
+ *   tester's rate, sender's rate ──▶ the lower one ──▶ the highest rate that over a third of the testers reach
  *
- * A test that the node refused, or did not sign, counts as 0: so it cannot choose its testers. A node that has signed
- * no test at all does not take part. Its bandwidth is unknown, and nothing counts against it. docs/explain/bandwidth.md
- * says what nodes that cooperate can do.
+ * A test that the node refused or did not sign counts as 0, so that it cannot choose its testers. A node that has
+ * signed no test at all takes no part: its bandwidth is unknown, and nothing counts against it.
+ * docs/explain/bandwidth.md says what colluding nodes can achieve.
  */
 import { type BandwidthTest, DEFAULT_SKEW_MS, type NodeState } from "../records/record.js";
 import { type Capacity, isTrusted, type NodeView } from "../trust/node-view.js";
 
 export const TESTS_KEPT_MS = 7 * 86_400_000;
-/** Two values that differ by less are equal. */
+/** Two rates count as equal if they differ by at most this share. */
 const TOLERANCE = 0.05;
 
 export const TEST_STATES = ["agreed", "disputed", "unconfirmed", "refused"] as const;
 
-/** The last test of one node by another one. */
+/** This is the result of the last bandwidth test in one direction of a link. */
 export interface TestedLink {
-  /** `disputed`: both signed, and not the same. `unconfirmed`: the node that was tested has not signed. */
+  /** `disputed` means that the two ends signed different rates, and `unconfirmed` that the tested node signed none. */
   state: (typeof TEST_STATES)[number];
-  /** By the end that says less. Absent if refused. */
+  /** This is the lower of the two ends' rates. It is absent if the test was refused. */
   kbit?: number;
   isSteady: boolean;
   endedAtMs: number;
@@ -29,18 +29,21 @@ export interface TestedLink {
 
 type Tested = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">;
 
-/** Undefined if there was none within a week, or if the subject does not take part in tests. */
+/**
+ * Returns the last test of `subject` by `tester`. Returns undefined if there was none in the last week, or if the
+ * subject takes no part in tests.
+ */
 export function testOf(subject: Tested, tester: Tested): TestedLink | undefined {
   const sent = subject.bandwidthTests?.filter(({ hasSent }) => hasSent);
   if (sent === undefined || sent.length === 0) return undefined;
   const signed = new Map(sent.filter(({ peer }) => peer === tester.node).map((test) => [test.id, test]));
   const own = recentTests(tester).filter(({ peer, hasSent }) => !hasSent && peer === subject.node);
-  // The other end may not have published the newest one yet.
+  // The newest test that both signed is preferred, because the subject may not have published the last one yet.
   const test = own.findLast(({ id }) => signed.has(id)) ?? own.at(-1);
   return test === undefined ? undefined : joined(test, signed.get(test.id));
 }
 
-/** The views of trusted nodes, each with its capacity if it is known. */
+/** Returns copies of the views in which each trusted node has its measured capacity, if that is known. */
 export function withCapacities(views: readonly NodeView[]): NodeView[] {
   const states = new Map(
     views.flatMap(({ trust, state }) =>
@@ -64,21 +67,21 @@ export function withCapacities(views: readonly NodeView[]): NodeView[] {
   });
 }
 
-/** Undefined if too few have measured it. */
+/** Returns the highest rate that more than a third of the testers measured, or undefined if too few measured one. */
 export function capacityOf(subject: Tested, testers: readonly Tested[]): Capacity | undefined {
   const tests = testers.flatMap((tester) => (tester.node === subject.node ? [] : (testOf(subject, tester) ?? [])));
   const counted = tests.map((test) =>
     test.state === "agreed" || test.state === "disputed" ? { ...test, kbit: test.kbit ?? 0 } : { ...test, kbit: 0 },
   );
   counted.sort((a, b) => b.kbit - a.kbit);
-  // If there are two testers, both must reach it.
+  // With two testers, both must have measured the rate.
   const chosen = counted[Math.max(Math.floor(counted.length / 3), Math.min(1, counted.length - 1))];
   if (chosen === undefined || chosen.kbit === 0) return undefined;
   const isReached = isAlike(counted[0]?.kbit ?? 0, chosen.kbit) && chosen.isSteady;
   return { kbit: chosen.kbit, isAtLeast: !isReached, testers: counted.length };
 }
 
-/** For the node itself. It does not read its testers' records, and takes its own copy of each test instead. */
+/** Computes a node's own capacity from its own copies of the tests, so that it need not read its testers' records. */
 export function ownCapacityOf(own: Tested): Capacity | undefined {
   const sent = recentTests(own).filter(({ hasSent }) => hasSent);
   const testers = new Set(sent.map(({ peer }) => peer));

@@ -1,37 +1,38 @@
 /**
- * Round trips estimated from network coordinates (Vivaldi). Pure. An estimate, never evidence: coordinates are wrong
- * below a millisecond, and exist for nodes that cannot reach each other. The arithmetic is that of Serf's client
- * (serf/coordinate, Coordinate.DistanceTo), which `consul rtt` prints: distance of the vectors plus both heights, plus
- * both adjustments where the sum stays above zero.
+ * Estimates round-trip times from network coordinates (Vivaldi). An estimate is never evidence of a working link:
+ * coordinates are inaccurate below a millisecond, and also exist for nodes that cannot reach each other. The formula is
+ * that of Serf's Coordinate.DistanceTo, which `consul rtt` prints. Pure.
  */
 import type { Coordinate } from "../records/record.js";
 
-/** Vector, height and adjustment in one unit of time, whichever: Consul's seconds, or a signed state's nanoseconds. */
+/** Vector, height and adjustment share one unit: seconds in Consul, and nanoseconds in a signed state. */
 export interface Vivaldi {
   vector: readonly number[];
   height: number;
   adjustment: number;
-  /** Serf's relative error, without a unit. */
+  /** This is Serf's relative error, which has no unit. */
   error: number;
 }
 
-/** VivaldiErrorMax of Serf's default configuration: the error of a coordinate that has seen no round trip. */
+/** A coordinate without any measurement has this error (VivaldiErrorMax in Serf's default configuration). */
 const INITIAL_ERROR = 1.5;
 const NS_PER_S = 1e9;
 const NS_PER_US = 1_000;
 
-/** Still where Serf starts every node, at the origin: it says nothing about distance yet. */
+/** Returns whether the coordinate is still at the origin where Serf starts every node, so that it gives no distance. */
 export function isInitial({ vector, error }: Vivaldi): boolean {
   return error >= INITIAL_ERROR && vector.every((x) => x === 0);
 }
 
-/** Finite, of at least one dimension, and not initial. */
 export function isUsable(c: Vivaldi): boolean {
   const finite = [...c.vector, c.error, c.adjustment, c.height].every((x) => Number.isFinite(x));
   return finite && c.vector.length > 0 && !isInitial(c);
 }
 
-/** The round trip in the unit of both. Undefined for coordinates that are not usable or of different dimensions. */
+/**
+ * Returns the estimated round-trip time in the coordinates' unit, or undefined if one is unusable or their dimensions
+ * differ.
+ */
 export function distance(a: Vivaldi, b: Vivaldi): number | undefined {
   if (a.vector.length !== b.vector.length || !isUsable(a) || !isUsable(b)) return undefined;
   let sumOfSquares = 0;
@@ -44,22 +45,24 @@ export function distance(a: Vivaldi, b: Vivaldi): number | undefined {
   return adjusted > 0 ? adjusted : raw;
 }
 
-/** Nanoseconds, cut as Serf cuts them, to microseconds. Undefined for what is no duration. */
+/**
+ * Converts nanoseconds to microseconds, after truncating them as Serf does. Returns undefined for an invalid duration.
+ */
 export function durationUs(ns: number): number | undefined {
   const wholeNs = Math.trunc(ns);
   return Number.isSafeInteger(wholeNs) && wholeNs >= 0 ? wholeNs / NS_PER_US : undefined;
 }
 
-/** Between two nodes by the coordinates that they signed, in microseconds. Undefined where there is no estimate. */
+/** Returns the round-trip time that two signed coordinates predict, or undefined if they allow no estimate. */
 export function signedDistanceUs(a: Coordinate, b: Coordinate): number | undefined {
   const ns = distance(vivaldiNs(a), vivaldiNs(b));
   return ns === undefined ? undefined : durationUs(ns);
 }
 
-/** A coordinate in seconds, Consul's unit, as it is signed. Undefined for one that says nothing. */
+/** Converts a coordinate from Consul's seconds to the signed form. Returns undefined if it is not usable. */
 export function signedCoordinate(seconds: Vivaldi): Coordinate | undefined {
   if (!isUsable(seconds)) return undefined;
-  const ns = (value: number): number => Math.round(value * NS_PER_S) + 0; // + 0: no negative zero
+  const ns = (value: number): number => Math.round(value * NS_PER_S) + 0; // Adding 0 turns -0 into 0.
   return {
     vectorNs: seconds.vector.map(ns),
     adjustmentNs: ns(seconds.adjustment),

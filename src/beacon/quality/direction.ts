@@ -1,15 +1,15 @@
 /**
- * In which direction probes were lost. Pure. A stateful reflector counts its own answers, so between
- * two answers that came back the step of the sender's number says how many probes left and the step
- * of the reflector's how many arrived (RFC 8762, 4.3.1):
+ * Determines in which direction probes were lost. A stateful reflector numbers its own replies. Between two received
+ * replies, the step in the sender's sequence shows how many probes were sent, and the step in the reflector's sequence
+ * how many arrived (RFC 8762, 4.3.1). Pure.
  *
- *   probe      10   11   12   13        two probes are missing in between, and the reflector gave
- *   answer      7    ×    ×    9        one answer more: one of 11 and 12 was lost on the way out
- *                                       (forward), the other on the way back (backward).
+ *   probe      10   11   12   13        Two probes got no reply, but the reflector sent one reply in between.
+ *   reply       7    ×    ×    9        So one probe was lost on the way out (forward), and one reply on the
+ *                                       way back (backward).
  *
- * An answer that came after its timeout counts as lost backward: it did reach the reflector. What
- * the reflector refuses (rate, replay) looks like forward loss. Losses that no later answer has
- * bracketed yet, and those across a restart of the reflector, stay undetermined.
+ * A reply after the timeout counts as backward loss, because the probe did arrive. A probe that the reflector rejects
+ * (rate limit, replay) looks like forward loss. Losses after the last reply, or across a restart of the reflector, stay
+ * undetermined.
  */
 
 export interface LossDirection {
@@ -18,23 +18,26 @@ export interface LossDirection {
   undetermined: number;
 }
 
-/** The last answer before the window. */
+/** The anchor is the last reply before the window, from which the first gap is counted. */
 export interface DirectionAnchor {
   sequence: number;
   reflectorSequence: number;
 }
 
-/** A probe that was counted as lost, or an answer that came back, whatever it counts as. */
+/** This describes a probe that counted as lost or a reply that arrived. A late reply is both. */
 export interface DirectionEvidence {
   sequence: number;
   lost: boolean;
-  /** Absent without an answer. */
+  /** The field is absent if the probe got no reply. */
   reflectorSequence?: number | undefined;
 }
 
 export type ReflectorMode = "stateful" | "stateless" | "detect";
 
-/** Absent for a stateless reflector, and in mode `detect` until its numbers differ from the sender's. */
+/**
+ * Splits the lost probes by direction. Returns undefined for a stateless reflector, and in mode `detect` until the
+ * reflector's sequence numbers differ from the sender's.
+ */
 export function lossDirection(
   evidence: readonly DirectionEvidence[],
   mode: ReflectorMode,
@@ -61,7 +64,10 @@ export function lossDirection(
   return direction;
 }
 
-/** `answered`: answers of the reflector that did not come back; absent or negative where nobody can tell. */
+/**
+ * Adds one gap's lost probes to `direction`. `answered` counts the reflector's replies in the gap. If it is undefined
+ * or negative, the direction is unknown.
+ */
 function attribute(direction: LossDirection, lost: number, answered: number | undefined): void {
   if (answered === undefined || answered < 0) {
     direction.undetermined += lost;

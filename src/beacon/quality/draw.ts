@@ -1,18 +1,18 @@
 /**
- * Who observes whom, for reputation. Up to 101 nodes, everyone observes everyone. With more, a node has about 100
- * observers, whatever the size of the cluster. They are drawn by a random number that the node signs, a new one each
- * day: when the others chose their names, they could not know it. docs/explain/reputation.md says what that is worth.
- * Pure, integers only.
+ * Selects which nodes observe a node for its reputation. With up to 101 nodes, every node observes all others. In a
+ * larger cluster each node has about 100 observers, sampled with a random seed that the node signs and changes daily.
+ * Other nodes could not know the seed when they chose their names. docs/explain/reputation.md describes the guarantees.
+ * Pure, and uses integers only.
  */
 import { createHmac, hash } from "node:crypto";
 
 export const OBSERVERS = 100;
 
 const DAY_MS = 86_400_000;
-/** New observers begin so long before the old ones end. */
+/** The next seed is published this long before it takes effect, so that the new observers can start probing. */
 const OVERLAP_MS = 7_200_000;
 
-/** By node names. `draw`: the subject's number. `nodes`: how many there are. */
+/** Returns whether `observer` is sampled for `subject`, given the subject's seed and the number of nodes. */
 export function isDrawn(observer: string, subject: string, draw: string | undefined, nodes: number): boolean {
   if (nodes <= OBSERVERS + 1) return true;
   return (
@@ -23,8 +23,8 @@ export function isDrawn(observer: string, subject: string, draw: string | undefi
 }
 
 /**
- * For a node's record: its number, and before that one's end the next. The same after a restart. Days begin at another
- * hour for each secret.
+ * Returns the seeds for a node's state: the current one, and shortly before it ends also the next one. They derive from
+ * the secret, so they survive a restart, and each node changes its seed at a different time of day.
  */
 export function ownDraws(secret: Uint8Array, nowMs: number): string[] {
   const derive = (what: string): string =>

@@ -1,50 +1,53 @@
 /**
- * What two ends can say about the same packets so that a third can compare. Pure.
+ * Records the probes that each end of a link saw, so that a third party can compare the two ends. Pure.
  *
- * An exchange is a probe and its answer: (sequence, T1, T3), all three on the wire in the answer, so
- * both ends know them and nobody knows T3 of an answer that did not reach him. Each end keeps the
- * exchanges it saw in chunks of 16 sequence numbers and publishes of each a bitmap and a hash:
- *   the sender     of the answers that came back in time (set A),
- *   the reflector  of the probes that it answered (set R).
- * A is a subset of R. Where they are equal the hashes must be equal. Where R has more, the answers
- * were lost on their way back (or late) and only the bitmaps are compared, which is why chunks are
- * small: at 2 % loss on the return path 72 % of them can still be compared.
+ * An exchange is a probe and its reply: (sequence, T1, T3). The reply carries all three, so both ends know them, and a
+ * sender cannot know T3 of a reply that it did not receive. Each end groups its exchanges into chunks of 16 sequence
+ * numbers and publishes a bitmap and a hash per chunk. The sender records the replies that arrived in time, and the
+ * reflector the probes that it replied to, so the sender's set is a subset of the reflector's.
  *
- * What it shows: samples invented, times shifted, answers denied by the reflector. What it cannot
- * show: an answer that the sender denies (it counts as loss against the sender's own link), delay
- * that one end adds, and two ends that agree to lie.
+ * If the two bitmaps are equal, the hashes must be equal. If the reflector's has more bits, replies were lost or late,
+ * and only the bitmaps are compared. Chunks are small so that at 2 % loss on the return path 72 % of the hashes can
+ * still be compared.
+ *
+ * The comparison detects invented samples, shifted times and replies that the reflector denies. It cannot detect a
+ * reply that the sender denies (which counts as loss on the sender's own link), delay that one end adds, or two ends
+ * that collude.
  */
 import { hash } from "node:crypto";
 
 export const CHUNK_PROBES = 16;
 const DOMAIN = "hypercore-ibrl exchange v1";
-/** Of a chunk: a bitmap, in which bit i is sequence 16·index + i, and the first octets of SHA-256. */
+/** A chunk is a bitmap, in which bit i stands for sequence 16·index + i, followed by the first 8 bytes of a SHA-256. */
 const BITMAP_BYTES = 2;
 export const CHUNK_BYTES = BITMAP_BYTES + 8;
 const DEFAULT_CAPACITY = 32;
 
-/** Chunks that will not change any more. */
+/** A record contains only closed chunks, which do not change any more. */
 export interface ExchangeRecord {
-  /** The STAMP session identifier. */
+  /** This is the STAMP session identifier. */
   session: number;
   firstChunk: number;
   lastChunk: number;
-  /** CHUNK_BYTES of each, all 0 if it is empty. One array, because a reader has those of thousands of links. */
+  /**
+   * Each chunk takes CHUNK_BYTES and is all zeros if empty. They share one array because a reader holds thousands of
+   * links.
+   */
   chunks: Uint8Array;
 }
 
-/** Loss of one direction of probing, from the chunks that both ends cover. */
+/** This is the loss of one end's probes, counted over the chunks that both ends have recorded. */
 export interface JoinedLoss {
   sent: number;
-  /** Lost on the way to the reflector. */
+  /** These probes were lost on the way to the reflector. */
   forwardLost: number;
-  /** Lost on the way back, or come back too late. */
+  /** The replies to these probes were lost or arrived too late. */
   backwardLost: number;
-  /** Probes in chunks whose hashes were compared and equal. */
+  /** This counts the probes in chunks whose hashes were compared and matched. */
   compared: number;
 }
 
-/** How many chunks have an exchange. */
+/** Counts the chunks that contain at least one exchange. */
 export function countFilled(record: ExchangeRecord): number {
   let filled = 0;
   for (let index = record.firstChunk; index <= record.lastChunk; index += 1)
@@ -52,7 +55,7 @@ export function countFilled(record: ExchangeRecord): number {
   return filled;
 }
 
-/** What the two ends say of the same probes. Undefined if their records share no chunk. */
+/** Compares the sender's and the reflector's record of the same probes. Returns undefined if they share no chunk. */
 export function compareExchanges(
   sender?: ExchangeRecord,
   reflector?: ExchangeRecord,
@@ -91,7 +94,7 @@ function isSameChunk(a: ExchangeRecord, b: ExchangeRecord, index: number): boole
   return true;
 }
 
-/** Of 16 bits: in pairs, then fours, eights, and all. */
+/** Counts the set bits of a 16-bit number by parallel addition. */
 function bitCount(bits: number): number {
   const pairs = bits - ((bits >> 1) & 0x5555);
   const fours = (pairs & 0x3333) + ((pairs >> 2) & 0x3333);
@@ -99,7 +102,7 @@ function bitCount(bits: number): number {
   return (eights + (eights >> 8)) & 0x1f;
 }
 
-/** At most so many chunks of it. */
+/** Returns the record cut down to the given number of newest chunks. */
 export function newestChunks(record: ExchangeRecord | undefined, most: number): ExchangeRecord | undefined {
   if (record === undefined) return undefined;
   const firstChunk = Math.max(record.firstChunk, record.lastChunk - most + 1);
@@ -107,23 +110,23 @@ export function newestChunks(record: ExchangeRecord | undefined, most: number): 
 }
 
 export class ExchangeLog {
-  /** Both by index. An open chunk has T1 and T3 of each of its sequence numbers. */
+  /** Both maps are keyed by chunk index. An open chunk holds T1 and T3 for each of its sequence numbers. */
   private readonly open = new Map<number, { bitmap: number; times: bigint[] }>();
   private readonly closed = new Map<number, Uint8Array>();
   private first: number | undefined;
   private nextToClose = 0;
 
-  /** `capacity`: how many closed chunks are kept; the oldest go first. */
+  /** The log keeps the newest `capacity` closed chunks. */
   constructor(
     private readonly session: number,
     private readonly capacity = DEFAULT_CAPACITY,
   ) {}
 
-  /** A sequence number counts once, and only while its chunk is open. Timestamps are the raw 64 bits. */
+  /** Adds an exchange with its raw 64-bit timestamps. It is ignored if it is a duplicate or its chunk is closed. */
   add(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     const index = Math.floor(sequence / CHUNK_PROBES);
     if (index < this.nextToClose) return;
-    // An end that joins a session in its middle cannot answer for the chunk it came into.
+    // An end that joins a running session skips the first chunk, because it saw only a part of it.
     this.first ??= sequence === 0 ? 0 : index + 1;
     if (index < this.first) return;
     let chunk = this.open.get(index);
@@ -135,12 +138,15 @@ export class ExchangeLog {
     chunk.times[2 * at + 1] = answeredTimestamp;
   }
 
-  /** The log starts at sequence 0 whatever comes first: true for the sender, who numbers the probes. */
+  /**
+   * Makes the log begin at sequence 0 even if the first probes are lost. The sender calls this, because it numbers the
+   * probes.
+   */
   startAtZero(): void {
     this.first ??= 0;
   }
 
-  /** Nothing below `sequence` is to come: closes the chunks that lie wholly below it. */
+  /** Closes the chunks that lie entirely below `sequence`. The caller expects no more exchanges for them. */
   closeBelow(sequence: number): void {
     const end = Math.floor(sequence / CHUNK_PROBES);
     if (end <= this.nextToClose) return;
@@ -153,7 +159,7 @@ export class ExchangeLog {
     for (const index of this.closed.keys()) if (index < end - this.capacity) this.closed.delete(index);
   }
 
-  /** Absent until a first chunk is closed. */
+  /** Returns the closed chunks, or undefined until the first one is closed. */
   record(): ExchangeRecord | undefined {
     if (this.first === undefined) return undefined;
     const firstChunk = Math.max(this.first, this.nextToClose - this.capacity);
@@ -165,7 +171,10 @@ export class ExchangeLog {
   }
 }
 
-/** Hashes the domain, a head, and each exchange in order of sequence. Fixed widths, big-endian. */
+/**
+ * Encodes a chunk. Its hash covers the domain, a header and each exchange in sequence order, as big-endian fixed-width
+ * numbers.
+ */
 function chunkOf(session: number, index: number, bitmap: number, times: readonly bigint[]): Uint8Array {
   const bytes = Buffer.allocUnsafe(DOMAIN.length + 8 + 20 * bitCount(bitmap));
   const view = new DataView(bytes.buffer, bytes.byteOffset + bytes.write(DOMAIN));

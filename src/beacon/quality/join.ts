@@ -1,48 +1,54 @@
 /**
- * Joins what the two ends of a link say about it. Pure; signatures were checked before.
+ * Compares the reports that the two ends of a link signed. The caller has verified the signatures. Pure.
  *
- * `agreed` needs something that was really compared: at least one chunk of exchanges that both ends
- * hash to the same value. Halves with nothing to compare are `unconfirmed`, never agreed, so that
- * an end gains nothing by withholding. Round trips are compared only where both ends measured and
- * their windows overlap by half of the shorter one; both ways of a link are in either, so honest
- * ends differ only by the moment at which they looked.
+ * A link is `agreed` only if both ends have the same hash for at least one chunk of exchanges. With nothing to compare
+ * it is `unconfirmed`, so that an end gains nothing by withholding data. Round-trip times are compared only if both
+ * ends measured them and their windows overlap by half of the shorter one. A round trip covers both directions, so
+ * honest ends differ only because they measured at different moments.
  */
 import type { SignedLinkHalf } from "../records/record.js";
 import { compareExchanges, type JoinedLoss } from "./exchange.js";
 
 export type { JoinedLoss };
 
-/** `outgoing`: exchanges in which this end was the sender. `incoming`: those in which it reflected. */
+/**
+ * `outgoing` has the exchanges in which this end was the sender, and `incoming` those in which it was the reflector.
+ */
 export type LinkHalf = Pick<SignedLinkHalf, "startMs" | "endMs" | "received" | "rtt" | "outgoing" | "incoming">;
 
 export type DisputeReason =
-  /** The same packets, another hash: times were shifted or exchanges made up. */
+  /** The ends have different hashes for the same probes, so one of them shifted times or invented exchanges. */
   | "hash-mismatch"
-  /** The sender counts an answer that the reflector says it never gave. */
+  /** The sender counts a reply that the reflector says it never sent. */
   | "unanswered-claim"
-  /** Further apart than max(10 ms, 20 % of the larger one). A note: the two ends looked at other moments. */
+  /**
+   * The median round-trip times differ by more than 10 ms and 20 %. This is only a note, because honest ends can
+   * differ.
+   */
   | "rtt-apart";
 
-/** Whether one end does not tell the truth. */
+/** Returns whether the reason proves that one of the ends reports false data. */
 export function isAccusation(reason: DisputeReason | undefined): boolean {
   return reason !== undefined && reason !== "rtt-apart";
 }
 
 export interface JoinedLink {
   state: "agreed" | "disputed" | "unconfirmed";
-  /** Only of a disputed link. */
+  /** The field is present only if the link is disputed. */
   reason?: DisputeReason;
-  /** From a's probes and from b's; absent where the two records share no chunk. */
+  /**
+   * `fromA` is the loss of a's probes, and `fromB` of b's. Each is absent if the two reports share no chunk of them.
+   */
   fromA?: JoinedLoss;
   fromB?: JoinedLoss;
 }
 
 const RTT_TOLERANCE_US = 10_000;
 const RTT_TOLERANCE_RATIO = 0.2;
-/** The median of fewer says little. */
+/** The median of fewer replies is too unreliable to compare. */
 const LEAST_ANSWERS = 20;
 
-/** `areApart`: whether two medians differ by too much. */
+/** Compares both ends' reports. `areApart` decides whether their median round-trip times differ too much. */
 export function joinHalves(a: LinkHalf, b: LinkHalf, areApart = rttsApart): JoinedLink {
   const fromA = compareExchanges(a.outgoing, b.incoming);
   const fromB = compareExchanges(b.outgoing, a.incoming);

@@ -1,7 +1,7 @@
 /**
- * What a reader computes of each node from the others' signed records. A host's present latency, jitter and loss by what others
- * say of it too: of each link the worse of its two ends, then the lower median over the links, so that one bad host
- * does not make its neighbours bad. Of two hosts the one link counts for both. Pure.
+ * Computes each node's reputation, capacity and network values from the signed records of all nodes. A node's latency,
+ * jitter and loss are the lower median over its links, so that one bad node does not make its peers look bad. Each link
+ * has the worse of its two ends' values. In a cluster of two nodes, the one link counts for both. Pure.
  */
 import { isCurrent, isTrusted, type NetworkValues, type NodeView } from "../trust/node-view.js";
 import { withCapacities } from "./capacity.js";
@@ -10,10 +10,10 @@ import { reputationsFrom, trustedRecords, withReputations } from "./reputation.j
 import { median } from "./statistics.js";
 import { omitUndefined } from "../omit-undefined.js";
 
-/** Of fewer probes in its window, a link says nothing yet. */
+/** A link needs this many probes in its window before its values count. */
 export const SETTLED_PROBES = 20;
 
-/** A fault that an end signs rests on enough probes. */
+/** Returns whether an end has sent enough probes to judge the link. An active signed fault implies that it has. */
 export function isSettled({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): boolean {
   return hasEnough(fromA) || hasEnough(fromB);
 }
@@ -23,7 +23,7 @@ function hasEnough(end: LinkEnd | undefined): boolean {
   return sent >= SETTLED_PROBES || faults?.some(({ untilMs }) => untilMs === undefined) === true;
 }
 
-/** How long a link still needs that is not settled, at the pace of its probes. */
+/** Estimates the time until the link has enough probes, from the rate at which they are sent. */
 export function settlesInMs({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): number {
   const left = [fromA, fromB].flatMap((end) => {
     if (end === undefined || end.half.sent === 0) return [];
@@ -48,20 +48,20 @@ function keepJoined(views: readonly NodeView[], links: readonly LinkView[]): rea
   return links;
 }
 
-/** All that others say of each node: its reputation, what it can send, and how its network is. */
+/** Returns copies of the views with each node's reputation, measured capacity and network values. */
 export function judged(views: readonly NodeView[], nowMs: number): NodeView[] {
   const scored = withCapacities(withReputations(views, reputationsFrom(trustedRecords(views))));
   keepJoined(scored, joinedLinks(views, nowMs)); // no score is part of a link
   return withNetworks(scored, nowMs);
 }
 
-/** New views, each with the values of its links or without any; values from elsewhere do not stay. */
+/** Returns copies of the views with latency, jitter and loss computed from the links. Earlier values are discarded. */
 export function withNetworks(views: readonly NodeView[], nowMs: number): NodeView[] {
   const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
   const links = joinedLinks(views, nowMs);
   const gone = new Set(views.filter((view) => !isCurrent(view)).map(({ name }) => name));
   for (const link of links.filter(isSettled)) {
-    // The silence of a dead host says nothing about its peers, and the host itself keeps its last values.
+    // A link to a dead node says nothing about the live end, and the dead node keeps its last values.
     if (link.lossRatio === 1 && (gone.has(link.a.name) || gone.has(link.b.name))) continue;
     byNode.get(link.a.name)?.push(link);
     byNode.get(link.b.name)?.push(link);

@@ -1,15 +1,15 @@
 /**
- * The links of a cluster as a reader may believe them: for each pair of believed nodes the two signed halves, joined.
- * Pure. Not who is believed (registry.ts), and not how halves are compared (join.ts).
+ * Builds the links of a cluster by joining the two signed link reports of each pair of trusted nodes. registry.ts
+ * decides who is trusted, and join.ts compares the reports. Pure.
  *
- *   halves that count?  none probes ──▶ both coordinates? ──▶ estimated │ unknown
- *                       one half    ──▶ unconfirmed
- *                       two halves  ──▶ joinHalves: agreed │ disputed (reason) │ unconfirmed
+ *   valid reports?  nobody probes ──▶ both coordinates? ──▶ estimated │ unknown
+ *                   one report    ──▶ unconfirmed
+ *                   two reports   ──▶ joinReports: agreed │ disputed (reason) │ unconfirmed
  *
- * A half counts where the state that carries it is verified, believed and within its validity, where it names the whole
- * key of the peer's own verified record, and where its window ended within that validity, so that no end goes on
- * showing a good hour of long ago. Values of a link are the worse of the two ends' words: no end makes a link look
- * better than the other one says. docs/explain/measurements.md says what none of this can find out.
+ * A report is valid if its state is trusted and not expired, and if it names the peer's whole key. Its window must also
+ * have ended within the state's validity, so that an end cannot keep publishing good values from long ago. A link has
+ * the worse of its two ends' values, so that no end can make it look better than the other end reports.
+ * docs/explain/measurements.md says what this cannot detect.
  */
 import { type TestedLink, testOf } from "./capacity.js";
 import { signedDistanceUs } from "./coordinate.js";
@@ -23,75 +23,82 @@ export type LinkState = (typeof LINK_STATES)[number];
 
 export interface LinkNode {
   name: string;
-  /** Lower-case hex of the whole key. */
+  /** This is the whole public key in lower-case hex. */
   publicKey: string;
 }
 
-/** What one end signed. An end that only reflects has `sent` 0, no `loss`, and stands here for its exchanges. */
+/**
+ * This holds one end's signed report. An end that only replies to probes has `sent` 0 and no `loss`, but has exchanges.
+ */
 export interface LinkEnd {
   half: SignedLinkHalf;
-  /** Since the end of its window, by the reader's clock; negative where the node's clock runs ahead. */
+  /**
+   * This is the time since the report's window ended. It is negative if the signer's clock is ahead of the reader's.
+   */
   ageMs: number;
   loss?: ProbeLoss;
-  /** Of this end's probes, what the exchanges of both ends show. */
+  /** This is the loss of this end's probes according to both ends' exchanges. */
   joined?: JoinedLoss;
 }
 
-/** Each value is the worse of the two ends'. */
+/** Each value is the worse of the two ends' values. */
 export interface LinkValues {
-  /** Absent while no probe is answered in time to be read, and where nobody probes. */
+  /** The round-trip time is absent if neither end probes, or if no reply could be timed. */
   rtt?: { p50Us: number; p95Us: number };
   jitterUs?: number;
-  /** The round-trip loss ratio is 1 when no probe was answered. */
+  /** The round-trip loss ratio is 1 if no probe got a reply. */
   lossRatio?: number;
-  /** The loss of packets from a to b, and from b to a. Absent if the direction of the loss is not known. */
+  /** These are the one-way loss ratios. They are absent if the direction of the loss is unknown. */
   aToBLossRatio?: number;
   bToALossRatio?: number;
 }
 
-/** Its own values are the present ones (present.ts). */
+/** The inherited values describe the link's current condition (present.ts), not its five-minute window. */
 export interface LinkView extends LinkValues {
   a: LinkNode;
   b: LinkNode;
   state: LinkState;
-  /** Only of a disputed link. */
+  /** The field is present only if the link is disputed. */
   reason?: DisputeReason;
-  /** Whose probes are behind it; absent where nobody probes. */
+  /** The field says which ends send probes. It is absent if neither does. */
   probedBy?: "both" | "a" | "b";
   fromA?: LinkEnd;
   fromB?: LinkEnd;
-  /** The values over the whole windows of the two halves. Absent if nobody probes. */
+  /** These values cover the whole windows of the two reports. They are absent if neither end probes. */
   fiveMinutes?: LinkValues;
-  /** One of its hosts does not answer (diagnosis/unanswered.ts). */
+  /** The field is true if one of the link's nodes is unresponsive (diagnosis/unanswered.ts). */
   isUnanswered?: true;
-  /** From the two signed coordinates, also beside a measurement. It never stands in for one that got no answer. */
+  /**
+   * This round-trip time is estimated from the two signed coordinates. It never replaces a measurement that got no
+   * reply.
+   */
   estimateUs?: number;
-  /** What a can send to b, and b to a, by the last tests. */
+  /** These are the last bandwidth tests from a to b and from b to a. */
   aToBTest?: TestedLink;
   bToATest?: TestedLink;
-  /** Of the older half that counts; of the older state for an estimate. */
+  /** This is the age of the older report, or of the older state if the link is only estimated. */
   ageMs?: number;
 }
 
-/** Every pair once, `a` the earlier in `views`: N believed nodes have N(N-1)/2. `nowMs` is Unix time. */
+/** Returns a link for each pair of trusted nodes, with `a` the earlier one in `views`. `nowMs` is Unix time. */
 export function linksOf(views: readonly NodeView[], nowMs: number): LinkView[] {
   const speakers = speakersOf(views, nowMs);
   return speakers.flatMap((a, i) => speakers.slice(i + 1).map((b) => linkOf(a, b)));
 }
 
-/** The links of one node to all others, it being `a`. None where it is not believed. */
+/** Returns the links from `node` (as end `a`) to all other trusted nodes, or none if `node` is not trusted. */
 export function linksOfNode(node: NodeView, views: readonly NodeView[], nowMs: number): LinkView[] {
   const speakers = speakersOf(views, nowMs);
   const a = speakers.find((speaker) => speaker.view === node);
   return a === undefined ? [] : speakers.filter((speaker) => speaker !== a).map((b) => linkOf(a, b));
 }
 
-/** Those that are probed, each once. Their number grows with the cluster, not with its square. */
+/** Returns only the links that are probed. Their number grows linearly with the cluster, not quadratically. */
 export function measuredLinks(views: readonly NodeView[], nowMs: number): LinkView[] {
   return measuredBetween(speakersOf(views, nowMs));
 }
 
-/** Between how many pairs of nodes there can be a link; with `node`, those that it is in. */
+/** Counts the pairs of trusted nodes. If `node` is given, it counts only the pairs that include it. */
 export function countPairs(views: readonly NodeView[], node?: NodeView): number {
   const believed = views.filter((view) => keyOf(view) !== undefined);
   if (node === undefined) return (believed.length * (believed.length - 1)) / 2;
@@ -105,7 +112,7 @@ function measuredBetween(speakers: readonly Speaker[]): LinkView[] {
     for (const peer of speaker.halves.keys()) {
       const place = places.get(peer) ?? -1;
       const other = speakers[place];
-      // If both ends have a half, the earlier one has made the link.
+      // If both ends have a report, the link was already added for the earlier one.
       if (other === undefined || (place < own && other.halves.has(speaker.node.publicKey))) continue;
       links.push(own < place ? linkOf(speaker, other) : linkOf(other, speaker));
     }
@@ -113,7 +120,7 @@ function measuredBetween(speakers: readonly Speaker[]): LinkView[] {
   return links.filter(({ probedBy }) => probedBy !== undefined);
 }
 
-/** By node name: of how many of its links one end does not tell the truth. Only believed nodes stand in it. */
+/** Counts for each trusted node, by name, the links on which the two ends contradict each other. */
 export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<string, number> {
   const speakers = speakersOf(views, nowMs);
   const counts = new Map(speakers.map(({ node }) => [node.name, 0]));
@@ -126,19 +133,22 @@ export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<st
 interface Speaker {
   view: NodeView;
   node: LinkNode;
-  /** By the peer's key. */
+  /** The map is keyed by the peer's public key. */
   halves: ReadonlyMap<string, LinkEnd>;
   coordinate?: Coordinate | undefined;
-  /** Infinite without one that counts. */
+  /** The age is infinite if the node has no valid state. */
   stateAgeMs: number;
   tests: Parameters<typeof testOf>[0];
-  /** Another node with its key signed later: no half about that key is about this one. */
+  /**
+   * The field is true if another node with the same key signed more recently. Reports about the key then belong to that
+   * node.
+   */
   isTwin: boolean;
 }
 
 /**
- * Of two nodes with one key, as after a copy of a state folder, the one that signed last has its links: the other has
- * stepped down (duplicate-key-guard.ts).
+ * If two nodes share a key, as after copying a state directory, the links belong to the one that signed last. The other
+ * one has stopped publishing (duplicate-key-guard.ts).
  */
 function speakersOf(views: readonly NodeView[], nowMs: number): Speaker[] {
   const speakers = views.flatMap((view) => speakerOf(view, nowMs) ?? []);
@@ -155,7 +165,7 @@ function speakersOf(views: readonly NodeView[], nowMs: number): Speaker[] {
   return speakers;
 }
 
-/** Undefined for a node that is not believed. */
+/** Returns the node's public key in hex, or undefined if the node is not trusted. */
 function keyOf({ trust, beacon, state }: NodeView): string | undefined {
   return isTrusted(trust) ? (beacon?.key.hex ?? state?.key.hex) : undefined;
 }
@@ -172,7 +182,7 @@ function speakerOf(view: NodeView, nowMs: number): Speaker | undefined {
     tests: { node: view.name, issuedAtMs: 0 },
   };
   const state = view.state?.key.hex === publicKey ? view.state.record : undefined;
-  // Nobody measures by a node that is gone: what it signed last is not how its links are now.
+  // The reports of a node that is down are ignored, because they do not describe its links' current condition.
   const isGone =
     view.alive === false ||
     view.fault?.what === "sidecar-down" ||
@@ -223,7 +233,7 @@ function linkOf(a: Speaker, b: Speaker): LinkView {
   return Object.assign(link, presentValues(link.fromA, link.fromB, link.fiveMinutes));
 }
 
-/** The state for people and policies. Round trips that are apart are no dispute: the ends looked at other moments. */
+/** Returns the link's state for tables and policies. Differing round-trip times do not count as a dispute there. */
 export function plainState({ state, reason, fromA, fromB }: LinkView): Pick<LinkView, "state" | "reason"> {
   if (reason === undefined) return { state };
   if (isAccusation(reason)) return { state, reason };
@@ -235,7 +245,7 @@ function presentValues(fromA: LinkEnd | undefined, fromB: LinkEnd | undefined, f
   const lossRatio = larger(a?.lossRatio, b?.lossRatio) ?? 0;
   const p50Us = larger(a?.rtt?.p50Us, b?.rtt?.p50Us);
   const p95Us = larger(a?.rtt?.p95Us, b?.rtt?.p95Us);
-  // The other end's round trips can be from before the silence.
+  // At total loss no round-trip time is shown, because the other end's value can be from before the outage.
   const isTimed = lossRatio < 1 && p50Us !== undefined && p95Us !== undefined;
   const aToB = (a?.direction?.forwardLost ?? 0) + (b?.direction?.backwardLost ?? 0);
   const bToA = (a?.direction?.backwardLost ?? 0) + (b?.direction?.forwardLost ?? 0);
@@ -254,7 +264,7 @@ function presentValues(fromA: LinkEnd | undefined, fromB: LinkEnd | undefined, f
   });
 }
 
-/** Divides the loss of round trips between the two directions, in the proportion of `aToB` to `bToA`. */
+/** Splits the round-trip loss between the two directions in the proportion of `aToB` to `bToA`. */
 function divided(lossRatio: number, aToB: number, bToA: number): LinkValues {
   if (lossRatio === 0) return { aToBLossRatio: 0, bToALossRatio: 0 };
   if (lossRatio === 1 || aToB + bToA === 0) return {};
@@ -262,7 +272,10 @@ function divided(lossRatio: number, aToB: number, bToA: number): LinkValues {
   return { aToBLossRatio: way(aToB), bToALossRatio: way(bToA) };
 }
 
-/** An end of release 0.2 signs no present values. Its lasting faults stand in, and else its five minutes. */
+/**
+ * Returns an end's current values. Release 0.2 signs none, so they are derived from its active faults or its
+ * five-minute window.
+ */
 function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
   if (end?.loss === undefined) return undefined;
   const { present, faults = [], startMs, rtt, jitterUs } = end.half;
@@ -279,7 +292,10 @@ function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): Lin
   });
 }
 
-/** A half with its key and another name is about a copy of its state folder. */
+/**
+ * Returns the report of `from` about the given node. A report with its key but another name is about a clone and is
+ * ignored.
+ */
 function halfAbout({ isTwin, node }: Speaker, from: Speaker): LinkEnd | undefined {
   const end = from.halves.get(node.publicKey);
   return !isTwin && end?.half.peer === node.name ? end : undefined;
@@ -297,7 +313,8 @@ function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   const lossRatio = larger(fromA?.loss?.ratio, fromB?.loss?.ratio);
   const aToB = larger(fromA?.loss?.out, fromB?.loss?.back);
   const bToA = larger(fromA?.loss?.back, fromB?.loss?.out);
-  // One end may have lost much and not know where, and the other, with a few probes of its own, nothing.
+  // The one-way values can be too low: one end lost many probes in an unknown direction, and the other sent few and
+  // lost none.
   const isExplained = explains(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
   return omitUndefined({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
@@ -313,17 +330,19 @@ function larger(x: number | undefined, y: number | undefined): number | undefine
 }
 
 /**
- * Loss of one end's probing, as far as anybody can say in which direction. Pure; ratios 0..1.
+ * This is the loss of one end's probes, split by direction if possible. All ratios are between 0 and 1.
  *
- * Two sources say how loss divides: the reflector's own sequence (the end's word, over its window) and the exchanges of
- * both ends (joined, over the chunks that both cover). The one that explains more loss is used, so that an end that
- * leaves lost probes out of its counts is held to its own exchanges. Loss beyond what the source explains is divided
- * alike, up to as much again; a source that explains less than that is about another time, and no direction is said.
+ * The split has two sources: the end's own counts from the reflector's sequence numbers, and both ends' exchanges. The
+ * source that explains more loss is used, so that an end cannot hide loss that its own exchanges show. Up to twice the
+ * explained loss is split in the same proportion. Beyond that, the source covers another period, and no direction is
+ * given.
  */
 export interface ProbeLoss {
-  /** Of probes that came back in time, all others. */
+  /** This is the share of probes that got no reply in time. */
   ratio: number;
-  /** Of the packets to the reflector, and of its answers. Absent where nobody can tell. */
+  /**
+   * `out` is the loss of probes towards the reflector, and `back` the loss of its replies. Both are absent if unknown.
+   */
   out?: number;
   back?: number;
 }
@@ -331,14 +350,14 @@ export interface ProbeLoss {
 const MAX_STRETCH = 2;
 
 /**
- * Whether loss by direction that comes to `explained` can stand beside a loss of `ratio`: one that is of fewer probes,
- * or of others, often cannot.
+ * Returns whether one-way losses that add up to `explained` account for enough of the total loss `ratio`. They often do
+ * not if they were counted over fewer or other probes.
  */
 export function explains(explained: number, ratio: number): boolean {
   return ratio <= explained * MAX_STRETCH;
 }
 
-/** Absent for an end that does not probe. */
+/** Returns undefined for an end that sends no probes. */
 export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss | undefined {
   if (half.sent === 0) return undefined;
   const claimed = (half.sent - half.received) / half.sent;
@@ -351,18 +370,18 @@ export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss 
   if (!explains(explained, ratio)) return { ratio };
   const stretch = ratio / explained;
   const out = Math.min(1, split.out * stretch);
-  // Only what arrived was answered.
+  // The return loss is relative to the probes that arrived, because only those got a reply.
   return out < 1 ? { ratio, out, back: Math.min(1, (split.back * stretch) / (1 - out)) } : { ratio, out };
 }
 
 interface Split {
-  /** Both of the probes sent. */
+  /** Both values are shares of the probes that were sent. */
   out: number;
   back: number;
 }
 const NO_LOSS: Split = { out: 0, back: 0 };
 
-/** More lost by direction than lost at all is no division of it. */
+/** Returns the split that the end reports itself. It is ignored if it adds up to more than the total loss. */
 function ownSplit({ sent, received, direction }: SignedLinkHalf): Split {
   if (direction === undefined || direction.forwardLost + direction.backwardLost > sent - received) return NO_LOSS;
   return splitOf(direction, sent);

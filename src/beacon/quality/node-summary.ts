@@ -1,13 +1,13 @@
 /**
- * A node's headline numbers from its links. Pure. They are of the node's own network, so a peer that is dead, or that
- * was away for a while, must not change them. What tells the two apart is the other peers:
+ * Computes a node's self-reported latency, jitter and loss from its links. The values describe the node's own network,
+ * so a dead or briefly absent peer must not change them. The other peers show which side is at fault. Pure.
  *
- *   no peer answers              this node is cut off: all that it sent is lost. A single silent peer says nothing.
- *   fewer than half answer       nobody knows: unmeasured, so that a node never looks good by the one peer it still reaches
- *   half or more answer          the silent ones are left out, and so are those that were silent meanwhile, unless most were
+ *   no peer replies          The node is cut off and its loss is 1, unless it has only one peer.
+ *   fewer than half reply    The values are unknown, so that the node does not look good through one remaining peer.
+ *   half or more reply       Unresponsive peers are left out. So are peers with a past outage, unless most had one.
  *
- * Latency and jitter are the median of the peers' values. Loss is what several peers agree on. If one path is bad, that
- * is the link's loss and neither node's. A probe that got lost towards one peer only says nothing about the node.
+ * Latency and jitter are medians over the peers. Loss counts only if several peers show it, because the loss on a
+ * single path belongs to that link and not to either node.
  */
 import { binomialTail } from "../diagnosis/binomial.js";
 import { omitUndefined } from "../omit-undefined.js";
@@ -16,25 +16,27 @@ import { median, type LinkSummary } from "./statistics.js";
 export interface NodeSummary {
   peersProbed: number;
   peersAnswering: number;
-  /** Median of the peers' p50. */
+  /** This is the median of the links' median round-trip times. */
   latencyUs?: number;
-  /** Median of the peers' RFC 3550 jitter. */
+  /** This is the median of the links' RFC 3550 jitter. */
   jitterUs?: number;
-  /** Lost over sent, over the peers that agree. */
+  /** This is the share of lost probes over all links, except those that lose far more than the others. */
   lossRatio?: number;
 }
 
-/** So many probes lost in a row are a peer's silence. At 10 % loss that happens once in 1,000 probes. */
+/**
+ * A peer is unresponsive after this many lost probes in a row. At 10 % loss, chance causes that once in 1,000 probes.
+ */
 export const SILENT_PROBES = 3;
 
-/** A link whose loss is less likely than this by chance is another matter than the node's. */
+/** If a link's loss is less likely than this at the node's loss rate, it is blamed on the link rather than the node. */
 const BY_CHANCE = 0.001;
 
 export function isSilent({ bursts }: Pick<LinkSummary, "bursts">): boolean {
   return bursts.open >= SILENT_PROBES;
 }
 
-/** `links`: one summary for each peer to whom probes were due and that is not known to be dead. */
+/** Summarizes a node's links. `links` has one entry for each probed peer that is not known to be dead. */
 export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
   const probed = links.filter((link) => link.sent > 0);
   const silent = probed.filter(isSilent);
@@ -47,7 +49,7 @@ export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
     ...headline,
     latencyUs: median(answering.map((link) => link.rtt?.p50Us)),
     jitterUs: median(answering.map((link) => link.jitterUs)),
-    // The last probes of a peer that died just now are lost too.
+    // Trailing losses are left out, because they can be from a peer that has just died.
     lossRatio: agreedLoss(
       (steady.length * 2 >= answering.length ? steady : answering).map(({ sent, lost, bursts }) => ({
         sent: sent - bursts.open,
@@ -58,8 +60,8 @@ export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
 }
 
 /**
- * Without links that lose clearly more than the better half does. With two peers or more, at least two must have seen
- * loss.
+ * Returns the total loss of the links, without those that lose significantly more than the better half. With two or
+ * more links, the result is 0 unless at least two have lost a probe.
  */
 function agreedLoss(links: readonly Pick<LinkSummary, "sent" | "lost">[]): number {
   const byLoss = [...links].sort((a, b) => a.lost / a.sent - b.lost / b.sent);

@@ -1,9 +1,9 @@
 /**
- * The present round trip, jitter and loss of a link, as one end signs them. Pure. They agree with the faults that the
- * end signs beside them: while a fault lasts they show it, and when it has ended they do not.
+ * Computes the current round-trip time, jitter and loss that one end signs for a link. The values match the faults that
+ * the end signs: they show a fault while it is active, and stop showing it when it has ended. Pure.
  *
- *   round trip, jitter   the replies of the last 24 s, without those from before a change
- *   loss                 the probes since the last change, those of scans too, because a small loss needs thousands
+ * Round-trip time and jitter use the replies of the last 24 s, without those from before a level shift. Loss uses all
+ * probes since the last change, including those of scans, because measuring a small loss takes thousands of probes.
  */
 import { type CountedProbe, isLost, MIN_PROBES } from "../diagnosis/detectors.js";
 import type { ScanResult } from "../diagnosis/fault-log.js";
@@ -13,18 +13,24 @@ import { omitUndefined } from "../omit-undefined.js";
 import { lossDirection } from "./direction.js";
 import { median, percentile } from "./statistics.js";
 
-/** The detector of slow links has the same window. */
+/** The detector of slow links uses the same window. */
 const RECENT_MS = 24_000;
-/** So many lost probes in a row are an interruption, and so many replies with another round trip are a change. */
+/**
+ * This many lost probes in a row are an interruption, and this many unusual round-trip times in a row are a level
+ * shift.
+ */
 const RUN_PROBES = 3;
-/** A lasting loss has changed if the newest probes contradict it with this log-likelihood ratio. */
+/** An active loss has changed if the newest probes contradict its rate with this log-likelihood ratio. */
 const CHANGE_EVIDENCE = 8;
-/** A lasting fault is published again if it gets so many times worse or better. */
+/** An active fault is published again if its value rises or falls by more than this factor. */
 const MOVED_FACTOR = 2;
 const LOSSES: ReadonlySet<FaultCode> = new Set(["no-answer", "loss", "slight-loss", "flapping"]);
 const PATH_LOSSES: ReadonlySet<FaultCode> = new Set(["dead-paths", "lossy-paths"]);
 
-/** `probes`: the steady ones, in their order. `faults`: as this end signs them. Undefined without a probe. */
+/**
+ * Computes a link's current values from its regular probes, oldest first, and its signed faults. Returns undefined
+ * without probes.
+ */
 export function presentOf(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
@@ -35,7 +41,7 @@ export function presentOf(
   const paths = lasting(faults, ...PATH_LOSSES);
   if (isSilent && paths === undefined) return { lossRatio: 1 };
   const times = roundTrips(probes, faults);
-  // The steady probes are one flow, which a bad path hits or misses.
+  // The loss comes from the scan, because the regular probes are a single flow, which either takes the bad path or not.
   if (paths !== undefined) return { lossRatio: (paths.shareRatio ?? 1) * (paths.lossRatio ?? 1), ...times };
   const fault = lasting(faults, "loss", "slight-loss", "flapping");
   if (fault === undefined) return { lossRatio: usualLoss(probes, faults, scan?.counts), ...times };
@@ -43,7 +49,7 @@ export function presentOf(
   return omitUndefined({ lossRatio, direction: directionOf(probes, since.length), ...times });
 }
 
-/** Whether a fault that lasts has become much worse or much better than it was published. */
+/** Returns whether an active loss or delay has become much worse or much better than its published value. */
 export function hasPresentMoved(before: readonly SignedLinkHalf[] = [], now: readonly SignedLinkHalf[] = []): boolean {
   const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > MOVED_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
@@ -74,7 +80,7 @@ function roundTrips(
   const timesUs = sinceChange(recent, faults);
   if (timesUs.length === 0) return {};
   const sorted = timesUs.toSorted((a, b) => a - b);
-  // The jitter of RFC 3550 estimates this mean with a filter that needs a minute to forget a step.
+  // This uses the plain mean, because the RFC 3550 filter needs a minute to forget a step.
   const stepsUs = timesUs.slice(1).map((us, i) => Math.abs(us - (timesUs[i] ?? us)));
   return omitUndefined({
     rtt: { p50Us: percentile(sorted, 0.5), p95Us: percentile(sorted, 0.95) },
@@ -82,7 +88,10 @@ function roundTrips(
   });
 }
 
-/** Leaves out the round trips from the other side of a change. Single late replies stay, because they are jitter. */
+/**
+ * Leaves out the round-trip times from before or after a level shift. Single late replies stay, because they are
+ * jitter.
+ */
 function sinceChange(timesUs: readonly number[], faults: readonly LinkFault[]): readonly number[] {
   const delay = lasting(faults, "slow") ?? lasting(faults, "slight-delay");
   if (delay !== undefined) {
@@ -100,7 +109,7 @@ function withoutOtherLevels(timesUs: readonly number[]): number[] {
 
 function withoutRuns<T>(all: readonly T[], isOdd: (one: T) => boolean): T[] {
   const kept: T[] = [];
-  // A run at the beginning may have been longer before the window.
+  // A run at the start of the window counts as long, because it may have begun earlier.
   let run = RUN_PROBES;
   for (const one of all) {
     run = isOdd(one) ? run + 1 : 0;
@@ -110,7 +119,10 @@ function withoutRuns<T>(all: readonly T[], isOdd: (one: T) => boolean): T[] {
   return kept;
 }
 
-/** The loss of a link without a fault. An interruption is an event, and no rate of loss. */
+/**
+ * Returns the loss of a link without an active fault. Interruptions are left out, because they are events rather than a
+ * rate.
+ */
 function usualLoss(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
@@ -122,12 +134,12 @@ function usualLoss(
     probes.filter(({ sentAtMs }) => sentAtMs >= changedMs),
     isLost,
   );
-  // The scans' counts can reach back before the change, so they count only if the probes since then have loss too.
+  // The scans' counts can include a loss that has ended, so they are used only if probes were also lost since then.
   if (!since.some(isLost) && changedMs > (probes[0]?.sentAtMs ?? 0)) return 0;
   return counts !== undefined && counts.sent > since.length ? counts.events / counts.sent : lossOf(since);
 }
 
-/** The longest window that the newest probes do not contradict, and the steady probes in it. */
+/** Returns the loss over the longest window that the newest probes do not contradict, and the probes in that window. */
 function lastingLoss(
   probes: readonly CountedProbe[],
   fault: LinkFault,
@@ -135,9 +147,9 @@ function lastingLoss(
 ): { lossRatio: number; since: readonly CountedProbe[] } {
   const since = probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
   if (fault.what === "flapping") return { lossRatio: fault.lossRatio ?? lossOf(since), since };
-  // The signed fault keeps its worst value, and the scan has the one of all its probes.
+  // The scan's loss ratio is preferred, because the signed fault keeps its worst value.
   let lossRatio = scanned.find(({ what }) => what === fault.what)?.lossRatio;
-  // The probes after the last lost one may be of a repair that is not proven yet.
+  // The probes after the last lost one are left out, because they may follow a repair that is not confirmed yet.
   const lossy = since.slice(0, 1 + since.findLastIndex(isLost));
   lossRatio ??= lossy.length > MIN_PROBES ? lossOf(lossy) : (fault.lossRatio ?? 0);
   const changed = sinceChangeOfLoss(lossy, lossRatio);
@@ -145,7 +157,9 @@ function lastingLoss(
   return { lossRatio: lossOf(changed), since: since.slice(lossy.length - changed.length) };
 }
 
-/** The probes since the likeliest change point, by a generalized likelihood ratio. Empty if `ratio` explains all. */
+/**
+ * Returns the probes since the likeliest change point (generalized likelihood ratio test), or none if `ratio` fits all.
+ */
 function sinceChangeOfLoss(probes: readonly CountedProbe[], ratio: number): readonly CountedProbe[] {
   const term = (count: number, expected: number): number => (count === 0 ? 0 : count * Math.log(count / expected));
   let best = { evidence: CHANGE_EVIDENCE, size: 0 };
@@ -163,7 +177,7 @@ function lossOf(probes: readonly CountedProbe[]): number {
   return probes.filter(isLost).length / Math.max(1, probes.length);
 }
 
-/** Which way the newest `count` probes were lost. The reply before them is the anchor. */
+/** Splits the losses among the newest `count` probes by direction, counting from the last reply before them. */
 function directionOf(probes: readonly CountedProbe[], count: number): LinkPresent["direction"] {
   const anchor = probes.findLastIndex((probe, i) => i < probes.length - count && !isLost(probe));
   const evidence = probes.slice(Math.max(0, anchor)).map((probe) => ({ lost: isLost(probe), ...probe }));

@@ -1,7 +1,7 @@
 /**
- * Reputations as bytes that two machines can compare: one JSON line in one order, integers only, and its SHA-256. And
- * the export from which another machine makes the same bytes: the sealed states, each with the node that it speaks for,
- * and the rotations by which the nodes came to their keys.
+ * Serializes reputations so that two machines can compare them: one canonical JSON line with integers only, and its
+ * SHA-256. It also writes and verifies the file of `trust export`, from which another machine can compute the same
+ * line. That file has the signed states and the key rotations.
  */
 import { createHash } from "node:crypto";
 import { verifyRecord, STATE } from "../records/envelope.js";
@@ -9,7 +9,7 @@ import type { Rejection } from "../records/rejection.js";
 import { type Reputations, RULES, type TrustedRecords } from "./reputation.js";
 import { verifyRotation } from "../records/rotation.js";
 
-/** Ends with a newline. */
+/** Returns the canonical JSON line, including its newline. */
 export function reputationBytes({ records, observing, quorum, nodes }: Reputations): Uint8Array {
   const lines = nodes.map(({ identity, key, node, scorePpm, observers }) => ({
     identity,
@@ -23,7 +23,7 @@ export function reputationBytes({ records, observing, quorum, nodes }: Reputatio
 
 const HASHES = new WeakMap<Reputations, string>();
 
-/** Lower-case hex. */
+/** Returns the SHA-256 of the canonical JSON line in lower-case hex. */
 export function reputationHash(reputations: Reputations): string {
   const hash = HASHES.get(reputations) ?? createHash("sha256").update(reputationBytes(reputations)).digest("hex");
   HASHES.set(reputations, hash);
@@ -33,11 +33,13 @@ export function reputationHash(reputations: Reputations): string {
 export interface RecordExport {
   schemaVersion: 1;
   datacenter: string;
-  /** Unix milliseconds: when the records were read, and held against their validity. */
+  /** The records were read at this time (Unix milliseconds). Their validity is checked against it. */
   readAtMs: number;
-  /** What the sidecar that served the records computed from them; null where they come straight from Consul. */
+  /**
+   * The serving sidecar computed this reputation hash from the records. It is null if they came directly from Consul.
+   */
   servedSha256: string | null;
-  /** The version of the rules. Absent: 1, that of the first release. */
+  /** This is the version of the scoring rules. Release 0.1 does not write it, and used version 1. */
   rules?: number;
   records: { node: string; sealedState: string }[];
   rotations: { node: string; byOld: string; byNew: string }[];
@@ -62,19 +64,19 @@ export function exportOf(
   };
 }
 
-/** A file that is no export, or holds a record that does not verify: `message` says which. */
+/** This error is thrown if a file is not an export, or contains a record that fails verification. */
 export class ExportError extends Error {
   override readonly name = "ExportError";
   readonly code = "bad-export";
 }
 
-/** `content`: the JSON of the file. Throws ExportError. */
+/** Checks that parsed JSON has the shape of an export. Throws ExportError if it does not. */
 export function exportIn(content: unknown): RecordExport {
   if (!isExport(content)) throw new ExportError("it is not a file of `trust export`");
   return content;
 }
 
-/** Each record is verified again, in its place and by the time of the export. Throws ExportError. */
+/** Verifies each record for its node and datacenter, as of the time of the export. Throws ExportError. */
 export function verifyExport(
   { datacenter, readAtMs, rules = 1, records, rotations }: RecordExport,
   skewMs: number,

@@ -1,13 +1,13 @@
 /**
- * What the others observed of each node, as one score. Pure: of verified states and nothing else, no clock, so that
- * the same records give the same result on any machine. Integers only, in millionths (ppm), and sorted by key.
+ * Computes each node's reputation score from what other nodes observed. It uses only verified states, no clock, and
+ * integers in parts per million (ppm), so that the same records give the same result on any machine. Pure.
  *
- *   links, earlier observations, work ──▶ a vote of each observer that is drawn for the node (draw.ts) ──▶ lower median
- *       ──▶ in a small cluster without observers whose own score is low ──▶ lower median again
+ *   links, earlier observations, work outcomes ──▶ one vote per sampled observer (draw.ts) ──▶ lower median
+ *       ──▶ in a small cluster, drop the observers whose own score is low ──▶ lower median again
  *
- * The vote on a link is (3 × answered probes + 1 × chunks of probes with an answer) / 4 if the two ends agree on it,
- * and 0 if they contradict each other. If nothing could be compared, as in a link's first minutes, it has none.
- * docs/explain/reputation.md says what colluders can do to it. Which records are believed is the caller's.
+ * If both ends agree on a link, the vote is (3 × share of probes with a reply + share of chunks with a reply) / 4. If
+ * they contradict each other, it is 0. If nothing could be compared, as in a link's first minutes, there is no vote.
+ * The caller decides which records are trusted. docs/explain/reputation.md says what colluding nodes can achieve.
  */
 import type { Verified } from "../records/envelope.js";
 import { isDrawn, OBSERVERS } from "./draw.js";
@@ -19,28 +19,26 @@ import type { Rotation } from "../records/rotation.js";
 import { lineageOf } from "../trust/rotation-chain.js";
 
 const PPM = 1_000_000;
-/** An end that has sent fewer has not observed anything yet. */
+/** An observer votes on a link only after it has sent this many probes. */
 const MIN_PROBES = 10;
-/** With two observers one liar decides. */
+/** With only two observers, a single liar would decide the score. */
 const MIN_OBSERVERS = 3;
-/** Below it an observer's own score takes its vote, where enough others are left. */
+/** An observer whose own score is below this loses its vote, if enough other observers remain. */
 const STANDING_PPM = PPM / 2;
 const PROBE_WEIGHT = 3;
 const UPTIME_WEIGHT = 1;
 
 export interface ReputationOptions {
   /**
-   * The lasting identity behind a key; a rotated key keeps the one of the first. The key itself unless told otherwise.
+   * Maps a key to its node's permanent identity, which is the node's first key. By default each key is its own
+   * identity.
    */
   identityOf?: (key: string) => string;
-  /** The version of the rules. */
+  /** This is the version of the scoring rules. The default is the current one. */
   rules?: number;
 }
 
-/**
- * The version of the rules in force. By version 1, that of the first release, a link counted as 0 too if the ends'
- * round trips differed by more than 1 ms and 20 %.
- */
+/** This is the version of the current scoring rules. */
 export const RULES = 2;
 const APART: Partial<Record<number, typeof rttsApart>> = {
   1: (a, b) => rttsApart(a, b, { toleranceUs: 1_000, leastAnswers: 0 }),
@@ -48,35 +46,35 @@ const APART: Partial<Record<number, typeof rttsApart>> = {
 
 export interface ScoredNode {
   identity: string;
-  /** Lower-case hex of the key that signed its record. */
+  /** This is the public key that signed the node's state, in lower-case hex. */
   key: string;
   node: string;
-  /** Absent while too few observe it. */
+  /** The score is absent while too few nodes observe this one. */
   scorePpm?: number;
-  /** Whose votes the score is; without a score, whose votes there are. */
+  /** This is the number of votes that were counted. It is also set if they are too few for a score. */
   observers: number;
 }
 
 export interface Reputations {
-  /** Lower-case hex SHA-256 of the records, sorted. */
+  /** The list has the SHA-256 of each input state in lower-case hex, sorted. */
   records: readonly string[];
-  /** Nodes that observe at all. */
+  /** This is the number of nodes that cast at least one vote. */
   observing: number;
-  /** So many votes make a score. */
+  /** A node needs this many votes to get a score. */
   quorum: number;
-  /** Sorted by identity. */
+  /** The nodes are sorted by identity. */
   nodes: readonly ScoredNode[];
 }
 
 interface Speaker {
   identity: string;
   state: Verified<NodeState>;
-  /** By the peer's identity. */
+  /** The map is keyed by the peer's identity. */
   halves: ReadonlyMap<string, SignedLinkHalf>;
-  /** By the identity of each node that it placed work on: the share that ran. */
+  /** The map gives, for each peer's identity, the share (in ppm) of the workloads placed there that ran. */
   works: ReadonlyMap<string, number>;
 }
-/** By the observer's identity. */
+/** The map gives each observer's vote in ppm, keyed by the observer's identity. */
 type Votes = ReadonlyMap<string, number>;
 
 export function reputationsOf(states: readonly Verified<NodeState>[], options: ReputationOptions = {}): Reputations {
@@ -110,8 +108,8 @@ export function reputationsOf(states: readonly Verified<NodeState>[], options: R
 }
 
 /**
- * One for each identity, its newest; none for a key that speaks for two nodes, since nobody can tell which was
- * observed.
+ * Returns one reporter per identity, with its newest state. An identity that signs for two nodes is left out, because
+ * nobody can tell which of them was observed.
  */
 function speakersOf(states: readonly Verified<NodeState>[], identityOf: (key: string) => string): Speaker[] {
   const byIdentity = new Map<string, Verified<NodeState>[]>();
@@ -135,7 +133,10 @@ function speakersOf(states: readonly Verified<NodeState>[], identityOf: (key: st
     });
 }
 
-/** Of two about one peer the newer. What ended long before the record was signed, or after it, says nothing. */
+/**
+ * Returns the newest report about each peer. It skips reports whose window ended long before the state was signed, or
+ * after.
+ */
 function halvesOf(
   { links = [], issuedAtMs, validityMs }: NodeState,
   self: string,
@@ -153,8 +154,8 @@ function halvesOf(
 }
 
 /**
- * One vote on each other node that the observer knows: a link that was compared comes before an observation, and work
- * is half of it.
+ * Returns the observer's vote on each node that it knows. A compared link replaces an older observation. If the
+ * observer also placed work on the node, the work's outcome is half of the vote.
  */
 function votesBy(
   observer: Speaker,
@@ -182,7 +183,7 @@ function votesBy(
   return votes;
 }
 
-/** What a node measured, and signs when it goes on to other peers. Undefined if it sent too few probes. */
+/** Returns the score that a node signs for a peer when it stops probing it, or undefined if it sent too few probes. */
 export function observationOf(half: SignedLinkHalf): number | undefined {
   return hasProbed(half) ? measuredBy(half) : undefined;
 }
@@ -194,7 +195,8 @@ function measuredBy(half: SignedLinkHalf): number {
 }
 
 /**
- * Of the observer's chunks of 16 probes, those in which the subject answered at all; without chunks, of its one window.
+ * Returns the share (in ppm) of 16-probe chunks with at least one reply. Without chunks, the whole window counts as
+ * one.
  */
 function uptime({ outgoing, received }: SignedLinkHalf): number {
   if (outgoing === undefined) return received > 0 ? PPM : 0;
@@ -210,7 +212,7 @@ function worksOf({ workOutcomes = [] }: NodeState, identityOf: (key: string) => 
   return new Map([...counts].map(([peer, { ran, all }]) => [peer, share(ran, all)]));
 }
 
-/** Of an even number the lower one: a tie speaks against the node. */
+/** Returns the lower median, so that a tie counts against the node. Returns undefined without a quorum. */
 function median(votes: Votes, quorum: number): number | undefined {
   if (votes.size < quorum) return undefined;
   return [...votes.values()].sort((a, b) => a - b)[Math.ceil(votes.size / 2) - 1];
@@ -220,20 +222,20 @@ function hasProbed({ sent }: SignedLinkHalf): boolean {
   return sent >= MIN_PROBES;
 }
 
-/** Exact: counts are below 2^32, so that the product stays below 2^53. */
+/** The result is exact, because counts below 2^32 keep the product below 2^53. */
 function share(part: number, whole: number): number {
   return Math.floor((part * PPM) / whole);
 }
 
-/** The whole input of a reader's scores. */
+/** Reputations are computed from these records and nothing else. */
 export interface TrustedRecords {
   states: readonly Verified<NodeState>[];
   rotations: readonly Rotation[];
-  /** By which they were scored. Default: the rules in force. */
+  /** This is the version of the scoring rules. The default is the current one. */
   rules?: number;
 }
 
-/** What the nodes signed that this reader believes. */
+/** Collects the states and key rotations of the trusted nodes. */
 export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
   const believed = views.filter(({ trust, state }) => isTrusted(trust) && state !== undefined);
   return {
@@ -245,7 +247,7 @@ export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
 /** The last ones, because a sidecar computes them for each listing, mostly from the same records. */
 let latest: { records: string; reputations: Reputations } | undefined;
 
-/** A node that rotated its key keeps what was observed of it under the old one. */
+/** Computes the reputations. A node that rotated its key keeps what was observed under its old key. */
 export function reputationsFrom({ states, rotations, rules = RULES }: TrustedRecords): Reputations {
   const records = [
     rules,
@@ -257,7 +259,7 @@ export function reputationsFrom({ states, rotations, rules = RULES }: TrustedRec
   return latest.reputations;
 }
 
-/** New views, each with its score or without one; a score from elsewhere does not stay. */
+/** Returns copies of the views with the given scores. Earlier scores are discarded. */
 export function withReputations(views: readonly NodeView[], { nodes }: Reputations): NodeView[] {
   const byKey = new Map(nodes.map((node) => [node.key, node]));
   return views.map((shown) => {

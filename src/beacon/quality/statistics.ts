@@ -1,11 +1,10 @@
 /**
- * What a series of probes says about a link. Pure. Round-trip times are microseconds with the
- * reflector's residence already subtracted, ratios 0..1, wall times Unix milliseconds. Absent means
- * unmeasured: a lost probe never enters a round-trip time, and with no answer there is none.
+ * Computes a link's statistics from a series of probes. Round-trip times are in microseconds and exclude the
+ * reflector's processing time. Ratios are between 0 and 1, and wall times are Unix milliseconds. An unmeasured value is
+ * absent, and a lost probe never counts towards a round-trip time. Pure.
  *
- * Percentiles are nearest-rank (RFC 2330, 11.3): the smallest sample that at least the given share
- * of samples does not exceed. Delay variation is PDV of RFC 5481: a percentile of (RTT − smallest
- * RTT of the window). Loss bursts are runs of lost probes that follow each other by sequence.
+ * Percentiles use the nearest rank (RFC 2330, 11.3). Delay variation is the PDV of RFC 5481: a percentile of the
+ * round-trip time minus the window's minimum. A loss burst is a run of lost probes with consecutive sequence numbers.
  */
 import {
   type DirectionAnchor,
@@ -16,37 +15,36 @@ import {
 } from "./direction.js";
 
 interface ProbeHead {
-  /** The sender's sequence number, from 0 in a session. */
+  /** The sender numbers the probes of a session from 0. */
   sequence: number;
   sentAtMs: number;
 }
 
-/** Counts once in `sent`. */
+/** This probe got its reply in time. */
 export interface ReceivedProbe extends ProbeHead {
   outcome: "received";
   rttUs: number;
-  /** The number that the reflector gave its answer. */
+  /** The reflector gave its reply this sequence number. */
   reflectorSequence: number;
-  /** A later probe was answered before it (RFC 4737). */
+  /** The field is true if the reply to a later probe arrived first (RFC 4737). */
   reordered: boolean;
 }
 
 /**
- * Answered, but the prober's own event loop stalled when it should have read the answer. Counts once
- * in `sent`, as an answer, and gives no round trip.
+ * This probe got a reply while the sender's event loop was stalled. It counts as received, but has no round-trip time.
  */
 export interface DiscardedProbe extends Omit<ReceivedProbe, "outcome" | "rttUs"> {
   outcome: "discarded";
 }
 
-/** No answer within the timeout. Counts once in `sent`. */
+/** This probe got no reply within the timeout. */
 export interface LostProbe extends ProbeHead {
   outcome: "lost";
 }
 
 /**
- * Says something more of a probe that was counted already. `duplicate`: answered once more; `late`:
- * answered after its timeout, it stays lost.
+ * This is an extra reply to a probe that was already counted: a `duplicate`, or a `late` reply after the timeout. A
+ * probe with a late reply still counts as lost.
  */
 export interface ProbeNote extends ProbeHead {
   outcome: "duplicate" | "late";
@@ -59,9 +57,9 @@ export type ProbeSample = ReceivedProbe | DiscardedProbe | LostProbe | ProbeNote
 export interface LossBursts {
   count: number;
   longest: number;
-  /** Lost since the last answer: nobody knows yet what they are a part of. */
+  /** This counts the probes lost since the last reply, which form a burst that has not ended yet. */
   open: number;
-  /** Absent without bursts. */
+  /** The field is absent if there is no burst. */
   meanLength?: number;
 }
 
@@ -75,28 +73,28 @@ export interface RttSummary {
 export interface LinkSummary {
   startMs: number;
   endMs: number;
-  /** Received and lost together. */
+  /** This is the sum of `received` and `lost`. */
   sent: number;
-  /** Answered in time. */
+  /** This counts the probes that got a reply in time. */
   received: number;
   lost: number;
-  /** Of those received: without a round trip, because this end could not read it in time. */
+  /** This counts the received probes that have no round-trip time because the sender stalled. */
   discarded: number;
   late: number;
   duplicates: number;
   reordered: number;
-  /** Absent when nothing was sent; 1 when nothing came back. */
+  /** The ratio is absent if nothing was sent, and 1 if no reply arrived. */
   lossRatio?: number;
   bursts: LossBursts;
-  /** Absent where the reflector keeps no sequence of its own. */
+  /** The field is absent if the reflector does not number its replies itself. */
   direction?: LossDirection;
   rtt?: RttSummary;
-  /** RFC 3550 smoothed jitter at the end of the window; needs two answers. */
+  /** This is the smoothed jitter of RFC 3550 at the end of the window. It is absent with fewer than two replies. */
   jitterUs?: number;
   pdv?: { p95Us: number; p99Us: number };
 }
 
-/** What the window before leaves for this one, so that nothing falls between two windows. */
+/** This state is carried over from the samples before the window, so that jitter and loss direction have no gap. */
 export interface WindowCarry {
   jitter?: JitterState | undefined;
   direction?: DirectionAnchor;
@@ -105,11 +103,13 @@ export interface WindowCarry {
 export interface WindowBounds {
   startMs: number;
   endMs: number;
-  /** Whether the reflector counts its answers itself; `detect` believes so once the numbers differ. */
+  /**
+   * A `stateful` reflector numbers its replies itself. `detect` assumes that once its numbers differ from the sender's.
+   */
   reflector?: ReflectorMode;
 }
 
-/** The summary of all `samples`, given in order of arrival; the caller has cut them to the window. */
+/** Summarizes the samples, which must be in order of arrival and already limited to the window. */
 export function summarizeProbes(
   samples: readonly ProbeSample[],
   bounds: WindowBounds,
@@ -129,7 +129,7 @@ export function summarizeProbes(
   const sorted = new Float64Array(rttsUs).sort();
   const jitter = jitterAfter(carry.jitter, rttsUs);
   const { reflector = "detect" } = bounds;
-  // Of a stateful reflector, answers alone tell nothing.
+  // Without loss, a stateful reflector's replies add no evidence, so collecting them is skipped.
   const evidence = lost === 0 && reflector === "stateful" ? [] : samples.flatMap(directionEvidence);
   const direction = lossDirection(evidence, reflector, carry.direction);
 
@@ -157,7 +157,7 @@ export function summarizeProbes(
   return summary;
 }
 
-/** Nearest rank over ascending `sorted`, which must not be empty; `share` in 0..1. */
+/** Returns the nearest-rank percentile. `sorted` must be ascending and not empty, and `share` is between 0 and 1. */
 export function percentile(sorted: ArrayLike<number>, share: number): number {
   const rank = Math.min(sorted.length, Math.max(1, Math.ceil(share * sorted.length)));
   const value = sorted[rank - 1];
@@ -165,13 +165,13 @@ export function percentile(sorted: ArrayLike<number>, share: number): number {
   return value;
 }
 
-/** The lower one of what is known; undefined if nothing is. */
+/** Returns the lower median of the defined values, or undefined if there are none. */
 export function median(values: readonly (number | undefined)[]): number | undefined {
   const known = values.filter((value) => value !== undefined).sort((a, b) => a - b);
   return known.length === 0 ? undefined : percentile(known, 0.5);
 }
 
-/** A duplicate says nothing new: its number is one that the reflector gave beyond the probes. */
+/** Duplicate replies are skipped, because their sequence numbers belong to no additional probe. */
 function directionEvidence(sample: ProbeSample): DirectionEvidence[] {
   const { sequence } = sample;
   if (sample.outcome === "duplicate") return [];
@@ -191,16 +191,14 @@ function lossBursts(samples: readonly ProbeSample[], lost: number): LossBursts {
 }
 
 /**
- * Interarrival jitter of RFC 3550 (6.4.1 and A.8), applied to round trips: the relative transit time
- * of a probe is its RTT without the reflector's residence, D is the difference of the transit times
- * of two consecutively answered probes in order of arrival, and J += (|D| − J) / 16, with J = 0 at
- * the first probe. Both ways of the path add to it, so it is not comparable with the one-way jitter
- * of an RTP receiver. A lost probe contributes nothing and does not reset the state.
+ * This is the state of RFC 3550's interarrival jitter (6.4.1 and A.8), applied to round-trip times. D is the difference
+ * between two consecutive replies' round-trip times, and J += (|D| − J) / 16, beginning at J = 0. Both directions add
+ * to it, so it is not comparable with an RTP receiver's one-way jitter. A lost probe does not change the state.
  */
 
 export interface JitterState {
   lastTransitUs: number;
-  /** Absent until a second probe was answered. */
+  /** The jitter is undefined until the second reply. */
   jitterUs: number | undefined;
 }
 

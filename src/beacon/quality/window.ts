@@ -1,7 +1,7 @@
 /**
- * A sliding window by time over the probes of one session. Bounded twice, by age and by number.
- * What leaves the window leaves its jitter and the last answer behind, so that the summary of the
- * rest is the one of an endless series. Times are the sender's Unix milliseconds, passed in.
+ * Keeps a sliding window over the probes of one session, limited by age and by count. Dropped samples leave their
+ * jitter state and last reply behind, so that the summary continues the whole series. The caller passes in all times as
+ * Unix milliseconds.
  */
 import { jitterAfter, type LinkSummary, type ProbeSample, summarizeProbes, type WindowCarry } from "./statistics.js";
 import type { ReflectorMode } from "./direction.js";
@@ -10,7 +10,7 @@ import { isPast } from "../records/record.js";
 export interface ProbeWindowSettings {
   windowMs: number;
   reflector: ReflectorMode;
-  /** The oldest go first beyond it. */
+  /** If the window has more samples than this, the oldest are dropped. */
   maxSamples?: number;
 }
 
@@ -22,16 +22,16 @@ export class ProbeWindow {
 
   constructor(private readonly settings: ProbeWindowSettings) {}
 
-  /** Samples in order of arrival. */
+  /** Samples must be added in order of arrival. */
   add(sample: ProbeSample): void {
     this.samples.push(sample);
     if (this.samples.length > (this.settings.maxSamples ?? DEFAULT_MAX_SAMPLES)) this.drop(1);
   }
 
-  /** Everything sent in the `windowMs` before `nowMs`. */
+  /** Summarizes the probes that were sent in the `windowMs` before `nowMs`, and drops older ones. */
   summary(nowMs: number): LinkSummary {
     const startMs = nowMs - this.settings.windowMs;
-    // Samples of a clock that was ahead leave with those before them.
+    // If the clock was set back, leading samples with a future time are dropped together with the old ones.
     const firstInside = this.samples.findIndex(({ sentAtMs }) => sentAtMs >= startMs && isPast(sentAtMs, nowMs));
     this.drop(firstInside === -1 ? this.samples.length : firstInside);
     const bounds = { startMs, endMs: nowMs, reflector: this.settings.reflector };

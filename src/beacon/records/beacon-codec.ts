@@ -1,4 +1,4 @@
-/** A node's beacon: its headline numbers, with units in the names. */
+/** Encodes and decodes a beacon: the small signed record with a node's latency, loss, price and capabilities. */
 import { ibrl } from "../../proto/messages.js";
 import { CAPABILITY_NAME_RULE, fromBits, toBits } from "./capabilities.js";
 import {
@@ -21,30 +21,32 @@ import {
   together,
 } from "./fields.js";
 
-/** No record is valid for longer than a day. With 100,000 nodes, three publish intervals are 9,375 s. */
+/** A record is valid for at most a day. This is enough for three publish intervals with 100,000 nodes (9,375 s). */
 export const MAX_VALIDITY_MS = 86_400_000;
-export const MAX_US = 3_600_000_000; // an hour: no round trip is longer
-export const MAX_PRICE = 1_000_000 * PPM; // a million dollars for a GB
+export const MAX_US = 3_600_000_000; // No round trip takes longer than an hour.
+export const MAX_PRICE = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
 const MAX_CAPABILITIES = 64;
 
 export const header = {
-  /** Consul's names. */
+  /** `node` and `datacenter` are the names that Consul uses. */
   node: name,
   datacenter: name,
-  /** Raised at each start of the sidecar; the sequence restarts with it. Order is (epoch, sequence). */
+  /**
+   * The epoch rises at each start of the sidecar and restarts the sequence. Records are ordered by (epoch, sequence).
+   */
   epoch: int(Number.MAX_SAFE_INTEGER, 1),
-  /** A record each millisecond for seven weeks: more than any process signs. */
+  /** 32 bits last for seven weeks at one record per millisecond, which is more than any process signs. */
   sequence: int(MAX_U32),
-  /** Unix milliseconds by the node's own clock: bounds the age, never the order. */
+  /** The time is in Unix milliseconds on the node's clock. It gives a record's age, but never the order of records. */
   issuedAtMs: time,
-  /** How long after `issuedAtMs` the record may be used. */
+  /** The record expires this long after `issuedAtMs`. */
   validityMs: seconds("validity_s", MAX_VALIDITY_MS),
 };
-/** Every record of a node has these. */
+/** Every record that a node signs begins with these fields. */
 export interface RecordHeader extends Of<typeof header> {}
 
 const kbit = optional(int(MAX_U32));
-/** In bits and names on the wire. */
+/** On the wire, known capabilities are bits and all others are names. */
 const capabilities = as(
   message({
     capabilityBits: int(MAX_U32),
@@ -60,27 +62,28 @@ const capabilities = as(
 export const beaconFields = {
   ...header,
   capabilities: { ...capabilities, wire: "" },
-  /** Round trip: measured by the node's probes, or estimated from Consul's coordinates. */
+  /** The round-trip time is either measured by the node's probes or estimated from Consul's network coordinates. */
   latency: together({ us: int(MAX_US), source: oneOf(["measured", "estimated"]) }, "latency_"),
   jitterUs: { ...optional(int(MAX_US)), copy: "ibrl-jitter-us" },
-  /** 0..1, in steps of 1e-6. */
+  /** The ratio is between 0 and 1, in steps of 1e-6. */
   lossRatio: { ...optional(ratio("loss_ppm")), copy: "ibrl-loss-ppm" },
   queueDepth: { ...optional(int(MAX_U32)), copy: "ibrl-queue" },
-  /** Millionths of a US dollar for 10^9 bytes. */
+  /** The price is in millionths of a US dollar per 10^9 bytes. */
   priceMicroUsdPerGb: { ...optional(int(MAX_PRICE)), wire: "price_microusd_per_gb", copy: "ibrl-price-microusd" },
   /**
-   * Nobody set the price. Programs and policies use it, and people are not shown it. Nodes of earlier releases do not
-   * say so.
+   * The field is true if the operator set no price. Policies and JSON use the default price, but tables do not show it.
+   * Releases 0.1 and 0.2 never set the field.
    */
   isDefaultPrice: { ...mark, wire: "default_price" },
-  /** 0..1: what the node claims. */
+  /** The node reports this reputation itself. It is between 0 and 1. */
   declaredReputation: optional(ratio("declared_reputation_ppm")),
-  /** Of what the node sends: the declared limit, what is in use, and what was promised to workloads on it. */
+  /** These three fields describe outgoing bandwidth: the declared limit, the use, and the workloads' reservations. */
   bandwidthLimitKbit: kbit,
   bandwidthUsedKbit: kbit,
   bandwidthPromisedKbit: kbit,
   /**
-   * What other nodes measured, as this one reads it. A reader puts its own result in its place (quality/capacity.ts).
+   * The node reports here what its peers measured. Readers replace the value with their own result
+   * (quality/capacity.ts).
    */
   bandwidthMeasuredKbit: kbit,
 };
@@ -88,7 +91,7 @@ export interface Beacon extends Of<typeof beaconFields> {}
 
 export const { encode: encodeBeacon, decode: decodeBeacon } = payload(() => ibrl.v1.Beacon, message(beaconFields));
 
-/** What the node says of itself, without what every record has. */
+/** Returns the beacon without its header fields. */
 export function valuesOf(beacon: Beacon): Omit<Beacon, keyof RecordHeader> {
   return Object.fromEntries(Object.entries(beacon).filter(([key]) => !(key in header))) as Omit<
     Beacon,

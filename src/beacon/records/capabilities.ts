@@ -1,12 +1,14 @@
 /**
- * Names of capabilities. In a beacon, where every byte counts, known ones are bits. A bit is never used for another
- * name, because old records would change their meaning. sidecar/measure/capabilities.ts detects them.
+ * Encodes capability names. A beacon must be small, so it carries the known ones as bits. A bit is never reused for
+ * another name, because that would change the meaning of old records. sidecar/measure/capabilities.ts detects them.
  */
 
-/** Short and lower case, so that a name can be a tag. */
+/** A name is short and in lower case, so that it can be a Consul service tag. */
 export const CAPABILITY_NAME_RULE = /^[a-z0-9][a-z0-9._-]{0,31}$/;
 
-/** Name by bit number. Append only, at most 32: the wire field is a uint32. */
+/**
+ * The index of a name is its bit number. Only append, and keep at most 32 names, because the wire field is a uint32.
+ */
 export const KNOWN_CAPABILITIES = [
   "container",
   "vm",
@@ -25,9 +27,9 @@ export const KNOWN_CAPABILITIES = [
 const BIT_OF: ReadonlyMap<string, number> = new Map(KNOWN_CAPABILITIES.map((name, bit) => [name, bit]));
 
 export interface CapabilityBits {
-  /** An unsigned 32-bit set: bit n is KNOWN_CAPABILITIES[n]. */
+  /** Bit n of this unsigned 32-bit number stands for KNOWN_CAPABILITIES[n]. */
   bits: number;
-  /** The names that have no bit, sorted and unique. */
+  /** These names have no bit. They are sorted and unique. */
   others: string[];
 }
 
@@ -35,12 +37,12 @@ export function isCapabilityName(name: string): boolean {
   return CAPABILITY_NAME_RULE.test(name);
 }
 
-/** Sorted by code unit, each once. */
+/** Removes duplicates and sorts the names by UTF-16 code unit. */
 export function canonicalCapabilities(names: Iterable<string>): string[] {
   return [...new Set(names)].sort();
 }
 
-/** Order and repetition of `names` do not matter. RangeError for a name that breaks the rule. */
+/** Ignores the order and duplicates of `names`. Throws RangeError if a name does not match CAPABILITY_NAME_RULE. */
 export function toBits(names: Iterable<string>): CapabilityBits {
   let bits = 0;
   const others: string[] = [];
@@ -53,7 +55,7 @@ export function toBits(names: Iterable<string>): CapabilityBits {
   return { bits, others };
 }
 
-/** The inverse of toBits. Bits that are not in the table belong to a newer release, and are ignored. */
+/** Returns the capability names for these bits. It ignores unknown bits, which a newer release has set. */
 export function fromBits(bits: number, others: Iterable<string> = []): string[] {
   const known = KNOWN_CAPABILITIES.filter((_, bit) => (bits & (1 << bit)) !== 0);
   return canonicalCapabilities([...known, ...others]);

@@ -1,7 +1,7 @@
 /**
- * Signed records as Consul stores them: KV keys, service metadata, tags, and JSON documents. Each has the signed bytes
- * for programs, and readable copies for people. A reader derives the copies again from what it verified. If they
- * differ, somebody changed them.
+ * Defines how signed records are stored in Consul: KV keys, service metadata, tags and JSON documents. Each form has
+ * the signed bytes for programs and a readable copy for people. A reader derives the copy again from the verified
+ * record, and so detects if somebody edited it.
  */
 import { beaconFields } from "./beacon-codec.js";
 import {
@@ -20,9 +20,9 @@ import type { KeyRotation } from "./rotation.js";
 import { BATCH_SIZE, batchHash, readBatches } from "./workload-codec.js";
 
 export const SERVICE_NAME = "ibrl-beacon";
-/** The TTL check, which the sidecar renews at each measurement. */
+/** The sidecar renews this TTL check at each measurement. */
 export const CHECK_ID = `service:${SERVICE_NAME}`;
-/** The check "Network". It warns while a bad finding names the host, and says nothing of whether the sidecar runs. */
+/** The check "Network" warns while a bad finding names the node. It does not show whether the sidecar runs. */
 export const NETWORK_CHECK_ID = "ibrl-network";
 export const EVENT_NAME = "ibrl";
 const KV_ROOT = "ibrl/v1";
@@ -30,17 +30,17 @@ export const NODES_PREFIX = `${KV_ROOT}/nodes/`;
 export const STATE_SUFFIX = "/state";
 
 export const DECISIONS_PREFIX = `${KV_ROOT}/decisions/`;
-/** The signed records by name, and the policies' bytes by their hash. */
+/** KV stores a signed record under each policy's name, and the policy's content under its hash. */
 export const POLICY_NAMES_PREFIX = `${KV_ROOT}/policies/names/`;
 export const POLICY_BYTES_PREFIX = `${KV_ROOT}/policies/bytes/`;
 
-/** The nodes of a federation that runs on this cluster. */
+/** If this cluster hosts a federation, the federation's registered nodes are stored under this prefix. */
 export const NETWORK_PREFIX = `${KV_ROOT}/network/nodes/`;
 export function networkKey({ datacenter, node }: { datacenter: string; node: string }): string {
   return `${NETWORK_PREFIX}${datacenter}/${node}`;
 }
 
-/** Locks of the sidecars that place work. */
+/** The sidecars that place workloads keep their locks under this prefix. */
 export function placementPrefix(datacenter: string): string {
   return `${KV_ROOT}/placement/${datacenter}/`;
 }
@@ -49,8 +49,8 @@ export function stateKey(node: string): string {
   return `${NODES_PREFIX}${node}${STATE_SUFFIX}`;
 }
 /**
- * A date until which an operator knows what is wrong with the node: `2026-01-05`, or with a time in UTC. Anybody who
- * may write it counts.
+ * An operator acknowledges a node's fault by writing an end date to this key: `2026-01-05`, optionally with a UTC time.
+ * The value is not signed, so only Consul's ACLs protect it.
  */
 export function knownKey(node: string): string {
   return `${NODES_PREFIX}${node}/known`;
@@ -61,11 +61,11 @@ export function batchesPrefix(node: string): string {
 export function batchKey(node: string, hash: string): string {
   return `${batchesPrefix(node)}${hash.slice(0, 16)}`;
 }
-/** The Merkle root over the newest run records of a node. */
+/** This key holds the Merkle root over the node's newest run records. */
 export function proofRootKey(node: string): string {
   return `${NODES_PREFIX}${node}/proofs`;
 }
-/** Traffic reports, one for each period. Not below the nodes, because everything there is read at once. */
+/** Traffic reports have their own prefix, because readers fetch everything under NODES_PREFIX at once. */
 export const USAGE_PREFIX = `${KV_ROOT}/usage/`;
 export function usagePrefix(datacenter: string, node?: string): string {
   return node === undefined ? `${USAGE_PREFIX}${datacenter}/` : `${USAGE_PREFIX}${datacenter}/${node}/`;
@@ -83,19 +83,19 @@ export function allowListKey(datacenter: string): string {
 export function rotationsPrefix(datacenter: string): string {
   return `${KV_ROOT}/rotations/${datacenter}/`;
 }
-/** If a key is rotated twice, both documents have their own place, so that every reader finds both. */
+/** The KV key includes the new public key, so that two conflicting rotations do not overwrite each other. */
 export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): string {
   return `${rotationsPrefix(datacenter)}${node}/${epoch}-${newKey.slice(0, 16)}`;
 }
 
-/** Consul allows 512 characters for a value in metadata. In base64, the largest beacon has 468. */
+/** This metadata key holds the signed beacon in base64: at most 468 of the 512 characters that Consul allows. */
 export const META_SEALED = "ibrl-beacon";
 const META_VERSION = "1";
 
-/** How a host's network is, by the host's own diagnosis. */
+/** A node publishes this state of its network from its own diagnosis. */
 export type NetworkState = "good" | "degraded" | "bad";
 
-/** Upper limits in µs. Consul's filters only know equality, so ranges need a class. */
+/** Each class has an upper limit in µs. Classes are needed because Consul's filters cannot compare numbers. */
 const LATENCY_CLASSES: readonly (readonly [string, number])[] = [
   ["latency-1ms", 1_000],
   ["latency-5ms", 5_000],
@@ -105,21 +105,21 @@ const LATENCY_CLASSES: readonly (readonly [string, number])[] = [
   ["latency-200ms", 200_000],
 ];
 
-/** The smallest class for the host's latency: `latency-over` above 200 ms, `latency-unknown` if unknown. */
+/** Returns the smallest class that fits: `latency-over` above 200 ms, and `latency-unknown` without a latency. */
 export function latencyClass(beacon: Beacon): string {
   const { latency } = beacon;
   if (latency === undefined) return "latency-unknown";
   return LATENCY_CLASSES.find(([, boundUs]) => latency.us <= boundUs)?.[0] ?? "latency-over";
 }
 
-/** Every limit that the host's latency is within: `under-5ms`, `under-20ms`, … */
+/** Returns a tag for every limit that the node's latency is within: `under-5ms`, `under-20ms` and so on. */
 function cumulativeClasses({ latency }: Beacon): string[] {
   return LATENCY_CLASSES.flatMap(([, boundUs]) =>
     latency !== undefined && latency.us <= boundUs ? [`under-${boundUs / 1_000}ms`] : [],
   );
 }
 
-/** Outgoing bandwidth that is free, in kbit/s. A node has the tag of each that it reaches. */
+/** A node gets each tag whose threshold (in kbit/s) its free outgoing bandwidth reaches. */
 const FREE_CLASSES: readonly (readonly [string, number])[] = [
   ["free-10mbit", 10_000],
   ["free-100mbit", 100_000],
@@ -127,7 +127,7 @@ const FREE_CLASSES: readonly (readonly [string, number])[] = [
   ["free-10gbit", 10_000_000],
 ];
 
-/** The service's metadata for this beacon. Unknown values have no key. */
+/** Returns the Consul service metadata for this beacon. Unknown values are left out. */
 export function serviceMeta(verified: Verified<Beacon>): Record<string, string> {
   return Object.fromEntries(
     Object.entries(readableMeta(verified)).flatMap(([key, value]) => (value === undefined ? [] : [[key, value]])),
@@ -135,8 +135,8 @@ export function serviceMeta(verified: Verified<Beacon>): Record<string, string> 
 }
 
 /**
- * Further tags and metadata by which DNS and catalog filters find good hosts. Readers do not compare them with the
- * beacon: the state is not signed, and sidecars of release 0.2 write none of them.
+ * Returns additional tags and metadata with which DNS queries and catalog filters find good nodes. Readers do not
+ * compare them with the beacon, because the network state is not signed and release 0.2 does not write them.
  */
 export function networkLabels(
   beacon: Beacon,
@@ -161,7 +161,7 @@ function readableMeta({ record, sealed }: Verified<Beacon>): Record<string, stri
   };
 }
 
-/** They are DNS names too. `signed` only says that there is a signed beacon: readers must verify it. */
+/** The tags can be queried through DNS. The tag `signed` proves nothing: readers must still verify the beacon. */
 export function serviceTags(beacon: Beacon): string[] {
   const freeKbit = freeBandwidthKbit(beacon) ?? 0;
   return [
@@ -172,7 +172,7 @@ export function serviceTags(beacon: Beacon): string[] {
   ];
 }
 
-/** The first of our metadata keys that differs from the verified record; undefined if all agree. */
+/** Describes the first metadata value that differs from the verified beacon. Returns undefined if all match. */
 export function metaMismatch(meta: Readonly<Record<string, string>>, verified: Verified<Beacon>): string | undefined {
   const [key, value] = Object.entries(readableMeta(verified)).find(([name, derived]) => meta[name] !== derived) ?? [];
   return key === undefined
@@ -184,12 +184,15 @@ export function stateDocument(verified: Verified<NodeState>): string {
   return signedDocument("state", readableState(verified), verified.sealed);
 }
 
-/** A JSON document: `sealed` has the signed bytes for programs, and `field` a readable copy for people. */
+/** Returns a JSON document with the signed bytes in `sealed` and a readable copy under the name `field`. */
 export function signedDocument(field: string, readable: object, sealed: Uint8Array): string {
   return JSON.stringify({ v: 1, [field]: readable, sealed: Buffer.from(sealed).toString("base64") }, null, 1);
 }
 
-/** Verifies such a document of what is not a node's record. The caller checks if it is in its place. Never throws. */
+/**
+ * Verifies the signature and the readable copy of a `signedDocument`, such as an allow-list. The caller must check that
+ * the document belongs under the KV key where it was read. Never throws.
+ */
 export function verifyDocument<S>(
   purpose: Purpose<S>,
   value: Uint8Array,
@@ -203,7 +206,7 @@ export function verifyDocument<S>(
   return reject("readable-mismatch", `the readable ${field} differs from the signed one`);
 }
 
-/** Where it stops being JSON: somebody can have saved it in an editor. Empty if it is JSON. */
+/** Describes the JSON syntax error, which an edit by hand can cause. Returns "" if the value is valid JSON. */
 function faultIn(value: Uint8Array): string {
   try {
     readJson(value);
@@ -213,7 +216,7 @@ function faultIn(value: Uint8Array): string {
   }
 }
 
-/** The fields of a JSON document; none if it is not one, or has another version. */
+/** Returns the properties of a JSON document, or an empty object if it is not JSON or its version is not 1. */
 export function documentFields(value: Uint8Array): Record<string, unknown> {
   try {
     const fields = JSON.parse(textOf(value)) as Record<string, unknown>;
@@ -228,7 +231,7 @@ export interface SignedDocument {
   fields: Readonly<Record<string, unknown>>;
 }
 
-/** Null if there are no signed bytes in it. */
+/** Returns null if the value is not a document with signed bytes. Does not verify the signature. */
 export function parseSignedDocument(value: Uint8Array): SignedDocument | null {
   const fields = documentFields(value);
   return typeof fields["sealed"] === "string" ? { sealed: Buffer.from(fields["sealed"], "base64"), fields } : null;
@@ -249,7 +252,7 @@ function readableState({ record, beaconId }: Verified<NodeState>) {
     sequence: record.sequence,
     issuedAt: new Date(record.issuedAtMs).toISOString(),
     validitySeconds: record.validityMs / 1_000,
-    // Batches have readable copies of their own.
+    // If the workloads are stored in batches, each batch has its own readable copy.
     workloads: record.batches === undefined ? (record.workloads?.map(readableWorkload) ?? null) : null,
     policy: record.policy,
     version: record.version,
@@ -266,15 +269,15 @@ function readableWorkload({ id, job, namespace, taskGroup, status, createdAtMs, 
   return { id, job, namespace, taskGroup, status, createdAtMs, source };
 }
 
-/** Ten workloads with 64 ports each have about 60 KiB. */
+/** A full batch of ten workloads with 64 ports each takes about 60 KiB. */
 const MAX_BATCH_BYTES = 128 * 1024;
 
-/** What is stored at a KV key; `oversized` if it is larger than Consul's own limit. */
+/** A value that was read from KV is `oversized` if it exceeds Consul's size limit. */
 export type Stored = Uint8Array | "oversized";
 
 /**
- * The state with its workloads, from the batches that came with it. The state's signature covers their hashes: a reader
- * has all workloads that were signed, or rejects the state.
+ * Adds the workloads from the given batches to the state. The state's signature covers the batches' hashes, so the
+ * state is rejected if a batch is missing or changed.
  */
 export function withBatches(state: Verified<NodeState>, came: readonly Uint8Array[]): VerifyResult<NodeState> {
   const { batches } = state.record;
@@ -284,7 +287,8 @@ export function withBatches(state: Verified<NodeState>, came: readonly Uint8Arra
       : reject("readable-mismatch", "batches of workloads came with a state that names none");
   if (came.length !== batches.hashes.length)
     return reject("incomplete", `${came.length} batches of workloads; the state names ${batches.hashes.length}`);
-  const bytes = came.map((each) => Uint8Array.from(each)); // the caller may reuse its buffer
+  // The bytes are copied because the caller may reuse its buffer.
+  const bytes = came.map((each) => Uint8Array.from(each));
   for (const [i, each] of bytes.entries()) {
     const name = `batch ${i + 1} of the workloads`;
     if (each.length > MAX_BATCH_BYTES)
@@ -300,7 +304,7 @@ export function withBatches(state: Verified<NodeState>, came: readonly Uint8Arra
   }
 }
 
-/** The same from batches in KV, whose readable copies are checked too. */
+/** Adds the workloads from the state's batches in KV, and also checks the batches' readable copies. */
 export function withStoredBatches(
   state: Verified<NodeState>,
   at: (key: string) => Stored | undefined,
@@ -327,14 +331,14 @@ export function withStoredBatches(
 }
 
 /**
- * Where the state's batches are stored. Their names are their hashes, so a new set never replaces one that a state in
- * KV still names.
+ * Returns the KV keys of the state's batches. A key contains the batch's hash, so new batches never overwrite those
+ * that the state in KV still refers to.
  */
 export function batchKeys({ node, batches }: NodeState): string[] {
   return (batches?.hashes ?? []).map((hash) => batchKey(node, hash));
 }
 
-/** The KV documents of the batches, by key: `workloads` for people, `bytes` for programs. */
+/** Maps each batch's KV key to its document, which has the encoded `bytes` and a readable copy in `workloads`. */
 export function batchDocuments({ record }: Verified<NodeState>): Map<string, string> {
   const { batches, workloads = [] } = record;
   return new Map(
@@ -353,9 +357,9 @@ function inBatch(workloads: readonly Workload[], i: number): readonly Workload[]
 }
 
 /**
- * Whether a readable copy, parsed from JSON, is what this release would have written. Other fields are ignored, so that
- * later releases can add some. A known field without a value is `undefined` in `derived`, and must be absent in the
- * copy.
+ * Returns whether a readable copy, parsed from JSON, matches what this release derives from the signed record. Extra
+ * properties are ignored, so that later releases can add some. A property that is undefined in `derived` must be absent
+ * in the copy.
  */
 export function isCopyOf(shown: unknown, derived: unknown): boolean {
   if (typeof derived !== "object" || derived === null) return shown === derived;

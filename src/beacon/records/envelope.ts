@@ -1,11 +1,10 @@
 /**
- * Everything signed is an envelope: {public key, payload type, payload, signature}. `signRecord` signs once, and the
- * same bytes are published everywhere. Only `verifyRecord` makes a Verified record of bytes: it verifies, then decodes,
- * then checks the record against the place where it was read. `verifyStatement` is its first part, for what is not a
- * node's record.
+ * Signs and verifies envelopes: {public key, payload type, payload, signature}. `signRecord` signs once, and the same
+ * bytes are published everywhere. `verifyStatement` checks the signature and decodes the payload. `verifyRecord` also
+ * checks a node's record against its age and against the node and datacenter for which it was read.
  *
- * As in libp2p's RFC 0002, domain, type, key and payload are signed with their lengths, so that a signature is valid
- * for one purpose only.
+ * As in libp2p's RFC 0002, the signature covers the domain, type, key and payload with their lengths, so that it is
+ * valid for one purpose only.
  */
 import { hash, type KeyObject, sign } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
@@ -17,10 +16,11 @@ import { reject, type Rejection } from "./rejection.js";
 
 const wire = ibrl.v1;
 
+/** A purpose describes one type of signed record: its signature domain, payload type, size limit and codec. */
 export interface Purpose<R> {
   readonly domain: string;
   readonly type: number;
-  /** Of the whole envelope. */
+  /** The limit applies to the whole envelope. */
   readonly maxBytes: number;
   readonly encode: (record: R) => Uint8Array;
   readonly decode: (payload: Uint8Array) => R;
@@ -28,7 +28,9 @@ export interface Purpose<R> {
 
 type Kind = Pick<Purpose<unknown>, "domain" | "type" | "maxBytes">;
 
-/** Above 300 bytes it is not sent as a user event (sidecar/publish/record-writes.ts), and arrives through the catalog. */
+/**
+ * A beacon above 300 bytes is only published in the catalog, not as a user event (sidecar/publish/record-writes.ts).
+ */
 export const BEACON: Purpose<Beacon> = {
   domain: "ibrl/v1/beacon",
   type: wire.PayloadType.BEACON,
@@ -37,7 +39,7 @@ export const BEACON: Purpose<Beacon> = {
   decode: decodeBeacon,
 };
 
-/** In base64 inside a JSON document it stays under Consul's 512 KiB for a KV value. */
+/** The size limit keeps a state, in base64 inside a JSON document, below Consul's 512 KiB for a KV value. */
 export const STATE: Purpose<NodeState> = {
   domain: "ibrl/v1/state",
   type: wire.PayloadType.STATE,
@@ -49,24 +51,24 @@ export const STATE: Purpose<NodeState> = {
 declare const signed: unique symbol;
 declare const verified: unique symbol;
 
-/** Only the signature, the key and the payload's fields were checked, not place and age. */
+/** The record's key, signature and fields are valid. Its age and its node name were not checked. */
 export interface Signed<S> {
   readonly [signed]: true;
   readonly record: S;
-  /** `hex`: lower-case, of the whole key. Data of a node is kept by it. */
+  /** `hex` is the signer's whole public key in lower-case hex. It identifies the node in maps and files. */
   readonly key: { bytes: Uint8Array; hex: string };
   readonly beaconId: string;
   readonly signature: Uint8Array;
-  /** The envelope, as it is stored and forwarded. A copy, safe to keep. */
+  /** These are the envelope's bytes as they are stored and forwarded. They are a copy, so they are safe to keep. */
   readonly sealed: Uint8Array;
-  /** Lower-case hex SHA-256 of `sealed`. */
+  /** This is the SHA-256 of `sealed` in lower-case hex. */
   readonly hash: string;
 }
 
-/** A node's record whose place and age were checked too. Only `verifyRecord` makes one. */
+/** The record's signature, age, node name and datacenter were all checked. Only `verifyRecord` creates this type. */
 export interface Verified<R extends RecordHeader> extends Signed<R> {
   readonly [verified]: true;
-  /** By the reader's clock when it was verified. Can be negative, within the skew. */
+  /** This was the record's age at verification. It is negative if the signer's clock is ahead of the reader's. */
   readonly ageMs: number;
 }
 
@@ -75,15 +77,15 @@ export type VerifyResult<R extends RecordHeader> = { ok: true; verified: Verifie
 
 export interface VerifyContext {
   nowMs: number;
-  /** How far a clock can be ahead of ours; DEFAULT_SKEW_MS unless it is set. */
+  /** The signer's clock can be this far ahead of the reader's. The default is DEFAULT_SKEW_MS. */
   skewMs?: number;
-  /** Where the record was read; undefined: in a list of several datacenters. */
+  /** The record must name this datacenter. If it is undefined, any datacenter is accepted. */
   datacenter: string | undefined;
-  /** The node whose place it is; absent if it has none, as a user event. */
+  /** The record must name this node. The field is absent if the source belongs to no node, as with a user event. */
   node?: string;
 }
 
-/** A record of this node is too large. */
+/** This error is thrown if a record to be signed exceeds the size limit of its type. */
 export class RecordSizeError extends Error {
   override readonly name = "RecordSizeError";
   constructor(
@@ -117,14 +119,15 @@ export function signRecord<R>(
 }
 
 /**
- * For what does not expire, or whose caller checks that (a key rotation, an allow-list, a decision). Checks size,
- * encoding, purpose, key, signature and payload. Never throws. For nodes' records use `verifyRecord`.
+ * Checks an envelope's size, encoding, purpose, key, signature and payload, but not its age. Use it for key rotations,
+ * allow-lists and decisions, and `verifyRecord` for a node's beacon or state. Never throws.
  */
 export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): VerifiedStatement<S> {
   if (bytes.length > purpose.maxBytes) {
     return reject("oversized", `${bytes.length} bytes; at most ${purpose.maxBytes}`);
   }
-  const sealed = new Uint8Array(bytes); // decoded fields alias their input; the caller may reuse its buffer
+  // The bytes are copied because decoded fields share memory with the input, which the caller may reuse.
+  const sealed = new Uint8Array(bytes);
   const envelope = parseEnvelope(sealed);
   if (envelope === null) return reject("malformed-envelope", "not an ibrl.v1.Envelope in its one encoding");
   if (envelope.payload_type !== purpose.type) {
@@ -153,7 +156,9 @@ export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): Veri
   return { ok: true, signed: result as Signed<S> };
 }
 
-/** Verifies a node's record that was read at a place. Never throws. */
+/**
+ * Verifies a node's record: its signature, its age, and that it names the expected node and datacenter. Never throws.
+ */
 export function verifyRecord<R extends RecordHeader>(
   purpose: Purpose<R>,
   bytes: Uint8Array,
@@ -169,8 +174,8 @@ export function verifyRecord<R extends RecordHeader>(
   if (context.node !== undefined && record.node !== context.node) {
     return reject("wrong-node", `is for ${record.node}, in the place of ${context.node}`);
   }
-  // Epochs count starts, so none is higher than the seconds since 1970. This stops a thief of a key from signing an
-  // epoch so high that the node could never sign a newer record.
+  // An epoch counts starts, so it cannot exceed the seconds since 1970. Without this limit, a thief of the key could
+  // sign an epoch so high that the node could never sign a newer record.
   if (record.epoch > record.issuedAtMs / 1_000) {
     return reject(
       "malformed-payload",
@@ -185,13 +190,13 @@ export function verifyRecord<R extends RecordHeader>(
   return { ok: true, verified: result as Verified<R> };
 }
 
-/** Why the record no longer counts; undefined while it does. */
+/** Returns a rejection if the record has expired, and undefined while it is valid. */
 export function expiry({ issuedAtMs, validityMs }: RecordHeader, nowMs: number): Rejection | undefined {
   const ageMs = nowMs - issuedAtMs;
   return ageMs > validityMs ? reject("expired", `${ageMs} ms old; valid for ${validityMs}`) : undefined;
 }
 
-/** Why a record cannot follow the one that is held by the same key; undefined if it is newer, or the same. */
+/** Returns a rejection if `next` is older than the stored record, or has the same sequence but other bytes. */
 export function orderFault(held: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
   const order = compareOrder(next.record, held.record);
   if (order < 0)
@@ -207,18 +212,18 @@ function orderText({ record: { epoch, sequence } }: Signed<RecordHeader>): strin
   return `epoch ${epoch} sequence ${sequence}`;
 }
 
-/** The key in the bytes, before anything is verified. Null if `verifyRecord` rejects them whatever the key is. */
+/** Returns the envelope's public key without verifying it, or null if its size, encoding or payload type is wrong. */
 export function keyIn(purpose: Kind, bytes: Uint8Array): Uint8Array | null {
   const envelope = bytes.length > purpose.maxBytes ? null : parseEnvelope(bytes);
   return envelope?.payload_type === purpose.type ? envelope.public_key : null;
 }
 
-/** Null unless the bytes are exactly as `signRecord` encodes these fields. */
+/** Returns null unless the bytes are exactly the encoding that `signRecord` produces. */
 function parseEnvelope(bytes: Uint8Array) {
   try {
     const { public_key, payload_type, payload, signature } = wire.Envelope.decode(bytes);
-    // A record has one encoding. Otherwise anybody could make "other bytes" of a record without its key. The fields are
-    // taken by name, to drop unknown ones that the decoder may keep.
+    // Only the canonical encoding is accepted. Otherwise anybody could change a record's hash without its key. The
+    // fields are picked by name to drop unknown ones that the decoder may keep.
     const envelope = { public_key, payload_type, payload, signature };
     return Buffer.compare(wire.Envelope.encode(envelope).finish(), bytes) === 0 ? envelope : null;
   } catch {

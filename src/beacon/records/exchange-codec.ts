@@ -1,6 +1,7 @@
 /**
- * Exchanges as a node signs them (quality/exchange.ts). A state has hundreds of their chunks, and protobufjs makes four
- * objects of each: in a list of 1,000 hosts, that takes longer than all signatures. So they are read into one array here.
+ * Encodes and decodes the chunks of probe exchanges in a state (quality/exchange.ts). A state has hundreds of chunks,
+ * and protobufjs creates four objects for each. With 1,000 nodes that takes longer than verifying all signatures, so
+ * this file replaces the generated decoder with one that fills a single array.
  */
 import type { Reader, Writer } from "protobufjs";
 import { ibrl } from "../../proto/messages.js";
@@ -9,7 +10,7 @@ import { type Field, int, MAX_U32, message, RecordError } from "./fields.js";
 
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;
-/** Here, because an imported constant takes longer to read than a chunk. */
+/** This local copy exists because reading an imported constant takes longer than decoding a chunk. */
 const SIZE = CHUNK_BYTES;
 const FULL = 2 ** CHUNK_PROBES - 1;
 const HASH_BYTES = SIZE - BITMAP_BYTES;
@@ -25,7 +26,7 @@ export const exchanges = message(
   },
 );
 
-/** The message with its chunks in one array. */
+/** This is the protobuf message, but with all its chunks in one array. */
 type Exchanges = Record<"session" | "first_chunk" | "last_chunk", number> & Pick<ExchangeRecord, "chunks">;
 const { encode } = ibrl.v1.Exchanges;
 Object.assign(ibrl.v1.Exchanges, { decode: readExchanges, encode: writeExchanges });
@@ -39,14 +40,14 @@ function writeExchanges(found: Exchanges, writer: Writer): Writer {
   return encode({ ...found, chunks: listed.filter(({ bitmap }) => bitmap !== 0) }, writer);
 }
 
-/** The fields must be in the order of their numbers, as every writer has them. Throws if they are not valid. */
+/** Decodes the message, whose fields must be in the order of their numbers. Throws if the chunks are not valid. */
 function readExchanges(reader: Reader, length: number): Exchanges {
   const { buf } = reader;
   const end = reader.pos + length;
   const session = next(reader, 8, end);
   const first = next(reader, 16, end);
   const last = next(reader, 24, end);
-  // From Node's pool: memory of its own would take longer to get than all its chunks to read.
+  // The buffer comes from Node's pool, because a separate allocation would take longer than decoding all chunks.
   const pooled = Buffer.allocUnsafe(Math.max(0, Math.min(MAX_CHUNKS, last - first + 1)) * SIZE);
   const all = new Uint8Array(pooled.buffer, pooled.byteOffset, pooled.length).fill(0);
   let place = 0;
@@ -64,11 +65,11 @@ function readExchanges(reader: Reader, length: number): Exchanges {
     place = at + SIZE;
     reader.pos = chunkEnd;
   }
-  reader.pos = end; // after fields of a later release
+  reader.pos = end; // This skips fields that a later release adds.
   return { session, first_chunk: first, last_chunk: last, chunks: all };
 }
 
-/** The number in the next field, or its length. 0 if the next one before `end` has another tag. */
+/** Reads the varint (a value or a length) of the next field. Returns 0 if that field does not have this tag. */
 function next(reader: Reader, tag: number, end: number): number {
   const { buf, pos } = reader;
   if (pos >= end || buf[pos] !== tag) return 0;

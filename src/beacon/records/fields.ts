@@ -1,11 +1,12 @@
 /**
- * What the tables of signed records are made of. A record is one table of fields; its type, its reader and its writer
- * come from it. Also a well signed record can have impossible values, so every field is checked. Unknown is absent,
- * never 0. The table's names are those on the wire (proto/ibrl.proto) in another spelling.
+ * Provides the building blocks for the codecs of signed records. Each record is declared as one table of fields, from
+ * which its type, decoder and encoder are derived. Every field is validated, because a correctly signed record can
+ * still contain impossible values. An unknown value is absent, never 0. A field's name in a table is its name in
+ * proto/ibrl.proto in camel case.
  */
 import type Long from "long";
 
-/** An impossible value. `field` is the proto field, and `why` says what is wrong or allowed. */
+/** This error is thrown if a record's field has an invalid value. `field` is the field's protobuf name. */
 export class RecordError extends Error {
   override readonly name = "RecordError";
   constructor(
@@ -15,50 +16,59 @@ export class RecordError extends Error {
     super(`${field}: ${why}`);
   }
 
-  /** The same, as seen from the message that contains the field. */
+  /** Returns the same error with the name of the enclosing field in front of its path. */
   inside(outer: string): RecordError {
     return new RecordError([outer, this.field].filter((part) => part !== "").join("."), this.why);
   }
 }
 
-/** A decoded protobuf message. */
 export type Message = Record<string, unknown>;
 
 export interface Field<T> {
-  /** From what the message has; undefined if the record does not have the field then. Throws RecordError. */
+  /**
+   * Converts and validates a decoded protobuf value. Returns undefined for an absent optional field. Throws
+   * RecordError.
+   */
   read(value: unknown): T;
-  /** `to`: the message around it, if the field is several of its fields. */
+  /**
+   * Converts the value for protobuf. A field that spans several protobuf fields writes them into the enclosing message
+   * `to`.
+   */
   write(value: Exclude<T, undefined>, to?: Message): unknown;
-  /** Its name on the wire, if it is another one. Empty: it is several fields of the message, and gets all of it. */
+  /**
+   * This overrides the protobuf name. An empty name means that the field spans several fields of the enclosing message.
+   */
   wire?: string;
   /**
-   * Of its readable copy in the service's metadata, which has the unit of the wire. Readers refuse a record without it,
-   * so a field has one from its first release, or never.
+   * The service metadata has a readable copy of the field under this key, in the unit of the wire. Readers reject a
+   * record whose copy is missing, so a copy cannot be added to an existing field.
    */
   copy?: string;
 }
 
 export type Fields = Readonly<Record<string, Field<unknown>>>;
 type Value<F extends Field<unknown>> = ReturnType<F["read"]>;
-/** The record that a table describes. */
+/** This is the type of the record that a table of fields describes. */
 export type Of<F extends Fields> = {
   [K in keyof F as undefined extends Value<F[K]> ? never : K]: Value<F[K]>;
 } & { [K in keyof F as undefined extends Value<F[K]> ? K : never]?: Exclude<Value<F[K]>, undefined> };
 
 export const PPM = 1_000_000;
 export const MAX_U32 = 0xffff_ffff;
-/** The end of the year 9999: a Date beyond the year 275760 throws when it is shown. */
+/** The limit is the end of the year 9999, because formatting a Date beyond the year 275760 throws. */
 const MAX_TIME_MS = 253_402_300_799_999;
-/** Nomad job IDs can have 1024 characters; no signed text is longer. */
+/** The longest signed text is a Nomad job ID, which can have 1,024 characters. */
 const MAX_TEXT = 1_024;
 const FEW_KEYS = 16;
-/** Not allowed in texts, because they can rewrite a terminal. */
+/** Signed texts must not contain these characters, because they can manipulate a terminal. */
 // oxlint-disable-next-line no-control-regex -- control characters are exactly what is refused
 const CONTROL = /[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/;
-/** For Consul node names and datacenters. They become parts of KV keys and DNS names. */
+/** Node and datacenter names must match this rule, because they become parts of KV keys and DNS names. */
 export const NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
-/** Exact: a 64-bit value above 2^53 is refused, never rounded. An absent one is 0, as in proto3. */
+/**
+ * Declares an integer field. A value above 2^53 is rejected rather than rounded. An absent value is 0, as in proto3.
+ */
 export function int(max = Number.MAX_SAFE_INTEGER, min = 0): Field<number> {
   return {
     read(value) {
@@ -70,15 +80,15 @@ export function int(max = Number.MAX_SAFE_INTEGER, min = 0): Field<number> {
   };
 }
 
-/** Unix milliseconds. */
+/** This field holds a time in Unix milliseconds. */
 export const time = int(MAX_TIME_MS);
 
-/** A measured number, which is rounded when it is signed. */
+/** Declares a field for a measured number, which is rounded to an integer when it is encoded. */
 export function rounded(max: number): Field<number> {
   return { ...int(max), write: Math.round };
 }
 
-/** The field as another value in the record than on the wire. */
+/** Wraps a field with conversions between its value on the wire and its value in the record. */
 export function as<W, T>(field: Field<W>, read: (value: W) => T, write: (value: Exclude<T, undefined>) => W): Field<T> {
   return {
     ...field,
@@ -87,7 +97,7 @@ export function as<W, T>(field: Field<W>, read: (value: W) => T, write: (value: 
   };
 }
 
-/** 0..1, in steps of 1e-6. */
+/** Declares a ratio field, which is stored on the wire in parts per million. */
 export function ratio(wire: string, maxPpm = PPM): Field<number> {
   return {
     wire,
@@ -99,7 +109,7 @@ export function ratio(wire: string, maxPpm = PPM): Field<number> {
   };
 }
 
-/** Whole seconds on the wire, at least one. */
+/** Declares a duration that is in milliseconds in the record and in whole seconds, at least 1, on the wire. */
 export function seconds(wire: string, maxMs: number): Field<number> {
   return {
     wire,
@@ -112,7 +122,7 @@ export function seconds(wire: string, maxMs: number): Field<number> {
 }
 
 export const flag: Field<boolean> = { read: (value) => value === true, write: (value) => value };
-/** Absent instead of false. */
+/** This boolean field is absent from the record instead of being false. */
 export const mark: Field<true | undefined> = {
   read: (value) => (value === true ? value : undefined),
   write: () => true,
@@ -130,7 +140,7 @@ export function matching(rule: RegExp): Field<string> {
 
 export const name = matching(NAME_RULE);
 
-/** For people: of limited length, and without control characters. */
+/** This field holds free text of limited length without control characters. */
 export const text: Field<string> = {
   read(value) {
     const s = (value ?? "") as string;
@@ -140,9 +150,9 @@ export const text: Field<string> = {
   write: (value) => value,
 };
 
-/** Somebody else's text as `text` allows it, and as a terminal can show it. */
+/** Truncates untrusted text and replaces its control characters, so that it is safe to sign and to print. */
 export function recordable(given: string, most = MAX_TEXT): string {
-  // The cut may split a surrogate pair.
+  // Truncation can split a surrogate pair.
   return given.slice(0, most).toWellFormed().replace(new RegExp(CONTROL, "g"), "\ufffd");
 }
 
@@ -158,7 +168,7 @@ export function bytes(length: number, max = length): Field<Uint8Array> {
   };
 }
 
-/** Bytes in lower-case hex. */
+/** Declares a bytes field whose value in the record is lower-case hex. */
 export function hex(length: number, max = length): Field<string> {
   return as(
     bytes(length, max),
@@ -167,7 +177,7 @@ export function hex(length: number, max = length): Field<string> {
   );
 }
 
-/** One of these texts. */
+/** Declares a string field that must have one of the given values. */
 export function word<const T extends string>(all: readonly T[]): Field<T> {
   return {
     read(value) {
@@ -179,7 +189,7 @@ export function word<const T extends string>(all: readonly T[]): Field<T> {
   };
 }
 
-/** Its place in the list on the wire, from `first`. */
+/** Declares an enum field. On the wire it is the value's index in the list plus `first`. */
 export function oneOf<const T extends string>(all: readonly T[], first = 1): Field<T> {
   return {
     read(value) {
@@ -195,13 +205,13 @@ export function optional<T>(field: Field<T>): Field<T | undefined> {
   return { ...field, read: (value) => (isAbsent(value) ? undefined : field.read(value)) } as Field<T | undefined>;
 }
 
-/** A text, bytes or a list: absent if it is empty. */
+/** Makes a string, bytes or list field optional, and treats an empty value as absent. */
 export function filled<T>(field: Field<T>): Field<T | undefined> {
   const isEmpty = (value: unknown): boolean => isAbsent(value) || (value as ArrayLike<unknown>).length === 0;
   return { ...field, read: (value) => (isEmpty(value) ? undefined : field.read(value)) } as Field<T | undefined>;
 }
 
-/** At most `max`, each two neighbours in their order. */
+/** Declares a list of at most `max` items, in which each pair of neighbours must satisfy `isInOrder`. */
 export function list<T>(
   item: Field<T>,
   max = Infinity,
@@ -219,7 +229,7 @@ export function list<T>(
   };
 }
 
-/** `check` throws RecordError if the fields do not go together. */
+/** Declares a message from a table of fields. `check` throws RecordError if the fields contradict each other. */
 export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => void, prefix = ""): Field<Of<F>> {
   const entries = entriesOf(fields, prefix);
   return {
@@ -235,7 +245,7 @@ export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => 
         }
       }
       check?.(record as Of<F>);
-      // V8 gives an object with so many keys set one by one no hidden class, and its copy has one.
+      // V8 stores an object in slow dictionary mode if many properties are added one by one. A copy is fast again.
       return (entries.length > FEW_KEYS ? { ...record } : record) as Of<F>;
     },
     write(record, to = {}) {
@@ -251,8 +261,8 @@ export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => 
 }
 
 /**
- * All of these fields of the message around them, or none. None of them may be 0 or empty, unless it is `optional` in
- * the proto. `prefix`: of their names on the wire.
+ * Groups fields of the enclosing message that must be all present or all absent. A field can be 0 or empty only if it
+ * is `optional` in the proto file. Their protobuf names begin with `prefix`.
  */
 export function together<F extends Fields>(
   fields: F,
@@ -273,7 +283,7 @@ export function together<F extends Fields>(
   } as Field<Of<F> | undefined>;
 }
 
-/** The readable copies of a record's fields, by name. That of an unknown value must be absent. */
+/** Returns the fields' readable copies for the service metadata. The copy of an absent field is undefined. */
 export function copiesOf<F extends Fields>(fields: F, record: Of<F>): Record<string, string | undefined> {
   const copies: Record<string, string | undefined> = {};
   for (const key in fields) {
@@ -284,7 +294,7 @@ export function copiesOf<F extends Fields>(fields: F, record: Of<F>): Record<str
   return copies;
 }
 
-/** Whether a JSON object has the fields of the table, by the same names, with the values that a record has. */
+/** Returns whether a parsed JSON object has a valid value for each field of the table. */
 export function hasFields<F extends Fields>(fields: F, value: unknown): value is Of<F> {
   try {
     return Object.entries(fields).every(([key, field]) => {
@@ -296,7 +306,9 @@ export function hasFields<F extends Fields>(fields: F, value: unknown): value is
   }
 }
 
-/** The codec of a payload. `type` makes the message class when it is first used. */
+/**
+ * Creates the encoder and decoder of a payload. `type` is a function so that the protobuf class is loaded on first use.
+ */
 export function payload<R>(
   type: () => MessageClass,
   record: Field<R>,
@@ -304,12 +316,12 @@ export function payload<R>(
   return {
     encode(value) {
       const written = record.write(value as Exclude<R, undefined>) as Message;
-      record.read(written); // what is sent has the same limits as what is received
+      record.read(written); // Outgoing records are validated with the same limits as incoming ones.
       const unsent = Object.keys(written).find((wire) => !(wire in type().prototype));
       if (unsent !== undefined) throw new RecordError(unsent, "is missing in proto/ibrl.proto");
       return type().encode(written).finish();
     },
-    /** Throws RecordError, and nothing else. protobufjs throws several kinds of errors for invalid bytes. */
+    /** Throws only RecordError. The various errors of protobufjs for invalid bytes are converted. */
     decode(bytes) {
       let decoded: unknown;
       try {
@@ -335,7 +347,7 @@ function entriesOf(fields: Fields, prefix: string) {
   });
 }
 
-/** What a decoded message inherits are defaults, and its lists are always there. */
+/** Returns whether the field was on the wire. A decoded message inherits its defaults and always has its lists. */
 function isSent(from: Message, wire: string): boolean {
   const value = Object.hasOwn(from, wire) ? from[wire] : undefined;
   return !isAbsent(value) && !(Array.isArray(value) && value.length === 0);

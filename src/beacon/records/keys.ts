@@ -1,7 +1,7 @@
 /**
- * Which ed25519 public keys and signatures count in a record. It is libsodium's rule (crypto_sign/ed25519/ref10/open.c),
- * as comparisons of bytes beside node:crypto: for a key of small order, one constant signature is valid for every
- * message. Keys that a person names are checked in full (beacon/trust/named-key.ts).
+ * Validates Ed25519 public keys and signatures. On top of node:crypto it applies libsodium's checks
+ * (crypto_sign/ed25519/ref10/open.c), because with a key of small order one constant signature is valid for every
+ * message. Keys that a person enters get a full check in beacon/trust/named-key.ts.
  */
 import { createPublicKey, type KeyObject, verify } from "node:crypto";
 
@@ -9,26 +9,28 @@ export const KEY_BYTES = 32;
 
 export type KeyFault = "not-32-bytes" | "not-canonical" | "small-order";
 
-/** RFC 8410: SubjectPublicKeyInfo of an ed25519 key is this prefix and the 32 bytes. */
+/** The SubjectPublicKeyInfo of an Ed25519 key is this prefix followed by the 32 key bytes (RFC 8410). */
 const SPKI_PREFIX = Buffer.from("302a300506032b6570032100", "hex");
 
 /**
- * Hex of the first 8 bytes, for people. Two keys with the same one can be made with 2^32 tries, so no data is kept by
- * it.
+ * Returns the short key ID for display: the key's first 8 bytes in hex. Never index data by it, because 2^32 tries
+ * produce two keys with the same ID.
  */
 export function beaconId(publicKey: Uint8Array): string {
   return Buffer.from(publicKey.subarray(0, 8)).toString("hex");
 }
 
-/** SubjectPublicKeyInfo in PEM, as OpenSSL reads it. Throws if the bytes are not an ed25519 key. */
+/** Returns the key as SubjectPublicKeyInfo in PEM, which OpenSSL reads. Throws if the bytes are not an Ed25519 key. */
 export function publicKeyPem(publicKey: Uint8Array): string {
   const der = Buffer.concat([SPKI_PREFIX, publicKey]);
   return createPublicKey({ key: der, format: "der", type: "spki" }).export({ format: "pem", type: "spki" }).toString();
 }
 
-/** The prime 2^255 - 19. A point is written as its y, below the prime, and the sign of its x in the highest bit. */
+/**
+ * This is the field prime 2^255 - 19. A point is encoded as its y coordinate, with the sign of x in the highest bit.
+ */
 const PRIME = "7fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffed";
-/** The y of every point of small order, also as a number that is not below the prime. */
+/** The set has the y coordinate of every point of small order, including the non-canonical encodings. */
 const SMALL_ORDER: ReadonlySet<string> = new Set([
   "0".repeat(64),
   "1".padStart(64, "0"),
@@ -39,14 +41,16 @@ const SMALL_ORDER: ReadonlySet<string> = new Set([
   `${PRIME.slice(0, -2)}ee`,
 ]);
 
-/** The y of a point, in hex with the highest digit first. */
+/** Returns the y coordinate of an encoded point in big-endian hex. */
 function yOf(point: Uint8Array): string {
   const y = Buffer.from(point.subarray(0, KEY_BYTES)).reverse();
   if (y[0] !== undefined) y[0] &= 0x7f;
   return y.toString("hex");
 }
 
-/** Null if the key can sign records. Whether it is on the curve shows when a signature is verified. */
+/**
+ * Returns why the key is invalid, or null if it is valid. Only signature verification checks that it is on the curve.
+ */
 export function keyFault(key: Uint8Array): KeyFault | null {
   if (key.length !== KEY_BYTES) return "not-32-bytes";
   const y = yOf(key);
@@ -54,13 +58,14 @@ export function keyFault(key: Uint8Array): KeyFault | null {
   return y < PRIME ? null : "not-canonical";
 }
 
-/** By key. To make one takes a tenth of the time of a verification. */
+/** Parsed public keys are cached, because parsing one takes a tenth of the time of a verification. */
 const verifiers = new Map<string, KeyObject>();
-/** One for each node of the largest cluster. */
+/** The cache has room for one key per node of the largest cluster. */
 const MAX_VERIFIERS = 10_000;
 
 /**
- * Whether the key, which has no fault, signed the message. Nobody who keeps a key secret signs with an R of small order.
+ * Verifies a signature by a key that was already validated. A signature whose point R has small order is rejected,
+ * because no honest signer produces one.
  */
 export function isSigned(message: Uint8Array, publicKey: Uint8Array, signature: Uint8Array): boolean {
   if (SMALL_ORDER.has(yOf(signature))) return false;

@@ -1,4 +1,4 @@
-/** The parts of a node state about links: where the node is probed, its measurements, its coordinate. */
+/** Declares the parts of a node's state that describe links: its probe address, its link reports and its coordinate. */
 import { MAX_US } from "./beacon-codec.js";
 import { exchanges } from "./exchange-codec.js";
 import {
@@ -22,22 +22,22 @@ import {
 import { KEY_BYTES } from "./keys.js";
 import { FAULT_CODES, type FaultCode } from "./record.js";
 
-/** Serf works in 8 dimensions. */
+/** Serf uses 8 dimensions. */
 const MAX_DIMENSIONS = 16;
 const MAX_NS = 1e13;
-/** A link has at most so many faults. Readers of release 0.2 refuse a record with more. */
+/** A link report has at most this many faults, because release 0.2 rejects a record with more. */
 export const MAX_FAULTS = 8;
-/** A node signs at most so many faults beside those of its links: about 3 kB. */
+/** A node signs at most this many faults outside its link reports, which takes about 3 kB. */
 export const MAX_OTHER_FAULTS = 64;
 const count = int(MAX_U32);
 const us = rounded(MAX_US);
-/** The size of an IP packet. */
+/** This field holds the size of an IP packet. */
 export const packetBytes = int(65_535);
 
 const contact = {
   address: text,
   port: int(65_535, 1),
-  /** X25519, in lower-case hex. */
+  /** This is the node's X25519 key for probes, in lower-case hex. */
   publicKey: { ...hex(KEY_BYTES), wire: "probe_key" },
 };
 export interface ProbeContact extends Of<typeof contact> {}
@@ -49,42 +49,42 @@ const coordinateFields = {
   vectorNs: list(int(MAX_NS, -MAX_NS), MAX_DIMENSIONS),
   adjustmentNs: int(MAX_NS, -MAX_NS),
   heightNs: int(MAX_NS),
-  /** Serf's, 0..2. */
+  /** This is Serf's error estimate, between 0 and 2. */
   errorRatio: ratio("error_ppm", MAX_U32),
 };
-/** Consul network coordinate (Vivaldi, as Serf computes it) in integer nanoseconds. */
+/** This is a Consul network coordinate (Vivaldi, as Serf computes it) in integer nanoseconds. */
 export interface Coordinate extends Of<typeof coordinateFields> {}
 export const coordinate = message(coordinateFields);
 
 const fault = {
-  /** A kind that a later release adds is unknown here. */
+  /** A fault code that a later release adds is decoded as undefined. */
   what: as(
     count,
     (number) => FAULT_CODES[number - 1],
     (what) => FAULT_CODES.indexOf(what) + 1,
   ),
   sinceMs: time,
-  /** Absent while it lasts. */
+  /** The field is absent while the fault is active. */
   untilMs: optional(time),
-  /** At its worst. */
+  /** This is the highest loss during the fault. */
   lossRatio: optional(ratio("loss_ppm")),
   rttUs: optional(us),
-  /** Of a slow link. */
+  /** This is the usual round-trip time of a link that has become slow. */
   usualUs: optional(us),
-  /** The largest IP packet that passes, if large ones do not. */
+  /** If the link drops large packets, this is the size of the largest IP packet that passes. */
   packetBytes: optional(packetBytes),
-  /** The share of the flows that is affected, or of the replies that are late. */
+  /** This is the share of the flows that are affected, or of the replies that are late. */
   shareRatio: optional(ratio("share_ppm")),
-  /** How often a flapping link was interrupted. */
+  /** This is the number of interruptions of a flapping link. */
   interruptions: optional(count),
-  /** A TCP handshake succeeds while no probe gets a reply. */
+  /** The field is true if a TCP handshake succeeds although no probe gets a reply. */
   tcpPasses: mark,
-  /** A delay lasted for a day, and ended by becoming the usual round trip. */
+  /** The field is true if a delay ended because it had lasted for a day and became the usual round-trip time. */
   becameUsual: mark,
-  /** The fault still lasted when the link was probed last, so its end is not a recovery. */
+  /** The field is true if the fault was still active when probing stopped, so its end is not a recovery. */
   isCutShort: { ...mark, wire: "cut_short" },
 };
-/** What was wrong with a link, as one of its ends saw it. Unix milliseconds by that end's clock. */
+/** One end of a link signs this fault. Its times are Unix milliseconds on that end's clock. */
 export interface LinkFault extends Of<typeof fault> {
   what: FaultCode;
 }
@@ -95,14 +95,14 @@ const judgement = as(
   (faults) => ({ isJudged: true as const, faults }),
 );
 
-/** A fault of the link with this peer, by its node name. */
+/** This is a fault of the link to the node named `peer`. */
 export interface PeerFault {
   peer: string;
   fault: LinkFault;
 }
 export const peerFault = message({ peer: name, fault: message(fault) });
 export const otherFaults = as(
-  // Later releases can sign more than this one does.
+  // The limit is generous because later releases can sign more faults than this one.
   list(peerFault, 8 * MAX_OTHER_FAULTS),
   (all): readonly PeerFault[] | undefined => {
     const known = all.filter((each): each is PeerFault => each.fault.what !== undefined);
@@ -112,43 +112,43 @@ export const otherFaults = as(
 );
 
 const coverage = {
-  /** How many source ports were tried. */
+  /** The scan tried this many source ports. */
   paths: count,
-  /** The largest IP packet that was tried and passed. */
+  /** This is the size of the largest IP packet that passed. */
   packetBytes: optional(packetBytes),
-  /** A TCP handshake with the peer's gossip port succeeded. */
+  /** The field is true if a TCP handshake with the peer's gossip port succeeded. */
   tcp: mark,
 };
-/** What the last scan of a link found in order. */
+/** The last scan of a link tested these things successfully. */
 export interface ScanCoverage extends Of<typeof coverage> {}
 
 const present = {
   lossRatio: ratio("loss_ppm"),
-  /** Absent without a reply. */
+  /** The round-trip time is absent if no probe got a reply. */
   rtt: together({ p50Us: us, p95Us: us }, "rtt_"),
   jitterUs: optional(us),
-  /** How many of the steady probes were lost each way, while a loss lasts. */
+  /** While a loss is active, this counts the regular probes that were lost in each direction. */
   direction: together({ forwardLost: count, backwardLost: count }),
 };
-/** How a link is now, by one of its ends (quality/present.ts). */
+/** One end of a link reports these current values (quality/present.ts). */
 export interface LinkPresent extends Of<typeof present> {}
 
 const half = {
-  /** Lower-case hex of the peer's whole key, and its node name for people. */
+  /** `peerKey` is the peer's whole public key in lower-case hex, and `peer` is its node name. */
   peerKey: hex(KEY_BYTES),
   peer: name,
-  /** Unix milliseconds by the clock of the node that signs. */
+  /** The window's bounds are Unix milliseconds on the signer's clock. */
   startMs: time,
   endMs: time,
   sent: count,
   received: count,
   duplicates: count,
   reordered: count,
-  /** Longest run of lost probes. */
+  /** This is the length of the longest run of lost probes. */
   longestBurst: count,
-  /** Absent if the reflector has no sequence of its own. */
+  /** The field is absent if the reflector does not number its replies itself. */
   direction: together({ forwardLost: count, backwardLost: count }),
-  /** Absent if no probe was answered. */
+  /** The round-trip time is absent if no probe got a reply. */
   rtt: together({ minUs: us, p50Us: us, p95Us: us, p99Us: us }, "rtt_", ({ minUs, p50Us, p95Us, p99Us }) => {
     if (!(minUs <= p50Us && p50Us <= p95Us && p95Us <= p99Us))
       throw new RecordError("rtt_p50_us", "percentiles out of order");
@@ -157,23 +157,28 @@ const half = {
   pdv: together({ p95Us: us, p99Us: us }, "pdv_"),
   outgoing: optional(exchanges),
   incoming: optional(exchanges),
-  /** What was wrong in the last day, the newest first. Absent: this end does not judge, as in earlier releases. */
+  /** The list has the last day's faults, newest first. It is absent if the signer's release detects no faults. */
   faults: { ...judgement, wire: "" },
-  /** This end suspects a fault and has not confirmed it yet, so the link is neither good nor bad. */
+  /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
   isUndecided: { ...mark, wire: "undecided" },
-  /** Since when this end knows the round trip. A link that is younger than a delay takes that delay as usual. */
+  /**
+   * The signer has measured the link since this time. It mistakes a delay that began earlier for the usual round-trip
+   * time.
+   */
   watchedSinceMs: optional(time),
-  /** The peer's probes arrive at this end. */
+  /** The field is true if the peer's probes reach the signer. */
   isReceiving: { ...mark, wire: "receiving" },
   scanned: optional(message(coverage)),
-  /** Absent if this end does not probe, or is of release 0.2. */
+  /** The current values are absent if the signer does not probe the peer, or runs release 0.2 or older. */
   present: optional(message(present)),
 };
-/** One host's measurements of a link, over a time window. statistics.ts explains each value. */
+/**
+ * A link report has one node's measurements of a link over a time window. quality/statistics.ts explains each value.
+ */
 export interface SignedLinkHalf extends Of<typeof half> {}
 export const linkHalf = message(half, ({ sent, received, startMs, endMs, rtt }) => {
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
-  // An answer without a round trip is possible: its time was discarded because the event loop had stalled.
+  // The opposite case is valid: a reply has no round-trip time if the event loop stalled while it arrived.
   if (rtt !== undefined && received === 0) throw new RecordError("rtt_p50_us", "a round trip without an answer");
 });

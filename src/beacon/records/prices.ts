@@ -1,28 +1,27 @@
 /**
- * What a node's traffic costs by where it goes. Pure. Between zones and out to the internet it often costs more than
- * anything else.
+ * Selects a node's traffic price by destination. Traffic between zones and to the internet often costs the most. Pure.
  */
 
 export const DESTINATIONS = ["same-zone", "other-zone", "other-datacenter", "internet"] as const;
 export type Destination = (typeof DESTINATIONS)[number];
 
-/** Millionths of a US dollar for 10^9 bytes. For all other destinations the price in the beacon applies. */
+/** Prices are in millionths of a US dollar per 10^9 bytes. A destination without one has the price in the beacon. */
 export type Prices = Readonly<Partial<Record<Destination, number>>>;
 
 export interface Location {
   datacenter: string;
-  /** Undefined: unknown. */
+  /** The field is absent if the zone is unknown. */
   zone?: string;
 }
 
-/** Undefined if a zone is unknown. */
+/** Returns undefined if both are in one datacenter and the zone of either is unknown. */
 export function destinationOf(from: Location, to: Location): Destination | undefined {
   if (from.datacenter !== to.datacenter) return "other-datacenter";
   if (from.zone === undefined || to.zone === undefined) return undefined;
   return from.zone === to.zone ? "same-zone" : "other-zone";
 }
 
-/** `beaconPrice`: undefined while the node has none. */
+/** Returns the destination's price, or else the price in the beacon. Returns undefined if the node has neither. */
 export function priceTo(
   destination: Destination | undefined,
   prices: Prices = {},

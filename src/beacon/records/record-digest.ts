@@ -1,36 +1,38 @@
 /**
- * A node's digest key: one KV key below its folder whose name says which version of the node's record is there, and
- * whose value is empty. Consul lists keys without values, so a reader learns for about 120 bytes a node who runs a
- * sidecar and whose record it has to read again. A record with its links has about 10 kB. The name is not signed: it
- * decides what is read, never what is trusted.
+ * Builds and parses digest keys. A node's digest key is an empty KV entry whose name identifies the version of the
+ * node's state. Consul can list keys without values, so for about 120 bytes per node a reader learns which nodes run a
+ * sidecar and which states (about 10 kB each) it must fetch again. The name is not signed: it decides what is read,
+ * never what is trusted.
  *
- * While a node signs faults, a second key says with which peers. So a host learns of a fault that only its peers can see,
- * such as a closed port, from the list that it reads anyway. Release 0.2 ignores that key.
+ * While a node reports active faults, a second key lists the affected peers. From it a node learns of a fault that only
+ * its peers can see, such as a closed port. Release 0.2 ignores that key.
  */
 import { createHash } from "node:crypto";
 import { NODES_PREFIX } from "./consul-documents.js";
 import type { Verified } from "./envelope.js";
 import type { NodeState } from "./record.js";
 
-/** All are lower-case hex. */
+/** A digest summarizes a node's state in short lower-case hex strings. */
 export interface RecordDigest {
-  /** The node's key ID: the first 8 bytes of its public key. */
+  /** The key ID is the first 8 bytes of the node's public key. */
   keyId: string;
-  /** Another one if the node answers probes elsewhere or with another key, or takes other scans. */
+  /** This hash changes if the node's addresses, probe port, probe key or scan MTU change. */
   contact: string;
-  /** Another one if other host ports are used by its workloads. */
+  /** This hash changes if the host ports of the node's workloads change. */
   ports: string;
-  /** As in the record: they draw who observes the node (quality/draw.ts). */
+  /** These are the state's random seeds, which select the node's observers (quality/draw.ts). */
   draws: readonly string[];
-  /** The peers with which the node signs a fault, each as peerId(). Absent if there is none. */
+  /**
+   * The list has the `peerId` of each peer with which the node reports an active fault. It is absent if there is none.
+   */
   faults?: readonly string[];
 }
 
-/** Below a node's folder. Batches of workloads, of which there may be many, have a folder of their own. */
+/** Digest keys have their own prefix under a node, so that listing them does not list the many workload batches. */
 export const DIGEST_FOLDER = "/digest/";
 const NAME = /^([0-9a-f]{16})\.([0-9a-f]{16})\.([0-9a-f]{8})((?:\.[0-9a-f]{16}){0,2})$/;
 const FAULTS_NAME = /^faults((?:\.[0-9a-f]{8})+)$/;
-/** This keeps a node's keys within the size that readers allow for it. */
+/** This limit keeps a node's digest keys within the size that readers allow for them. */
 const MAX_FAULTS = 32;
 
 export function digestPrefix(node: string): string {
@@ -45,12 +47,12 @@ export function peerId(node: string): string {
   return short(node, 8);
 }
 
-/** The names of the peers with which the record signs a fault that lasts. */
+/** Returns the names of the peers with which the state reports an active fault. */
 export function faultyPeers({ links = [] }: NodeState): string[] {
   return links.flatMap(({ peer, faults = [] }) => (faults.some(({ untilMs }) => untilMs === undefined) ? [peer] : []));
 }
 
-/** Undefined if the record signs no fault that lasts. */
+/** Returns the KV key that lists the peers with active faults, or undefined if there are none. */
 export function faultsKey(record: NodeState): string | undefined {
   const ids = faultyPeers(record).map(peerId).sort().slice(0, MAX_FAULTS);
   return ids.length === 0 ? undefined : `${digestPrefix(record.node)}faults.${ids.join(".")}`;
@@ -64,8 +66,8 @@ export function digestKey({ record, beaconId }: Verified<NodeState>): string {
 }
 
 /**
- * By node, from the keys below `NODES_PREFIX`. If a node has several, because a crash left the old one, the last
- * counts. If only its folder was listed, nothing is known but that it is there.
+ * Parses the KV keys under NODES_PREFIX into a digest for each node name. If a crash left a node with several digest
+ * keys, the last one wins. If only a node's digest prefix was listed, its digest has empty fields.
  */
 export function digestsIn(keys: readonly string[]): Map<string, RecordDigest> {
   const digests = new Map<string, RecordDigest>();

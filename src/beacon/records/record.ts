@@ -1,6 +1,6 @@
 /**
- * The records of a node, and what can be said of any of them. Their fields are in the tables of beacon-codec.ts and
- * state-codec.ts. envelope.ts signs them.
+ * Exports the types of a node's records, and helpers that apply to all of them. beacon-codec.ts and state-codec.ts
+ * declare their fields, and envelope.ts signs them.
  */
 import type { Beacon, RecordHeader } from "./beacon-codec.js";
 
@@ -26,14 +26,14 @@ export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, Workload
 export { NAME_RULE } from "./fields.js";
 
 /**
- * How far the clocks of two hosts can be apart. NTP keeps them within milliseconds, and within a second at a leap
- * second.
+ * The clocks of two nodes may differ by this much. NTP keeps them within milliseconds, and within a second around a
+ * leap second.
  */
 export const DEFAULT_SKEW_MS = 10_000;
 
 /**
- * Whether a wall-clock time that was stored or received can be right. If not, what has it is left out. It is not
- * deleted, because this host's clock can be the one that is wrong.
+ * Returns whether a stored or received wall-clock time is not in the future, allowing for clock skew. Callers ignore
+ * data with a future time but do not delete it, because the local clock may be the wrong one.
  */
 export function isPast(atMs: number, nowMs: number): boolean {
   return atMs <= nowMs + DEFAULT_SKEW_MS;
@@ -41,7 +41,7 @@ export function isPast(atMs: number, nowMs: number): boolean {
 
 export type LatencySource = NonNullable<Beacon["latency"]>["source"];
 
-/** What the node can send: the lower of what its operator declared and what other nodes measured. */
+/** Returns the node's outgoing bandwidth: the lower of the declared limit and the value that its peers measured. */
 export function bandwidthKbit({
   bandwidthLimitKbit: declared = Infinity,
   bandwidthMeasuredKbit: measured = Infinity,
@@ -50,16 +50,16 @@ export function bandwidthKbit({
   return kbit === Infinity ? undefined : kbit;
 }
 
-/** What is left for workloads. A node without Nomad has promised nothing. */
+/** Returns the outgoing bandwidth that is neither used nor reserved. A node without Nomad has no reservations. */
 export function freeBandwidthKbit(record: Partial<Beacon>): number | undefined {
   const { bandwidthUsedKbit: used, bandwidthPromisedKbit: promised = 0 } = record;
   const kbit = bandwidthKbit(record);
   return kbit === undefined || used === undefined ? undefined : Math.max(0, kbit - used - promised);
 }
 
-/** The faults that release 0.2 knows, the worst first. It calls a link with one of them bad. */
+/** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
 export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
-/** All faults that an end can sign, in the order of their numbers on the wire. diagnosis/kinds.ts says what they mean. */
+/** The order gives each fault code its number on the wire. diagnosis/kinds.ts says what the codes mean. */
 export const FAULT_CODES = [
   ...LINK_FAULTS,
   "flapping",
@@ -76,14 +76,14 @@ export const FAULT_CODES = [
 ] as const;
 export type FaultCode = (typeof FAULT_CODES)[number];
 
-/** In one state. */
+/** A state has at most this many work outcomes. */
 export const MAX_WORK_OUTCOMES = 512;
-/** Of links, and of observations, in a node's state. Readers reject a state with more. */
+/** Readers reject a state with more link reports, or more observations, than this. */
 export const MAX_LINKS = 512;
-/** About as many as a node has in a week, five times. */
+/** This is about five times the number of tests that a node takes part in during a week. */
 export const MAX_BANDWIDTH_TESTS = 256;
 
-/** By (epoch, sequence): negative if `a` is older than `b`. */
+/** Compares records by (epoch, sequence). The result is negative if `a` is older than `b`. */
 export function compareOrder(a: RecordHeader, b: RecordHeader): number {
   return a.epoch - b.epoch || a.sequence - b.sequence;
 }

@@ -1,7 +1,7 @@
 /**
- * A key rotation says: from this epoch on, this node signs with that key. The old key and the new one both sign the
- * same payload, so no key can be named without its owner. rotation-chain.ts decides which rotations are followed. Wire
- * format: KeyRotation in proto/ibrl.proto.
+ * Signs and verifies key rotations. A rotation states that a node signs with a new key from a given epoch on. The old
+ * and the new key both sign it, so nobody can name a key that they do not own. trust/rotation-chain.ts decides which
+ * rotations are followed. The wire format is KeyRotation in proto/ibrl.proto.
  */
 import type { KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
@@ -15,10 +15,10 @@ const wire = ibrl.v1;
 const fields = {
   node: name,
   datacenter: name,
-  /** Lower-case hex of the whole keys. */
+  /** Both keys are whole public keys in lower-case hex. */
   oldKey: hex(KEY_BYTES),
   newKey: hex(KEY_BYTES),
-  /** The first epoch of the new key. The old one signed in one before. */
+  /** This is the first epoch of the new key. It is at least 2, because the old key signed in an earlier epoch. */
   epoch: int(Number.MAX_SAFE_INTEGER, 2),
   issuedAtMs: time,
 };
@@ -32,18 +32,19 @@ export const ROTATION: Purpose<KeyRotation> = {
     () => wire.KeyRotation,
     message(fields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
       if (oldKey === newKey) throw new RecordError("new_key", "is the old one");
-      if (epoch > issuedAtMs / 1_000) throw new RecordError("epoch", `${epoch}; at most the second of its issue`); // as in verifyRecord()
+      // `verifyRecord` applies the same limit.
+      if (epoch > issuedAtMs / 1_000) throw new RecordError("epoch", `${epoch}; at most the second of its issue`);
     }),
   ),
 };
 
-/** The two envelopes, as they were signed. */
+/** The old and the new key each sign the rotation in an envelope of their own. */
 export interface SealedRotation {
   byOld: Uint8Array;
   byNew: Uint8Array;
 }
 
-/** Both signatures were verified. Only `verifyRotation` makes one. */
+/** Both signatures of this rotation were verified. Only `verifyRotation` creates this type. */
 export interface Rotation extends KeyRotation {
   readonly [verified]: true;
   readonly sealed: SealedRotation;
@@ -69,7 +70,7 @@ export function signRotation(
   return { byOld: signRecord(ROTATION, rotation, old), byNew: signRecord(ROTATION, rotation, next) };
 }
 
-/** `place`: the node whose rotation it must be, if that is known. Never throws. */
+/** Verifies both signatures. If a node and datacenter are given, the rotation must name them. Never throws. */
 export function verifyRotation(
   sealed: SealedRotation,
   place?: { node: string; datacenter: string },
@@ -99,7 +100,7 @@ export function verifyRotation(
   return { ok: true, rotation: rotation as Rotation };
 }
 
-/** For KV and disk: `rotation` for people, the signed bytes for programs. */
+/** Returns the JSON document for KV and disk, with both signed envelopes and a readable copy in `rotation`. */
 export function rotationDocument({ sealed, ...readable }: Rotation): Record<string, unknown> {
   const { node, datacenter, oldKey, newKey, epoch, issuedAtMs } = readable;
   return {
@@ -110,7 +111,7 @@ export function rotationDocument({ sealed, ...readable }: Rotation): Record<stri
   };
 }
 
-/** Null if it is not a rotation document. verifyRotation checks it. */
+/** Returns the document's unverified envelopes, or null if it is not a rotation document. */
 export function readRotationDocument(document: unknown): SealedRotation | null {
   if (typeof document !== "object" || document === null) return null;
   const { v, byOld, byNew } = document as Record<string, unknown>;

@@ -1,4 +1,4 @@
-/** A node's state: everything that it signs beside its beacon. */
+/** Encodes and decodes a node's state: the large signed record with its links, workloads and other details. */
 import { ibrl } from "../../proto/messages.js";
 import { header, MAX_PRICE } from "./beacon-codec.js";
 import {
@@ -30,12 +30,12 @@ import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./record.js";
 import { BATCH_SIZE, batchesOf, batchNames, workload } from "./workload-codec.js";
 
-/** Far more than Nomad runs on a client. It limits the time to decode a state. */
+/** The limit bounds the time to decode a state. It is far more than Nomad runs on one client. */
 const MAX_WORKLOADS = 10_000;
 const MAX_TAGS = 16;
 const count = int(MAX_U32);
 
-/** Their number says that they are known, also if there are none. */
+/** The count on the wire distinguishes an empty list of workloads from an unknown one. */
 const workloads = as(
   message({ workloadCount: optional(int(MAX_WORKLOADS)), workloads: list(workload, MAX_WORKLOADS) }, (counted) => {
     if (counted.workloads.length !== (counted.workloadCount ?? 0))
@@ -46,14 +46,14 @@ const workloads = as(
 );
 
 const batchFields = {
-  /** Of all workloads. */
+  /** This is the total number of workloads in all batches. */
   count: { ...int(MAX_WORKLOADS, BATCH_SIZE + 1), wire: "batched_workloads" },
-  /** Lower-case hex SHA-256 of each batch's bytes, in their order. */
+  /** The list has the SHA-256 of each batch in lower-case hex, in the batches' order. */
   hashes: { ...list(hex(HASH_BYTES), MAX_WORKLOADS / BATCH_SIZE), wire: "workload_batches" },
 };
-/** More than ten workloads are stored beside the state, in batches of ten. */
+/** If a node has more than ten workloads, they are stored outside the state in batches of ten. */
 export interface WorkloadBatches extends Of<typeof batchFields> {
-  /** The batches themselves, as they are stored and forwarded, if they were added to the state. */
+  /** These are the encoded batches. The field is absent until they were fetched and added to the state. */
   bytes?: readonly Uint8Array[];
 }
 const batches: Field<WorkloadBatches | undefined> = together(batchFields, "", (named) => {
@@ -63,7 +63,7 @@ const batches: Field<WorkloadBatches | undefined> = together(batchFields, "", (n
 });
 
 const policyFields = {
-  /** `name@` and the first 16 hex digits of the SHA-256 of its bytes: nodes that show the same apply the same. */
+  /** The ID is `name@` and the first 16 hex digits of the policy's SHA-256, so equal IDs mean equal policies. */
   id: { ...text, wire: "policy_id" },
   tags: list(text, MAX_TAGS),
   enforcement: { ...word(["enforce", "permissive"]), wire: "enforcement_level" },
@@ -72,39 +72,43 @@ export interface PolicyContext extends Of<typeof policyFields> {}
 const policy = message(policyFields);
 
 const outcome = {
-  /** Key of the node that had to run it, in lower-case hex. */
+  /** This is the public key of the node that was given the work, in lower-case hex. */
   peerKey: hex(KEY_BYTES),
   ran: count,
-  /** It did not run there, but then elsewhere. If it runs nowhere, that is no node's fault. */
+  /**
+   * This counts workloads that failed on that node but then ran elsewhere. One that runs nowhere is not the node's
+   * fault.
+   */
   failed: count,
 };
-/** How often work ran or failed on a node, by the node that placed it there. */
+/** The node that placed workloads on a peer reports how many of them ran or failed there. */
 export interface WorkOutcome extends Of<typeof outcome> {}
 
 const observation = {
-  /** Its node name. */
+  /** The peer is identified by its node name. */
   peer: name,
   scorePpm: int(PPM),
 };
 /**
- * What a node measured of a peer when it probed it last: the peer's score by this link alone (quality/reputation.ts).
+ * An observation is the reputation score that a node last measured for a peer that it has stopped probing
+ * (quality/reputation.ts).
  */
 export interface Observation extends Of<typeof observation> {}
 
 export const bandwidthTest = {
-  /** The same in both nodes' records. */
+  /** Both nodes record the test under the same ID. */
   id: count,
-  /** The other node's name. */
+  /** This is the other node's name. */
   peer: name,
   endedAtMs: time,
-  /** What arrived. Absent if the peer could not be tested. */
+  /** This is the rate that the receiver measured. It is absent if the peer could not be tested. */
   kbit: optional(count),
-  /** The rate had become steady. Otherwise the sender may be faster. */
+  /** The field is true if the rate had levelled off. Otherwise the sender may be faster than `kbit`. */
   isSteady: { ...flag, wire: "steady" },
-  /** This node was the sender, and so the one that was tested. */
+  /** The field is true if the signer was the sender, which is the node under test. */
   hasSent: { ...flag, wire: "sent" },
 };
-/** One node received as much as another one could send, for about a second. Both sign the result. */
+/** In a bandwidth test, one node sends to another as fast as it can for about a second. Both sign the result. */
 export interface BandwidthTest extends Of<typeof bandwidthTest> {}
 
 const prices = as(
@@ -115,22 +119,25 @@ const prices = as(
 
 const fields = {
   ...header,
-  /** The Consul node ID (UUID). */
+  /** This is the Consul node ID (a UUID). */
   nodeId: text,
   address: text,
-  /** ID (UUID) of the Nomad client on this node, which runs the node's work; absent if none answers. */
+  /** This is the UUID of the node's Nomad client. It is absent if no Nomad client responds. */
   nomadNodeId: filled(text),
-  /** Absent if no Nomad answers, or if they are in batches that were not added to the state (consul-documents.ts). */
+  /** The list is absent if Nomad does not respond, or if the batches were not added yet (consul-documents.ts). */
   workloads: { ...workloads, wire: "" },
-  /** If the node has more than ten workloads. */
+  /** The field is present only if the node has more than ten workloads. */
   batches,
-  /** Where the node answers probes; absent if it does not. */
+  /** Peers send their probes to this address. It is absent if the node does not reply to probes. */
   probe,
   links: filled(list(linkHalf, MAX_LINKS)),
   coordinate: optional(coordinate),
-  /** The cluster's policy that the node applies; absent if it has none. */
+  /** The node applies this cluster policy. The field is absent if it has none. */
   policy: optional(policy),
-  /** Results of the work that this node placed, in the order of the keys; never empty. */
+  /**
+   * The list has the results of the workloads that this node placed, sorted by peer key. It is absent rather than
+   * empty.
+   */
   workOutcomes: filled(
     list(
       message(outcome, ({ ran, failed }) => {
@@ -140,30 +147,34 @@ const fields = {
       (a, b) => a.peerKey < b.peerKey,
     ),
   ),
-  /** Of peers to which the node signs no link; in the order of their names, never empty. */
+  /** The list covers peers that have no link report in `links`, sorted by name. It is absent rather than empty. */
   observations: filled(list(message(observation), MAX_LINKS, (a, b) => a.peer < b.peer)),
   /**
-   * Random numbers that draw who observes the node (quality/draw.ts), in lower-case hex: the one in force, then the
-   * next one.
+   * These random seeds select the node's observers (quality/draw.ts). The current seed comes first, then the next one.
    */
   draws: filled(list(hex(8), 2)),
-  /** In the order of their times, never empty. */
+  /** The tests are sorted by their end. The list is absent rather than empty. */
   bandwidthTests: filled(list(message(bandwidthTest), MAX_BANDWIDTH_TESTS, (a, b) => a.endedAtMs <= b.endedAtMs)),
-  /** The node's zone, as Consul or Nomad names it. */
+  /** The zone comes from the node's metadata in Consul or Nomad. */
   zone: filled(text),
-  /** Never empty. */
+  /** The field is absent if no destination has a price of its own. */
   prices: optional(prices),
-  /** Of the sidecar that signs, such as 0.2.0. Absent: an earlier release. */
+  /** This is the signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
   version: optional(matching(/^[\w.+-]{1,64}$/)),
-  /** The node replies to scans, with IP packets of up to so many bytes. If this is absent, it must not be scanned. */
+  /**
+   * The node replies to scans with IP packets of up to this many bytes. If the field is absent, it must not be scanned.
+   */
   scanMtu: optional(packetBytes),
-  /** From the node's metadata in Consul. */
+  /** The rack comes from the node's metadata in Consul. */
   rack: filled(text),
-  /** When the sidecar last found that it had stood still or got too little processor time. */
+  /** At this time the sidecar last detected that it had stalled or got too little CPU time. */
   stalledAtMs: optional(time),
-  /** Probes arrive from this address, which no node of the cluster has. */
+  /** The node receives probes from this address, which belongs to no node of the cluster. */
   unknownSender: filled(text),
-  /** The last day's faults that are not in `links`, such as those of peers that are gone. Never empty. */
+  /**
+   * The list has the last day's faults that are not in `links`, such as those of departed peers. It is absent rather
+   * than empty.
+   */
   otherFaults,
 };
 export interface NodeState extends Of<typeof fields> {}
@@ -175,7 +186,7 @@ const codec = payload(
       throw new RecordError("workload_batches", "are with workloads in the state itself");
   }),
 );
-/** Throws like decodeBeacon. */
+/** Throws RecordError if the payload is not a valid state. */
 export const decodeState = codec.decode;
 
 export function encodeState({ workloads: all, ...state }: NodeState): Uint8Array {
@@ -185,7 +196,7 @@ export function encodeState({ workloads: all, ...state }: NodeState): Uint8Array
   return codec.encode(named === undefined ? { ...rest, workloads: all } : { ...rest, batches: named });
 }
 
-/** Vistara Hypercore has the same fields. */
+/** Converts the policy context to its protobuf message, which has the same fields as in Vistara Hypercore. */
 export function policyMessage(context: PolicyContext) {
   return policy.write(context) as ibrl.v1.PolicyContext.$Properties;
 }

@@ -1,6 +1,6 @@
 /**
- * Workloads, and batches of ten of them. A node with more than ten signs the hash of each batch in its state
- * (consul-documents.ts).
+ * Encodes and decodes workloads and batches of them. A node with more than ten workloads signs only the hash of each
+ * batch in its state (consul-documents.ts).
  */
 import { createHash } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
@@ -23,46 +23,48 @@ import {
 import { HASH_BYTES } from "../merkle.js";
 import type { WorkloadBatches } from "./record.js";
 
-/** Workloads in a batch. A state itself contains at most as many. */
+/** A batch has this many workloads. A state without batches has at most this many. */
 export const BATCH_SIZE = 10;
 const MAX_PORTS = 64;
 const count = int(MAX_U32);
 const port = int(65_535);
 
 const trafficFields = { bytesIn: int(), bytesOut: int(), meteredMs: int() };
-/** Bytes of IP packets to and from an allocation, headers included, and how long they were counted. */
+/** This counts an allocation's IP bytes in and out, including headers, and how long they were metered. */
 export interface Traffic extends Of<typeof trafficFields> {}
 export const traffic = together(trafficFields);
 
 const totalsFields = {
   watchedMs: int(),
   gapMs: int(),
-  /** By Nomad, which keeps only the last ten events of a task. */
+  /** The count comes from Nomad, which keeps only the last ten events of a task. */
   restarts: count,
-  /** Absent if traffic was not counted. */
+  /** The field is absent if traffic was not metered. */
   traffic,
 };
-/** Over a workload's run log, from its beginning. */
+/** These totals cover all of a workload's run records since it started. */
 export interface ProofTotals extends Of<typeof totalsFields> {}
 export const totals = message(totalsFields);
 
 const reference = {
-  /** Lower-case hex SHA-256 of the signed entry. */
+  /** This is the SHA-256 of the signed run record in lower-case hex. */
   hash: hex(HASH_BYTES),
   signature: hex(64),
   issuedAtMs: time,
   driver: text,
   totals,
-  /** In the newest sample; absent if Nomad does not have it. */
+  /** CPU and memory use are from the newest sample. They are absent if Nomad does not report them. */
   cpuPpm: optional(int()),
   memoryBytes: optional(int()),
 };
-/** Names a signed entry of a run log (proof-record.ts), with what a reader without the log can use. */
+/**
+ * This refers to a signed run record (proofs/proof-record.ts), and repeats its totals for readers that lack the record.
+ */
 export interface ProofReference extends Of<typeof reference> {}
 
 const source = {
   requestId: text,
-  /** The decision that placed it. `generation` is 1, and one more after each move. */
+  /** This placement decision started the workload. `generation` begins at 1 and rises with each move. */
   decisionId: text,
   generation: count,
   imageRef: text,
@@ -70,17 +72,17 @@ const source = {
   memoryMb: count,
   ports: list(message({ host: port, workload: port }), MAX_PORTS),
   allowOverlap: flag,
-  /** For people. Several workloads can have the same one. */
+  /** This is a display name, which need not be unique. */
   name: filled(text),
 };
 /**
- * A request to start a workload, from its job. Without environment variables, because everybody can read a signed
- * state.
+ * This is the request that started a workload, as read from its Nomad job. It has no environment variables, because
+ * anybody can read a signed state.
  */
 export interface WorkloadSource extends Of<typeof source> {}
 
 const endpoint = { address: text, port };
-/** Where a workload can be reached. */
+/** Clients reach a workload at this address and port. */
 export interface Endpoint extends Of<typeof endpoint> {}
 
 const fields = {
@@ -90,21 +92,21 @@ const fields = {
   taskGroup: text,
   status: text,
   createdAtMs: time,
-  /** What was ordered, if a sidecar placed it. */
+  /** The original request is present only if a sidecar placed the workload. */
   source: optional(message(source)),
-  /** The newest entry of its run log; absent before the first. */
+  /** This refers to the workload's newest run record. It is absent until the first one is signed. */
   proof: optional(message(reference)),
-  /** Its host ports; absent if it has none. */
+  /** The list has the workload's host ports. It is absent if there are none. */
   endpoints: filled(list(message(endpoint), MAX_PORTS)),
 };
-/** One Nomad allocation on the node. */
+/** A workload is one Nomad allocation on the node. */
 export interface Workload extends Of<typeof fields> {}
 export const workload = message(fields);
 const batch = payload(() => ibrl.v1.WorkloadBatch, message({ workloads: list(workload, BATCH_SIZE) }));
 
 /**
- * The bytes of each batch; none if the workloads fit into the state. Throws RecordError if a field is out of range, or
- * they are not in the order of their IDs.
+ * Encodes the workloads in batches. Returns no batch if they fit into the state. Throws RecordError if a field is out
+ * of range or the workloads are not sorted by ID.
  */
 export function batchesOf(workloads: readonly Workload[]): Uint8Array[] {
   if (workloads.length <= BATCH_SIZE) return [];
@@ -114,7 +116,7 @@ export function batchesOf(workloads: readonly Workload[]): Uint8Array[] {
   );
 }
 
-/** The workloads of all batches of a state that says how many there are. Throws RecordError, and nothing else. */
+/** Decodes the batches, which must contain `count` workloads in total. Throws only RecordError. */
 export function readBatches(batches: readonly Uint8Array[], count: number): Workload[] {
   const read = batches.map((bytes, i) => {
     const { workloads } = batch.decode(bytes);
@@ -129,12 +131,12 @@ export function readBatches(batches: readonly Uint8Array[], count: number): Work
   return inOrder(read.flat());
 }
 
-/** Lower-case hex SHA-256, which a state contains for each batch. */
+/** Returns the SHA-256 in lower-case hex by which a state refers to a batch. */
 export function batchHash(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
 
-/** What a state contains about its batches; undefined if its workloads are in the state itself. */
+/** Returns the count and hashes that a state signs for its batches, or undefined if there is no batch. */
 export function batchNames(batches: readonly Uint8Array[], count: number): WorkloadBatches | undefined {
   return batches.length === 0 ? undefined : { count, hashes: batches.map(batchHash) };
 }

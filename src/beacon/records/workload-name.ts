@@ -1,4 +1,4 @@
-/** What lists call a workload: the name that it was given, else its image or command, else its Nomad job. */
+/** Chooses a workload's display name: its given name, or else its image or command, or else its Nomad job ID. */
 import type { WorkloadSource } from "./record.js";
 
 const SHOWN = 60;
@@ -8,8 +8,8 @@ export function workloadName({ job, source }: { job: string; source?: WorkloadSo
 }
 
 /**
- * `docker.io/library/nginx:1.27` is nginx:1.27, and `exec:///usr/bin/python3?arg=-m&arg=http.server` is python3 -m
- * http.server.
+ * Shortens an image reference for display. `docker.io/library/nginx:1.27` becomes `nginx:1.27`, and
+ * `exec:///usr/bin/python3?arg=-m&arg=http.server` becomes `python3 -m http.server`.
  */
 function commandIn(imageRef: string): string {
   const [path = "", ...query] = imageRef.split("?");

@@ -1,7 +1,7 @@
 /**
- * The allow-list: which key signs for which node, signed with an operator's ed25519 key. Each list has a higher serial
- * than the one before. A reader keeps the newest that it has seen, so that nobody can bring back an older list with a
- * node that was removed. Pure; the caller stores lists.
+ * An allow-list maps node names to their public keys, and is signed with an operator's Ed25519 key. Each list has a
+ * higher serial than the one before. A reader keeps the newest list that it has seen, so that nobody can replay an
+ * older one to bring back a removed node. This file does no I/O: the caller stores the lists.
  */
 import { ibrl } from "../../proto/messages.js";
 import { hex, int, list, message, name, type Of, optional, payload, RecordError, time } from "../records/fields.js";
@@ -15,24 +15,24 @@ const wire = ibrl.v1;
 
 const allowed = {
   node: name,
-  /** Lower-case hex of the whole key. */
+  /** This is the whole public key in lower-case hex. */
   publicKey: hex(KEY_BYTES),
 };
 export interface AllowedNode extends Of<typeof allowed> {}
 
 const fields = {
   datacenter: name,
-  /** From 1, raised at each edit. */
+  /** The serial begins at 1 and rises with each edit. */
   serial: int(Number.MAX_SAFE_INTEGER, 1),
-  /** Unix milliseconds by the operator's clock. For people: only the serial gives the order. */
+  /** The time is in Unix milliseconds on the operator's clock. It is informative only: the serial orders the lists. */
   issuedAtMs: time,
-  /** Absent: it does not expire. */
+  /** The field is absent if the list does not expire. */
   expiresAtMs: optional(time),
   nodes: list(message(allowed), Infinity, (a, b) => a.node < b.node),
 };
 export interface AllowList extends Of<typeof fields> {}
 
-/** About 5,000 nodes. In base64 inside its document it stays under Consul's 512 KiB for a value. */
+/** The size limit allows about 5,000 nodes, and keeps the list's document below Consul's 512 KiB for a KV value. */
 export const ALLOW_LIST: Purpose<AllowList> = {
   domain: "ibrl/v1/allow-list",
   type: wire.PayloadType.ALLOW_LIST,
@@ -46,7 +46,7 @@ export const ALLOW_LIST: Purpose<AllowList> = {
   ),
 };
 
-/** The document for KV and files. */
+/** Returns the JSON document in which the list is stored in KV and in files. */
 export function allowListDocument({ record, sealed }: Signed<AllowList>): string {
   return `${signedDocument("list", readableList(record), sealed)}\n`;
 }
@@ -62,7 +62,7 @@ function readableList({ datacenter, serial, issuedAtMs, expiresAtMs, nodes }: Al
   };
 }
 
-/** The caller checks whether an operator's key signed it. Never throws. */
+/** Verifies the signature and the datacenter. The caller must check that the signer is an operator. Never throws. */
 export function verifyAllowList(value: Uint8Array, datacenter: string | undefined): VerifiedStatement<AllowList> {
   const result = verifyDocument(ALLOW_LIST, value, "list", ({ record }) => readableList(record));
   if (!result.ok || datacenter === undefined || result.signed.record.datacenter === datacenter) return result;
@@ -76,14 +76,14 @@ export interface ListRefusal {
   detail: string;
 }
 
-/** The newest allow-list that this reader has seen. */
+/** Keeps the newest valid allow-list that this reader has seen. */
 export class AllowListStore {
   #held: Signed<AllowList> | undefined;
   #refusal: ListRefusal | undefined;
   #keys: ReadonlyMap<string, string> = new Map();
 
   constructor(
-    /** Lower-case hex of whole keys. */
+    /** The set has the operators' whole public keys in lower-case hex. */
     private readonly operators: ReadonlySet<string>,
   ) {}
 
@@ -95,14 +95,17 @@ export class AllowListStore {
     return this.operators.size > 0;
   }
 
-  /** Takes the list if an operator signed it, for this datacenter, and it is newer than the one held. Never throws. */
+  /**
+   * Stores the list if an operator signed it, it is for this datacenter, and it is newer than the stored one. Never
+   * throws.
+   */
   offer(document: Uint8Array, datacenter: string): ListOffer {
     const offer = this.#verify(document, datacenter);
     this.#refusal = offer.ok ? undefined : offer;
     return offer;
   }
 
-  /** Why the last document was not taken; undefined if it was. */
+  /** Returns why the last offered document was rejected, or undefined if it was accepted. */
   get refusal(): ListRefusal | undefined {
     return this.#refusal;
   }
@@ -142,16 +145,16 @@ export class AllowListStore {
   }
 }
 
-/** What an operator changes. */
+/** An operator asks for these changes to the allow-list. */
 export interface ListEdit {
   add: readonly AllowedNode[];
-  /** Node names. */
+  /** The nodes to remove are given by name. */
   remove: readonly string[];
-  /** Unix milliseconds; null: does not expire; undefined: as before. */
+  /** The time is in Unix milliseconds. Null removes the expiry, and undefined keeps the current one. */
   expiresAtMs?: number | null | undefined;
 }
 
-/** Lower-case hex keys; absent if the node is not on that list. */
+/** `before` and `after` are the node's key in lower-case hex. Each is absent if the node is not on that list. */
 export interface ListChange {
   node: string;
   before?: string;
@@ -161,11 +164,11 @@ export interface ListChange {
 export interface EditedList {
   list: AllowList;
   changes: ListChange[];
-  /** Whether anything but serial and time differs. */
+  /** The field is true if the edit changed more than the serial and the time of issue. */
   differs: boolean;
 }
 
-/** Makes the next list. `lastSerial` is the highest that any reader may have seen. */
+/** Returns the next version of the list. `lastSerial` is the highest serial that any reader may have seen. */
 export function editAllowList(
   before: AllowList | undefined,
   lastSerial: number,
@@ -193,7 +196,7 @@ export function editAllowList(
   };
 }
 
-/** By code units, not by language, as readers check the order. */
+/** Compares by UTF-16 code unit rather than by locale, because readers check the order in the same way. */
 function byCode(a: string, b: string): number {
   return a < b ? -1 : 1;
 }

@@ -1,6 +1,6 @@
 /**
- * An attestation is a node's signed answer on request: that its key is its own, what its state is, or that it runs a
- * workload. It contains the caller's nonce, so that an old answer, or one for somebody else, is noticed. Pure.
+ * An attestation is a node's signed response to a request. It proves that the node owns its key, has a certain state,
+ * or runs a workload. It contains the caller's nonce, so that a replayed response is detected. Pure.
  */
 import { ibrl } from "../../proto/messages.js";
 import { header } from "../records/beacon-codec.js";
@@ -11,7 +11,7 @@ import { HASH_BYTES } from "../merkle.js";
 import type { RejectReason } from "../records/rejection.js";
 
 const wire = ibrl.v1;
-/** In the order of their numbers on the wire, from 1. */
+/** The order gives each type its number on the wire, beginning at 1. */
 export const ATTESTATION_TYPES = ["NODE_IDENTITY", "STATE_HASH", "WORKLOAD"] as const;
 export type AttestationType = (typeof ATTESTATION_TYPES)[number];
 export const NONCE_BYTES = { least: 16, most: 64 } as const;
@@ -20,7 +20,7 @@ const workload = {
   allocation: text,
   job: text,
   namespace: text,
-  /** Nomad's client status in that state. */
+  /** This is Nomad's client status of the allocation in the attested state. */
   status: text,
 };
 export interface AttestedWorkload extends Of<typeof workload> {}
@@ -28,15 +28,15 @@ export interface AttestedWorkload extends Of<typeof workload> {}
 const fields = {
   ...header,
   type: oneOf(ATTESTATION_TYPES),
-  /** From the caller, in lower-case hex. */
+  /** The caller chooses the nonce. It is in lower-case hex. */
   nonce: hex(NONCE_BYTES.least, NONCE_BYTES.most),
-  /** The Consul node ID (UUID). */
+  /** This is the Consul node ID (a UUID). */
   nodeId: text,
-  /** Lower-case hex SHA-256 of the signed state. */
+  /** This is the SHA-256 of the signed state in lower-case hex. */
   stateHash: hex(HASH_BYTES),
-  /** SHA-256 of the caller's client certificate as the node saw it, in lower-case hex; absent without one. */
+  /** This is the SHA-256 of the client certificate that the node saw, in hex. It is absent if the caller had none. */
   audience: filled(hex(HASH_BYTES)),
-  /** Only in a WORKLOAD. */
+  /** The field is present only in an attestation of type WORKLOAD. */
   workload: {
     wire: "",
     ...as(
@@ -46,7 +46,7 @@ const fields = {
     ),
   },
 };
-/** Epoch and sequence are those of the state that it attests to. */
+/** An attestation has the epoch and sequence of the state that it attests to. */
 export interface Attestation extends Of<typeof fields> {}
 
 export const ATTESTATION: Purpose<Attestation> = {
@@ -69,9 +69,9 @@ export function isNonce(bytes: Uint8Array): boolean {
 export interface Asked {
   type: AttestationType;
   nonce: string;
-  /** For a WORKLOAD: its allocation, or its job. */
+  /** A request of type WORKLOAD names an allocation ID or a job ID here. */
   workload?: string;
-  /** Of the caller's certificate. If the answer has another one, somebody else asked the node. */
+  /** This is the hash of the caller's certificate. If the response has another hash, somebody relayed the request. */
   audience?: string;
 }
 
@@ -88,8 +88,9 @@ export type CheckedAttestation =
   | { ok: false; reason: AttestationReason; detail: string };
 
 /**
- * `state` is the node's state as the caller has it: its key is the expected one. The reason is `superseded` if the
- * attestation is for an older state, and `wrong-state` if it is for a newer or another one. Never throws.
+ * Verifies an attestation against the request and against the caller's copy of the node's state, whose key must have
+ * signed it. The reason is `superseded` if it attests to an older state, and `wrong-state` for any other state. Never
+ * throws.
  */
 export function checkAttestation(
   bytes: Uint8Array,

@@ -1,13 +1,11 @@
 /**
- * Conflicting records: one honest process with one key cannot have signed them. They are kept so that anybody can check
- * them.
+ * Builds and verifies evidence: signed records that one honest process with one key cannot have produced. They are kept
+ * so that anybody can check them, even after they expire. Pure.
  *
- *   equivocation       two records by one key with one (epoch, sequence): proof for everybody
- *   id-collision       a record by another key with the 8-byte ID of a pinned one: proof too, and it took long to compute such a key
- *   duplicate-process  one key signs for two nodes, or its records are out of order by their own times. The process that owns the key knows
- *                      what it has signed. For others it can also be a clock that was set back
- *
- * Age does not matter: the records are still proof after they expire. Pure.
+ * - equivocation: One key signed two different records with the same epoch and sequence. This convinces any reader.
+ * - id-collision: Another key has the 8-byte ID of a pinned key. Such a key takes deliberate effort to compute.
+ * - duplicate-process: One key signed for two nodes, or its records' times contradict their order. Only the key's owner
+ * can be sure, because a clock that was set back looks the same to others.
  */
 import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope.js";
 import { hasFields, int, matching, name, optional, word } from "../records/fields.js";
@@ -27,12 +25,12 @@ export interface EvidenceRecord {
 
 export interface Contradiction {
   kind: ContradictionKind;
-  /** Of the record that came later. */
+  /** This is the node that the later record names. */
   node: string;
   datacenter: string;
-  /** The earlier one first. For an ID collision only the later one, if there is no record by the pinned key. */
+  /** The earlier record is first. An ID collision has only the later one if no record by the pinned key is known. */
   records: readonly EvidenceRecord[];
-  /** In hex, for an ID collision. */
+  /** An ID collision names the pinned key here, in hex. */
   pinnedKey?: string;
 }
 
@@ -60,7 +58,10 @@ export function duplicateProcess(own: Signed<Beacon>, other: Signed<Beacon>): Co
   return contradiction("duplicate-process", other, [own]);
 }
 
-/** Whether the record with the later time has the earlier (epoch, sequence), which one process never signs. */
+/**
+ * Returns whether the records' times contradict their (epoch, sequence) order, or two different records share a
+ * sequence.
+ */
 export function isInverted(a: SignedRecord, b: SignedRecord): boolean {
   const order = compareOrder(a.record, b.record);
   return order === 0
@@ -72,7 +73,7 @@ export function isInverted(a: SignedRecord, b: SignedRecord): boolean {
 
 export type EvidenceResult = { ok: true; records: readonly SignedRecord[] } | { ok: false; reason: string };
 
-/** Checks both signatures, and that the records contradict each other as `kind` says. Never throws. */
+/** Checks the signatures, and that the records contradict each other as `kind` says. Never throws. */
 export function verifyEvidence(evidence: Contradiction): EvidenceResult {
   const records: SignedRecord[] = [];
   for (const { purpose, sealed } of evidence.records) {
@@ -95,7 +96,7 @@ export function verifyEvidence(evidence: Contradiction): EvidenceResult {
 
 function isEquivocation({ records: [a, b] }: Contradiction, first: SignedRecord, second: SignedRecord): boolean {
   const samePlace = first.record.node === second.record.node && first.record.datacenter === second.record.datacenter;
-  // A beacon and a state that were signed together have the same sequence.
+  // The purposes must match, because a beacon and a state that were signed together have the same sequence.
   return (
     samePlace &&
     a?.purpose === b?.purpose &&
@@ -144,7 +145,7 @@ const document = {
 };
 const row = { purpose: word(["beacon", "state"]), sealed: matching(/^[\w+/=-]*$/) };
 
-/** Null if it is not such a document. verifyEvidence checks what it proves. */
+/** Parses an evidence document without verifying it. Returns null if the value is not one. */
 export function readEvidenceDocument(value: unknown): Evidence | null {
   if (!hasFields(document, value)) return null;
   const { kind, node, datacenter, pinnedKey } = value;

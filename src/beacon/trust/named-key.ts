@@ -1,8 +1,11 @@
-/** Public keys that a person names, as an operator's. A mistyped one is told from a key as well as it can be. */
+/**
+ * Validates public keys that a person enters, such as an operator's key. The full curve check catches most typing
+ * errors.
+ */
 import { Point } from "@noble/ed25519";
 import { keyFault, type KeyFault } from "../records/keys.js";
 
-/** Null if the key is one that an honest program makes. */
+/** Returns why the key is invalid, or null if an ordinary key generator could have produced it. */
 export function namedKeyFault(key: Uint8Array): KeyFault | "not-on-the-curve" | "torsion" | null {
   const fault = keyFault(key);
   if (fault !== null) return fault;

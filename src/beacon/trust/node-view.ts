@@ -1,6 +1,6 @@
 /**
- * One node as it is shown: what Consul has of it, and what this reader verified. The API, the commands and the page all
- * show NodeViews.
+ * A NodeView combines what Consul knows about a node with the records that this reader verified. The API, the commands
+ * and the web page all show NodeViews.
  */
 import { createHash } from "node:crypto";
 import type { Verified } from "../records/envelope.js";
@@ -10,109 +10,118 @@ import type { Rotation } from "../records/rotation.js";
 import { omitUndefined } from "../omit-undefined.js";
 
 export interface Reputation {
-  /** 0..1. */
+  /** The score is between 0 and 1. */
   score: number;
   observers: number;
 }
 
-/** What a node can send, by the tests of others (quality/capacity.ts). */
+/** This is a node's outgoing bandwidth as other nodes measured it (quality/capacity.ts). */
 export interface Capacity {
   kbit: number;
-  /** The tests do not show where its limit is. */
+  /** The field is true if the tests did not reach the node's limit, so that `kbit` is only a lower bound. */
   isAtLeast: boolean;
   testers: number;
 }
 
-/** What a reader learns about its cluster from. `this-host`: others do not see it, or cannot measure it. */
+/**
+ * A reader's view of the cluster depends on these sources. `this-host` fails if peers cannot see or measure this node.
+ */
 export const SOURCE_NAMES = ["consul-agent", "consul-servers", "consul-catalog", "this-host"] as const;
 export type SourceName = (typeof SOURCE_NAMES)[number];
-/** `no-leader`: the Consul server that answers has no contact with a leader. `refused`: an operator must act. */
+/** `no-leader` means that the responding Consul server has lost its leader. `refused` needs action by an operator. */
 export const SILENCE_REASONS = ["no-answer", "no-leader", "refused"] as const;
 export type SilenceReason = (typeof SILENCE_REASONS)[number];
 
-/** A source from which nothing new can be known at this moment. */
+/** During an outage, the reader gets no new information from this source. */
 export interface DependencyOutage {
   source: SourceName;
   reason: SilenceReason;
-  /** For people: the last failure. */
+  /** This is the message of the last failure. */
   detail?: string;
-  /** Unix milliseconds of its last good answer, and how long ago that was. */
+  /** The last good response came at `sinceMs` (Unix milliseconds), which was `forMs` ago. */
   sinceMs: number;
   forMs: number;
 }
 
-/** `knownUntilMs` of a key whose value is not a date. It is in the past, so it hides no trouble from any reader. */
+/** `knownUntilMs` has this value if the KV value is not a date. It lies in the past, so it acknowledges no fault. */
 export const NO_DATE = -1;
 
-/** What is wrong with a node or its sidecar. */
+/** A node or its sidecar can have these faults. */
 export const NODE_FAULTS = [
-  "node-down", // Consul lost contact with the node
-  "agent-down", // Consul lost contact with the node's agent, but the node answers this reader's probes
-  "sidecar-down", // the node is up, its sidecar is not
-  "unhealthy", // another check of the node fails, or it is in maintenance
-  "no-answer", // it does not answer this reader's own probes
-  "removed", // Consul's catalog no longer has it
+  "node-down", // Consul lost contact with the node.
+  "agent-down", // Consul lost contact with the node's agent, but the node replies to this reader's probes.
+  "sidecar-down", // The node is up, but its sidecar is not.
+  "unhealthy", // Another check of the node fails, or the node is in maintenance.
+  "no-answer", // The node does not reply to this reader's probes.
+  "removed", // The node was removed from Consul's catalog.
 ] as const;
 export interface NodeFault {
   what: (typeof NODE_FAULTS)[number];
-  /** Unix milliseconds: when the reader first saw it. Absent if that was at the reader's start. */
+  /**
+   * The reader first saw the fault at this time (Unix milliseconds). It is absent if the fault predates the reader's
+   * start.
+   */
   sinceMs?: number;
-  /** The node or its sidecar is in Consul's maintenance mode, whatever else is wrong with it. */
+  /** The field is true if the node or its sidecar is in Consul's maintenance mode, whatever the fault is. */
   isMaintenance?: true;
-  /** It does not answer this reader's own probes either. */
+  /** The field is true if the node also does not reply to this reader's probes. */
   isSilent?: true;
 }
 
-/** How others measure a node's network (quality/judged.ts). Unknown is absent. */
+/** These values are computed from both ends of a node's links (quality/judged.ts). An unknown value is absent. */
 export interface NetworkValues {
   latencyUs?: number;
   jitterUs?: number;
-  /** 0..1. */
+  /** The ratio is between 0 and 1. */
   lossRatio?: number;
 }
 
 export interface NodeView {
-  /** Consul node name, node ID (UUID), bare address. */
+  /** `name`, `id` (a UUID) and `address` (without a port) come from Consul. */
   name: string;
   id: string;
   address: string;
   datacenter: string;
   trust: TrustState;
-  /** For people: why it is not trusted, or what is wrong with a trusted one. */
+  /** This message says why the node is not trusted, or what is wrong with a trusted node's records. */
   detail?: string;
-  /** By Consul, or by its answers to this reader's probes; absent if unknown. */
+  /** Consul or this reader's probes tell whether the node is up. The field is absent if neither does. */
   alive?: boolean;
   fault?: NodeFault;
   /**
-   * Unix milliseconds: until then an operator knows what is wrong with it (`consul kv put ibrl/v1/nodes/NODE/known
-   * DATE`). NO_DATE if that key has another value.
+   * An operator has acknowledged the node's faults until this time (Unix milliseconds), with `consul kv put
+   * ibrl/v1/nodes/NODE/known DATE`. It is NO_DATE if that value is not a date.
    */
   knownUntilMs?: number;
-  /** Absent if the node has no sidecar or is not trusted. In open mode an `unverified` node has one. */
+  /**
+   * The beacon is absent if the node has no sidecar or is not trusted. In open mode an `unverified` node has one too.
+   */
   beacon?: Verified<Beacon>;
-  /** Signed by the same key as the beacon; absent if it was not read or not accepted. */
+  /** The state is signed by the same key as the beacon. It is absent if it was not read or was rejected. */
   state?: Verified<NodeState>;
   reputation?: Reputation;
-  /** By its links. Absent until a peer has measured it: then there is only its own word. */
+  /**
+   * The values come from the node's links. Until a peer has measured one, only the beacon's self-reported values exist.
+   */
   network?: NetworkValues;
-  /** Absent if too few nodes have tested it. */
+  /** The field is absent if too few nodes have tested the node's bandwidth. */
   capacity?: Capacity;
-  /** From the node's first key to this one, oldest first; absent if this is its first. */
+  /** The rotations lead from the node's first key to its current one. The field is absent if it never rotated. */
   rotations?: readonly Rotation[];
   /**
-   * Only the node of the sidecar that made the views has them: the faults and links of other hosts' last states, which
-   * that sidecar verified before they expired or were deleted. They count for past faults only.
+   * These are the faults and links from other nodes' states that have expired or were deleted. They are used only to
+   * list past faults. Only the view of the local sidecar's own node has them.
    */
   formerStates?: readonly NodeState[];
 }
 
-/** What is known of its bandwidth. Its own word on what others measured does not count. */
+/** Returns the beacon's values with the self-reported measured bandwidth replaced by this reader's own result. */
 export function bandwidthOf({ beacon, capacity }: Pick<NodeView, "beacon" | "capacity">): Partial<Beacon> {
   const { bandwidthMeasuredKbit: _, ...record } = beacon?.record ?? {};
   return capacity === undefined ? record : { ...record, bandwidthMeasuredKbit: capacity.kbit };
 }
 
-/** Latency, jitter and loss of the node: by its links, else by its own word. */
+/** Returns the node's latency, jitter and loss from its links, or else the self-reported values from its beacon. */
 export function networkOf({
   beacon,
   network,
@@ -124,18 +133,18 @@ export function networkOf({
   return omitUndefined({ latencyUs: latency?.us, jitterUs, lossRatio, source });
 }
 
-/** Whether the node's values are current. Otherwise they are its last. */
+/** Returns whether the node's values are current, rather than the last ones from before it failed. */
 export function isCurrent({ alive, fault, trust, beacon }: NodeView): boolean {
   if (trust === "federated") return true;
-  // If the node has signed a record since it stopped answering, it is up: only the probes do not reach it.
+  // A node that signed a record after it stopped replying is up, and only the probes do not reach it.
   const hasSignedSince =
     fault?.what === "no-answer" && beacon !== undefined && beacon.record.issuedAtMs > (fault.sinceMs ?? Infinity);
   return alive === true && (fault === undefined || fault.what === "unhealthy" || hasSignedSince);
 }
 
-/** Whether the node is up, so that it can be given work; undefined if unknown. */
+/** Returns whether the node is up and can be given work, or undefined if that is unknown. */
 export function isInService({ alive, fault }: NodeView): boolean | undefined {
-  // A node that does not answer only this reader's probes is up for others.
+  // A node that only this reader's probes cannot reach is still up for the others.
   return fault === undefined || (fault.what === "no-answer" && alive === true) ? alive : false;
 }
 
@@ -144,14 +153,14 @@ export function isTrusted(trust: TrustState): boolean {
 }
 
 /**
- * Whether a verified record's values are shown: those of trusted nodes, and with a label those of open mode and of
- * other clusters.
+ * Returns whether a node's values are displayed. Untrusted values from open mode and other clusters are shown with a
+ * label.
  */
 export function isShown(trust: TrustState): boolean {
   return isTrusted(trust) || trust === "unverified" || trust === "federated";
 }
 
-/** Trust states of a node that is rejected for another reason than age: `--strict` exits with 3 for them. */
+/** Returns whether the node is rejected for a reason other than expiry. `--strict` then exits with code 3. */
 export function isRejected(trust: TrustState): boolean {
   return (
     trust === "pin-conflict" ||
@@ -162,15 +171,18 @@ export function isRejected(trust: TrustState): boolean {
   );
 }
 
-/** The name of a node of another cluster. Consul's names are unique only within a datacenter. */
+/**
+ * Returns the name for a node of another cluster. It includes the datacenter, because node names are unique only within
+ * one.
+ */
 export function federatedName({ node, datacenter }: { node: string; datacenter: string }): string {
   return `${node}.${datacenter}`;
 }
 
 /**
- * One hash over which key signs for which trusted node: SHA-256 over a line for each, "DATACENTER/NODE PUBLICKEY\n"
- * with the key in lower-case hex, in the order of the lines' bytes. Readers that trust the same nodes have the same
- * hash. docs/reference/api.md computes it in a shell.
+ * Returns a hash that is equal for all readers that trust the same nodes and keys. It is the SHA-256 of one line
+ * "DATACENTER/NODE PUBLICKEY" per trusted node, with the key in lower-case hex, sorted by bytes, each with a newline.
+ * docs/reference/api.md computes it in a shell.
  */
 export function registryHash(views: readonly NodeView[]): string {
   const lines = views.flatMap(({ name, datacenter, trust, beacon }) =>

@@ -1,11 +1,12 @@
 /**
- * Pins: the expected key of each node, as in SSH's `known_hosts`. A pin is read once from the cluster's KV and kept.
- * Another key for the same node is a conflict until an operator resolves it. A node writes its pin before its first
- * record, so a first key without a pin is trusted only if this reader's token may not read pins (trust on first use).
+ * A pin is the expected key of a node, like an entry in SSH's `known_hosts`. A reader takes it once from Consul KV and
+ * keeps it. Another key for the same node is a conflict until an operator resolves it. A node writes its pin before its
+ * first record, so trust on first use applies only if this reader's token may not read pins.
  *
- * Consul's ACLs have no create-only right: whoever may write a pin may change it. So the pins that this reader has seen
- * before, on its own disk, count more. A pin moves only along the node's own key rotations (rotation.ts), and keeps the
- * keys before it: the first of them is the node's identity. Pure; the caller stores pins.
+ * Consul's ACLs have no create-only permission, so any token that can write a pin can also change it. The pins on the
+ * reader's own disk therefore take precedence over KV. A pin changes only through the node's own key rotations
+ * (records/rotation.ts) and remembers the former keys, of which the first is the node's identity. This file does no
+ * I/O: the caller stores the pins.
  */
 import { hasFields, int, matching, name } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
@@ -14,46 +15,45 @@ import type { RejectReason } from "../records/rejection.js";
 import { type Standing, trustAfter } from "./registry.js";
 import { byPlace, chainFrom, forkAt, keysBefore } from "./rotation-chain.js";
 
-/** `cluster`: read from KV. `first-use`: from the first verified record that this reader saw. */
+/** A `cluster` pin was read from KV. A `first-use` pin was taken from the first verified record of the node. */
 export type PinOrigin = "cluster" | "first-use";
 
 export interface Pin {
   node: string;
   datacenter: string;
-  /** Lower-case hex of the whole key. */
+  /** This is the whole public key in lower-case hex. */
   publicKey: string;
   origin: PinOrigin;
-  /** Keys that the node rotated away, oldest first. */
+  /** The node used these keys before its rotations. The oldest is first. */
   formerKeys?: readonly string[];
 }
 
-/** What verified rotations did to the pins. */
 export interface Followed {
-  /** Pins that moved to another key. */
+  /** These pins moved to a new key. */
   moved: Pin[];
-  /** Two rotations of one key of a pinned node. */
+  /** Each pair is a fork: two rotations of the same key to different keys. */
   forks: (readonly [Rotation, Rotation])[];
 }
 
-/** What a reader thinks of a node, by the key that signed for it. */
+/** This is a reader's decision on whether to trust a key for a node. */
 export interface KeyStanding extends Standing {
-  /** Why no new record by this key is taken. */
+  /** New records by this key are rejected for this reason. The field is absent if they are accepted. */
   refused?: RejectReason;
-  /** Who says that it is the node's key: a pin, or an operator. */
+  /** This source confirms that the key belongs to the node: a pin, or an operator's allow-list. */
   by?: PinOrigin | "operator";
-  /** The node's key, if this is another one. For an ID collision: the key that had the ID before. */
+  /** In a pin conflict this is the node's expected key. In an ID collision it is the key that had the ID first. */
   expected?: string;
-  /** When the node rotated this key away, by its own clock. Absent if that rotation was not read. */
+  /** The node replaced this key at this time, on its own clock. The field is absent if that rotation was not read. */
   rotatedAtMs?: number | undefined;
 }
 
-/** What is asked about: a record of the node by the key (lower-case hex). */
+/** A signed record claims that this key (in lower-case hex) belongs to this node. */
 export interface Claim {
   readonly record: { readonly node: string; readonly datacenter: string };
   readonly key: { readonly hex: string };
 }
 
-/** `accept`: the command that makes the found key the node's. */
+/** Returns the decision for a key that is not the expected one. `accept` is the command that would approve the key. */
 export function otherKey(expected: string, accept: string): KeyStanding {
   const detail = `it has another key than ${expected.slice(0, 16)}, which is expected. If you reinstalled it, run ${accept}`;
   return { ...refusedFor("pin-conflict", detail), expected };
@@ -65,31 +65,33 @@ function refusedFor(refused: RejectReason, detail: string): KeyStanding {
 
 interface Known {
   pin: Pin;
-  /** What KV has as its pin now: another key, or null if it is gone. It is shown, and never followed. */
+  /**
+   * KV has this other key as the pin, or null if the pin was deleted there. The change is reported but never adopted.
+   */
   instead: string | null | undefined;
-  /** Two rotations of its key: none of the three keys is trusted. */
+  /** The pinned key was rotated to two different keys, so none of the three keys is trusted. */
   fork: readonly [Rotation, Rotation] | undefined;
-  /** Those that were followed last; they show others why the pin moved. */
+  /** These rotations were applied last. They prove to others why the pin moved. */
   rotations: readonly Rotation[];
-  /** The pin after that. With the same rotations there is nothing more to do. */
+  /** This was the pin after the rotations were applied. If both are unchanged, applying them again is skipped. */
   followed: Pin | undefined;
 }
 
 export class PinStore {
-  /** By datacenter and node. */
+  /** The map is keyed by `DATACENTER/NODE`. */
   readonly #nodes = new Map<string, Known>();
   /**
-   * By 8-byte ID: the first key that signed an accepted record. A pin alone does not count, since anybody can write
-   * one.
+   * The map gives the first key with each 8-byte ID that signed an accepted record. A pin alone does not claim an ID,
+   * because anybody can write one.
    */
   readonly #byId = new Map<string, { node: string; publicKey: string }>();
-  /** Keys that were trusted on first use since this process started. */
+  /** These keys were trusted on first use since this process started. */
   readonly #firstUsed = new Set<string>();
-  /** Datacenters whose pins were read, and whether the token may read all of these. */
+  /** The map has each datacenter whose pins were read, and says whether the token may read all of its pins. */
   readonly #isWhole = new Map<string, boolean>();
   #version = 0;
 
-  /** `onLearned` stores all pins; it is called after each change. */
+  /** `onLearned` is called with all pins after each change, so that the caller can store them. */
   constructor(
     pins: Iterable<Pin>,
     private readonly onLearned: (pins: readonly Pin[]) => void = () => {},
@@ -97,13 +99,13 @@ export class PinStore {
     for (const pin of pins) this.#hold(pin);
   }
 
-  /** By the pins alone. trust-policy.ts also has the allow-list and the mode. */
+  /** Decides by the pins alone. TrustPolicy adds the allow-list and the trust mode. */
   trustOf({ record, key }: Claim, accept = this.howToAccept(record.node, key.hex)): KeyStanding {
     const { node, datacenter } = record;
     const { pin, fork, rotations = [] } = this.#of(record) ?? {};
     if (pin?.formerKeys?.includes(key.hex) === true) {
       const rotatedAtMs = rotations.find(({ oldKey }) => oldKey === key.hex)?.issuedAtMs;
-      // Its last record counts until there is one by the new key.
+      // The last record by the old key stays trusted until the new key has signed one.
       return {
         trust: "pinned",
         refused: "superseded-key",
@@ -131,7 +133,7 @@ export class PinStore {
       return { trust: by === "first-use" && this.#firstUsed.has(key.hex) ? by : "pinned", by };
     }
     const isWhole = this.#isWhole.get(datacenter);
-    // The token may not read pins.
+    // The token may not read pins, so trust on first use applies.
     if (isWhole === false) return { trust: "first-use" };
     return refusedFor(
       "unpinned",
@@ -146,20 +148,20 @@ export class PinStore {
     this.learn([{ node, datacenter, publicKey: key.hex, origin: "first-use" }]);
   }
 
-  /** After a record by this key was accepted: no other key with its 8-byte ID is accepted. */
+  /** Reserves the key's 8-byte ID after its record was accepted, so that other keys with this ID are rejected. */
   claimId(node: string, publicKeyHex: string): void {
     const id = shortId(publicKeyHex);
     if (!this.#byId.has(id)) this.#byId.set(id, { node, publicKey: publicKeyHex });
   }
 
-  /** Takes the pins of nodes that have none. If a node has another pin already, that is a conflict. */
+  /** Adds the pins of nodes that have none. If a node is already pinned to another key, this records a conflict. */
   learn(pins: readonly Pin[]): void {
     let learned = false;
     for (const pin of pins) {
       const known = this.#of(pin);
       const held = known?.pin;
       const isHeld = held?.publicKey === pin.publicKey;
-      // KV may not have moved yet.
+      // A former key is no conflict, because KV may not have been updated after a rotation yet.
       if (known !== undefined)
         this.#dispute(known, isHeld || held?.formerKeys?.includes(pin.publicKey) === true ? undefined : pin.publicKey);
       else if (pin.origin === "first-use") this.#firstUsed.add(pin.publicKey);
@@ -171,7 +173,8 @@ export class PinStore {
   }
 
   /**
-   * Takes the keys that an operator names. A pin of another key is older, unless the node rotated the named key to it.
+   * Replaces pins with the keys from an operator's allow-list, unless the node has since rotated away from the listed
+   * key.
    */
   correct(datacenter: string, named: readonly Pick<Pin, "node" | "publicKey">[]): void {
     let corrected = false;
@@ -186,7 +189,7 @@ export class PinStore {
     if (corrected) this.onLearned(this.all());
   }
 
-  /** Moves each pin along the node's rotations, up to their end or to a key that was rotated twice. */
+  /** Moves each pin along its node's rotations, up to the last one or to a key that was rotated twice. */
   follow(rotations: readonly Rotation[]): Followed {
     const followed: Followed = { moved: [], forks: [] };
     let changed = false;
@@ -220,12 +223,15 @@ export class PinStore {
     return followed;
   }
 
-  /** Whether the node had this key before its rotations to the present one. */
+  /** Returns whether the node used this key before it rotated to its current one. */
   cameFrom(node: string, datacenter: string, publicKeyHex: string): boolean {
     return this.#of({ node, datacenter })?.pin.formerKeys?.includes(publicKeyHex) === true;
   }
 
-  /** The rotations that led to the node's key, oldest first; none before one that was not read. */
+  /**
+   * Returns the rotations that led to the node's current key, oldest first. If one is missing, the list begins after
+   * it.
+   */
   rotationsOf(node: string, datacenter: string): Rotation[] {
     const { pin, rotations = [] } = this.#of({ node, datacenter }) ?? {};
     const steps: Rotation[] = [];
@@ -240,8 +246,8 @@ export class PinStore {
   }
 
   /**
-   * Compares with all pins in the cluster. A deleted pin is a conflict too, so deleting one does not bring back trust
-   * on first use.
+   * Reconciles the store with the complete list of pins in KV. A deleted pin is a conflict too, so that deleting one
+   * does not bring back trust on first use.
    */
   compare(datacenter: string, inCluster: readonly Pin[]): void {
     this.#saw(datacenter, true);
@@ -249,25 +255,25 @@ export class PinStore {
     for (const { node } of this.gone(datacenter, inCluster)) this.compareOne(node, datacenter, null);
   }
 
-  /** Compares with one node's pin in the cluster; null if it has none there. */
+  /** Reconciles one node's pin with KV. `inCluster` is null if KV has no pin for the node. */
   compareOne(node: string, datacenter: string, inCluster: Pin | null): void {
     const known = this.#of({ node, datacenter });
     if (inCluster !== null) this.learn([inCluster]);
     else if (known?.pin.origin === "cluster") this.#dispute(known, null);
   }
 
-  /** Compares with the pins that the token may read: a missing one is no conflict. */
+  /** Reconciles the store with a list that ACLs have filtered, so a missing pin is not a conflict. */
   compareVisible(datacenter: string, visible: readonly Pin[]): void {
     this.#saw(datacenter, false);
     this.learn(visible);
   }
 
-  /** Whether another read may find the pin that is missing for this node. */
+  /** Returns whether the node has no pin yet and another read of KV could find one. */
   awaits(node: string, datacenter: string): boolean {
     return this.#of({ node, datacenter }) === undefined && this.#isWhole.get(datacenter) !== false;
   }
 
-  /** Pins that were in the cluster before, and are not among these. */
+  /** Returns the pins that were read from KV earlier and are missing from `inCluster`. */
   gone(datacenter: string, inCluster: readonly Pin[]): Pin[] {
     const there = new Set(inCluster.map(({ node }) => node));
     return this.all().filter(
@@ -275,27 +281,27 @@ export class PinStore {
     );
   }
 
-  /** Why the node is in conflict although its record has the expected key; undefined if it is not. */
+  /** Describes how the node's pin in KV was changed or deleted. Returns undefined if KV matches the stored pin. */
   dispute(node: string, datacenter: string): string | undefined {
     const found = this.#of({ node, datacenter })?.instead;
     if (found === undefined) return undefined;
     return found === null ? "its pin is gone from KV" : `KV has key ${found} as its pin, and had another one before`;
   }
 
-  /** The command that makes this the node's key, for people. */
+  /** Returns the instruction that tells an operator how to pin this key for the node. */
   howToAccept(node: string, publicKeyHex: string): string {
     return `\`sudo hypercore trust pin ${node} ${publicKeyHex} --replace\` on each host`;
   }
 
-  /** Replaces all pins, after an operator edited them. */
+  /** Replaces all pins after an operator edited them. */
   replace(pins: Iterable<Pin>): void {
     this.#nodes.clear();
     this.#byId.clear();
-    this.#version += 1; // also if there are none now
+    this.#version += 1; // The version must also change if the new list is empty.
     for (const pin of pins) this.#hold(pin);
   }
 
-  /** Another value after each change that can change an answer. */
+  /** The version changes whenever a trust decision can change, so that callers can cache decisions. */
   get version(): string {
     return String(this.#version);
   }
@@ -335,12 +341,12 @@ export class PinStore {
   }
 }
 
-/** The pin as a document for KV and disk. */
+/** Returns the JSON document in which the pin is stored in KV and on disk. */
 export function formatPin(pin: Pin): string {
   return JSON.stringify({ v: 1, node: pin.node, datacenter: pin.datacenter, publicKey: pin.publicKey });
 }
 
-/** Null if it is not a pin of this node. */
+/** Returns null if the text is not a pin of the expected node. */
 export function parsePin(text: string, expected: { node: string; datacenter: string }): Omit<Pin, "origin"> | null {
   let document: unknown;
   try {
@@ -354,7 +360,7 @@ export function parsePin(text: string, expected: { node: string; datacenter: str
 
 const stored = { v: int(1, 1), node: name, datacenter: name, publicKey: matching(/^[0-9a-f]{64}$/) };
 
-/** Null if the value is not a pin. */
+/** Returns null if the value is not a pin document. */
 export function readPin(document: unknown): Omit<Pin, "origin"> | null {
   if (!hasFields(stored, document)) return null;
   const { node, datacenter, publicKey } = document;

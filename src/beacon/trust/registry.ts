@@ -1,14 +1,13 @@
 /**
- * What this reader holds of each node, and whether it trusts the node. Only Verified records enter, one for each node,
- * so that a key that signs for two nodes hides neither. Consul says which nodes are alive. Pure but for its memory:
- * times are arguments, and `monoMs` is of the monotonic clock, so that a stepped wall clock neither ages nor renews a
- * record.
+ * Stores the newest verified beacon of each node, and decides whether the node is trusted. Entries are keyed by node
+ * name, so that a key that signs for two nodes hides neither. The registry does no I/O and reads no clock. `monoMs` is
+ * monotonic time, so that a step of the wall clock neither ages nor renews a record.
  *
- *   (none) --admit--> held --age > validity--> expired --gone from Consul--> (none)
- *             |         \--newer record--> held
- *             \--other key / same order, other bytes--> refused (the earlier record stays)
+ *   (none) --admit--> stored --age > validity--> expired --gone from Consul--> (none)
+ *             |         \--newer record--> stored
+ *             \--other key / same sequence, other bytes--> rejected (the earlier record stays)
  *
- * Whether a node is trusted is not kept: trustOf() says it by the pins and lists of that moment.
+ * These states are not stored: `trustOf` derives them from the time and from the current pins and allow-list.
  */
 import { orderFault, type Signed, type Verified } from "../records/envelope.js";
 import { type Contradiction, equivocation, idCollision } from "./evidence.js";
@@ -18,70 +17,74 @@ import type { TrustPolicy } from "./trust-policy.js";
 import { type Beacon, isPast, type NodeState } from "../records/record.js";
 import { type RejectReason, reject, type Rejection } from "../records/rejection.js";
 
-/** `pinned` and `first-use` are the trusted ones. */
+/** Only `pinned` and `first-use` count as trusted. */
 export const TRUST_STATES = [
-  "pinned", // verified, by the key that was pinned before or is on the allow-list
-  "first-use", // verified, by a key that this reader had not seen before and that has no pin in the cluster
-  "expired", // was verified; its record is older than its validity
-  "pin-conflict", // its key is not the pinned one, or the pin in KV was changed or deleted
-  "id-collision", // another key has the same 8-byte ID
-  "equivocation", // signed two different records with one sequence
-  "unlisted", // allow-list mode: not on the list
-  "unverified", // has a sidecar, but none of its records was accepted; in open mode every node, whose record is shown
+  "pinned", // The record is signed by the pinned key, or by the key on the allow-list.
+  "first-use", // The record is signed by a new key that has no pin in the cluster.
+  "expired", // The record was valid, but is older than its validity.
+  "pin-conflict", // The key is not the pinned one, or the pin in KV was changed or deleted.
+  "id-collision", // Another key has the same 8-byte ID.
+  "equivocation", // The node signed two different records with the same sequence.
+  "unlisted", // The trust mode is allow-list, and the node is not on the list.
+  "unverified", // None of the sidecar's records was accepted, or the trust mode is open.
   "no-sidecar",
-  "federated", // in another cluster: well signed, and the federation confirms that the key is the node's
-] as const; // append only: decisions contain the number
+  "federated", // The node is in another cluster, and the federation confirms its key.
+] as const; // Only append, because placement decisions store the index.
 export type TrustState = (typeof TRUST_STATES)[number];
 
-/** How a node is shown whose record was refused. The reasons that are trust states too have their names. */
+/**
+ * Returns the trust state of a node whose record was rejected: the state with the reason's name, or else `unverified`.
+ */
 export function trustAfter(reason: RejectReason): TrustState {
   return TRUST_STATES.find((trust) => trust === reason) ?? "unverified";
 }
 
-/** Where the record was read. */
+/** A beacon comes from service metadata, KV, a user event, or the local sidecar itself. */
 export type Carrier = "meta" | "kv" | "event" | "self";
 
 export interface Entry {
   verified: Verified<Beacon>;
-  /** By the monotonic clock. */
+  /** The record expires at this time on the monotonic clock. */
   expiresMs: number;
   carrier: Carrier;
-  /** The second record of an equivocation, a beacon or a state. Only a restart, which is a new epoch, clears it. */
+  /** This is the second record of an equivocation. Only a restart of the node, which begins a new epoch, clears it. */
   evidence: Signed<Beacon | NodeState> | undefined;
 }
 
 export interface Standing {
   trust: TrustState;
-  /** For people: why the node is not trusted, or what is wrong with a trusted one. */
+  /** This message says why the node is not trusted, or what is wrong with a trusted node's records. */
   detail?: string;
 }
 
-/** The nodes that run a sidecar, by name, and what is wrong with each by Consul; undefined: nothing. */
+/**
+ * The map has each node that runs a sidecar, with the fault that Consul reports for it, or undefined if it is healthy.
+ */
 export type SidecarNodes = ReadonlyMap<string, NodeFault | undefined>;
 
 export type Admission = { ok: true; change: "new" | "newer" | "duplicate"; entry: Entry } | Rejection;
 
-/** How long after a rotation a record by the old key is still accepted. By then there is one by the new key. */
+/** A record by the old key is still accepted for this long after a rotation. By then the new key has signed one. */
 const HANDOVER_MS = 60_000;
 
 export class Registry {
-  /** By node. */
+  /** The map is keyed by node name. */
   readonly #entries = new Map<string, Entry>();
   #sidecars: SidecarNodes | undefined;
-  /** This reader's own node, if it has one. */
+  /** This is the name of the reader's own node, if it has one. */
   #own: string | undefined;
-  /** By node: why the record at its own place in the catalog was refused. */
+  /** The map says for each node name why its beacon in Consul's catalog was rejected. */
   readonly #refused = new Map<string, Rejection>();
-  /** How often forget() was called. */
+  /** This counts the calls of `forget`, so that each call changes `trustVersion`. */
   #forgotten = 0;
-  /** The last time, by the monotonic clock. */
+  /** `sweep` last ran at this time on the monotonic clock. */
   #sweptMs = Number.NEGATIVE_INFINITY;
-  /** What this version of the pins and lists says of each record. */
+  /** The trust decision for each beacon is cached until the version of the pins and allow-list changes. */
   #standings = { version: "", of: new WeakMap<Verified<Beacon>, KeyStanding>() };
 
   constructor(
     private readonly trust: Pick<TrustPolicy, "trustOf" | "firstUse" | "claimId" | "version">,
-    /** Records that contradict each other, to be stored. */
+    /** This callback receives contradicting records, so that the caller can store them as evidence. */
     private readonly onContradiction: (found: Contradiction) => void = () => {},
   ) {}
 
@@ -96,7 +99,7 @@ export class Registry {
     }
     if (refused !== undefined && refused !== "unpinned" && !this.#isHandover(verified, standing))
       return reject(refused, detail);
-    // Anybody with the gossip key can send events for any number of names. Consul's ACLs limit the names in the
+    // Anybody with the gossip key can send events under any number of names, but Consul's ACLs limit the names in the
     // catalog.
     if (carrier === "event" && by === undefined && this.#sidecars?.has(record.node) !== true) {
       return reject("unknown-node", `no service of ${record.node} is in Consul's catalog`);
@@ -104,7 +107,7 @@ export class Registry {
     if (refused === "unpinned") return reject(refused, detail);
 
     const entryOfNode = this.#entries.get(record.node);
-    // An entry of another key: the node rotated that key to this one.
+    // If the stored entry has another key, the node has rotated that key to this one.
     const held = entryOfNode?.verified.key.hex === key.hex ? entryOfNode : undefined;
     if (held !== undefined) {
       if (verified.hash === held.verified.hash) return { ok: true, change: "duplicate", entry: held };
@@ -120,7 +123,7 @@ export class Registry {
     this.trust.claimId(record.node, key.hex);
     const entry: Entry = {
       verified,
-      // The rest of its validity. A record that is ahead of our clock gets no more than its validity.
+      // A record from a clock that is ahead of ours still lives no longer than its validity.
       expiresMs: monoMs + Math.min(record.validityMs, record.validityMs - verified.ageMs),
       carrier,
       evidence: held?.verified.record.epoch === record.epoch ? held.evidence : undefined,
@@ -129,7 +132,7 @@ export class Registry {
     return { ok: true, change: held === undefined ? "new" : "newer", entry };
   }
 
-  /** Two states with one sequence, found by the reader of states. */
+  /** Records that a node signed two different states with the same sequence. */
   reportEquivocation(earlier: Verified<NodeState>, later: Verified<NodeState>): void {
     const held = this.#entries.get(later.record.node);
     if (held?.verified.key.hex === later.key.hex && held.verified.record.epoch === later.record.epoch)
@@ -137,12 +140,12 @@ export class Registry {
     this.onContradiction(equivocation("state", earlier, later));
   }
 
-  /** Another text after each change of pins or lists, and after forget(): what was refused may be accepted now. */
+  /** The version changes with the pins, the allow-list and `forget`. Rejected records should then be checked again. */
   get trustVersion(): string {
     return `${this.trust.version} ${this.#forgotten}`;
   }
 
-  /** By Consul's catalog; undefined before it was read. */
+  /** Returns the nodes with a sidecar in Consul's catalog, or undefined before the catalog was read. */
   get sidecars(): SidecarNodes | undefined {
     return this.#sidecars;
   }
@@ -151,7 +154,7 @@ export class Registry {
     for (const node of this.#refused.keys()) if (!nodes.has(node)) this.#refused.delete(node);
   }
 
-  /** The catalog is not followed any more. Only this reader's own node stays, and what contradicts itself. */
+  /** Drops all entries when the catalog watch stops, except the reader's own node and nodes that equivocated. */
   forget(): void {
     this.#forgotten += 1;
     this.#sidecars = undefined;
@@ -160,7 +163,10 @@ export class Registry {
       if (node !== this.#own && evidence === undefined) this.#entries.delete(node);
   }
 
-  /** Forgets expired nodes that are gone from Consul. Returns them, and those that expired since the last call. */
+  /**
+   * Removes expired nodes that have left Consul's catalog. Returns them, and the nodes that expired since the last
+   * call.
+   */
   sweep(monoMs: number): { expired: string[]; forgotten: string[] } {
     const expired: string[] = [];
     const forgotten: string[] = [];
@@ -180,28 +186,29 @@ export class Registry {
     return this.#entries.get(node);
   }
 
-  /** All of them, whatever their trust. */
+  /** Returns all entries, whether they are trusted or not. */
   entries(): IterableIterator<Entry> {
     return this.#entries.values();
   }
 
-  /** Notes the result for the record at the node's own place in the catalog. */
+  /** Remembers whether the beacon in the node's own catalog entry was accepted. */
   noteResult(node: string, outcome: { ok: true } | Rejection): void {
-    // The catalog can be slower than events. An older copy there is nothing against the node.
+    // The catalog can lag behind events, so an older beacon there does not count against the node.
     if (outcome.ok || outcome.reason === "superseded") this.#refused.delete(node);
     else this.#refused.set(node, outcome);
   }
 
-  /** The nodes that run a sidecar, as far as is known here. */
+  /** Returns the names of all nodes that are known to run a sidecar. */
   nodes(): string[] {
     return [...new Set([...(this.#sidecars?.keys() ?? []), ...(this.#own === undefined ? [] : [this.#own])])];
   }
 
   /**
-   * Whether this reader trusts the node, and why not. Only this says so, for everything that shows a node. `state` is
-   * the result for the node's state in KV, if it was read. A record by another key at the node's own place in the
-   * catalog is a conflict although the node's own record is held: a reader without history has only that place, and all
-   * readers must give the same answer.
+   * Decides whether this reader trusts the node. Every output uses this decision. `state` is the result of verifying
+   * the node's state in KV, if it was read.
+   *
+   * A beacon by another key in the node's catalog entry is a conflict even if a valid beacon is stored here. A newly
+   * started reader sees only the catalog, and all readers must agree.
    */
   trustOf(node: string, monoMs: number, state?: { ok: true; verified: Verified<NodeState> } | Rejection): Standing {
     const entry = this.#entries.get(node);
@@ -227,7 +234,7 @@ export class Registry {
       };
     const detail =
       (isShown(trust) ? stateFault(state, verified) : undefined) ??
-      // After a rotation there may be no record by the new key yet.
+      // After a rotation, the new key may not have signed a record yet.
       (refused === "superseded-key" ? undefined : ofKey) ??
       (refusal === undefined || refusal.reason === "superseded-key"
         ? undefined
@@ -244,15 +251,15 @@ export class Registry {
     if (this.#standings.version !== version) this.#standings = { version, of: new WeakMap() };
     const standing = this.#standings.of.get(verified) ?? this.trust.trustOf(verified);
     this.#standings.of.set(verified, standing);
-    // A sidecar knows its own key before the pin is written.
+    // A sidecar trusts its own key even before its pin is written.
     if (standing.refused === "unpinned" && carrier === "self") return { trust: "first-use" };
     if (standing.refused !== "pin-conflict" || verified.record.node !== this.#own) return standing;
     return { ...standing, detail: `it has key ${verified.key.hex}, and this host expects ${standing.expected ?? ""}` };
   }
 
   /**
-   * The last record by a key that was rotated away counts until there is one by the new key, also for a reader that has
-   * just started.
+   * Returns whether a record by a key that was just rotated is still accepted, so that a newly started reader has a
+   * record until the new key signs one.
    */
   #isHandover({ record, ageMs }: Verified<Beacon>, { refused, rotatedAtMs }: KeyStanding): boolean {
     const nowMs = record.issuedAtMs + ageMs;
@@ -275,7 +282,7 @@ function reasonOf({ reason, detail }: Rejection): string {
   return `${reason}: ${detail}`;
 }
 
-/** What is wrong with the state of a node whose beacon was accepted. */
+/** Describes what is wrong with the state of a node whose beacon was accepted. Returns undefined if nothing is. */
 function stateFault(state: Parameters<Registry["trustOf"]>[2], beacon: Verified<Beacon>): string | undefined {
   if (state === undefined || (state.ok && state.verified.key.hex === beacon.key.hex)) return undefined;
   return state.ok ? "its state in KV is signed by another key" : `its state in KV: ${reasonOf(state)}`;

@@ -1,26 +1,26 @@
 /**
- * Which of a node's key rotations are followed, from a key that is trusted. Pure, and the result does not depend on the
- * order in which the rotations were read:
+ * Decides which of a node's key rotations are followed from a trusted key. The result does not depend on the order in
+ * which the rotations were read. Pure.
  *
- *   K0 --epoch 7--> K1 --epoch 9--> K2          followed to K2; the epochs rise
- *   K1 --epoch 9--> K2 and K1 --epoch 9--> K3   a fork: somebody signed twice with K1; no key after K1 is trusted
- *   K2 --epoch 11--> K0                         a loop: an old key does not come back
+ *   K0 --epoch 7--> K1 --epoch 9--> K2          The chain is followed to K2, because the epochs rise.
+ *   K1 --epoch 9--> K2 and K1 --epoch 9--> K3   This is a fork: K1 signed twice, so no key after it is trusted.
+ *   K2 --epoch 11--> K0                         This loop is ignored, because an old key cannot come back.
  */
 import type { Rotation } from "../records/rotation.js";
 
 export interface Chain {
-  /** In order, from the first key on. */
+  /** The rotations are in order, beginning at the trusted key. */
   steps: readonly Rotation[];
-  /** Two rotations of the last key to different keys. */
+  /** The field is present if the chain's last key was rotated to two different keys. */
   fork?: readonly [Rotation, Rotation];
 }
 
-/** `from`: a trusted key, in hex. `given`: keys that the node had before it, which never come back. */
+/** Follows the rotations from the trusted key `from` (in hex). It never returns to one of the node's former keys. */
 export function chainFrom(from: string, rotations: readonly Rotation[], given: readonly string[] = []): Chain {
   const steps: Rotation[] = [];
   const seen = new Set([...given, from]);
   let at = from;
-  // Only a rotation by a key that was the node's counts. Anybody can sign one from a key of their own to a stolen key.
+  // Only rotations from the node's former keys count, because anybody can sign one from their own key to a stolen key.
   let epoch = Math.max(
     0,
     ...rotations.filter(({ oldKey, newKey }) => newKey === from && given.includes(oldKey)).map((step) => step.epoch),
@@ -33,7 +33,8 @@ export function chainFrom(from: string, rotations: readonly Rotation[], given: r
     if (first === undefined) return { steps };
     const other = next.find(({ newKey }) => newKey !== first.newKey);
     if (other !== undefined) return { steps, fork: inOrder(first, other) };
-    const step = next.reduce((a, b) => (a.epoch <= b.epoch ? a : b)); // the same rotation, signed twice
+    // If the same rotation was signed twice, the lower epoch wins.
+    const step = next.reduce((a, b) => (a.epoch <= b.epoch ? a : b));
     steps.push(step);
     seen.add(step.newKey);
     at = step.newKey;
@@ -41,19 +42,19 @@ export function chainFrom(from: string, rotations: readonly Rotation[], given: r
   }
 }
 
-/** The keys that led to `key`, oldest first; none before a key that was rotated twice. */
+/** Returns the keys that led to `key`, oldest first. Going back, it stops short of a key that was rotated twice. */
 export function keysBefore(key: string, rotations: readonly Rotation[]): string[] {
   return keysBeforeIn(key, stepsOf(rotations));
 }
 
 interface Steps {
-  /** By the key that they lead to. */
+  /** The map groups the rotations by their new key. */
   into: ReadonlyMap<string, readonly Rotation[]>;
-  /** Keys that were rotated to two keys. */
+  /** Each of these keys was rotated to two different keys. */
   forked: ReadonlySet<string>;
 }
 
-/** Made once for many keys: a node may have hundreds of rotations. */
+/** Builds an index that many lookups share, because a node can have hundreds of rotations. */
 function stepsOf(rotations: readonly Rotation[]): Steps {
   const from = grouped(rotations, ({ oldKey }) => oldKey);
   const forked = [...from].filter(([key, own]) => forkAt(key, own) !== undefined).map(([key]) => key);
@@ -80,8 +81,8 @@ function keysBeforeIn(key: string, { into, forked }: Steps): string[] {
 }
 
 /**
- * Returns the first key of each key's node, under which reputation and the like are kept. If two nodes rotated to the
- * same key by different ways, it is its own first key.
+ * Returns a function that maps a key to its node's first key, under which the node's reputation is kept. If two nodes
+ * rotated to the same key from different first keys, that key maps to itself.
  */
 export function lineageOf(rotations: readonly Rotation[]): (key: string) => string {
   const first = new Map<string, string>();
@@ -95,7 +96,7 @@ export function lineageOf(rotations: readonly Rotation[]): (key: string) => stri
   return (key) => first.get(key) ?? key;
 }
 
-/** By datacenter and node. */
+/** Groups the rotations by `DATACENTER/NODE`. */
 export function byPlace(rotations: readonly Rotation[]): Map<string, Rotation[]> {
   return grouped(rotations, ({ datacenter, node }) => `${datacenter}/${node}`);
 }
@@ -110,7 +111,7 @@ function grouped(rotations: readonly Rotation[], by: (rotation: Rotation) => str
   return groups;
 }
 
-/** Two rotations of one key to different keys. */
+/** Returns two rotations from `oldKey` to different keys, or undefined if there is no such pair. */
 export function forkAt(oldKey: string, rotations: readonly Rotation[]): readonly [Rotation, Rotation] | undefined {
   const from = rotations
     .filter((rotation) => rotation.oldKey === oldKey)
@@ -119,7 +120,7 @@ export function forkAt(oldKey: string, rotations: readonly Rotation[]): readonly
   return first === undefined || last === undefined || first.newKey === last.newKey ? undefined : [first, last];
 }
 
-/** So that every reader shows the same pair in the same way. */
+/** Sorts the pair, so that every reader shows it in the same order. */
 function inOrder(a: Rotation, b: Rotation): readonly [Rotation, Rotation] {
   return a.newKey < b.newKey ? [a, b] : [b, a];
 }

@@ -1,11 +1,11 @@
 /**
- * Which keys a reader trusts, by its mode:
+ * Decides which keys a reader trusts, according to the trust mode:
  *
- *   first-use   by the pins; nodes on the allow-list, if there is one, by the allow-list. It need not name all nodes
- *   allow-list  only by the allow-list; without a valid one no node is trusted
- *   open        no node is trusted; well signed records are shown, labelled unverified
+ *   first-use   The allow-list, if there is one, decides for the nodes on it. The pins decide for all others.
+ *   allow-list  Only the allow-list decides. Without a valid list, no node is trusted.
+ *   open        No node is trusted. Records with a valid signature are shown as unverified.
  *
- * Pure but for the clock, by which a list expires.
+ * The clock is used only to check whether the allow-list has expired.
  */
 import type { AllowListStore } from "./allow-list.js";
 import { type Claim, type KeyStanding, otherKey, type PinStore } from "./pins.js";
@@ -18,11 +18,11 @@ export class TrustPolicy {
     readonly mode: TrustMode,
     private readonly pins: PinStore,
     readonly lists: AllowListStore,
-    /** Unix milliseconds. */
+    /** Returns the wall-clock time in Unix milliseconds. */
     private readonly nowMs: () => number,
   ) {}
 
-  /** Only this says what a reader thinks of a key. */
+  /** Decides whether the key is trusted for the node. All trust in keys goes through this method. */
   trustOf(claim: Claim): KeyStanding {
     const { record, key } = claim;
     const { node, datacenter } = record;
@@ -33,7 +33,7 @@ export class TrustPolicy {
     const listed = this.#listedKey(node, datacenter);
     if (listed === undefined)
       return this.mode === "allow-list" ? { trust: "unlisted", detail: this.#whyUnlisted(node, datacenter) } : byPin;
-    // The node may have rotated the listed key to another one. That KV has another pin does not count.
+    // The node may have rotated the listed key to another one. A different pin in KV does not matter for a listed node.
     const hasRotated = this.pins.cameFrom(node, datacenter, listed);
     if (hasRotated ? byPin.by !== undefined : listed === key.hex) return { trust: "pinned", by: "operator" };
     return hasRotated ? byPin : otherKey(listed, accept);
@@ -48,8 +48,8 @@ export class TrustPolicy {
   }
 
   /**
-   * So that a rebuilt node's rotations are followed from the key that the allow-list names, and its pin outlives the
-   * list.
+   * Copies the allow-list's keys into the pins. A reinstalled node's rotations then start from the listed key, and its
+   * pin outlives the list.
    */
   correctPins(): void {
     const list = this.lists.held?.record;
