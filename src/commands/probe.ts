@@ -15,27 +15,33 @@ import { PlainCommand } from "../cli/command/plain-command.js";
 import type { CallOptions } from "../api/client/grpc-call.js";
 import type { ProbedHost } from "../api/client/probe-client.js";
 import { parseProbeAddress, resolveProbeAddress } from "../cli/flags/probe-address.js";
-import { callerAt, callerFlags, sidecarFlags } from "../cli/flags/sidecar-flags.js";
+import { callOptionsFromFlags, callerFlags, sidecarFlags } from "../cli/flags/sidecar-flags.js";
 import { safeJson } from "../cli/terminal/printable.js";
-import { probeDocument, probeHead, probeLine, probeSummary, summaryDocument } from "../cli/views/probe/probe-output.js";
+import {
+  probeDocument,
+  probeHeaderLine,
+  probeLine,
+  probeSummary,
+  summaryDocument,
+} from "../cli/views/probe/probe-output.js";
 import {
   hostNotes,
-  olderSidecar,
-  overLimits,
+  olderSidecarText,
+  overLimitsText,
   type ProbedTarget,
   type ProbeFindings,
-  reasonOutside,
-  type SidecarWord,
+  whySidecarDidNotProbe,
+  type SidecarReport,
   wasAnswered,
 } from "../cli/views/probe/probe-problem.js";
 
-const BETWEEN = { min: 10, max: 60_000 };
+const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
 /** Without --count, the command gives up if this many probes get no reply. */
-const GIVE_UP_AFTER = 10;
+const MAX_UNANSWERED_PROBES = 10;
 /** This many probes are sent for a quick check: of small packets, or of a node that the sidecar refuses to probe. */
-const TRIES = 3;
+const QUICK_CHECK_PROBES = 3;
 
-interface Run {
+interface ProbeOptions {
   count: number | undefined;
   intervalMs: number;
   timeoutMs: number;
@@ -45,9 +51,9 @@ interface Run {
 }
 
 type Target = Omit<ProbedTarget, "address">;
-type Sidecar = CallOptions & { signal: AbortSignal };
+type SidecarCallOptions = CallOptions & { signal: AbortSignal };
 
-interface Measured {
+interface ProbeRunResult {
   target: ProbedTarget;
   findings: ProbeFindings;
 }
@@ -55,10 +61,14 @@ interface Measured {
 /** Checks silently whether small probes get a reply where large ones got none. It uses the same sender as they did. */
 async function doSmallProbesPass(
   { address, port, node = address }: ProbedTarget,
-  { timeoutMs }: Run,
-  { sidecar, key, signal }: { sidecar: Sidecar | undefined; key: Uint8Array | undefined; signal: AbortSignal },
+  { timeoutMs }: ProbeOptions,
+  {
+    sidecar,
+    key,
+    signal,
+  }: { sidecar: SidecarCallOptions | undefined; key: Uint8Array | undefined; signal: AbortSignal },
 ): Promise<boolean> {
-  const small = { port, count: TRIES, intervalMs: ASKED_LIMITS.intervalMs.min, timeoutMs };
+  const small = { port, count: QUICK_CHECK_PROBES, intervalMs: ASKED_LIMITS.intervalMs.min, timeoutMs };
   if (sidecar === undefined) {
     const { ping } = await import("../sidecar/probe/ping.js");
     return wasAnswered(await ping(omitUndefined({ address, key, packetBytes: 0, ...small }), () => {}, signal));
@@ -97,7 +107,7 @@ export default class Probe extends PlainCommand {
   static override flags = {
     count: Flags.integer({
       char: "c",
-      summary: `Number of probes. Default: until Ctrl-C, or ${GIVE_UP_AFTER} if none is answered.`,
+      summary: `Number of probes. Default: until Ctrl-C, or ${MAX_UNANSWERED_PROBES} if none is answered.`,
       min: 1,
       max: 1_000_000,
     }),
@@ -143,7 +153,7 @@ export default class Probe extends PlainCommand {
       throw new UsageError(
         `${JSON.stringify(args.host)} is not HOST or HOST:PORT, such as 192.0.2.9:862 or [2001:db8::1]:862`,
       );
-    const key = await this.#key(flags["key-file"]);
+    const key = await this.#readKey(flags["key-file"]);
     const { baseBytes } = key === undefined ? UNAUTHENTICATED : AUTHENTICATED;
     const sizeBytes = flags.size ?? baseBytes;
     if (sizeBytes < baseBytes) {
@@ -151,17 +161,21 @@ export default class Probe extends PlainCommand {
       throw new UsageError(`--size ${sizeBytes}: a probe has at least ${baseBytes} bytes${mode}`);
     }
     const family = flags.ipv4 ? 4 : flags.ipv6 ? 6 : undefined;
-    const run: Run = {
+    const run: ProbeOptions = {
       count: flags.count,
-      intervalMs: durationOf("--interval", flags.interval, BETWEEN, "s"),
-      timeoutMs: durationOf("--timeout", flags.timeout, BETWEEN, "s"),
+      intervalMs: durationOf("--interval", flags.interval, DURATION_LIMITS_MS, "s"),
+      timeoutMs: durationOf("--timeout", flags.timeout, DURATION_LIMITS_MS, "s"),
       sizeBytes: flags.size ?? 0,
       family,
     };
     const target: Target = { ...given, authenticated: key !== undefined, sizeBytes };
 
     const port = isIP(args.host) !== 6 && /:\d+$/.test(args.host) ? given.port : 0;
-    const sidecarUntil = (signal: AbortSignal): Sidecar => ({ ...callerAt(flags), quiet: true, signal });
+    const sidecarUntil = (signal: AbortSignal): SidecarCallOptions => ({
+      ...callOptionsFromFlags(flags),
+      quiet: true,
+      signal,
+    });
     if (flags.scan) return untilEnded((signal) => this.#scan(given.host, port, sidecarUntil(signal)));
 
     const { target: probed, findings } = await untilEnded(async (signal) => {
@@ -183,8 +197,8 @@ export default class Probe extends PlainCommand {
   }
 
   /** Asks the sidecar to scan, since the command cannot do so itself. `port` is 0 if the user gave none. */
-  async #scan(host: string, port: number, sidecar: Sidecar) {
-    const [{ askToScan }, { scanDocument, scanHead, scanRefusal, scanText }] = await Promise.all([
+  async #scan(host: string, port: number, sidecar: SidecarCallOptions) {
+    const [{ askToScan }, { scanDocument, scanHeaderLine: scanHead, scanRefusal, scanText }] = await Promise.all([
       import("../api/client/probe-client.js"),
       import("../cli/views/probe/scan-output.js"),
     ]);
@@ -214,29 +228,34 @@ export default class Probe extends PlainCommand {
   }
 
   /** Probes through the sidecar if possible, and otherwise from this process. `port` is 0 if the user gave none. */
-  async #measure(target: Target, port: number, run: Run, sidecar: Sidecar): Promise<Measured> {
+  async #measure(
+    target: Target,
+    port: number,
+    run: ProbeOptions,
+    sidecar: SidecarCallOptions,
+  ): Promise<ProbeRunResult> {
     let asked = await this.#askSidecar(target, { ...run, host: target.host, port }, sidecar);
     const address =
-      asked.word.address ||
+      asked.sidecarReport.address ||
       (await resolveProbeAddress(target.host, run.family).catch((error: Error) => {
-        error.message = `not measured: ${error.message}.\n${reasonOutside(target.host, asked.word)}`;
+        error.message = `not measured: ${error.message}.\n${whySidecarDidNotProbe(target.host, asked.sidecarReport)}`;
         throw error;
       }));
     // Consul may know the host by another name, so the request is repeated with its IP address.
-    if (asked.word.refusal === "unknown-host" && address !== target.host)
+    if (asked.sidecarReport.refusal === "unknown-host" && address !== target.host)
       asked = await this.#askSidecar(target, { ...run, host: address, port }, sidecar);
     if (asked.measured !== undefined) return asked.measured;
-    const isRefused = asked.word.node !== undefined && asked.word.refusal !== "other-port";
-    const count = isRefused ? Math.min(run.count ?? TRIES, TRIES) : run.count;
+    const isRefused = asked.sidecarReport.node !== undefined && asked.sidecarReport.refusal !== "other-port";
+    const count = isRefused ? Math.min(run.count ?? QUICK_CHECK_PROBES, QUICK_CHECK_PROBES) : run.count;
     const measured = await this.#ping({ ...target, address }, { ...run, count }, sidecar.signal);
-    return { ...measured, findings: { ...measured.findings, word: asked.word } };
+    return { ...measured, findings: { ...measured.findings, sidecarReport: asked.sidecarReport } };
   }
 
   override logJson(json: unknown): void {
     process.stdout.write(`${safeJson(json)}\n`);
   }
 
-  #show(sample: ProbeSample): void {
+  #printSample(sample: ProbeSample): void {
     if (this.jsonEnabled()) this.logJson(probeDocument(sample));
     else this.log(probeLine(sample));
   }
@@ -247,9 +266,9 @@ export default class Probe extends PlainCommand {
    */
   async #askSidecar(
     of: Target,
-    order: Run & { host: string; port: number },
-    sidecar: Sidecar,
-  ): Promise<{ word: SidecarWord; measured?: Measured }> {
+    order: ProbeOptions & { host: string; port: number },
+    sidecar: SidecarCallOptions,
+  ): Promise<{ sidecarReport: SidecarReport; measured?: ProbeRunResult }> {
     const [{ askToProbe }, { measuredBy }] = await Promise.all([
       import("../api/client/probe-client.js"),
       import("../sidecar/probe/ping.js"),
@@ -262,44 +281,47 @@ export default class Probe extends PlainCommand {
       if (order.family !== undefined && isIP(address) !== order.family)
         throw new UsageError(`${node} answers probes at ${address}, which is not an IPv${order.family} address`);
       target = { ...of, address, port, sizeBytes, authenticated: true, node, sidecar: at };
-      for (const line of [probeHead(target), ...hostNotes(host)]) this.log(line);
+      for (const line of [probeHeaderLine(target), ...hostNotes(host)]) this.log(line);
     };
-    const giveUpAfter = order.count === undefined ? GIVE_UP_AFTER : 0;
+    const giveUpAfter = order.count === undefined ? MAX_UNANSWERED_PROBES : 0;
     try {
       const asked = await askToProbe(
         { ...order, count: order.count ?? ASKED_LIMITS.count.max, giveUpAfter },
-        { onHost, onSample: (sample) => this.#show(sample) },
+        { onHost, onSample: (sample) => this.#printSample(sample) },
         sidecar,
       );
       // No probe was sent, so there is no summary to print.
       if (signal.aborted && target === undefined) process.exit(130);
-      const word: SidecarWord = { at, ...asked.host };
-      if ("refusal" in asked && asked.refusal === "over-limits") throw new UsageError(overLimits(of.host));
+      const sidecarReport: SidecarReport = { at, ...asked.host };
+      if ("refusal" in asked && asked.refusal === "over-limits") throw new UsageError(overLimitsText(of.host));
       if ("refusal" in asked || target === undefined)
-        return { word: { ...word, refusal: "refusal" in asked ? asked.refusal : "" } };
+        return { sidecarReport: { ...sidecarReport, refusal: "refusal" in asked ? asked.refusal : "" } };
       const { samples, end } = asked;
       const measured = measuredBy(samples, { startMs, endMs: Date.now(), reflector: "stateful" }, end.unreachable);
-      return { word, measured: { target, findings: { ...measured, leftOut: 0, refused: end.refused, word } } };
+      return {
+        sidecarReport,
+        measured: { target, findings: { ...measured, leftOut: 0, refused: end.refused, sidecarReport } },
+      };
     } catch (error) {
       if (!(error instanceof Error) || error.name !== "ApiError" || target !== undefined) throw error;
       const { code, message } = failureOf(error, this.ctor);
-      return { word: { at, failure: code === "unimplemented" ? olderSidecar(at) : message } };
+      return { sidecarReport: { at, failure: code === "unimplemented" ? olderSidecarText(at) : message } };
     }
   }
 
   /** Sends the probes from this process. */
   async #ping(
     target: ProbedTarget,
-    { count, intervalMs, timeoutMs }: Run,
+    { count, intervalMs, timeoutMs }: ProbeOptions,
     signal: AbortSignal,
     key?: Uint8Array,
-  ): Promise<Measured> {
+  ): Promise<ProbeRunResult> {
     const { address, port, sizeBytes: packetBytes } = target;
     const { ping } = await import("../sidecar/probe/ping.js");
-    this.log(probeHead(target));
-    const giveUpAfter = count === undefined ? GIVE_UP_AFTER : undefined;
+    this.log(probeHeaderLine(target));
+    const giveUpAfter = count === undefined ? MAX_UNANSWERED_PROBES : undefined;
     const options = omitUndefined({ address, port, intervalMs, timeoutMs, packetBytes, giveUpAfter, count, key });
-    const findings = await ping(options, (sample) => this.#show(sample), signal).catch(
+    const findings = await ping(options, (sample) => this.#printSample(sample), signal).catch(
       (error: NodeJS.ErrnoException) => {
         if (error.syscall !== "bind") throw error;
         const other = address.includes(":") ? ". Try IPv4 with -4" : "";
@@ -309,7 +331,7 @@ export default class Probe extends PlainCommand {
     return { target, findings };
   }
 
-  async #key(path: string | undefined): Promise<Uint8Array | undefined> {
+  async #readKey(path: string | undefined): Promise<Uint8Array | undefined> {
     if (path === undefined) return undefined;
     const { readKeyFile } = await import("../runtime/key-files.js");
     try {

@@ -9,18 +9,18 @@ import { TRUST_STATES } from "../../beacon/trust/registry.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
-import { type Figures, figuresOf } from "../terminal/figures.js";
+import { type NodeFigures, figuresOf } from "../terminal/figures.js";
 import { printable } from "../terminal/printable.js";
 
-const MIN_PREFIX = 4;
-const SUGGESTIONS = 10;
+const MIN_ID_PREFIX_LENGTH = 4;
+const MAX_SUGGESTIONS = 10;
 
 /** Matches a node's exact name, or a prefix of its node ID or key ID of at least four characters. */
 function matchesName(view: NodeView, wanted: string): boolean {
   if (view.name === wanted) return true;
   const prefix = wanted.toLowerCase();
   return (
-    prefix.length >= MIN_PREFIX &&
+    prefix.length >= MIN_ID_PREFIX_LENGTH &&
     [view.id, figuresOf(view).beaconId ?? ""].some((id) => id.toLowerCase().startsWith(prefix))
   );
 }
@@ -37,9 +37,9 @@ export function selectNodes(nodes: readonly NodeView[], wanted: readonly string[
     return { name, views: exact.length > 0 ? exact : nodes.filter((view) => matchesName(view, name)) };
   });
   const faults = found.flatMap(({ name, views }) => {
-    if (views.length === 0) return [`There is no node ${JSON.stringify(name)}. ${known(nodes, name)}`];
+    if (views.length === 0) return [`There is no node ${JSON.stringify(name)}. ${suggestionText(nodes, name)}`];
     if (views.length > 1)
-      return [`${JSON.stringify(name)} matches ${names(views)}. Write more of the ID, or the name.`];
+      return [`${JSON.stringify(name)} matches ${joinNames(views)}. Write more of the ID, or the name.`];
     return [];
   });
   if (faults.length > 0) throw new CommandError("unknown-node", faults.join("\n"));
@@ -47,21 +47,21 @@ export function selectNodes(nodes: readonly NodeView[], wanted: readonly string[
   return nodes.filter((view) => chosen.has(view));
 }
 
-function known(nodes: readonly NodeView[], wanted: string): string {
+function suggestionText(nodes: readonly NodeView[], wanted: string): string {
   if (nodes.length === 0) return "The cluster has no nodes.";
   const nearest = nodes
-    .map((view) => ({ view, shared: sharedPrefix(view.name, wanted) }))
+    .map((view) => ({ view, shared: commonPrefixLength(view.name, wanted) }))
     .sort((a, b) => b.shared - a.shared || (a.view.name < b.view.name ? -1 : 1))
     .map(({ view }) => view);
-  const more = nodes.length - SUGGESTIONS;
-  return `Known: ${names(nearest.slice(0, SUGGESTIONS))}${more > 0 ? ` and ${more} more` : ""}.`;
+  const more = nodes.length - MAX_SUGGESTIONS;
+  return `Known: ${joinNames(nearest.slice(0, MAX_SUGGESTIONS))}${more > 0 ? ` and ${more} more` : ""}.`;
 }
 
-function names(views: readonly NodeView[]): string {
+function joinNames(views: readonly NodeView[]): string {
   return views.map((view) => printable(view.name)).join(", ");
 }
 
-function sharedPrefix(a: string, b: string): number {
+function commonPrefixLength(a: string, b: string): number {
   let length = 0;
   while (length < Math.min(a.length, b.length) && a[length] === b[length]) length += 1;
   return length;
@@ -73,7 +73,7 @@ export type NodeFilter = ((view: NodeView) => boolean) & {
 };
 
 interface NumberField {
-  of: (figures: Figures) => number | undefined;
+  read: (figures: NodeFigures) => number | undefined;
   /** Describes the valid values for error messages. `parse` returns NaN for an invalid one. */
   expects: string;
   parse: (text: string) => number;
@@ -82,61 +82,65 @@ interface TextField {
   values?: readonly string[];
   expects: string;
   /** Returns a node's values, in lower case except for node names, or undefined if they are unknown. */
-  of: (view: NodeView) => readonly string[] | undefined;
+  read: (view: NodeView) => readonly string[] | undefined;
   /** Overrides the default test, which is whether the node's values include `value`. Undefined means unknown. */
-  holds?: (view: NodeView, value: string) => boolean | undefined;
+  matches?: (view: NodeView, value: string) => boolean | undefined;
 }
 
-const plain = (text: string): number => (/^(\d+(\.\d*)?|\.\d+)$/.test(text) ? Number(text) : Number.NaN);
-const time = {
+const parseDecimal = (text: string): number => (/^(\d+(\.\d*)?|\.\d+)$/.test(text) ? Number(text) : Number.NaN);
+const millisecondsField = {
   expects: "milliseconds, such as 20, 500us or 1.5s",
   parse: (text: string) => parseDuration(text, "ms"),
 };
 
 /** Nodes can be filtered and sorted by these numeric fields. */
-const NUMBERS = {
-  latency: { of: ({ latencyMs }) => latencyMs, ...time },
-  jitter: { of: ({ jitterMs }) => jitterMs, ...time },
+const NUMBER_FIELDS = {
+  latency: { read: ({ latencyMs }) => latencyMs, ...millisecondsField },
+  jitter: { read: ({ jitterMs }) => jitterMs, ...millisecondsField },
   // The % is required, because 0.5 could also mean half.
   loss: {
-    of: ({ lossRatio }) => lossRatio,
+    read: ({ lossRatio }) => lossRatio,
     expects: "percent, such as 0.5%",
-    parse: (text) => (text.endsWith("%") ? plain(text.slice(0, -1).trim()) / 100 : Number.NaN),
+    parse: (text) => (text.endsWith("%") ? parseDecimal(text.slice(0, -1).trim()) / 100 : Number.NaN),
   },
-  queue: { of: ({ queueDepth }) => queueDepth, expects: "a count, such as 10", parse: plain },
+  queue: { read: ({ queueDepth }) => queueDepth, expects: "a count, such as 10", parse: parseDecimal },
   price: {
-    of: ({ pricePerGb }) => pricePerGb,
+    read: ({ pricePerGb }) => pricePerGb,
     expects: "US dollars per GB, such as 0.02",
-    parse: (text) => plain(text.replace(/^\$/, "")),
+    parse: (text) => parseDecimal(text.replace(/^\$/, "")),
   },
-  reputation: { of: ({ reputation }) => reputation, expects: "a score from 0 to 1, such as 0.8", parse: plain },
-  bandwidth: { of: ({ bandwidth }) => bandwidth.freeMbit, expects: "free Mbit/s, such as 200", parse: plain },
-  workloads: { of: ({ workloads }) => workloads?.length, expects: "a count, such as 2", parse: plain },
+  reputation: {
+    read: ({ reputation }) => reputation,
+    expects: "a score from 0 to 1, such as 0.8",
+    parse: parseDecimal,
+  },
+  bandwidth: { read: ({ bandwidth }) => bandwidth.freeMbit, expects: "free Mbit/s, such as 200", parse: parseDecimal },
+  workloads: { read: ({ workloads }) => workloads?.length, expects: "a count, such as 2", parse: parseDecimal },
   age: {
-    of: ({ ageMs }) => ageMs,
+    read: ({ ageMs }) => ageMs,
     expects: "a duration, such as 30s or 5m (a number alone is seconds)",
     parse: (text) => parseDuration(text, "s"),
   },
 } satisfies Record<string, NumberField>;
 
 const yesNo = { values: ["true", "false"], expects: "true or false" };
-const TEXTS: Record<string, TextField> = {
-  node: { expects: "a node's name or ID", of: ({ name }) => [name], holds: matchesName },
-  datacenter: { expects: "a datacenter's name", of: ({ datacenter }) => [datacenter.toLowerCase()] },
-  capability: { expects: "a capability's name, such as vm", of: (view) => figuresOf(view).capabilities },
-  trust: { values: TRUST_STATES, expects: `one of ${TRUST_STATES.join(", ")}`, of: ({ trust }) => [trust] },
-  verified: { ...yesNo, of: ({ trust }) => [String(isTrusted(trust))] },
+const TEXT_FIELDS: Record<string, TextField> = {
+  node: { expects: "a node's name or ID", read: ({ name }) => [name], matches: matchesName },
+  datacenter: { expects: "a datacenter's name", read: ({ datacenter }) => [datacenter.toLowerCase()] },
+  capability: { expects: "a capability's name, such as vm", read: (view) => figuresOf(view).capabilities },
+  trust: { values: TRUST_STATES, expects: `one of ${TRUST_STATES.join(", ")}`, read: ({ trust }) => [trust] },
+  verified: { ...yesNo, read: ({ trust }) => [String(isTrusted(trust))] },
   alive: {
     values: [...yesNo.values, "unknown"],
     expects: "true, false or unknown",
-    of: ({ alive = "unknown" }) => [String(alive)],
-    holds: ({ alive }, value) =>
+    read: ({ alive = "unknown" }) => [String(alive)],
+    matches: ({ alive }, value) =>
       value === "unknown" ? alive === undefined : alive === undefined ? undefined : String(alive) === value,
   },
 };
 
-const FIELDS = [...Object.keys(NUMBERS), ...Object.keys(TEXTS)].join(", ");
-export const FILTER_HELP = `Fields of --filter: ${FIELDS}.`;
+const FIELD_NAMES = [...Object.keys(NUMBER_FIELDS), ...Object.keys(TEXT_FIELDS)].join(", ");
+export const FILTER_HELP = `Fields of --filter: ${FIELD_NAMES}.`;
 
 const COMPARE: Record<string, (a: number, b: number) => boolean> = {
   "<=": (a, b) => a <= b,
@@ -158,7 +162,7 @@ export function parseFilters(expressions: readonly string[]): NodeFilter {
   });
 }
 
-const MOST_VALUES = 20;
+const MAX_VALUES_IN_HINT = 20;
 
 /** Returns the filter, or an error message if the expression is invalid. */
 function parseFilter(expression: string): NodeFilter | string {
@@ -171,9 +175,9 @@ function parseFilter(expression: string): NodeFilter | string {
   const isEquality = operator === "=" || operator === "!=";
   const noOrder = (what: string): string => wrong(`${what} has no order. Write ${name}=${value} or ${name}!=${value}`);
 
-  if (Object.hasOwn(NUMBERS, name)) {
-    const { of, expects, parse }: NumberField = NUMBERS[name as keyof typeof NUMBERS];
-    const valueOf = (view: NodeView): number | undefined => of(figuresOf(view));
+  if (Object.hasOwn(NUMBER_FIELDS, name)) {
+    const { read, expects, parse }: NumberField = NUMBER_FIELDS[name as keyof typeof NUMBER_FIELDS];
+    const valueOf = (view: NodeView): number | undefined => read(figuresOf(view));
     if (value === "unknown")
       return isEquality ? (view) => (valueOf(view) === undefined) === (operator === "=") : noOrder("unknown");
     const limit = parse(value);
@@ -184,16 +188,16 @@ function parseFilter(expression: string): NodeFilter | string {
     };
   }
 
-  const field = Object.hasOwn(TEXTS, name) ? TEXTS[name] : undefined;
-  if (field === undefined) return wrong(`unknown field ${name}. Fields: ${FIELDS}`);
+  const field = Object.hasOwn(TEXT_FIELDS, name) ? TEXT_FIELDS[name] : undefined;
+  if (field === undefined) return wrong(`unknown field ${name}. Fields: ${FIELD_NAMES}`);
   if (!isEquality) return noOrder(name);
   const wanted = name === "node" ? value : value.toLowerCase();
   if (field.values?.includes(wanted) === false) return wrong(`the value must be ${field.expects}`);
-  const holds = field.holds ?? ((view) => field.of(view)?.includes(wanted));
+  const holds = field.matches ?? ((view) => field.read(view)?.includes(wanted));
   const hints = (nodes: readonly NodeView[]): string[] => {
     if (operator === "!=" || nodes.some((view) => holds(view, wanted) === true)) return [];
-    const all = [...new Set(nodes.flatMap((view) => field.of(view) ?? []))].sort();
-    const names = all.slice(0, MOST_VALUES).map(printable).join(", ");
+    const all = [...new Set(nodes.flatMap((view) => field.read(view) ?? []))].sort();
+    const names = all.slice(0, MAX_VALUES_IN_HINT).map(printable).join(", ");
     return [wrong(`no node has this value. There are: ${names || "none"}`)];
   };
   return Object.assign((view: NodeView) => holds(view, wanted) === (operator === "="), { hints });
@@ -205,14 +209,17 @@ export type SortKey = (typeof SORT_KEYS)[number];
 const HIGHER_IS_BETTER: ReadonlySet<SortKey> = new Set(["reputation", "bandwidth"]);
 
 /** Splits a name such as `node-12` into its prefix and trailing number. */
-const NUMBERED = /^(.*?)(\d{1,15})$/;
+const TRAILING_NUMBER = /^(.*?)(\d{1,15})$/;
 
 /** Returns a natural-order comparator (node-2 before node-10) that does not depend on the machine's locale. */
 function nameOrder(): (a: string, b: string) => number {
   // A collator is slow to create, and names that differ only in their trailing number do not need one.
   let collator: Intl.Collator | undefined;
   return (a, b) => {
-    const [[, start, number] = [], [, otherStart, otherNumber] = []] = [NUMBERED.exec(a) ?? [], NUMBERED.exec(b) ?? []];
+    const [[, start, number] = [], [, otherStart, otherNumber] = []] = [
+      TRAILING_NUMBER.exec(a) ?? [],
+      TRAILING_NUMBER.exec(b) ?? [],
+    ];
     if (start !== undefined && start === otherStart) return Number(number) - Number(otherNumber);
     return (collator ??= new Intl.Collator("en", { numeric: true })).compare(a, b);
   };
@@ -222,18 +229,20 @@ function nameOrder(): (a: string, b: string) => number {
 export function sortNodes(nodes: readonly NodeView[], by: SortKey): NodeView[] {
   const compareNames = nameOrder();
   const byName = (a: NodeView, b: NodeView) =>
-    compareNames(a.name, b.name) || codeUnits(a.name, b.name) || codeUnits(a.id, b.id);
+    compareNames(a.name, b.name) || compareCodeUnits(a.name, b.name) || compareCodeUnits(a.id, b.id);
   const sign = HIGHER_IS_BETTER.has(by) ? -1 : 1;
   return nodes
-    .map((view) => ({ view, rank: by === "name" ? undefined : NUMBERS[by].of(figuresOf(view)) }))
-    .sort((a, b) => knownFirst(a.rank, b.rank) || sign * ((a.rank ?? 0) - (b.rank ?? 0)) || byName(a.view, b.view))
+    .map((view) => ({ view, rank: by === "name" ? undefined : NUMBER_FIELDS[by].read(figuresOf(view)) }))
+    .sort(
+      (a, b) => compareUnknownLast(a.rank, b.rank) || sign * ((a.rank ?? 0) - (b.rank ?? 0)) || byName(a.view, b.view),
+    )
     .map(({ view }) => view);
 }
 
-function knownFirst(a: unknown, b: unknown): number {
+function compareUnknownLast(a: unknown, b: unknown): number {
   return Number(a === undefined) - Number(b === undefined);
 }
 
-function codeUnits(a: string, b: string): number {
+function compareCodeUnits(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

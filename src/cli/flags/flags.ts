@@ -4,7 +4,7 @@ import { LEVELS } from "../../beacon/diagnosis/kinds.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_MODES } from "../../beacon/trust/trust-policy.js";
 import { durationOf } from "../../runtime/setting-values.js";
-import { UNLIMITED } from "../terminal/columns.js";
+import { UNLIMITED_WIDTH } from "../terminal/columns.js";
 import type { NodeTableOptions } from "../views/nodes/node-state.js";
 import { type SidecarFlags, sidecarFlags } from "./sidecar-flags.js";
 import { SORT_KEYS } from "./choose-nodes.js";
@@ -53,7 +53,7 @@ export const watchFlags = {
   }),
 };
 
-const choice = { helpGroup: "SELECTION" };
+const selectionGroup = { helpGroup: "SELECTION" };
 
 /** Every command that prints the status line has this flag. */
 export const failOnFlag = {
@@ -76,20 +76,20 @@ export const readingFlags = {
     summary: "Show only this node: name, node ID or key ID (at least 4 characters of an ID). Repeatable.",
     helpValue: "NAME|ID",
     ...repeatable,
-    ...choice,
+    ...selectionGroup,
   }),
   filter: Flags.string({
     summary:
       "Show only nodes with this property, such as latency<=20, loss<1%, capability=vm or jitter=unknown. Repeatable: all must be true.",
     helpValue: "EXPR",
     ...repeatable,
-    ...choice,
+    ...selectionGroup,
   }),
   sort: Flags.option({
     summary: "Sort by this value: the best first, unknown last.",
     options: SORT_KEYS,
     default: "name" as const,
-    ...choice,
+    ...selectionGroup,
   })(),
 };
 
@@ -99,7 +99,7 @@ export const outputFlag = { output: Flags.string({ ...output, summary: "Output f
 export const saveFlag = { output: Flags.string({ ...output, summary: "Output file. Default: standard output." }) };
 
 /** The commands that verify run records take the trusted node keys from this flag. */
-export const trustedKeys = {
+export const trustedKeysFlag = {
   trust: Flags.string({
     summary: "Public key of a node that you trust: 64 hex digits, or a file with keys (hex or PEM). Repeatable.",
     helpValue: "KEYS",
@@ -138,15 +138,15 @@ export const formatFlag = {
   })(),
 };
 
-type Text = (nodes: readonly NodeView[], options: NodeTableOptions) => string;
+type NodeRenderer = (nodes: readonly NodeView[], options: NodeTableOptions) => string;
 
-export function inFormat(
+export function rendererForFormat(
   format: (typeof FORMATS)[number] | undefined,
-  { table, listing }: Record<"table" | "listing", Text>,
-): Text {
+  { table, listing }: Record<"table" | "listing", NodeRenderer>,
+): NodeRenderer {
   return (nodes, options) => {
     const isListing = format === undefined ? options.columns === Infinity : format === "listing";
     if (isListing) return listing(nodes, options);
-    return table(nodes, format === "wide" ? { ...options, columns: UNLIMITED } : options);
+    return table(nodes, format === "wide" ? { ...options, columns: UNLIMITED_WIDTH } : options);
   };
 }

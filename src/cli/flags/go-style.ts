@@ -16,7 +16,7 @@ export interface FlagShape {
   options?: readonly string[] | undefined;
 }
 
-export interface Grammar {
+export interface CommandSyntax {
   flags: ReadonlyMap<string, FlagShape>;
   /** If the command takes arguments, a `true` after a boolean flag is an argument, not the flag's value. */
   hasArgs: boolean;
@@ -43,15 +43,21 @@ export function isHelpFlag(word: string): boolean {
  * Rewrites the arguments for oclif. `problem` reports the first invalid flag. Parsing continues after it, because a
  * later `-json` decides how the error is printed.
  */
-export function standardArgv(typed: readonly string[], grammar: Grammar): { argv: string[]; problem?: UsageError } {
+export function standardArgv(
+  typed: readonly string[],
+  grammar: CommandSyntax,
+): { argv: string[]; problem?: UsageError } {
   const rest = [...typed];
-  let parts: Part[] = [];
+  let parts: ArgvItem[] = [];
   let problem: UsageError | undefined;
   while (rest.length > 0 && rest[0] !== "--") {
     try {
-      const part = takePart(rest, grammar);
+      const part = takeNextItem(rest, grammar);
       // If a boolean flag is repeated, the last occurrence wins.
-      parts = [...parts.filter(({ boolean }) => boolean === undefined || boolean !== part.boolean), part];
+      parts = [
+        ...parts.filter(({ booleanName }) => booleanName === undefined || booleanName !== part.booleanName),
+        part,
+      ];
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
       problem ??= error;
@@ -61,14 +67,14 @@ export function standardArgv(typed: readonly string[], grammar: Grammar): { argv
 }
 
 /** Holds one positional argument, or one flag with its value. */
-interface Part {
+interface ArgvItem {
   words: string[];
   /** Holds the flag's name if it is a boolean flag. */
-  boolean?: string;
+  booleanName?: string;
 }
 
 /** Removes the next argument or flag from `rest` and returns it. Throws UsageError for an invalid flag. */
-function takePart(rest: string[], { flags, hasArgs }: Grammar): Part {
+function takeNextItem(rest: string[], { flags, hasArgs }: CommandSyntax): ArgvItem {
   const word = rest.shift() ?? "";
   if (!word.startsWith("-") || word === "-") return { words: [word] };
   const [, given = "", attached] = /^--?([^=]*)(?:=(.*))?$/s.exec(word) ?? [];
@@ -76,7 +82,7 @@ function takePart(rest: string[], { flags, hasArgs }: Grammar): Part {
 
   if (name === "format" && flags.has("json") && (attached ?? rest[0])?.toLowerCase() === "json") {
     if (attached === undefined) rest.shift();
-    return { words: ["--json"], boolean: "json" };
+    return { words: ["--json"], booleanName: "json" };
   }
   const flag = flags.get(name);
   if (flag?.type === "option") {
@@ -92,7 +98,7 @@ function takePart(rest: string[], { flags, hasArgs }: Grammar): Part {
     const value = booleanSetting(attached ?? (isNext ? rest.shift() : undefined) ?? "true");
     if (value === undefined) throw new UsageError(`--${name} takes no value other than true or false.`);
     const isOn = value === (boolean === name);
-    return { words: isOn ? [`--${boolean}`] : canNegate ? [`--no-${boolean}`] : [], boolean };
+    return { words: isOn ? [`--${boolean}`] : canNegate ? [`--no-${boolean}`] : [], booleanName: boolean };
   }
   const short = takeShortFlags(word, rest, flags);
   if (short !== undefined) return { words: short };
@@ -103,7 +109,7 @@ function takePart(rest: string[], { flags, hasArgs }: Grammar): Part {
 /**
  * Parses short flags such as `-f`, `-c 3`, `-c3` or `-4c3`. Returns undefined for other words, such as `-ca-file=x`.
  */
-function takeShortFlags(word: string, rest: string[], flags: Grammar["flags"]): string[] | undefined {
+function takeShortFlags(word: string, rest: string[], flags: CommandSyntax["flags"]): string[] | undefined {
   if (/^-[a-z-]{3,}=/.test(word)) return undefined;
   for (let at = 1; at < word.length; at++) {
     const flag = [...flags.values()].find(({ char }) => char === word[at]);

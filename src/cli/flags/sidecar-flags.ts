@@ -10,7 +10,7 @@ import { UsageError } from "../command/failure.js";
 
 const helpGroup = "SIDECAR";
 
-const file = (env: string, summary: string) => Flags.string({ summary, env, helpValue: "FILE", helpGroup });
+const fileFlag = (env: string, summary: string) => Flags.string({ summary, env, helpValue: "FILE", helpGroup });
 
 export const sidecarFlags = {
   "grpc-addr": Flags.string({
@@ -20,12 +20,12 @@ export const sidecarFlags = {
     helpValue: "HOST:PORT",
     helpGroup,
   }),
-  "tls-ca": file(
+  "tls-ca": fileFlag(
     "IBRL_TLS_CA",
     "CA certificates (PEM) to check the sidecar's certificate with, if the sidecar has mTLS.",
   ),
-  "tls-cert": file("IBRL_TLS_CERT", "Client certificate (PEM) for mTLS."),
-  "tls-key": file("IBRL_TLS_KEY", "Private key (PEM) of the client certificate."),
+  "tls-cert": fileFlag("IBRL_TLS_CERT", "Client certificate (PEM) for mTLS."),
+  "tls-key": fileFlag("IBRL_TLS_KEY", "Private key (PEM) of the client certificate."),
   "tls-server-name": Flags.string({
     summary:
       "Expected name in the sidecar's certificate: DNS name, address or SPIFFE URI. Default: the host of --grpc-addr.",
@@ -37,7 +37,7 @@ export const sidecarFlags = {
 export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags>;
 
 export const callerFlags = {
-  "api-token-file": file(
+  "api-token-file": fileFlag(
     "IBRL_API_TOKEN_FILE",
     "File with the sidecar's API token: api.token in its state directory. You can use a Nomad token instead, in NOMAD_TOKEN.",
   ),
@@ -61,15 +61,15 @@ export function sidecarAt(flags: SidecarFlags): SidecarAddress {
       `--grpc-addr (IBRL_GRPC_ADDR): ${JSON.stringify(address)} is not HOST:PORT, such as 127.0.0.1:8000 or [::1]:8000`,
     );
   }
-  return { address, tls: tlsOf(flags) };
+  return { address, tls: tlsFromFlags(flags) };
 }
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
-export function callerAt(flags: SidecarFlags & CallerFlags) {
+export function callOptionsFromFlags(flags: SidecarFlags & CallerFlags) {
   return { ...sidecarAt(flags), headers: callerHeaders(flags) };
 }
 
-function tlsOf(flags: SidecarFlags): ClientTls | undefined {
+function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
   const { "tls-ca": ca, "tls-cert": cert, "tls-key": key, "tls-server-name": serverName } = flags;
   if (![ca, cert, key, serverName].some(Boolean)) return undefined;
   if ((cert === undefined) !== (key === undefined))

@@ -16,7 +16,7 @@ import { repeatable } from "./flags.js";
 import type { SidecarFlags } from "./sidecar-flags.js";
 
 /** Defines a flag that takes an integer with an optional unit. readSpawn checks its range. */
-const quantity = (unit: QuantityUnit, examples: string) =>
+const quantityFlag = (unit: QuantityUnit, examples: string) =>
   Flags.custom<number>({
     parse: async (text) => {
       const number = /^-\d+$/.test(text) ? Number(text) : parseQuantity(typed(text), unit);
@@ -45,8 +45,11 @@ export const workloadFlags = {
     default: "1",
     helpValue: "N",
   }),
-  mem: quantity("MiB", "256, 256MB or 2GB")({ summary: "Memory in MB, or with a unit, such as 2GB.", default: 512 }),
-  bandwidth: quantity(
+  mem: quantityFlag(
+    "MiB",
+    "256, 256MB or 2GB",
+  )({ summary: "Memory in MB, or with a unit, such as 2GB.", default: 512 }),
+  bandwidth: quantityFlag(
     "Mbit/s",
     "100, 100Mbit or 1Gbit",
   )({
@@ -71,13 +74,13 @@ export async function spawnRequest(
   flags: SidecarFlags & Interfaces.InferredFlags<typeof workloadFlags>,
   more: Partial<Record<"dry_run" | "allow_overlap" | "batch", boolean>>,
 ): Promise<SpawnRequest & { policy?: Uint8Array }> {
-  const { ports, dynamicPorts } = portsIn(flags.ports ?? []);
+  const { ports, dynamicPorts } = parsePorts(flags.ports ?? []);
   // An empty ID is probably an unset shell variable. Generating one instead would make a retry start a second workload.
   if (flags["request-id"] === "") throw new UsageError("--request-id is empty. Is a variable not set?");
   const { policy } = flags;
   const request = omitUndefined({
     image_ref: flags["image-ref"],
-    ...cpuOf(flags.cpu),
+    ...parseCpu(flags.cpu),
     memory: flags.mem,
     ports,
     dynamic_ports: dynamicPorts,
@@ -89,13 +92,13 @@ export async function spawnRequest(
     policy:
       policy === undefined ? undefined : (await withSource(flags, ({ stored }) => loadPolicy(policy, stored))).bytes,
   });
-  return { ...request, image_ref: checkedReference(request) };
+  return { ...request, image_ref: validateAndGetImageRef(request) };
 }
 
 /**
  * Parses --cpu. A fraction is also sent rounded up, because older sidecars know only whole cores. Throws UsageError.
  */
-function cpuOf(text: string): { cores: number; cpu_mhz?: number } {
+function parseCpu(text: string): { cores: number; cpu_mhz?: number } {
   const cores = /^-?(\d{1,6}\.?|\d{0,6}\.\d{1,3})$/.test(typed(text)) ? Number(typed(text)) : NaN;
   if (Number.isNaN(cores))
     throw new UsageError(`--cpu: ${JSON.stringify(text)} is not a number of cores, such as 2 or 0.25`);
@@ -103,7 +106,7 @@ function cpuOf(text: string): { cores: number; cpu_mhz?: number } {
 }
 
 /** Parses HOST:WORKLOAD port pairs such as `443:3000,auto:8080`. readSpawn checks the ranges. Throws UsageError. */
-function portsIn(flags: readonly string[]): { ports: Record<string, number>; dynamicPorts: number[] } {
+function parsePorts(flags: readonly string[]): { ports: Record<string, number>; dynamicPorts: number[] } {
   const ports: Record<string, number> = {};
   const dynamicPorts: number[] = [];
   for (const pair of flags.flatMap((flag) => flag.replace(/,\s*$/, "").split(","))) {
@@ -121,7 +124,7 @@ function portsIn(flags: readonly string[]): { ports: Record<string, number>; dyn
  * Validates the request before it is sent, because a negative number would wrap around on the wire. Returns the image
  * reference in the normalized form that every sidecar understands. Throws UsageError.
  */
-function checkedReference(request: Parameters<typeof readSpawn>[0]): string {
+function validateAndGetImageRef(request: Parameters<typeof readSpawn>[0]): string {
   try {
     const { imageRef } = readSpawn(request, randomUUID);
     readReference(imageRef);

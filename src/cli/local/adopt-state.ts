@@ -35,7 +35,7 @@ import { CommandError } from "../command/command-error.js";
 import { asOwnerOf, asUser, type HostUser } from "./host-users.js";
 
 /** Only these entries are moved, because a state directory can also hold unrelated files. The key file must be last. */
-const ENTRIES = [
+const STATE_ENTRIES = [
   PIN_FILE,
   EPOCH_FILE,
   ROTATIONS_FILE,
@@ -55,7 +55,7 @@ const ENTRIES = [
   IDENTITY_FILE,
 ];
 
-export interface Move {
+export interface StateMove {
   from: string;
   to: string;
   /** This user will own the directory `to` and its files. */
@@ -68,24 +68,24 @@ export interface Move {
  * Moves the state between two different directories. Returns the subdirectory that a replaced key was moved to, if any.
  * Throws StateError, or CommandError if the move is refused.
  */
-export function moveState({ from, to, owner, replace }: Move): string | undefined {
+export function moveState({ from, to, owner, replace }: StateMove): string | undefined {
   makeStateFolder(to);
   if (process.geteuid?.() === 0) chownSync(to, owner.uid, owner.gid);
-  const [own, there] = [keyIn(from), keyIn(to)];
-  const isOther = there !== undefined && there.key !== own?.key;
-  if (isOther && !replace) {
-    const found = `${to} has another key already (key ID ${there.id}): a sidecar has run with it.`;
+  const [sourceKey, targetKey] = [readKeyInfo(from), readKeyInfo(to)];
+  const hasOtherKey = targetKey !== undefined && targetKey.key !== sourceKey?.key;
+  if (hasOtherKey && !replace) {
+    const found = `${to} has another key already (key ID ${targetKey.id}): a sidecar has run with it.`;
     throw new CommandError(
       "other-key",
       `${found} To use the key of ${from} instead, add --replace. The other one is kept.`,
     );
   }
-  if (isOther) refuseIfExpected(from, to);
-  const aside = isOther ? join(to, `replaced-${there.id}`) : undefined;
-  if (aside !== undefined) asUser(owner, () => putAside(to, aside));
+  if (hasOtherKey) refuseIfTargetKeyIsPinned(from, to);
+  const aside = hasOtherKey ? join(to, `replaced-${targetKey.id}`) : undefined;
+  if (aside !== undefined) asUser(owner, () => moveStateAside(to, aside));
   // Both directories have the same key after an interrupted move or a manual copy. The higher epoch is the newer state.
-  if (isOther || there === undefined || (own?.epoch ?? 0) > there.epoch) copyState(from, to, owner);
-  if (keyIn(to)?.key !== own?.key) {
+  if (hasOtherKey || targetKey === undefined || (sourceKey?.epoch ?? 0) > targetKey.epoch) copyState(from, to, owner);
+  if (readKeyInfo(to)?.key !== sourceKey?.key) {
     throw new CommandError(
       "other-key",
       `A sidecar was started with ${to} at the same time. Stop it, then repeat the command with --replace.`,
@@ -99,34 +99,34 @@ export function moveState({ from, to, owner, replace }: Move): string | undefine
  * Throws CommandError if the pins in `from` contain the key of `to` but not the key of `from`. In that case the cluster
  * expects the key of `to`, and replacing it would get the node rejected.
  */
-export function refuseIfExpected(from: string, to: string): void {
+export function refuseIfTargetKeyIsPinned(from: string, to: string): void {
   const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
-  const [own, there] = [from, to].map((folder) => pinned.includes(keyIn(folder)?.key ?? ""));
-  if (there === true && own === false)
+  const [isSourcePinned, isTargetPinned] = [from, to].map((folder) => pinned.includes(readKeyInfo(folder)?.key ?? ""));
+  if (isTargetPinned === true && isSourcePinned === false)
     throw new CommandError(
       "other-key",
       `The other hosts expect the key of ${to}, not that of ${from}. Use it as it is.`,
     );
 }
 
-export function copyState(from: string, to: string, owner: Move["owner"]): void {
-  for (const entry of ENTRIES) copy(from, to, entry, owner);
+export function copyState(from: string, to: string, owner: StateMove["owner"]): void {
+  for (const entry of STATE_ENTRIES) copyEntry(from, to, entry, owner);
 }
 
 export function removeState(folder: string): void {
-  for (const entry of ENTRIES) rmSync(join(folder, entry), { recursive: true, force: true });
+  for (const entry of STATE_ENTRIES) rmSync(join(folder, entry), { recursive: true, force: true });
   if (readdirSync(folder).length === 0) rmdirSync(folder);
 }
 
 /** Makes a user the owner of a state directory and its state files. It does nothing unless the process runs as root. */
-export function ownState(folder: string, { uid, gid }: Move["owner"]): void {
+export function chownState(folder: string, { uid, gid }: StateMove["owner"]): void {
   if (process.geteuid?.() !== 0) return;
   chownSync(folder, uid, gid);
-  for (const entry of ENTRIES) for (const path of treeOf(join(folder, entry))) lchownSync(path, uid, gid);
+  for (const entry of STATE_ENTRIES) for (const path of pathsUnder(join(folder, entry))) lchownSync(path, uid, gid);
 }
 
 /** Returns the public key (hex), key ID and epoch in a directory, or undefined if it has no key. Throws StateError. */
-export function keyIn(folder: string): { key: string; id: string; epoch: number } | undefined {
+export function readKeyInfo(folder: string): { key: string; id: string; epoch: number } | undefined {
   return asOwnerOf(folder, () => {
     const identity = readIdentity(folder);
     if (identity === null) return undefined;
@@ -134,20 +134,20 @@ export function keyIn(folder: string): { key: string; id: string; epoch: number 
   });
 }
 
-function putAside(folder: string, aside: string): void {
+function moveStateAside(folder: string, aside: string): void {
   makeStateFolder(aside);
-  for (const entry of ENTRIES)
+  for (const entry of STATE_ENTRIES)
     if (statOf(join(folder, entry)) !== undefined) renameSync(join(folder, entry), join(aside, entry));
 }
 
 /** Copies a file or directory, reading as its owner and writing as the new owner. Symbolic links are refused. */
-function copy(from: string, to: string, entry: string, owner: Move["owner"]): void {
+function copyEntry(from: string, to: string, entry: string, owner: StateMove["owner"]): void {
   const [source, target] = [join(from, entry), join(to, entry)];
   const stat = statOf(source);
   if (stat === undefined) return;
   if (stat.isDirectory()) {
     asUser(owner, () => makeStateFolder(target));
-    for (const name of readdirSync(source)) copy(source, target, name, owner);
+    for (const name of readdirSync(source)) copyEntry(source, target, name, owner);
   } else {
     const content = asUser(stat, () => readPrivate(source));
     if (content === null) return;
@@ -160,10 +160,10 @@ function copy(from: string, to: string, entry: string, owner: Move["owner"]): vo
 }
 
 /** Returns the path and all paths below it, or an empty list if it does not exist. */
-function treeOf(path: string): string[] {
+function pathsUnder(path: string): string[] {
   const stat = statOf(path);
   if (stat === undefined) return [];
-  return [path, ...(stat.isDirectory() ? readdirSync(path).flatMap((name) => treeOf(join(path, name))) : [])];
+  return [path, ...(stat.isDirectory() ? readdirSync(path).flatMap((name) => pathsUnder(join(path, name))) : [])];
 }
 
 function statOf(path: string): Stats | undefined {

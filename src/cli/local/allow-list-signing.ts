@@ -43,20 +43,20 @@ export interface SignedEdit extends EditedList {
  */
 export function signAllowList(input: SigningInput): SignedEdit {
   const { operator, others, datacenter, last, inCluster, replace, edit, nowMs } = input;
-  const book = new AllowListStore(new Set([...others, Buffer.from(operator.publicKey).toString("hex")]));
+  const store = new AllowListStore(new Set([...others, Buffer.from(operator.publicKey).toString("hex")]));
   const warnings: string[] = [];
   let lastSerial = 0;
   if (last !== null) {
-    const offer = book.offer(last, datacenter);
+    const offer = store.offer(last, datacenter);
     if (!offer.ok) warnings.push(`the copy next to the key is not used: ${offer.reason}: ${offer.detail}`);
   }
   if (inCluster === null) {
-    if (book.held !== undefined)
+    if (store.held !== undefined)
       warnings.push(
-        `Consul KV has no list. The last one that was signed here is edited: serial ${book.held.record.serial}.`,
+        `Consul KV has no list. The last one that was signed here is edited: serial ${store.held.record.serial}.`,
       );
   } else {
-    const offer = book.offer(inCluster, datacenter);
+    const offer = store.offer(inCluster, datacenter);
     if (!offer.ok && offer.reason === "wrong-operator" && !replace) {
       throw new CommandError(
         "wrong-operator",
@@ -64,10 +64,10 @@ export function signAllowList(input: SigningInput): SignedEdit {
       );
     }
     if (!offer.ok) warnings.push(`the list in Consul KV is not used and is replaced: ${offer.reason}: ${offer.detail}`);
-    const stranger = verifyAllowList(inCluster, datacenter);
-    if (stranger.ok) lastSerial = stranger.signed.record.serial;
+    const listInKv = verifyAllowList(inCluster, datacenter);
+    if (listInKv.ok) lastSerial = listInKv.signed.record.serial;
   }
-  const before = book.held?.record;
+  const before = store.held?.record;
   const edited = editAllowList(before, Math.max(lastSerial, before?.serial ?? 0), datacenter, edit, nowMs);
   // After a warning the list is written even if its nodes are unchanged, to replace the missing or unusable one.
   if (before !== undefined && !edited.differs && warnings.length === 0)
@@ -86,7 +86,7 @@ export function nodesToAllow(
   given: readonly string[],
   allPinned: boolean,
   pins: readonly Pin[],
-  present: ReadonlyMap<string, string> = new Map(),
+  currentKeys: ReadonlyMap<string, string> = new Map(),
 ): AllowedNode[] {
   const pinned = new Map(pins.map(({ node, publicKey }) => [node, publicKey]));
   const named = given.map((text): { node: string; publicKey: string | undefined } => {
@@ -97,7 +97,7 @@ export function nodesToAllow(
   if (unknown.length > 0)
     throw new CommandError("unknown-key", `Consul KV has no key for ${unknown.join(", ")}. Write NODE=KEY.`);
   for (const { node, publicKey } of named) {
-    const now = present.get(node) ?? publicKey;
+    const now = currentKeys.get(node) ?? publicKey;
     if (now !== publicKey && !given.some((text) => text.startsWith(`${node}=`)))
       throw new CommandError(
         "pinned-otherwise",

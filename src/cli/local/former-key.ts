@@ -8,8 +8,8 @@ import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js"
 import { FolderLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
-import { keyIn } from "./adopt-state.js";
-import { callerFolders, SERVICE_FOLDER } from "./host-folder.js";
+import { readKeyInfo } from "./adopt-state.js";
+import { sudoCallerStateDirs, SERVICE_STATE_DIR } from "./host-folder.js";
 import { asOwnerOf } from "./host-users.js";
 
 /**
@@ -22,11 +22,11 @@ export async function copyFormerKey(
   publicKey: string,
   to: string,
   env: NodeJS.ProcessEnv = process.env,
-  places = [SERVICE_FOLDER, defaultStateDir(false)],
+  defaultDirs = [SERVICE_STATE_DIR, defaultStateDir(false)],
 ): Promise<{ from: string; epoch: number } | undefined> {
   // Other users' directories are not searched, because the user who created a key could sign as this host.
-  for (const from of [...places, ...callerFolders(env)]) {
-    const found = await readUnused(from, publicKey);
+  for (const from of [...defaultDirs, ...sudoCallerStateDirs(env)]) {
+    const found = await readKeyFilesIfUnlocked(from, publicKey);
     if (found === undefined) continue;
     for (const [file, content] of found.files) if (content !== null) writeAtomically(join(to, file), content);
     return { from, epoch: found.epoch };
@@ -35,13 +35,13 @@ export async function copyFormerKey(
 }
 
 /** Reads the key files. Returns undefined if the directory lacks this key, is in use, or is not readable. */
-async function readUnused(
+async function readKeyFilesIfUnlocked(
   folder: string,
   publicKey: string,
 ): Promise<{ epoch: number; files: [string, string | null][] } | undefined> {
   const lock = new FolderLock(folder);
   try {
-    const found = keyIn(folder);
+    const found = readKeyInfo(folder);
     if (found?.key !== publicKey) return undefined;
     await lock.take();
     const read = (file: string): [string, string | null] => [file, readPrivate(join(folder, file))];

@@ -14,15 +14,15 @@ import { every } from "../../runtime/loops.js";
 import { makeStateFolder, namesIn } from "../../sidecar/disk/atomic-file.js";
 import { FolderLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { copyState, keyIn, moveState, refuseIfExpected, removeState } from "./adopt-state.js";
+import { copyState, readKeyInfo, moveState, refuseIfTargetKeyIsPinned, removeState } from "./adopt-state.js";
 
-const AWAITED = "awaited-";
-const LOOK_MS = 5_000;
+const HANDOVER_DIR_PREFIX = "awaited-";
+const HANDOVER_POLL_INTERVAL_MS = 5_000;
 
 /** Creates the handover directory for this key (lower-case hex) and removes other empty ones. Throws StateError. */
 export function awaitKey(stateDir: string, publicKey: string | undefined): void {
-  const wanted = publicKey && join(stateDir, AWAITED + publicKey.slice(0, 16));
-  for (const folder of awaitedIn(stateDir)) if (folder !== wanted && namesIn(folder).length === 0) rmdirSync(folder);
+  const wanted = publicKey && join(stateDir, HANDOVER_DIR_PREFIX + publicKey.slice(0, 16));
+  for (const folder of handoverDirs(stateDir)) if (folder !== wanted && namesIn(folder).length === 0) rmdirSync(folder);
   if (wanted !== undefined) makeStateFolder(wanted);
 }
 
@@ -31,10 +31,10 @@ export function awaitKey(stateDir: string, publicKey: string | undefined): void 
  * is not waiting for this key. Throws like moveState.
  */
 export function handOver(from: string, to: string): number | undefined {
-  const folder = join(to, `${AWAITED}${keyIn(from)?.id}`);
+  const folder = join(to, `${HANDOVER_DIR_PREFIX}${readKeyInfo(from)?.id}`);
   const owner = lstatSync(folder, { throwIfNoEntry: false });
   if (owner === undefined) return undefined;
-  refuseIfExpected(from, to);
+  refuseIfTargetKeyIsPinned(from, to);
   copyState(from, folder, owner);
   removeState(from);
   return owner.uid;
@@ -46,7 +46,7 @@ export async function withHandedOver(
   signal: AbortSignal,
   run: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const arrived = () => awaitedIn(stateDir).find((folder) => existsSync(join(folder, IDENTITY_FILE)));
+  const arrived = () => handoverDirs(stateDir).find((folder) => existsSync(join(folder, IDENTITY_FILE)));
   while (!signal.aborted) {
     const lock = new FolderLock(stateDir);
     try {
@@ -57,12 +57,14 @@ export async function withHandedOver(
       lock.release();
     }
     const running = childController(signal);
-    const look = every(systemClock, LOOK_MS, () => arrived() && running.abort(), { onResult: () => {} });
-    await Promise.all([look(running.signal), run(running.signal).finally(() => running.abort())]);
+    const poll = every(systemClock, HANDOVER_POLL_INTERVAL_MS, () => arrived() && running.abort(), {
+      onResult: () => {},
+    });
+    await Promise.all([poll(running.signal), run(running.signal).finally(() => running.abort())]);
     awaitKey(stateDir, undefined);
   }
 }
 
-function awaitedIn(stateDir: string): string[] {
-  return namesIn(stateDir).flatMap((name) => (name.startsWith(AWAITED) ? join(stateDir, name) : []));
+function handoverDirs(stateDir: string): string[] {
+  return namesIn(stateDir).flatMap((name) => (name.startsWith(HANDOVER_DIR_PREFIX) ? join(stateDir, name) : []));
 }

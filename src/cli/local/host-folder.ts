@@ -9,14 +9,14 @@ import { PIN_FILE } from "../../sidecar/disk/pin-file.js";
 import { type HostUser, hostUsers } from "./host-users.js";
 
 /** Every installation method uses this state directory for the service. */
-export const SERVICE_FOLDER = defaultStateDir(true);
+export const SERVICE_STATE_DIR = defaultStateDir(true);
 const SETTINGS_FILE = "/etc/hypercore-ibrl.json";
-const STATE_DIR = SETTINGS.find(({ name }) => name === "state-dir") as SettingSpec;
+const STATE_DIR_SETTING = SETTINGS.find(({ name }) => name === "state-dir") as SettingSpec;
 
 export interface HostFolder {
   path: string;
   /** The field is true if the directory contains a sidecar's state. */
-  isThere: boolean;
+  hasState: boolean;
   /** Tells the user which directory was chosen, if there were several candidates. */
   note?: string;
 }
@@ -29,54 +29,54 @@ export interface HostFolder {
 export function hostFolder(
   given: string | undefined,
   env: NodeJS.ProcessEnv = process.env,
-  places = defaultPlaces(),
+  places = defaultStateDirs(),
 ): HostFolder {
-  const named = namedFolder(given, env);
-  if (named !== undefined) return { path: named, isThere: hasState(named) };
-  const all = new Set([...places, ...callerFolders(env)]);
+  const named = configuredStateDir(given, env);
+  if (named !== undefined) return { path: named, hasState: hasState(named) };
+  const all = new Set([...places, ...sudoCallerStateDirs(env)]);
   const token = env["IBRL_API_TOKEN_FILE"];
   const fallback = token && hasState(dirname(token), [IDENTITY_FILE]) ? dirname(token) : places[0];
   const [path = fallback, ...others] = [...all].filter((folder) => hasState(folder));
   return {
     path,
-    isThere: hasState(path),
+    hasState: hasState(path),
     ...(others.length === 0 ? {} : { note: `Using ${path}, not ${others.join(" or ")}. To choose, add --state-dir.` }),
   };
 }
 
 /** Returns this user's default state directory, then the service's. */
-function defaultPlaces(): [string, string] {
-  return [defaultStateDir(process.geteuid?.() === 0), SERVICE_FOLDER];
+function defaultStateDirs(): [string, string] {
+  return [defaultStateDir(process.geteuid?.() === 0), SERVICE_STATE_DIR];
 }
 
 /** Returns the service's state directory, which need not exist yet. Throws SettingsError. */
-export function serviceFolder(given: string | undefined): string {
-  return namedFolder(given, process.env) ?? SERVICE_FOLDER;
+export function serviceStateDir(given: string | undefined): string {
+  return configuredStateDir(given, process.env) ?? SERVICE_STATE_DIR;
 }
 
 /** Returns the state directories of manual runs: the sudo caller's if it has a key, or else those of all users. */
-export function trialFolders(service: string): string[] {
+export function manualRunStateDirs(service: string): string[] {
   const used = (folders: string[]): string[] =>
     [...new Set(folders)].filter((folder) => folder !== service && hasState(folder, [IDENTITY_FILE]));
-  const callers = used(callerFolders(process.env));
-  return callers.length > 0 ? callers : used(hostUsers().map(defaultFolder));
+  const callers = used(sudoCallerStateDirs(process.env));
+  return callers.length > 0 ? callers : used(hostUsers().map(defaultStateDirOf));
 }
 
 /** Returns the state directory set by the flag, the environment or the settings file, or undefined if none is set. */
-function namedFolder(given: string | undefined, env: NodeJS.ProcessEnv): string | undefined {
+function configuredStateDir(given: string | undefined, env: NodeJS.ProcessEnv): string | undefined {
   const path = env["IBRL_CONFIG"] ?? SETTINGS_FILE;
   const flags = given === undefined ? {} : { "state-dir": given };
-  const file = { path, content: settingsIn(path) };
-  const found = lookUp(STATE_DIR, { flags, env, file, hostname: "", isRoot: false });
+  const file = { path, content: readSettingsIfReadable(path) };
+  const found = lookUp(STATE_DIR_SETTING, { flags, env, file, hostname: "", isRoot: false });
   return found.isDefault === true ? undefined : String(found.value);
 }
 
 /** Returns the default state directory of the user who called sudo, or an empty list without sudo. */
-export function callerFolders({ SUDO_USER: name }: NodeJS.ProcessEnv): string[] {
-  return name === undefined ? [] : hostUsers(name).map(defaultFolder);
+export function sudoCallerStateDirs({ SUDO_USER: name }: NodeJS.ProcessEnv): string[] {
+  return name === undefined ? [] : hostUsers(name).map(defaultStateDirOf);
 }
 
-function defaultFolder({ home }: HostUser): string {
+function defaultStateDirOf({ home }: HostUser): string {
   return join(home, relative(homedir(), defaultStateDir(false)));
 }
 
@@ -92,7 +92,7 @@ export function hasState(folder: string, files = [IDENTITY_FILE, PIN_FILE]): boo
 }
 
 /** Returns no settings if the file is missing or this user cannot read it. */
-function settingsIn(path: string): RawSettings {
+function readSettingsIfReadable(path: string): RawSettings {
   try {
     accessSync(path, constants.R_OK);
   } catch {

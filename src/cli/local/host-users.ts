@@ -44,7 +44,7 @@ export function asOwnerOf<T>(folder: string, act: () => T): T {
   if (owner === undefined) return act();
   const isRoot = process.geteuid?.() === 0;
   return asUser(owner, () => {
-    mayOpen(folder, owner, isRoot);
+    assertCanOpen(folder, owner, isRoot);
     return act();
   });
 }
@@ -63,7 +63,7 @@ export function asUser<T>({ uid, gid }: { uid: number; gid: number }, act: () =>
   }
 }
 
-function mayOpen(folder: string, { uid }: Stats, isRoot: boolean): void {
+function assertCanOpen(folder: string, { uid }: Stats, isRoot: boolean): void {
   try {
     readdirSync(folder);
   } catch (error) {

@@ -10,7 +10,7 @@ import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";
 
-export interface KeptProof {
+export interface StoredRunLog {
   allocation: string;
   segments: readonly Uint8Array[];
   beacons: readonly Uint8Array[];
@@ -22,13 +22,13 @@ export interface KeptProof {
  * Returns the run records of each allocation, sorted by allocation ID. A damaged log is skipped with a warning on
  * stderr. Throws StateError or CommandError if all logs are damaged, or one whose allocation ID begins with `needed`.
  */
-export function keptProofs(stateDir: string, needed?: string): KeptProof[] {
+export function keptProofs(stateDir: string, needed?: string): StoredRunLog[] {
   const folder = new SeriesFolder(stateDir, RUN_LOGS);
   const damaged: Error[] = [];
   const allocations = folder.list().sort();
   const kept = allocations.flatMap((allocation) => {
     try {
-      return keptProof(folder, allocation) ?? [];
+      return readRunLog(folder, allocation) ?? [];
     } catch (error) {
       const isDamage = error instanceof CommandError || (error instanceof StateError && error.code === "content");
       if (!isDamage || (needed !== undefined && allocation.startsWith(needed))) throw error;
@@ -41,7 +41,7 @@ export function keptProofs(stateDir: string, needed?: string): KeptProof[] {
   return kept;
 }
 
-function keptProof(folder: SeriesFolder<RunLog>, allocation: string): KeptProof | undefined {
+function readRunLog(folder: SeriesFolder<RunLog>, allocation: string): StoredRunLog | undefined {
   const { segments = [], beacons = [], decision } = folder.read(allocation) ?? {};
   const last = segments.at(-1);
   if (last === undefined) return undefined;
@@ -56,7 +56,7 @@ function keptProof(folder: SeriesFolder<RunLog>, allocation: string): KeptProof 
 /**
  * Builds the export for a job ID or an allocation ID prefix (8 characters or more). Throws StateError or CommandError.
  */
-export function exportProofs(stateDir: string, workload: string): { file: ProofFile; found: KeptProof[] } {
+export function exportProofs(stateDir: string, workload: string): { file: ProofFile; found: StoredRunLog[] } {
   // The Merkle root is read first, because a chain may be newer than the root but must not be older.
   const root = readRoot(stateDir);
   const kept = keptProofs(stateDir, workload.length >= 8 ? workload : undefined);
@@ -82,7 +82,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
         segments: segments.map(base64),
         beacons: beacons.length === named.size ? beacons.map(base64) : undefined,
         decision: decision && base64(decision),
-        root: root === null ? undefined : placeUnder(root, signed),
+        root: root === null ? undefined : inclusionUnderRoot(root, signed),
       });
     }),
     rotations: readOwnRotations(stateDir).map(({ sealed }) => [base64(sealed.byOld), base64(sealed.byNew)]),
@@ -91,7 +91,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
 }
 
 /** Returns the Merkle inclusion proof of the segment that the root covers, or undefined if it covers none. */
-function placeUnder(
+function inclusionUnderRoot(
   root: { sealed: Uint8Array; leaves: readonly string[] },
   segments: readonly Signed<ProofSegment>[],
 ): RootPlace | undefined {

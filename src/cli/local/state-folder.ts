@@ -23,7 +23,7 @@ export interface OwnIdentity {
   nextKey?: Uint8Array;
 }
 
-export function noIdentityIn(stateDir: string): CommandError {
+export function noIdentityError(stateDir: string): CommandError {
   return new CommandError(
     "no-identity",
     `${stateDir} has no ${IDENTITY_FILE}. The sidecar creates it at its first start. ` +
@@ -34,14 +34,14 @@ export function noIdentityIn(stateDir: string): CommandError {
 /** Returns the directory if it contains a sidecar's key or `file`. Otherwise throws CommandError or StateError. */
 export function sidecarFolder(stateDir: string, file?: string): string {
   if (readIdentity(stateDir) === null && (file === undefined || !existsSync(join(stateDir, file))))
-    throw noIdentityIn(stateDir);
+    throw noIdentityError(stateDir);
   return stateDir;
 }
 
 /** Throws CommandError if the directory has no key, and StateError if a file is unreadable. */
 export function readOwnIdentity(stateDir: string): OwnIdentity {
   const identity = readIdentity(stateDir);
-  if (identity === null) throw noIdentityIn(stateDir);
+  if (identity === null) throw noIdentityError(stateDir);
   const own = hex(identity.publicKey);
   const pins = readPins(stateDir);
   const ownPins = pins.filter(({ publicKey }) => publicKey === own);

@@ -6,7 +6,7 @@ import { StateError } from "../../sidecar/disk/atomic-file.js";
 import { UsageError } from "../command/failure.js";
 import { type HostFolder, hostFolder } from "./host-folder.js";
 import { asOwnerOf } from "./host-users.js";
-import { noIdentityIn } from "./state-folder.js";
+import { noIdentityError } from "./state-folder.js";
 
 /**
  * Finds the state directory whose pins are edited. Throws UsageError if the given directory does not exist. If
@@ -15,12 +15,12 @@ import { noIdentityIn } from "./state-folder.js";
 export function pinFolder(given: string | undefined, onlyHere = false): HostFolder {
   if (given !== undefined && !existsSync(given)) throw new UsageError(`--state-dir: ${given} does not exist`);
   const folder = hostFolder(given);
-  if (onlyHere && !folder.isThere) throw noIdentityIn(folder.path);
+  if (onlyHere && !folder.hasState) throw noIdentityError(folder.path);
   return folder;
 }
 
 /** Describes the change to this host's pins. It is null if the host has no sidecar state. */
-export type HostChange = {
+export type LocalPinChange = {
   folder: string;
   before: string | null;
   /** Says why the pin file could not be changed. It is null on success. */
@@ -31,23 +31,23 @@ export type HostChange = {
  * Sets a pin on this host, or removes it if `pin` is undefined. If KV was already changed (`kvChanged`), a StateError
  * is returned in the result, so that the command can report both outcomes. Otherwise it is thrown.
  */
-export function changeHost(
+export function changeLocalPin(
   folder: HostFolder,
   at: { node: string; datacenter: string },
   pin: Pin | undefined,
   kvChanged: boolean,
-): HostChange {
-  if (!folder.isThere) return null;
+): LocalPinChange {
+  if (!folder.hasState) return null;
   let before: string | null = null;
   const change = (): void => {
-    before = asOwnerOf(folder.path, () => setPinIn(folder, at, pin)) ?? null;
+    before = asOwnerOf(folder.path, () => writePin(folder, at, pin)) ?? null;
   };
-  const error = kvChanged ? refusalOf(change) : (change(), null);
+  const error = kvChanged ? catchStateError(change) : (change(), null);
   return { folder: folder.path, before, error };
 }
 
 /** Runs `write` and returns the message of its StateError, or null on success. Other errors are thrown. */
-export function refusalOf(write: () => void): string | null {
+export function catchStateError(write: () => void): string | null {
   try {
     write();
     return null;
@@ -58,7 +58,7 @@ export function refusalOf(write: () => void): string | null {
 }
 
 /** Returns the previously pinned key. A running sidecar picks up the change within a second. Throws StateError. */
-function setPinIn(
+function writePin(
   folder: HostFolder,
   at: { node: string; datacenter: string },
   pin: Pin | undefined,

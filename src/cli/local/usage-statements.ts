@@ -18,14 +18,14 @@ import {
   type UsageQuery,
   type UsageStatement,
 } from "../../beacon/proofs/usage-record.js";
-import { readOnce, type Source } from "../sources/source.js";
+import { readNodes, type Source } from "../sources/source.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { SeriesFolder, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { asOwnerOf } from "./host-users.js";
 import { readOwnIdentity } from "./state-folder.js";
 import { UsageError } from "../command/failure.js";
 
-export interface ReadStatements {
+export interface CheckedStatements {
   statements: Signed<UsageStatement>[];
   /** Lists the reports that are not used, with the reason. */
   rejected: { name: string; reason: string }[];
@@ -34,17 +34,17 @@ export interface ReadStatements {
 }
 
 /** Reads the reports from Consul KV through the source. Rejects with the source's errors. */
-export async function statementsOf(source: Source, query: UsageQuery): Promise<ReadStatements> {
-  const views = (await readOnce(source)).filter(({ trust, beacon }) => isTrusted(trust) && beacon !== undefined);
+export async function readStatementsFromCluster(source: Source, query: UsageQuery): Promise<CheckedStatements> {
+  const views = (await readNodes(source)).filter(({ trust, beacon }) => isTrusted(trust) && beacon !== undefined);
   const rotations = views.flatMap((view) => view.rotations ?? []);
-  const read: ReadStatements = { statements: [], rejected: [], rotations };
+  const read: CheckedStatements = { statements: [], rejected: [], rotations };
   for (const { name, value } of await source.stored.usage(query)) {
     const sealed = sealedUsageIn(value);
     if (sealed === null) {
       read.rejected.push({ name, reason: "is not a traffic report" });
       continue;
     }
-    take(read, name, verifyStatement(USAGE, sealed), ({ record }) => {
+    acceptOrReject(read, name, verifyStatement(USAGE, sealed), ({ record }) => {
       const trusted = new Set(
         views.flatMap((view) =>
           view.name === record.node && view.datacenter === record.datacenter ? (view.beacon?.key.hex ?? []) : [],
@@ -53,24 +53,24 @@ export async function statementsOf(source: Source, query: UsageQuery): Promise<R
       return usageKey(record) === name ? { trusted, rotations } : "is stored under another report's key";
     });
   }
-  return inOrder(read);
+  return sortStatements(read);
 }
 
 /** Reads the reports that this host's sidecar keeps on disk for a month. Throws StateError or CommandError. */
-export function statementsInFolder(stateDir: string, query: UsageQuery): ReadStatements {
+export function readStatementsFromStateDir(stateDir: string, query: UsageQuery): CheckedStatements {
   return asOwnerOf(stateDir, () => {
     const { publicKey, rotations } = readOwnIdentity(stateDir);
     const trust = { trusted: new Set([Buffer.from(publicKey).toString("hex")]), rotations };
-    const read: ReadStatements = { statements: [], rejected: [], rotations };
+    const read: CheckedStatements = { statements: [], rejected: [], rotations };
     const folder = new SeriesFolder(stateDir, TRAFFIC_REPORTS);
     for (const name of folder.list()) {
       const place = { node: "", periodStartMs: periodStartIn(name) };
       // Only the period is checked, because all reports here belong to this node.
       if (!isAskedFor({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
       const opened = verifyStatement(USAGE, folder.read(name) ?? new Uint8Array());
-      take(read, `${stateDir}/usage/${name}`, opened, () => trust);
+      acceptOrReject(read, `${stateDir}/usage/${name}`, opened, () => trust);
     }
-    return inOrder(read);
+    return sortStatements(read);
   });
 }
 
@@ -78,34 +78,34 @@ export function statementsInFolder(stateDir: string, query: UsageQuery): ReadSta
  * Reads saved `cluster usage --json` output. `trusted` holds public keys in hex. Rejects with UsageError for other
  * files.
  */
-export async function statementsInFile(
+export async function readStatementsFromFile(
   path: string,
   trusted: ReadonlySet<string>,
   query: UsageQuery,
-): Promise<ReadStatements> {
-  const { statements, rotations: listed } = usageFile(path);
+): Promise<CheckedStatements> {
+  const { statements, rotations: listed } = parseUsageFile(path);
   const rotations = listed.map(([byOld, byNew], i) => {
     const opened = verifyRotation({ byOld: Buffer.from(byOld, "base64"), byNew: Buffer.from(byNew, "base64") });
     if (!opened.ok) throw new UsageError(`${path}: key rotation ${i + 1}: ${opened.reason}: ${opened.detail}`);
     return opened.rotation;
   });
-  const read: ReadStatements = { statements: [], rejected: [], rotations };
+  const read: CheckedStatements = { statements: [], rejected: [], rotations };
   for (const [i, { sealed }] of statements.entries()) {
     const opened = verifyStatement(USAGE, Buffer.from(sealed, "base64"));
     if (opened.ok && !isAskedFor(query, opened.signed.record)) continue;
-    take(read, opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`, opened, () => ({
+    acceptOrReject(read, opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`, opened, () => ({
       trusted,
       rotations,
     }));
   }
-  return inOrder(withoutContradictions(read));
+  return sortStatements(withoutContradictions(read));
 }
 
 /**
  * Rejects the reports of a key that signs for two nodes, and of a node that two unrelated keys sign for. This check is
  * needed because the keys given with --trust are not bound to node names.
  */
-function withoutContradictions(read: ReadStatements): ReadStatements {
+function withoutContradictions(read: CheckedStatements): CheckedStatements {
   const first = lineageOf(read.rotations);
   const pairs = new Set(
     read.statements.map(({ record, key }) => JSON.stringify([`${record.datacenter}/${record.node}`, first(key.hex)])),
@@ -128,7 +128,7 @@ function withoutContradictions(read: ReadStatements): ReadStatements {
 }
 
 /** Returns the reports whose `previousHash` does not match the node's preceding report, which was thus replaced. */
-export function brokenLinks(
+export function hashChainBreaks(
   statements: readonly Signed<UsageStatement>[],
 ): { node: string; datacenter: string; periodStartMs: number }[] {
   const newest = newestOf(statements);
@@ -142,8 +142,8 @@ export function brokenLinks(
 }
 
 /** Adds a report to the accepted or the rejected list. `trustOf` returns the trusted keys, or a reason to reject it. */
-function take(
-  read: ReadStatements,
+function acceptOrReject(
+  read: CheckedStatements,
   name: string,
   opened: VerifiedStatement<UsageStatement>,
   trustOf: (signed: Signed<UsageStatement>) => KeyTrust | string,
@@ -155,11 +155,11 @@ function take(
   else read.rejected.push({ name, reason });
 }
 
-function inOrder(read: ReadStatements): ReadStatements {
+function sortStatements(read: CheckedStatements): CheckedStatements {
   return { ...read, statements: read.statements.sort((a, b) => compareStatements(a.record, b.record)) };
 }
 
-function usageFile(path: string): { statements: { sealed: string }[]; rotations: [string, string][] } {
+function parseUsageFile(path: string): { statements: { sealed: string }[]; rotations: [string, string][] } {
   const { statements, rotations } = (readJsonFile(path, EXPORT_BYTES) ?? {}) as Record<string, unknown>;
   const isText = (value: unknown): value is string => typeof value === "string";
   if (

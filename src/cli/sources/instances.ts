@@ -9,13 +9,13 @@ import { systemClock } from "../../runtime/clock.js";
 import { openConsul } from "./source.js";
 
 /** Reads are at least this far apart, however often the service's health changes. */
-const MIN_WAIT_MS = 200;
+const MIN_READ_INTERVAL_MS = 200;
 
 export interface InstanceSource {
   /** Returns the live instances. Rejects with ConsulError. */
   read(signal?: AbortSignal): Promise<Instance[]>;
   /** Resolves when the instances may have changed since the last read, after `ms`, or when the signal aborts. */
-  changed(ms: number, signal: AbortSignal): Promise<void>;
+  waitForChange(ms: number, signal: AbortSignal): Promise<void>;
   close(): void;
 }
 
@@ -35,13 +35,13 @@ export async function openInstances(service: string, datacenter: string | undefi
         port,
       }));
     },
-    async changed(ms, signal) {
-      const enough = sleep(Math.min(ms, MIN_WAIT_MS), signal);
+    async waitForChange(ms, signal) {
+      const minimumDelay = sleep(Math.min(ms, MIN_READ_INTERVAL_MS), signal);
       const blocked =
         index === undefined
           ? undefined
           : consul.serviceInstances(service, { index, waitMs: ms, signal }).catch(() => sleep(ms, signal));
-      await Promise.all([enough, blocked ?? sleep(ms, signal)]);
+      await Promise.all([minimumDelay, blocked ?? sleep(ms, signal)]);
     },
     close: () => consul.close(),
   };

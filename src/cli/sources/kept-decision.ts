@@ -14,15 +14,15 @@ import type { StoredRecords } from "../../features/placement/choose/stored-recor
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
-import { callerAt, type CallerFlags } from "../flags/sidecar-flags.js";
+import { callOptionsFromFlags, type CallerFlags } from "../flags/sidecar-flags.js";
 import type { LiveOptions } from "./live-decision.js";
 import { whyChosen } from "../../policy/why.js";
-import { type FoundPolicy, loadPolicy } from "./policy-source.js";
+import { type RawPolicy, loadPolicy } from "./policy-source.js";
 import { type Source, withSource } from "./source.js";
-import { jobIdOf } from "./workload-id.js";
+import { resolveJobFlag } from "./workload-id.js";
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 
-export interface KeptDecision {
+export interface VerifiedDecision {
   id: string;
   signed: Signed<DecisionRecord>;
   /** Holds the parsed JSON value from Consul KV. */
@@ -34,15 +34,15 @@ export interface KeptDecision {
  * CommandError, UsageError or ApiError.
  */
 export async function recordDecision(
-  what: string,
+  policyRef: string,
   options: LiveOptions & CallerFlags,
-): Promise<{ kept: KeptDecision; policy: FoundPolicy }> {
+): Promise<{ kept: VerifiedDecision; policy: RawPolicy }> {
   const { askToDecide } = await import("../../features/placement/api/policy-client.js");
-  const call = { ...callerAt(options), quiet: true };
-  const policy = await withSource(options, ({ stored }) => loadPolicy(what, stored));
-  const order = omitUndefined({ policy: policy.bytes, name: policy.name, job: await jobIdOf(options) });
+  const call = { ...callOptionsFromFlags(options), quiet: true };
+  const policy = await withSource(options, ({ stored }) => loadPolicy(policyRef, stored));
+  const order = omitUndefined({ policy: policy.bytes, name: policy.name, job: await resolveJobFlag(options) });
   const { name, value } = await askToDecide(order, call);
-  const kept = verifiedDecision(name, value);
+  const kept = verifyDecisionOrThrow(name, value);
   const by = kept.signed.record.policies.find(({ role }) => role === "spawn");
   if (by?.hash !== policyHash(policy.bytes))
     throw new CommandError(
@@ -52,8 +52,8 @@ export async function recordDecision(
   return { kept, policy };
 }
 
-export interface FoundDecision {
-  kept: KeptDecision;
+export interface DecisionWithWorkload {
+  kept: VerifiedDecision;
   /** Holds the status of the workload that the decision placed, if Nomad still knows it. */
   workload: WorkloadStatus | undefined;
 }
@@ -64,25 +64,25 @@ export interface FoundDecision {
  * source's errors.
  */
 export async function findDecision(
-  what: string,
+  decisionOrWorkload: string,
   { stored, workloads }: Pick<Source, "stored" | "workloads">,
   nodes: readonly NodeView[],
-): Promise<FoundDecision> {
-  if (DECISION_ID_RULE.test(what)) {
-    const kept = await decisionWith(what, stored);
+): Promise<DecisionWithWorkload> {
+  if (DECISION_ID_RULE.test(decisionOrWorkload)) {
+    const kept = await fetchDecision(decisionOrWorkload, stored);
     const { job } = kept.signed.record;
-    const workload = job === undefined ? undefined : await statusIn(workloads, job);
-    return { kept, workload: workload?.decisionId === what ? workload : undefined };
+    const workload = job === undefined ? undefined : await workloadStatusIfAvailable(workloads, job);
+    return { kept, workload: workload?.decisionId === decisionOrWorkload ? workload : undefined };
   }
-  const workload = await statusIn(workloads, what);
-  const id = workload?.decisionId ?? decisionOf(what, nodes);
-  if (id !== undefined) return { kept: await decisionWith(id, stored), workload };
-  const newest = await stored.decisionFor(what);
+  const workload = await workloadStatusIfAvailable(workloads, decisionOrWorkload);
+  const id = workload?.decisionId ?? latestDecisionIdOf(decisionOrWorkload, nodes);
+  if (id !== undefined) return { kept: await fetchDecision(id, stored), workload };
+  const newest = await stored.decisionFor(decisionOrWorkload);
   if (newest === undefined)
     throw new UsageError(
-      `${JSON.stringify(what)} is neither a decision ID (32 hex digits) nor a workload that was placed here`,
+      `${JSON.stringify(decisionOrWorkload)} is neither a decision ID (32 hex digits) nor a workload that was placed here`,
     );
-  return { kept: verifiedDecision(newest.name, newest.value), workload };
+  return { kept: verifyDecisionOrThrow(newest.name, newest.value), workload };
 }
 
 /**
@@ -90,19 +90,22 @@ export async function findDecision(
  * findDecision.
  */
 export async function withFoundDecision<T>(
-  what: string,
+  decisionOrWorkload: string,
   source: Source,
   nodes: readonly NodeView[],
-  use: (found: FoundDecision, replayed: Replay, signer: NodeView | undefined) => Promise<T> | T,
+  use: (found: DecisionWithWorkload, replayed: Replay, signer: NodeView | undefined) => Promise<T> | T,
 ): Promise<T> {
-  const found = await findDecision(what, source, nodes);
+  const found = await findDecision(decisionOrWorkload, source, nodes);
   const { record } = found.kept.signed;
   const signer = nodes.find(({ name }) => name === record.node);
   return withReplay(record, source.stored.policyBytes, (replayed) => use(found, replayed, signer));
 }
 
 /** Returns undefined if Nomad is unreachable, because the other lookups may still find the decision. */
-async function statusIn(workloads: Source["workloads"], id: string): Promise<WorkloadStatus | undefined> {
+async function workloadStatusIfAvailable(
+  workloads: Source["workloads"],
+  id: string,
+): Promise<WorkloadStatus | undefined> {
   try {
     return (await workloads(id))?.[0];
   } catch (error) {
@@ -111,18 +114,18 @@ async function statusIn(workloads: Source["workloads"], id: string): Promise<Wor
   }
 }
 
-async function decisionWith(id: string, stored: StoredRecords): Promise<KeptDecision> {
+async function fetchDecision(id: string, stored: StoredRecords): Promise<VerifiedDecision> {
   const value = await stored.decision(id);
   if (value === undefined)
     throw new CommandError("no-decision", `there is no decision ${id} in Consul KV. Each node keeps its last 100.`);
-  return verifiedDecision(id, value);
+  return verifyDecisionOrThrow(id, value);
 }
 
 /**
  * Returns the ID of the latest decision that the nodes' signed states record for a job, workload name or allocation.
  * Throws UsageError if several workloads have the name.
  */
-function decisionOf(workload: string, nodes: readonly NodeView[]): string | undefined {
+function latestDecisionIdOf(workload: string, nodes: readonly NodeView[]): string | undefined {
   const all = nodes.flatMap(({ trust, state }) => (isTrusted(trust) ? (state?.record.workloads ?? []) : []));
   const found = all.filter(({ id, job, source }) => [id, job, source?.name].includes(workload));
   const jobs = new Set(found.map(({ job }) => job));
@@ -136,13 +139,13 @@ function decisionOf(workload: string, nodes: readonly NodeView[]): string | unde
  * Reads a decision from a saved KV value or saved `cluster explain --json` output. Rejects with CommandError or
  * UsageError.
  */
-export async function decisionInFile(path: string): Promise<KeptDecision> {
+export async function readDecisionFile(path: string): Promise<VerifiedDecision> {
   const content = readJsonFile(path, EXPORT_BYTES) as { document?: unknown };
   try {
     const document = (content.document ?? content) as { decision?: { id?: unknown } };
     if (typeof document.decision?.id !== "string")
       throw new Error("it is neither a value from Consul KV nor the output of `cluster explain --json`");
-    return verifiedDecision(document.decision.id, Buffer.from(JSON.stringify(document)));
+    return verifyDecisionOrThrow(document.decision.id, Buffer.from(JSON.stringify(document)));
   } catch (error) {
     if (error instanceof CommandError) throw error;
     throw new UsageError(`${path} has no decision: ${error instanceof Error ? error.message : String(error)}`);
@@ -150,7 +153,7 @@ export async function decisionInFile(path: string): Promise<KeptDecision> {
 }
 
 /** Verifies the KV value of a decision and decodes it. Throws CommandError if verification fails. */
-export function verifiedDecision(id: string, value: Uint8Array): KeptDecision {
+export function verifyDecisionOrThrow(id: string, value: Uint8Array): VerifiedDecision {
   const opened = verifyDecision(id, value);
   if (!opened.ok)
     throw new CommandError(
@@ -165,14 +168,14 @@ export function verifiedDecision(id: string, value: Uint8Array): KeptDecision {
  * an earlier call placed the workload, or if the decision cannot be replayed with this policy alone. A failed replay is
  * not an error, because the workload runs regardless.
  */
-export async function whySpawned(
+export async function explainSpawn(
   { decision, decision_id: id, node }: SpawnAnswer,
   policy: Uint8Array | undefined,
 ): Promise<string | undefined> {
   if ((decision?.length ?? 0) === 0 || !node) return undefined; // The workload has not been placed yet.
   const opened = verifyDecision(id ?? "", decision ?? new Uint8Array());
   if (!opened.ok) return undefined;
-  return withReplay(opened.signed.record, among(policy === undefined ? [] : [policy]), (replayed) =>
+  return withReplay(opened.signed.record, policyLookupByHash(policy === undefined ? [] : [policy]), (replayed) =>
     replayed.ok ? whyChosen(replayed.decision, node) : undefined,
   ).catch((error: unknown) => {
     if (error instanceof WasmPolicyError) return undefined; // The module can miss its deadline on a busy host.
@@ -181,7 +184,7 @@ export async function whySpawned(
 }
 
 /** Returns a lookup function for withReplay that finds one of these policies by its hash. */
-export function among(policies: readonly Uint8Array[]) {
+export function policyLookupByHash(policies: readonly Uint8Array[]) {
   return async (hash: string) => policies.find((bytes) => policyHash(bytes) === hash);
 }
 

@@ -10,9 +10,9 @@ import { NO_POLICY, openPolicy } from "../../policy/open-policy.js";
 import { servicesIn } from "../../features/placement/choose/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
-import { invalidPolicy, loadPolicy } from "./policy-source.js";
-import { readOnce, type Source, withSource } from "./source.js";
-import { jobIdOf } from "./workload-id.js";
+import { invalidPolicyError, loadPolicy } from "./policy-source.js";
+import { readNodes, type Source, withSource } from "./source.js";
+import { resolveJobFlag } from "./workload-id.js";
 
 export const policyFlag = {
   summary: "Policy file, or the name or SHA-256 of a stored policy.",
@@ -57,7 +57,7 @@ export function withLiveCluster<T>(
     let warned = false;
     try {
       if (policy !== undefined) policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
-      policies.cluster = await clusterPolicy(options["cluster-policy"], source);
+      policies.cluster = await openClusterPolicy(options["cluster-policy"], source);
       if (policies.cluster === undefined && NO_POLICY.ok) policies.spawn ??= NO_POLICY.evaluator;
       const names = servicesIn(policies);
       return await use({
@@ -65,7 +65,7 @@ export function withLiveCluster<T>(
         rooms: source.rooms,
         read: async (signal) => {
           const [nodes, services] = await Promise.all([
-            readOnce(source, signal),
+            readNodes(source, signal),
             names.length === 0 ? new Map<string, string[]>() : source.services(names),
           ]);
           const missing = policies.cluster === undefined && !warned ? clusterPoliciesOf(nodes) : [];
@@ -93,23 +93,23 @@ export async function withLiveDecision<T>(
   use: (decision: Decision) => Promise<T> | T,
 ): Promise<T> {
   return withLiveCluster(policy, options, async ({ policies, read, rooms }) => {
-    const [{ nodes, services }, known, job] = await Promise.all([read(), rooms(), jobIdOf(options)]);
-    const able = known.filter(({ problem }) => problem === undefined);
+    const [{ nodes, services }, known, job] = await Promise.all([read(), rooms(), resolveJobFlag(options)]);
+    const usable = known.filter(({ problem }) => problem === undefined);
     const leftOut = known.flatMap(({ node, problem }) => (problem === undefined ? [] : [{ node, reason: problem }]));
     const input = { nodes, policies, services, nowMs: Date.now(), request: { job } };
-    if (able.length === 0) return use(await decide(input));
-    const loads = new Map(able.map(({ node, load }) => [node, load]));
+    if (usable.length === 0) return use(await decide(input));
+    const loads = new Map(usable.map(({ node, load }) => [node, load]));
     return use(await decide({ ...input, request: { job, leftOut }, loads, among: new Set(loads.keys()) }));
   });
 }
 
 /** Opens the cluster policy given on the command line, or else the sidecar's. Returns undefined if there is none. */
-async function clusterPolicy(given: string | undefined, source: Source): Promise<Evaluator | undefined> {
+async function openClusterPolicy(given: string | undefined, source: Source): Promise<Evaluator | undefined> {
   if (given !== undefined) return (await loadPolicy(given, source.stored)).evaluator;
   const document = await source.clusterPolicy();
   if (document === undefined) return undefined;
   const opened = openPolicy(document.value, document.name);
-  if (!opened.ok) throw invalidPolicy(`the cluster's policy of ${source.name}`, opened.problems);
+  if (!opened.ok) throw invalidPolicyError(`the cluster's policy of ${source.name}`, opened.problems);
   return opened.evaluator;
 }
 

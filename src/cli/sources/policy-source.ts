@@ -24,19 +24,19 @@ import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";
 
 /** Builds the error for an invalid policy, with one line per problem. */
-export function invalidPolicy(path: string, problems: readonly Problem[]): UsageError {
+export function invalidPolicyError(path: string, problems: readonly Problem[]): UsageError {
   const texts = problems.map((problem) => `  ${printable(problemText(problem))}`);
   return new UsageError([`${path} is not a valid policy:`, ...texts].join("\n"));
 }
 
-export interface FoundPolicy {
+export interface RawPolicy {
   bytes: Uint8Array;
   /** A WebAssembly module contains no name, so it is named after its file or its name in KV. */
   name: string;
   /** The signed record is absent if the policy came from a file or was requested by hash. */
   signed?: Signed<StoredPolicy>;
 }
-export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & FoundPolicy;
+export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & RawPolicy;
 
 /**
  * Loads the policy file `given`, or if there is no such file, the stored policy with that name or SHA-256. Prints the
@@ -44,72 +44,75 @@ export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & FoundPolicy;
  */
 export async function loadPolicy(given: string, stored: StoredRecords): Promise<LoadedPolicy> {
   const what = pathOf("policy", given);
-  const loaded = loadedFrom(what, existsSync(what) ? fileAt(what) : await findStored(what, stored));
+  const loaded = openOrThrow(what, existsSync(what) ? readPolicyFile(what) : await fetchStoredPolicy(what, stored));
   for (const warning of loaded.warnings)
     process.stderr.write(`warning: ${printable(`${what}: ${problemText(warning)}`)}\n`);
   return loaded;
 }
 
-function loadedFrom(what: string, found: FoundPolicy): LoadedPolicy {
+function openOrThrow(what: string, found: RawPolicy): LoadedPolicy {
   const result = openPolicy(found.bytes, found.name);
-  if (!result.ok) throw invalidPolicy(what, result.problems);
+  if (!result.ok) throw invalidPolicyError(what, result.problems);
   return { ...result, ...found };
 }
 
 /** Fetches a stored policy by name or SHA-256. Rejects with UsageError if it is missing or fails verification. */
-export async function findStored(what: string, stored: StoredRecords): Promise<FoundPolicy> {
-  if (POLICY_HASH_RULE.test(what)) return { bytes: await bytesOf(what, what, stored), name: what.slice(0, 16) };
+export async function fetchStoredPolicy(what: string, stored: StoredRecords): Promise<RawPolicy> {
+  if (POLICY_HASH_RULE.test(what))
+    return { bytes: await fetchPolicyBytes(what, what, stored), name: what.slice(0, 16) };
   const document = POLICY_NAME_RULE.test(what) ? await stored.policy(what) : undefined;
   if (document === undefined)
-    throw refusal(what, "there is no such file, and no stored policy with this name or SHA-256");
+    throw singleProblemError(what, "there is no such file, and no stored policy with this name or SHA-256");
   const opened = verifyStoredPolicy(what, document);
-  if (!opened.ok) throw refusal(what, `the stored policy fails verification: ${opened.reason}: ${opened.detail}`);
-  return { bytes: await bytesOf(what, opened.signed.record.hash, stored), name: what, signed: opened.signed };
+  if (!opened.ok)
+    throw singleProblemError(what, `the stored policy fails verification: ${opened.reason}: ${opened.detail}`);
+  return { bytes: await fetchPolicyBytes(what, opened.signed.record.hash, stored), name: what, signed: opened.signed };
 }
 
-async function bytesOf(what: string, hash: string, stored: StoredRecords): Promise<Uint8Array> {
+async function fetchPolicyBytes(what: string, hash: string, stored: StoredRecords): Promise<Uint8Array> {
   const bytes = await stored.policyBytes(hash);
-  if (bytes === undefined) throw refusal(what, `the cluster has no policy with the SHA-256 ${hash}`);
-  if (policyHash(bytes) !== hash) throw refusal(what, `the stored policy does not have the SHA-256 ${hash}`);
+  if (bytes === undefined) throw singleProblemError(what, `the cluster has no policy with the SHA-256 ${hash}`);
+  if (policyHash(bytes) !== hash) throw singleProblemError(what, `the stored policy does not have the SHA-256 ${hash}`);
   return bytes;
 }
 
-const TOO_LARGE = `is too large. The limit is ${MAX_POLICY_BYTES / 1_024} KiB for JSON, and ${WASM_LIMITS.moduleBytes / 1_024 ** 2} MiB for a WebAssembly module`;
+const TOO_LARGE_MESSAGE = `is too large. The limit is ${MAX_POLICY_BYTES / 1_024} KiB for JSON, and ${WASM_LIMITS.moduleBytes / 1_024 ** 2} MiB for a WebAssembly module`;
 
-function fileAt(path: string): FoundPolicy {
-  if (existsSync(path) && statSync(path).size > WASM_LIMITS.moduleBytes) throw refusal(path, TOO_LARGE);
+function readPolicyFile(path: string): RawPolicy {
+  if (existsSync(path) && statSync(path).size > WASM_LIMITS.moduleBytes)
+    throw singleProblemError(path, TOO_LARGE_MESSAGE);
   return { bytes: readUpTo(path, WASM_LIMITS.moduleBytes), name: basename(path, ".wasm") };
 }
 
 /** Reads a policy from standard input. Rejects with UsageError if it exceeds the size limit. */
-export async function policyInStdin(): Promise<FoundPolicy> {
+export async function readPolicyFromStdin(): Promise<RawPolicy> {
   const parts: Buffer[] = [];
   let size = 0;
   for await (const part of process.stdin as AsyncIterable<Buffer>) {
     size += part.length;
-    if (size > WASM_LIMITS.moduleBytes) throw refusal("standard input", TOO_LARGE);
+    if (size > WASM_LIMITS.moduleBytes) throw singleProblemError("standard input", TOO_LARGE_MESSAGE);
     parts.push(part);
   }
   return { bytes: Buffer.concat(parts), name: "stdin" };
 }
 
-function refusal(what: string, message: string): UsageError {
-  return invalidPolicy(what, [{ path: what, message }]);
+function singleProblemError(what: string, message: string): UsageError {
+  return invalidPolicyError(what, [{ path: what, message }]);
 }
 
 /**
  * Validates a policy file and returns it with its warnings. A WebAssembly module must also start and evaluate an empty
  * batch. Rejects like loadPolicy.
  */
-export async function checkPolicy(path: string, found = fileAt(path)): Promise<LoadedPolicy> {
-  const loaded = loadedFrom(path, found);
+export async function checkPolicy(path: string, found = readPolicyFile(path)): Promise<LoadedPolicy> {
+  const loaded = openOrThrow(path, found);
   const evaluator: Evaluator = loaded.evaluator;
   try {
     await evaluator.evaluate({ table: new CandidateTable([]), job: undefined, prior: new Uint8Array() });
     return loaded;
   } catch (error) {
     if (!(error instanceof WasmPolicyError)) throw error;
-    throw invalidPolicy(path, [{ path: "", message: `does not answer (${error.fault}): ${error.detail}` }]);
+    throw invalidPolicyError(path, [{ path: "", message: `does not answer (${error.fault}): ${error.detail}` }]);
   } finally {
     await evaluator.close?.();
   }

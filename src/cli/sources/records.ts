@@ -2,9 +2,9 @@
 import { trustedRecords, type TrustedRecords } from "../../beacon/quality/reputation.js";
 import { CommandError } from "../command/command-error.js";
 import type { SourceFlags } from "../flags/flags.js";
-import { listOnce, withSource } from "./source.js";
+import { readListing, withSource } from "./source.js";
 
-export interface ReadRecords extends TrustedRecords {
+export interface ReputationInput extends TrustedRecords {
   datacenter: string;
   /** The time is in Unix milliseconds. */
   readAtMs: number;
@@ -13,13 +13,13 @@ export interface ReadRecords extends TrustedRecords {
 }
 
 /** Rejects with CommandError if no trusted node has a record, and otherwise like withSource and Source.read. */
-export function readRecords(flags: SourceFlags): Promise<ReadRecords> {
+export function readReputationInput(flags: SourceFlags): Promise<ReputationInput> {
   return withSource(flags, async (source) => {
-    const { views, servedReputationSha256: servedSha256 } = await listOnce(source);
-    const believed = trustedRecords(views);
-    const [first] = believed.states;
+    const { views, servedReputationSha256: servedSha256 } = await readListing(source);
+    const trusted = trustedRecords(views);
+    const [first] = trusted.states;
     if (first === undefined)
       throw new CommandError("no-records", `${source.name} has no signed record of a trusted node`);
-    return { ...believed, datacenter: first.record.datacenter, readAtMs: Date.now(), servedSha256 };
+    return { ...trusted, datacenter: first.record.datacenter, readAtMs: Date.now(), servedSha256 };
   });
 }

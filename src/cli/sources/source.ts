@@ -43,7 +43,10 @@ export interface Source {
  * Reads the cluster once and prints any Consul outage to stderr, for commands whose own output does not show it.
  * Rejects like Source.read.
  */
-export async function listOnce(source: Source, signal: AbortSignal = new AbortController().signal): Promise<Listing> {
+export async function readListing(
+  source: Source,
+  signal: AbortSignal = new AbortController().signal,
+): Promise<Listing> {
   const listing = await source.read(signal, () => {});
   for (const line of silenceLines(listing.silent, Date.now()))
     if (line !== "") process.stderr.write(`warning: ${line}\n`);
@@ -51,12 +54,12 @@ export async function listOnce(source: Source, signal: AbortSignal = new AbortCo
 }
 
 /** Works like readListing, but returns only the nodes. */
-export async function readOnce(source: Source, signal?: AbortSignal): Promise<NodeView[]> {
-  return (await listOnce(source, signal)).views;
+export async function readNodes(source: Source, signal?: AbortSignal): Promise<NodeView[]> {
+  return (await readListing(source, signal)).views;
 }
 
 /** This timeout is short because the nodes can be listed without Nomad if it is slow or down. */
-const NOMAD_MS = 3_000;
+const NOMAD_TIMEOUT_MS = 3_000;
 
 /**
  * Opens the source, calls `use`, and closes it. The source connects on its first read. Rejects with UsageError, with
@@ -78,8 +81,9 @@ async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> 
   return {
     name: `the sidecar at ${address}`,
     read: (signal) => listCluster({ ...sidecar, signal }),
-    workloads: (id, signal) => workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_MS, ...omitUndefined({ signal }) }),
-    rooms: () => nodeRooms({ ...sidecar, timeoutMs: NOMAD_MS }).catch(() => []),
+    workloads: (id, signal) =>
+      workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS, ...omitUndefined({ signal }) }),
+    rooms: () => nodeRooms({ ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS }).catch(() => []),
     stored: storedAt(sidecar),
     services: (names) => findServices(names, sidecar),
     clusterPolicy: () => askForClusterPolicy(sidecar),
@@ -92,7 +96,7 @@ async function consulSource(flags: SourceFlags): Promise<Source> {
     import("./consul-reader.js"),
     import("../../features/placement/choose/stored-records.js"),
     import("../../features/placement/choose/service-nodes.js"),
-    trustFrom(flags),
+    readerTrustFromFlags(flags),
     openConsul(flags.datacenter),
   ]);
   return {
@@ -128,20 +132,20 @@ export async function openConsul(
 }
 
 /** Builds the trust configuration from the flags. Rejects with UsageError or SettingsError. */
-async function trustFrom(flags: SourceFlags): Promise<ReaderTrust> {
+async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
   const { readOperatorKeys } = await import("../../runtime/key-files.js");
   const mode = flags["trust-mode"] ?? "first-use";
   const operators = readOperatorKeys(flags["operator-key"] ?? []);
   if (mode === "allow-list" && operators.size === 0)
     throw new UsageError("--trust-mode allow-list needs --operator-key, the key that signs the list");
   const path = flags["allow-list"];
-  return { mode, operators, ...(path !== undefined && { file: await allowListAt(path, operators) }) };
+  return { mode, operators, ...(path !== undefined && { file: await readAllowListFile(path, operators) }) };
 }
 
 /**
  * Reads the --allow-list file. An unusable file is an error, because ignoring it would let an older list in KV apply.
  */
-async function allowListAt(path: string, operators: ReadonlySet<string>): Promise<Uint8Array> {
+async function readAllowListFile(path: string, operators: ReadonlySet<string>): Promise<Uint8Array> {
   const [{ readUpTo, SMALL_FILE_BYTES }, { verifyAllowList }] = await Promise.all([
     import("../../agents/read-file.js"),
     import("../../beacon/trust/allow-list.js"),

@@ -71,9 +71,9 @@ export async function putAllowListDocument(
   consul: Kv,
   datacenter: string,
   document: string,
-  over: string | null,
+  expectedIndex: string | null,
 ): Promise<void> {
-  if (await consul.kvPut(allowListKey(datacenter), document, { cas: over ?? "0" })) return;
+  if (await consul.kvPut(allowListKey(datacenter), document, { cas: expectedIndex ?? "0" })) return;
   throw new CommandError(
     "changed-meanwhile",
     "The allow-list in Consul KV was changed at the same time, so that nothing was written. Check it, then try again.",

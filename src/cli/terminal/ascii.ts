@@ -1,13 +1,22 @@
 /** Makes the output ASCII in the C locale, where a terminal shows garbage for each UTF-8 arrow or ellipsis. */
 
-const ASCII: Record<string, string> = { "→": ">", "←": "<", "↑": "^", "↓": "v", "…": "~", "·": "-", µ: "u", "▏": "|" };
+const ASCII_REPLACEMENTS: Record<string, string> = {
+  "→": ">",
+  "←": "<",
+  "↑": "^",
+  "↓": "v",
+  "…": "~",
+  "·": "-",
+  µ: "u",
+  "▏": "|",
+};
 
 function isAsciiLocale({ LC_ALL, LC_CTYPE, LANG } = process.env): boolean {
   return /^(C|POSIX)$/.test(LC_ALL || LC_CTYPE || LANG || "");
 }
 
 function toAscii(text: string): string {
-  return text.replace(/[→←↑↓…·µ▏]/g, (one) => ASCII[one] ?? one);
+  return text.replace(/[→←↑↓…·µ▏]/g, (one) => ASCII_REPLACEMENTS[one] ?? one);
 }
 
 /**

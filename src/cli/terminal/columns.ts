@@ -25,7 +25,7 @@ export function keyIdLabel(): string {
 }
 
 /** This width keeps every column. Unlike Infinity, which stands for a pipe, it keeps the terminal format. */
-export const UNLIMITED = Number.MAX_SAFE_INTEGER;
+export const UNLIMITED_WIDTH = Number.MAX_SAFE_INTEGER;
 
 /** Defines one column of a table whose rows have the type `R`. */
 export interface Column<R> {
@@ -34,21 +34,21 @@ export interface Column<R> {
   /** Returns the cell's text, or undefined to show `-`. The default reads the row's property of the column's name. */
   cell?: (of: R) => string | undefined;
   /** The column is left-aligned if this is set, and right-aligned otherwise. */
-  isLeft?: true;
+  isLeftAligned?: true;
   /** Sets the order in which columns are dropped, starting with 1. A column without it is never dropped. */
-  drop?: number;
+  dropOrder?: number;
   /** Allows the column to be truncated. Among equally wide columns, the lowest number is truncated first. */
-  shrink?: number;
+  shrinkOrder?: number;
   /** Hides the column if all rows have the same value, unless the wide format is requested. */
-  isForDifferences?: true;
+  hideIfUniform?: true;
   /** If every cell equals this text, the column is uninformative and is dropped first. */
-  usual?: string;
+  uninformativeValue?: string;
   /** Returns the ANSI colour code for a cell, or undefined for the default colour. */
   color?: (cell: string, of: R) => number | undefined;
 }
 export type Columns<R> = Readonly<Record<string, Column<R>>>;
 
-export interface LaidOut {
+export interface TableLayout {
   /** Holds the heading line and one line per row. */
   lines: string[];
   /** Names the columns that did not fit. */
@@ -58,15 +58,15 @@ export interface LaidOut {
 }
 
 const GAP = "  ";
-const MIN_WIDTH = 8;
+const MIN_TRUNCATED_WIDTH = 8;
 
 /** Lays out the rows as a table. Columns named in `hidden` are omitted and are not reported as dropped. */
-export function layOut<R>(
+export function layOutTable<R>(
   columns: Columns<R>,
   rows: readonly R[],
-  { columns: room, color }: TableOptions,
+  { columns: maxWidth, color }: TableOptions,
   hidden: readonly string[] = [],
-): LaidOut {
+): TableLayout {
   const all = Object.entries(columns)
     .filter(([name]) => !hidden.includes(name))
     .map(([name, column]) => {
@@ -74,27 +74,30 @@ export function layOut<R>(
       const cells = rows.map((row) => printable(cellOf(row) ?? "-"));
       // Math.max(...cells) would exceed the argument limit for the links of a few hundred nodes.
       const width = cells.reduce((most, cell) => Math.max(most, displayWidth(cell)), displayWidth(heading));
-      const isUsual = cells.length > 0 && cells.every((cell) => cell === column.usual);
-      return { ...column, isUsual, name, heading, cells, width, isGone: false };
+      const isUninformative = cells.length > 0 && cells.every((cell) => cell === column.uninformativeValue);
+      return { ...column, isUninformative, name, heading, cells, width, isDropped: false };
     })
     .filter(
-      ({ isForDifferences, cells }) =>
-        !isForDifferences || room === UNLIMITED || new Set(cells.filter((cell) => cell !== "-")).size > 1,
+      ({ hideIfUniform, cells }) =>
+        !hideIfUniform || maxWidth === UNLIMITED_WIDTH || new Set(cells.filter((cell) => cell !== "-")).size > 1,
     );
-  const shown = (): typeof all => all.filter(({ isGone }) => !isGone);
-  const over = (): number => shown().reduce((sum, { width }) => sum + GAP.length + width, -GAP.length) - room;
+  const shown = (): typeof all => all.filter(({ isDropped }) => !isDropped);
+  const excessWidth = (): number =>
+    shown().reduce((sum, { width }) => sum + GAP.length + width, -GAP.length) - maxWidth;
 
-  const inDropOrder = all.filter(({ drop }) => drop !== undefined).sort((a, b) => (a.drop ?? 0) - (b.drop ?? 0));
-  const usualFirst = [...inDropOrder].sort((a, b) => Number(b.isUsual) - Number(a.isUsual));
-  for (const column of usualFirst) column.isGone = over() > 0;
-  for (const column of usualFirst.filter(({ isGone }) => isGone).reverse()) {
-    column.isGone = false;
-    column.isGone = over() > 0;
+  const inDropOrder = all
+    .filter(({ dropOrder }) => dropOrder !== undefined)
+    .sort((a, b) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0));
+  const dropCandidates = [...inDropOrder].sort((a, b) => Number(b.isUninformative) - Number(a.isUninformative));
+  for (const column of dropCandidates) column.isDropped = excessWidth() > 0;
+  for (const column of dropCandidates.filter(({ isDropped }) => isDropped).reverse()) {
+    column.isDropped = false;
+    column.isDropped = excessWidth() > 0;
   }
-  for (let excess = over(); excess > 0; excess -= 1) {
+  for (let excess = excessWidth(); excess > 0; excess -= 1) {
     const [widest] = shown()
-      .filter(({ shrink, width }) => shrink !== undefined && width > MIN_WIDTH)
-      .sort((a, b) => b.width - a.width || (a.shrink ?? 0) - (b.shrink ?? 0));
+      .filter(({ shrinkOrder, width }) => shrinkOrder !== undefined && width > MIN_TRUNCATED_WIDTH)
+      .sort((a, b) => b.width - a.width || (a.shrinkOrder ?? 0) - (b.shrinkOrder ?? 0));
     if (widest === undefined) break;
     widest.width -= 1;
   }
@@ -102,26 +105,27 @@ export function layOut<R>(
   const left = shown();
   const line = (row: number): string =>
     left
-      .map(({ heading, cells, width, isLeft, color: codeOf }, i) => {
+      .map(({ heading, cells, width, isLeftAligned, color: codeOf }, i) => {
         const text = truncate(row < 0 ? heading : (cells[row] ?? ""), width);
-        const cell = isLeft && i === left.length - 1 ? text : padTo(text, width, isLeft ? "left" : "right");
+        const cell =
+          isLeftAligned && i === left.length - 1 ? text : padTo(text, width, isLeftAligned ? "left" : "right");
         const [on, off] = row < 0 ? [1, 22] : [codeOf?.(cell, rows[row] as R), 39];
         return color && on !== undefined ? `\u001b[${on}m${cell}\u001b[${off}m` : cell;
       })
       .join(GAP);
   return {
     lines: [-1, ...rows.keys()].map(line),
-    dropped: inDropOrder.filter(({ isGone }) => isGone).map(({ name }) => name),
+    dropped: inDropOrder.filter(({ isDropped }) => isDropped).map(({ name }) => name),
     cells: Object.fromEntries(all.map(({ name, cells }) => [name, cells])),
   };
 }
 
 /** Returns red for a cell that contains the warning mark "!". */
-export const signColor = (cell: string): number | undefined => (cell.includes("!") ? 31 : undefined);
+export const warningMarkColor = (cell: string): number | undefined => (cell.includes("!") ? 31 : undefined);
 
 /** Returns the table as text, followed by the notes and a line that names the dropped columns. */
 export function withNotes(
-  { lines, dropped, hasWideFormat = false }: LaidOut & { hasWideFormat?: boolean },
+  { lines, dropped, hasWideFormat = false }: TableLayout & { hasWideFormat?: boolean },
   ...notes: readonly (string | false)[]
 ): string {
   const gone =

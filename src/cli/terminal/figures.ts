@@ -8,7 +8,7 @@ import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beac
 /** This version is shown for a sidecar whose release does not report its version. */
 const EARLIER = "earlier";
 
-export type Figures = ReturnType<typeof figuresOf>;
+export type NodeFigures = ReturnType<typeof figuresOf>;
 
 export function figuresOf(view: NodeView) {
   const seen: Partial<NodeView> = isShown(view.trust) ? view : {};
@@ -24,33 +24,33 @@ export function figuresOf(view: NodeView) {
     beaconId: beacon?.beaconId,
     /** The whole key is given in lower-case hex. */
     publicKey: beacon?.key.hex,
-    latencyMs: scaled(network.latencyUs, 1_000),
+    latencyMs: divideIfKnown(network.latencyUs, 1_000),
     latencySource: network.latencyUs === undefined ? undefined : latencySource,
     /** Says who measured latency, jitter and loss: other nodes, only the node itself, or nobody (undefined). */
     measuredBy: source === "links" ? ("others" as const) : isOwn ? ("itself" as const) : undefined,
-    jitterMs: scaled(network.jitterUs, 1_000),
+    jitterMs: divideIfKnown(network.jitterUs, 1_000),
     /** The ratio ranges from 0 to 1. */
     lossRatio: network.lossRatio,
     queueDepth: record?.queueDepth,
     /** The price is in US dollars per 10^9 bytes. */
-    pricePerGb: scaled(record?.priceMicroUsdPerGb, 1_000_000),
+    pricePerGb: divideIfKnown(record?.priceMicroUsdPerGb, 1_000_000),
     /** This is the price if an operator configured it, and undefined if it is the default. */
-    setPricePerGb: scaled(record?.isDefaultPrice === true ? undefined : record?.priceMicroUsdPerGb, 1_000_000),
+    setPricePerGb: divideIfKnown(record?.isDefaultPrice === true ? undefined : record?.priceMicroUsdPerGb, 1_000_000),
     /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
     reputation: beacon === undefined ? undefined : view.reputation?.score,
     /** This self-reported score ranges from 0 to 1. */
     declaredReputation: record?.declaredReputation,
     /** Describes outgoing bandwidth in Mbit/s. Free bandwidth is neither in use nor reserved. */
     bandwidth: {
-      limitMbit: scaled(limitKbit, 1_000),
+      limitMbit: divideIfKnown(limitKbit, 1_000),
       /** Says whether other nodes measured the limit or the node's operator declared it. */
       limitSource: limitKbit === undefined ? undefined : limitSource,
       testers: capacity?.testers ?? 0,
       /** The field is true if the tests did not saturate the link, so the limit is a lower bound. */
       atLeast: capacity?.isAtLeast === true && capacity.kbit === limitKbit,
-      usedMbit: scaled(bandwidth.bandwidthUsedKbit, 1_000),
-      promisedMbit: scaled(bandwidth.bandwidthPromisedKbit, 1_000),
-      freeMbit: scaled(freeBandwidthKbit(bandwidth), 1_000),
+      usedMbit: divideIfKnown(bandwidth.bandwidthUsedKbit, 1_000),
+      promisedMbit: divideIfKnown(bandwidth.bandwidthPromisedKbit, 1_000),
+      freeMbit: divideIfKnown(freeBandwidthKbit(bandwidth), 1_000),
     },
     capabilities: record?.capabilities,
     workloads: state?.workloads,
@@ -62,6 +62,6 @@ export function figuresOf(view: NodeView) {
   };
 }
 
-function scaled(value: number | undefined, divisor: number): number | undefined {
+function divideIfKnown(value: number | undefined, divisor: number): number | undefined {
   return value === undefined ? undefined : value / divisor;
 }

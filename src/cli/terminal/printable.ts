@@ -8,11 +8,11 @@ import { StringDecoder } from "node:string_decoder";
 import { escaped, UNSAFE, UNSAFE_BUT_NEWLINE } from "../../runtime/unsafe-text.js";
 
 /** Most lines are printable ASCII, and this test is faster than a search for unsafe characters. */
-const IS_PLAIN = /^[ -~]*$/;
+const PRINTABLE_ASCII = /^[ -~]*$/;
 
 /** Escapes all unsafe characters, including line breaks, so that the result is one line. */
 export function printable(text: string): string {
-  return IS_PLAIN.test(text) ? text : text.replace(UNSAFE, escaped);
+  return PRINTABLE_ASCII.test(text) ? text : text.replace(UNSAFE, escaped);
 }
 
 /** Escapes unsafe characters but keeps line breaks, for example in an error message. */
@@ -28,7 +28,7 @@ export function printableLog(text: string): string {
 }
 
 /** Writes a workload's output: unchanged to a file or pipe, and escaped to a terminal. */
-export class LogText {
+export class LogWriter {
   /** The decoder is needed because a UTF-8 character can be split across two chunks. */
   readonly #decoder = new StringDecoder("utf8");
 
@@ -44,10 +44,10 @@ export class LogText {
  * Copies a workload's log to stdout and stderr, with backpressure. If the log stream breaks, `print` can be called
  * again with the log from its beginning, and it skips the bytes that were already printed.
  */
-export class LogOutput {
-  isWhole = false;
+export class ResumableLogPrinter {
+  isComplete = false;
   readonly #printed = { stdout: 0, stderr: 0 };
-  readonly #texts = { stdout: new LogText(process.stdout), stderr: new LogText(process.stderr) };
+  readonly #texts = { stdout: new LogWriter(process.stdout), stderr: new LogWriter(process.stderr) };
 
   async print(
     log: AsyncIterable<{ stream?: string | null; data?: Uint8Array | null }>,
@@ -63,7 +63,7 @@ export class LogOutput {
       if (fresh.length > 0 && !this.#texts[name].write(fresh))
         await once(process[name], "drain", { signal }).catch(() => {});
     }
-    this.isWhole = true;
+    this.isComplete = true;
   }
 }
 
@@ -75,7 +75,7 @@ export function safeJson(value: unknown, indent?: number): string {
 type Line = string | undefined | null | false;
 
 /** Escapes each line and joins them with newlines. Undefined, null and false are skipped. */
-export function lines(...parts: readonly (Line | readonly Line[])[]): string {
+export function joinLines(...parts: readonly (Line | readonly Line[])[]): string {
   return parts
     .flat()
     .filter((line) => typeof line === "string")
@@ -84,7 +84,7 @@ export function lines(...parts: readonly (Line | readonly Line[])[]): string {
 }
 
 /** Returns aligned "label value" lines. A label gets one line per value, and no line if it has no value. */
-export function facts(width: number, all: Readonly<Record<string, Line | readonly string[]>>): string[] {
+export function labelledLines(width: number, all: Readonly<Record<string, Line | readonly string[]>>): string[] {
   return Object.entries(all).flatMap(([name, value]) => {
     const start = name.padEnd(width);
     return typeof value === "string" ? start + value : (value || []).map((one) => start + one);
@@ -92,21 +92,21 @@ export function facts(width: number, all: Readonly<Record<string, Line | readonl
 }
 
 /** This is the type `T` with every undefined replaced by null. */
-export type Known<T> = T extends undefined ? null : T extends object ? { [K in keyof T]: Known<T[K]> } : T;
+export type WithNulls<T> = T extends undefined ? null : T extends object ? { [K in keyof T]: WithNulls<T[K]> } : T;
 
 /** Replaces undefined by null at any depth, so that JSON keeps unknown fields. Unchanged objects are not copied. */
-export function known<T>(value: T): Known<T> {
-  if (value === undefined) return null as Known<T>;
-  if (typeof value !== "object" || value === null) return value as Known<T>;
+export function undefinedToNull<T>(value: T): WithNulls<T> {
+  if (value === undefined) return null as WithNulls<T>;
+  if (typeof value !== "object" || value === null) return value as WithNulls<T>;
   let all = value as Record<string, unknown>;
   for (const name of Object.keys(value)) {
     const one = all[name];
-    const next = known(one);
+    const next = undefinedToNull(one);
     if (next === one) continue;
     if (all === value) all = (Array.isArray(value) ? [...value] : { ...value }) as Record<string, unknown>;
     all[name] = next;
   }
-  return all as Known<T>;
+  return all as WithNulls<T>;
 }
 
 /** Returns a copy that has only the named fields, in the given order. */

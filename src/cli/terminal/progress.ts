@@ -14,8 +14,8 @@ export interface ProgressStream {
   write(text: string): unknown;
 }
 
-const DELAY_MS = 400;
-const CLEAR = "\r\u001b[K";
+const SHOW_DELAY_MS = 400;
+const ERASE_LINE = "\r\u001b[K";
 
 export function progressLine(
   stream: ProgressStream,
@@ -26,11 +26,11 @@ export function progressLine(
   let text = title;
   let visible = false;
   // The text is one column narrower than the terminal, because a wrapped line could not be erased.
-  const draw = (): unknown => stream.write(CLEAR + truncate(`${printable(text)} …`, (stream.columns ?? 80) - 1));
+  const draw = (): unknown => stream.write(ERASE_LINE + truncate(`${printable(text)} …`, (stream.columns ?? 80) - 1));
   const timer = after(() => {
     visible = true;
     draw();
-  }, DELAY_MS);
+  }, SHOW_DELAY_MS);
   return {
     update(next) {
       text = next;
@@ -38,7 +38,7 @@ export function progressLine(
     },
     end() {
       clearTimeout(timer);
-      if (visible) stream.write(CLEAR);
+      if (visible) stream.write(ERASE_LINE);
       visible = false;
     },
   };

@@ -14,9 +14,9 @@ export interface Terminal {
 }
 
 // This sequence also hides the cursor and turns off wrapping, because a wrapped line would shift the lines below.
-const ENTER = "\u001b[?1049h\u001b[?25l\u001b[?7l";
-const LEAVE = "\u001b[?7h\u001b[?25h\u001b[?1049l";
-const HOME = "\u001b[H";
+const ENTER_ALTERNATE_SCREEN = "\u001b[?1049h\u001b[?25l\u001b[?7l";
+const LEAVE_ALTERNATE_SCREEN = "\u001b[?7h\u001b[?25h\u001b[?1049l";
+const CURSOR_HOME = "\u001b[H";
 const CLEAR_LINE = "\u001b[K";
 const CLEAR_BELOW = "\u001b[J";
 
@@ -29,7 +29,7 @@ export class Screen {
   /** Draws a frame. The `frame` callback is called again whenever the terminal is resized. */
   draw(frame: () => string): void {
     if (this.#frame === undefined) {
-      this.terminal.write(ENTER);
+      this.terminal.write(ENTER_ALTERNATE_SCREEN);
       this.terminal.on("resize", this.#redraw);
     }
     this.#frame = frame;
@@ -42,7 +42,7 @@ export class Screen {
     const last = this.#frame();
     this.#frame = undefined;
     this.terminal.off("resize", this.#redraw);
-    this.terminal.write(`${LEAVE}${last}\n`);
+    this.terminal.write(`${LEAVE_ALTERNATE_SCREEN}${last}\n`);
   }
 
   #paint(): void {
@@ -51,6 +51,6 @@ export class Screen {
     const room = Math.max(2, this.terminal.rows);
     const over = lines.length - room;
     const shown = over > 0 ? [...lines.slice(0, room - 1), `… ${over + 1} more lines`] : lines;
-    this.terminal.write(`${HOME}${shown.map((line) => `${line}${CLEAR_LINE}`).join("\n")}${CLEAR_BELOW}`);
+    this.terminal.write(`${CURSOR_HOME}${shown.map((line) => `${line}${CLEAR_LINE}`).join("\n")}${CLEAR_BELOW}`);
   }
 }

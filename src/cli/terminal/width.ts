@@ -6,10 +6,10 @@ import stringWidth from "string-width";
  * loading string-width, which takes longer than reading a small cluster. The symbols are escaped because the bundle is
  * read as Latin-1.
  */
-const NARROW = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
+const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
 
 export function displayWidth(text: string): number {
-  return NARROW.test(text) ? text.length : stringWidth(text);
+  return SINGLE_WIDTH_TEXT.test(text) ? text.length : stringWidth(text);
 }
 
 /** Pads the text with spaces to the width `columns`. Longer text is returned unchanged. */

@@ -2,7 +2,7 @@
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 
 /** Formats a score from 0 to 1 with two decimals, or one if the second is 0: `0.87`, `1.0`. */
-export function score(ratio: number): string {
+export function formatScore(ratio: number): string {
   const text = ratio.toFixed(2);
   return text.endsWith("0") ? text.slice(0, -1) : text;
 }
@@ -32,16 +32,16 @@ export function iso(ms: number): string {
 }
 
 /** Returns the count with the noun in singular or plural: `1 restart`, `2 restarts`. */
-export function counted(count: number, noun: string): string {
+export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
 
 /** Formats a value, or returns `-` if it is undefined. */
-export function shown<T>(value: T | undefined, write: (value: T) => string): string {
+export function formatOrDash<T>(value: T | undefined, write: (value: T) => string): string {
   return value === undefined ? "-" : write(value);
 }
 
-const STEPS: readonly (readonly [unit: string, ms: number])[] = [
+const DURATION_UNITS: readonly (readonly [unit: string, ms: number])[] = [
   ["d", 86_400_000],
   ["h", 3_600_000],
   ["min", 60_000],
@@ -50,12 +50,12 @@ const STEPS: readonly (readonly [unit: string, ms: number])[] = [
 
 /** Formats a duration in its largest whole unit: `12 s`, `5 min`, `3 h`. A negative duration gives `0 s`. */
 export function age(ms: number): string {
-  const [unit, size] = STEPS.find(([, size]) => ms >= size) ?? ["s", 1_000];
+  const [unit, size] = DURATION_UNITS.find(([, size]) => ms >= size) ?? ["s", 1_000];
   return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
 }
 
 /** Returns the suffix ` (last, 2 min ago)` if the node's values are stale, and an empty string otherwise. */
-export function lastLabel(view: NodeView): string {
+export function staleSuffix(view: NodeView): string {
   return view.beacon === undefined || isCurrent(view) ? "" : ` (last, ${age(view.beacon.ageMs)} ago)`;
 }
 

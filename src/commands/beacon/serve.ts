@@ -5,7 +5,7 @@ import { defaultStateDir, resolveSettings, SETTINGS } from "../../runtime/settin
 import { runDaemon, settingFlags } from "../../cli/command/daemon.js";
 
 /** The federation server accepts these sidecar settings too. */
-const SHARED: ReadonlySet<string> = new Set([
+const SHARED_SETTING_NAMES: ReadonlySet<string> = new Set([
   "insecure-bind",
   "tls-cert-file",
   "tls-key-file",
@@ -47,7 +47,7 @@ export default class BeaconServe extends BaseCommand {
       default: "127.0.0.1:8011",
       helpValue: "HOST:PORT",
     }),
-    ...settingFlags(SETTINGS.filter(({ name, group }) => SHARED.has(name) || group === "Consul")),
+    ...settingFlags(SETTINGS.filter(({ name, group }) => SHARED_SETTING_NAMES.has(name) || group === "Consul")),
   };
 
   async run(): Promise<void> {

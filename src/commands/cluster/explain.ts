@@ -2,8 +2,8 @@ import { Args, Flags } from "@oclif/core";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { readOnce, withSource } from "../../cli/sources/source.js";
-import { explanationText, keptDecisionDocument, keptDecisionText } from "../../cli/views/work/kept-decision.js";
+import { readNodes, withSource } from "../../cli/sources/source.js";
+import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
 
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a workload runs on its node.";
@@ -30,11 +30,13 @@ export default class ClusterExplain extends PlainCommand {
   async run() {
     const { args, flags } = await this.parse(ClusterExplain);
     return withSource(flags, async (source) =>
-      withFoundDecision(args.decision, source, await readOnce(source), (found, replayed, signer) => {
+      withFoundDecision(args.decision, source, await readNodes(source), (found, replayed, signer) => {
         const { kept, workload = null } = found;
-        this.log(flags.verbose ? keptDecisionText(kept, replayed, signer) : explanationText(found, replayed, signer));
+        this.log(
+          flags.verbose ? decisionDetailsText(kept, replayed, signer) : explanationText(found, replayed, signer),
+        );
         if (replayed.ok && !replayed.same) process.exitCode = 1;
-        return { ...keptDecisionDocument(kept, replayed, signer), workload };
+        return { ...decisionDocument(kept, replayed, signer), workload };
       }),
     );
   }

@@ -4,14 +4,14 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
-import { type Columns, layOut, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
+import { type Columns, layOutTable, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { iso } from "../../cli/terminal/wording.js";
-import { concerns, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
-import { documentHead } from "../../cli/views/nodes/silence.js";
-import { ActionList, actionTable } from "../../cli/views/work/eligibility-actions.js";
+import { involvesNode, faultListOf, type ListedFault } from "../../cli/views/nodes/fault-list.js";
+import { documentHeader } from "../../cli/views/nodes/silence.js";
+import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { clockText } from "../../beacon/time-text.js";
-import { timeGiven } from "./usage.js";
+import { parseTimeFlag } from "./usage.js";
 
 export default class ClusterFaults extends ReadingCommand {
   static override summary = "List the network faults of the last day.";
@@ -37,14 +37,14 @@ export default class ClusterFaults extends ReadingCommand {
 
   async run() {
     const { args, flags } = await this.parse(ClusterFaults);
-    const sinceMs = timeGiven("--since", flags.since, Date.now());
+    const sinceMs = parseTimeFlag("--since", flags.since, Date.now());
     if (sinceMs !== undefined && Date.now() - sinceMs > DAY_MS + 60_000)
       this.logToStderr("Faults are kept for 24 hours. Older ones are in the sidecars' logs.");
-    const listed = (nodes: readonly NodeView[], verdict: Verdict): ListedFault[] => {
+    const selectedFaults = (nodes: readonly NodeView[], verdict: Verdict): ListedFault[] => {
       const all = faultListOf(verdict);
-      const node = args.node === undefined ? undefined : nameOf(args.node, nodes, all);
+      const node = args.node === undefined ? undefined : resolveNodeName(args.node, nodes, all);
       return all.filter(
-        (fault) => (node === undefined || concerns(fault, node)) && (fault.untilMs ?? Infinity) >= (sinceMs ?? 0),
+        (fault) => (node === undefined || involvesNode(fault, node)) && (fault.untilMs ?? Infinity) >= (sinceMs ?? 0),
       );
     };
     const none = [
@@ -54,31 +54,32 @@ export default class ClusterFaults extends ReadingCommand {
         ? "in the last 24 hours."
         : `since ${clockText(sinceMs, Date.now())} UTC.`,
     ];
-    const actions = new ActionList();
-    const acted = (nodes: readonly NodeView[]) => {
+    const actions = new EligibilityActions();
+    const selectedActions = (nodes: readonly NodeView[]) => {
       const all = actions.since(sinceMs ?? Date.now() - DAY_MS);
       if (args.node === undefined || all === null) return all;
-      const name = nameOf(args.node, nodes, faultListOf(verdictOf({ nodes, silent: [], nowMs: Date.now() })));
+      const name = resolveNodeName(args.node, nodes, faultListOf(verdictOf({ nodes, silent: [], nowMs: Date.now() })));
       return all.filter(({ node }) => node === name);
     };
     return this.present(
       { ...flags, sort: "name" },
       {
         also: (source) => actions.read(source.stored),
-        check: (nodes) => args.node !== undefined && listed(nodes, verdictOf({ nodes, silent: [], nowMs: Date.now() })),
+        check: (nodes) =>
+          args.node !== undefined && selectedFaults(nodes, verdictOf({ nodes, silent: [], nowMs: Date.now() })),
         text: (nodes, options) => {
-          const faults = listed(nodes, options.verdict);
+          const faults = selectedFaults(nodes, options.verdict);
           const first = faults.length === 0 ? none.filter(Boolean).join(" ") : faultTable(faults, options);
-          const done = acted(nodes) ?? [];
+          const done = selectedActions(nodes) ?? [];
           // During a Consul outage the status line already explains why the read failed.
           const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
           const second = done.length === 0 ? problem : actionTable(done, timeTextFor(options), options);
           return second === undefined ? first : `${first}\n\n${second}`;
         },
         document: (nodes, silent, verdict) => ({
-          ...documentHead(silent),
-          faults: listed(nodes, verdict),
-          actions: acted(nodes),
+          ...documentHeader(silent),
+          faults: selectedFaults(nodes, verdict),
+          actions: selectedActions(nodes),
         }),
       },
     );
@@ -90,7 +91,7 @@ const DAY_MS = 86_400_000;
 /**
  * Resolves the node argument. A node that has left is found by its name in the faults. Throws CommandError if unknown.
  */
-function nameOf(given: string, nodes: readonly NodeView[], faults: readonly ListedFault[]): string {
+function resolveNodeName(given: string, nodes: readonly NodeView[], faults: readonly ListedFault[]): string {
   return faults.some((fault) => fault.nodes.includes(given)) ? given : (selectNodes(nodes, [given])[0]?.name ?? given);
 }
 
@@ -104,17 +105,17 @@ function faultTable(faults: readonly ListedFault[], options: TableOptions): stri
   const columns: Columns<ListedFault> = {
     since: {
       heading: "SINCE (UTC)",
-      isLeft: true,
+      isLeftAligned: true,
       cell: ({ sinceMs }) => (sinceMs === null ? "-" : timeText(sinceMs)),
     },
-    until: { isLeft: true, cell: ({ untilMs }) => (untilMs === null ? "now" : timeText(untilMs)) },
+    until: { isLeftAligned: true, cell: ({ untilMs }) => (untilMs === null ? "now" : timeText(untilMs)) },
     level: {
-      isLeft: true,
-      drop: 1,
+      isLeftAligned: true,
+      dropOrder: 1,
       color: (_, { level, untilMs }) => (untilMs !== null ? undefined : level === "bad" ? 31 : 33),
     },
-    text: { heading: "FAULT", isLeft: true, shrink: 2 },
-    worst: { isLeft: true, shrink: 1, cell: ({ worst }) => worst || "-" },
+    text: { heading: "FAULT", isLeftAligned: true, shrinkOrder: 2 },
+    worst: { isLeftAligned: true, shrinkOrder: 1, cell: ({ worst }) => worst || "-" },
   };
-  return withNotes(layOut(columns, faults, options));
+  return withNotes(layOutTable(columns, faults, options));
 }

@@ -10,7 +10,7 @@ import { linkList, worstFirst } from "../../cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
-const FEW_NODES = 100;
+const MAX_NODES_FOR_ALL_PAIRS = 100;
 
 export default class ClusterLinks extends ReadingCommand {
   static override summary = "Show latency and packet loss between nodes.";
@@ -19,7 +19,7 @@ export default class ClusterLinks extends ReadingCommand {
     "Latency and jitter are of the last 24 s, and loss is of the probes since its last change. In JSON these values are in `present`, and the other fields are of the last 5 minutes.\n\n" +
     "STATE is agreed (both hosts counted the same packets), unconfirmed (measured by one host, or nothing to compare yet), disputed (one host signed packets that the other did not see) or estimated (not probed, calculated from Consul's coordinates).\n\n" +
     "A terminal shows the links that are measured, the worst first. In a pipe and with --json, links that are not " +
-    `probed are there too, in clusters of up to ${FEW_NODES} nodes.\n\n` +
+    `probed are there too, in clusters of up to ${MAX_NODES_FOR_ALL_PAIRS} nodes.\n\n` +
     "--node and --filter select nodes. Links between these nodes are shown.";
   static override examples = this.usedWith("", "node-1 --watch --interval 2s", "--matrix --consul", "--json --strict");
   static override args = {
@@ -54,12 +54,16 @@ export default class ClusterLinks extends ReadingCommand {
       text: (nodes, options) => {
         if (flags.matrix) return linkMatrix(linksAmong(nodes, options.verdict, true).links, options, named(nodes));
         const isTerminal = options.columns !== Infinity;
-        const { links, unprobed } = linksAmong(nodes, options.verdict, !isTerminal && nodes.length <= FEW_NODES);
+        const { links, unprobed } = linksAmong(
+          nodes,
+          options.verdict,
+          !isTerminal && nodes.length <= MAX_NODES_FOR_ALL_PAIRS,
+        );
         const shown = isTerminal && !isSorted ? worstFirst(links, options.verdict) : links;
         return linkList(shown, { ...options, unprobed }, named(nodes));
       },
       document: (nodes, silent, verdict) => {
-        const { links, unprobed } = linksAmong(nodes, verdict, nodes.length <= FEW_NODES);
+        const { links, unprobed } = linksAmong(nodes, verdict, nodes.length <= MAX_NODES_FOR_ALL_PAIRS);
         return linksDocument(links, silent, unprobed);
       },
     });

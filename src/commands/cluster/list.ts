@@ -1,9 +1,9 @@
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { formatFlag, inFormat, nodesArgument } from "../../cli/flags/flags.js";
+import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { listDocument } from "../../cli/views/nodes/documents.js";
 import { nodeList } from "../../cli/views/nodes/node-list.js";
-import { type NotRunning, workloadListing } from "../../cli/views/nodes/workload-listing.js";
+import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes/workload-listing.js";
 
 export default class ClusterList extends ReadingCommand {
   static override summary = "List the nodes and their workloads.";
@@ -17,19 +17,19 @@ export default class ClusterList extends ReadingCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterList);
-    let others: NotRunning;
+    let notRunning: NotRunningWorkloads;
     return this.present(flags, {
       also: async (source, signal) => {
-        others = await source.workloads(undefined, signal).catch((error: unknown) => {
+        notRunning = await source.workloads(undefined, signal).catch((error: unknown) => {
           if (error instanceof Error && error.name === "ApiError") return error.message;
           throw error;
         });
       },
-      text: inFormat(flags.format, {
-        table: (nodes, options) => nodeList(nodes, options, Date.now(), others),
-        listing: (nodes) => workloadListing(nodes, Date.now(), others),
+      text: rendererForFormat(flags.format, {
+        table: (nodes, options) => nodeList(nodes, options, Date.now(), notRunning),
+        listing: (nodes) => workloadListing(nodes, Date.now(), notRunning),
       }),
-      document: (nodes, silent) => listDocument(nodes, silent, others),
+      document: (nodes, silent) => listDocument(nodes, silent, notRunning),
     });
   }
 }

@@ -1,6 +1,6 @@
 import { Flags } from "@oclif/core";
 import type { LogsRequest } from "../../features/placement/api/workload-client.js";
-import { LogOutput, LogText } from "../../cli/terminal/printable.js";
+import { ResumableLogPrinter, LogWriter } from "../../cli/terminal/printable.js";
 import { untilEnded } from "../../cli/command/daemon.js";
 import { WorkloadCommand, workloadId } from "../../cli/command/workload-command.js";
 
@@ -22,14 +22,14 @@ export default class ClusterLogs extends WorkloadCommand {
     const request: LogsRequest = { id: args.id, task: flags.task ?? "", stream: flags.stream ?? "" };
     if (flags.follow) {
       await untilEnded((signal) =>
-        this.call(flags, (client) => new LogOutput().print(client.follow(request, signal), signal)),
+        this.call(flags, (client) => new ResumableLogPrinter().print(client.follow(request, signal), signal)),
       );
       return undefined;
     }
     const { stdout, stderr } = await this.call(flags, (client, timeoutMs) => client.logs(request, timeoutMs));
     if (!this.jsonEnabled()) {
-      new LogText(process.stdout).write(Buffer.from(stdout ?? ""));
-      new LogText(process.stderr).write(Buffer.from(stderr ?? ""));
+      new LogWriter(process.stdout).write(Buffer.from(stdout ?? ""));
+      new LogWriter(process.stderr).write(Buffer.from(stderr ?? ""));
     }
     return { schemaVersion: 1, id: args.id, stdout: stdout ?? "", stderr: stderr ?? "" };
   }

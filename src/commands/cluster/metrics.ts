@@ -1,8 +1,8 @@
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { formatFlag, inFormat, nodesArgument } from "../../cli/flags/flags.js";
+import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { metricsDocument } from "../../cli/views/nodes/documents.js";
-import { listing } from "../../cli/views/nodes/listing.js";
+import { metricsListing } from "../../cli/views/nodes/listing.js";
 import { table } from "../../cli/terminal/table.js";
 
 export default class ClusterMetrics extends ReadingCommand {
@@ -23,6 +23,9 @@ export default class ClusterMetrics extends ReadingCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterMetrics);
-    return this.present(flags, { text: inFormat(flags.format, { table, listing }), document: metricsDocument });
+    return this.present(flags, {
+      text: rendererForFormat(flags.format, { table, listing: metricsListing }),
+      document: metricsDocument,
+    });
   }
 }

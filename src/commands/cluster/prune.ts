@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { counted } from "../../cli/terminal/wording.js";
+import { pluralize } from "../../cli/terminal/wording.js";
 import { GONE_DAYS, MOST_HOSTS, removeDeadRecords } from "../../sidecar/watch/dead-records.js";
 
 export default class ClusterPrune extends TrustCommand {
@@ -22,7 +22,7 @@ export default class ClusterPrune extends TrustCommand {
     return this.withConsul(flags.datacenter, async (consul, datacenter) => {
       const nodes = await removeDeadRecords(consul, { datacenter, nowMs: Date.now(), dryRun });
       const names = nodes.length === 0 ? "" : `: ${nodes.map(printable).join(", ")}`;
-      this.log(`${dryRun ? "Would delete" : "Deleted"} the records of ${counted(nodes.length, "host")}${names}`);
+      this.log(`${dryRun ? "Would delete" : "Deleted"} the records of ${pluralize(nodes.length, "host")}${names}`);
       return { schemaVersion: 1, datacenter, nodes, deleted: !dryRun };
     });
   }

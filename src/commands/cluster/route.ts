@@ -49,7 +49,7 @@ export default class ClusterRoute extends PlainCommand {
           const [{ nodes, services }, instances] = await Promise.all([read(signal), live.read(signal)]);
           return route(instances, { nodes, policies, services, nowMs: Date.now() });
         };
-        if (flags.watch) return this.#watch(service, everyMs, current, live.changed);
+        if (flags.watch) return this.#watch(service, everyMs, current, live.waitForChange);
         const found = await current();
         if (found.decision.table.size === 0)
           throw new CommandError("no-instance", `service ${JSON.stringify(service)} has no live instance`);

@@ -2,19 +2,19 @@ import type { WorkloadClient } from "../../features/placement/api/workload-clien
 import { untilEnded } from "../../cli/command/daemon.js";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
-import { whySpawned } from "../../cli/sources/kept-decision.js";
-import { known, LogOutput, pick, printable } from "../../cli/terminal/printable.js";
-import { placeText } from "../../cli/views/work/kept-decision.js";
+import { explainSpawn } from "../../cli/sources/kept-decision.js";
+import { undefinedToNull, ResumableLogPrinter, pick, printable } from "../../cli/terminal/printable.js";
+import { workloadStatusText } from "../../cli/views/work/kept-decision.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { WorkloadStatus } from "../../features/placement/workload-status.js";
 
-const POLL_MS = 500;
+const STATUS_POLL_INTERVAL_MS = 500;
 /**
  * Errors are retried for this long. That is enough for a sidecar restart, a Nomad leader election, or moving a program
  * that could not start to another node.
  */
-const PATIENCE_MS = 30_000;
-const INTERRUPTED = 130;
+const RETRY_TIMEOUT_MS = 30_000;
+const EXIT_CODE_INTERRUPTED = 130;
 
 export default class ClusterRun extends WorkloadCommand {
   static override summary = "Run a program once on the best node, and wait until it ends.";
@@ -32,28 +32,30 @@ export default class ClusterRun extends WorkloadCommand {
     const { flags } = await this.parse(ClusterRun);
     const request = await spawnRequest(flags, { batch: true });
     return this.call(flags, async (client, timeoutMs) => {
-      const answer = await client.spawn(request, timeoutMs);
-      const id = answer.id ?? "";
-      const why = await whySpawned(answer, request.policy);
-      this.logToStderr(printable(`${id} on ${answer.node ?? ""}${why === undefined ? "" : ` (${why})`}`));
-      const again = `send the same command with --request-id ${answer.request_id ?? ""}`;
+      const response = await client.spawn(request, timeoutMs);
+      const id = response.id ?? "";
+      const why = await explainSpawn(response, request.policy);
+      this.logToStderr(printable(`${id} on ${response.node ?? ""}${why === undefined ? "" : ` (${why})`}`));
+      const again = `send the same command with --request-id ${response.request_id ?? ""}`;
       const continues = `${id} continues. To wait for it again, ${again}. To stop it, run \`hypercore cluster stop ${id}\`.`;
-      const last = await untilEnded((signal) => this.#wait(client, id, timeoutMs, signal)).catch((error: unknown) => {
-        this.logToStderr(printable(error instanceof CutOutputError ? `${id} ${error.message}` : continues));
-        throw error instanceof CutOutputError ? error.cause : error;
-      });
+      const last = await untilEnded((signal) => this.#followUntilDone(client, id, timeoutMs, signal)).catch(
+        (error: unknown) => {
+          this.logToStderr(printable(error instanceof TruncatedOutputError ? `${id} ${error.message}` : continues));
+          throw error instanceof TruncatedOutputError ? error.cause : error;
+        },
+      );
       if (last === undefined) {
         this.logToStderr(printable(continues));
-        process.exitCode = INTERRUPTED;
+        process.exitCode = EXIT_CODE_INTERRUPTED;
         return undefined;
       }
-      if (last.status !== "ended") this.logToStderr(printable(`${id} ${placeText(last)}`));
+      if (last.status !== "ended") this.logToStderr(printable(`${id} ${workloadStatusText(last)}`));
       process.exitCode = last.exitCode ?? (last.status === "ended" ? 0 : 1);
       const { stdout, stderr } = this.jsonEnabled() ? await client.logs({ id }, timeoutMs) : {};
       return {
         schemaVersion: 1,
         id,
-        ...known(pick(last, "node", "status", "exitCode", "reason", "decisionId")),
+        ...undefinedToNull(pick(last, "node", "status", "exitCode", "reason", "decisionId")),
         stdout: stdout ?? "",
         stderr: stderr ?? "",
       };
@@ -64,35 +66,35 @@ export default class ClusterRun extends WorkloadCommand {
    * Prints the program's output until it ends, and returns its final status, or undefined if the signal aborts. Brief
    * outages of the sidecar or Nomad are retried.
    */
-  async #wait(
+  async #followUntilDone(
     client: WorkloadClient,
     id: string,
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<WorkloadStatus | undefined> {
     /** The map is keyed by allocation ID, because after a node failure the replacement's output is printed too. */
-    const printed = new Map<string, LogOutput>();
+    const printed = new Map<string, ResumableLogPrinter>();
     /** Holds the start time of the current series of failed calls. */
-    let erringMs: number | undefined;
-    let failedMs = Infinity;
+    let errorsSinceMs: number | undefined;
+    let failedSinceMs = Infinity;
     while (!signal.aborted) {
       /** This is set once the program has finished. */
-      let over: WorkloadStatus | undefined;
+      let finalStatus: WorkloadStatus | undefined;
       try {
         const now = await client.status(id, timeoutMs);
         const answeredMs = performance.now();
-        if (now === undefined) throw new GoneError(`Nomad does not have ${id} any more`);
-        failedMs = now.status === "failed" ? Math.min(failedMs, answeredMs) : Infinity;
+        if (now === undefined) throw new WorkloadGoneError(`Nomad does not have ${id} any more`);
+        failedSinceMs = now.status === "failed" ? Math.min(failedSinceMs, answeredMs) : Infinity;
         // A failure without an exit code means that the program could not start, and another node may still be tried.
         const hasFailed =
-          now.status === "failed" && (now.exitCode !== undefined || answeredMs - failedMs > PATIENCE_MS);
+          now.status === "failed" && (now.exitCode !== undefined || answeredMs - failedSinceMs > RETRY_TIMEOUT_MS);
         const isOver = now.status === "ended" || now.status === "stopped" || hasFailed;
         // While the program runs, a successful status call resets the timeout, so its log is retried indefinitely.
-        if (isOver) over = now;
-        else erringMs = undefined;
+        if (isOver) finalStatus = now;
+        else errorsSinceMs = undefined;
         const allocation = now.allocationId ?? "";
-        const output = printed.get(allocation) ?? new LogOutput();
-        const hasMore = allocation !== "" && !output.isWhole && (isOver || now.status === "running");
+        const output = printed.get(allocation) ?? new ResumableLogPrinter();
+        const hasMore = allocation !== "" && !output.isComplete && (isOver || now.status === "running");
         if (isOver && (!hasMore || this.jsonEnabled() || now.exitCode === undefined)) return now;
         if (hasMore && !this.jsonEnabled()) {
           printed.set(allocation, output);
@@ -100,19 +102,19 @@ export default class ClusterRun extends WorkloadCommand {
           continue;
         }
       } catch (error) {
-        erringMs ??= performance.now();
-        if (error instanceof GoneError || performance.now() - erringMs > PATIENCE_MS)
-          throw over === undefined ? error : new CutOutputError(over, error);
+        errorsSinceMs ??= performance.now();
+        if (error instanceof WorkloadGoneError || performance.now() - errorsSinceMs > RETRY_TIMEOUT_MS)
+          throw finalStatus === undefined ? error : new TruncatedOutputError(finalStatus, error);
       }
-      await systemClock.sleep(POLL_MS, signal);
+      await systemClock.sleep(STATUS_POLL_INTERVAL_MS, signal);
     }
     return undefined;
   }
 }
 
-class GoneError extends Error {}
+class WorkloadGoneError extends Error {}
 
-class CutOutputError extends Error {
+class TruncatedOutputError extends Error {
   constructor({ exitCode }: WorkloadStatus, cause: unknown) {
     super(`ended with exit code ${exitCode ?? "unknown"}, but its output could not be read to the end.`, { cause });
   }

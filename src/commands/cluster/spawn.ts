@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
-import { whySpawned } from "../../cli/sources/kept-decision.js";
+import { explainSpawn } from "../../cli/sources/kept-decision.js";
 import { spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
 
 export default class ClusterSpawn extends WorkloadCommand {
@@ -26,6 +26,6 @@ export default class ClusterSpawn extends WorkloadCommand {
     const { flags } = await this.parse(ClusterSpawn);
     const request = await spawnRequest(flags, { dry_run: flags["dry-run"], allow_overlap: flags["allow-overlap"] });
     const answer = await this.call(flags, (client, timeoutMs) => client.spawn(request, timeoutMs));
-    return this.show(spawnDocument(answer, await whySpawned(answer, request.policy)), spawnLines);
+    return this.show(spawnDocument(answer, await explainSpawn(answer, request.policy)), spawnLines);
   }
 }

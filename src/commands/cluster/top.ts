@@ -9,8 +9,15 @@ import { failOnFlag, intervalMs, sourceFlags } from "../../cli/flags/flags.js";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { type Source, withSource } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
-import { undatedWarnings } from "../../cli/views/nodes/silence.js";
-import { type Cluster, FIRST, press, topDocument, topFrame, topText } from "../../cli/views/nodes/top.js";
+import { invalidKnownDateWarnings } from "../../cli/views/nodes/silence.js";
+import {
+  type ClusterSnapshot,
+  INITIAL_TOP_STATE,
+  handleKey,
+  topDocument,
+  topFrame,
+  topText,
+} from "../../cli/views/nodes/top.js";
 import { explanationText } from "../../cli/views/work/kept-decision.js";
 
 export default class ClusterTop extends PlainCommand {
@@ -39,24 +46,24 @@ export default class ClusterTop extends PlainCommand {
     const failOn = flags["fail-on"] ?? (flags.strict ? "bad" : undefined);
     return withSource(flags, async (source) => {
       if (process.stdin.isTTY && process.stdout.isTTY && failOn === undefined && !this.jsonEnabled()) {
-        await untilEnded((signal) => this.#show(everyMs, source, signal));
+        await untilEnded((signal) => this.#runInteractive(everyMs, source, signal));
         return undefined;
       }
       const cluster = await readWithVerdict(source, new AbortController().signal);
       if (failsOn(failOn, cluster.verdict)) process.exitCode = EXIT.verification;
       this.log(topText(cluster));
-      for (const line of undatedWarnings(cluster.nodes)) this.logToStderr(line);
+      for (const line of invalidKnownDateWarnings(cluster.nodes)) this.logToStderr(line);
       return topDocument(cluster);
     });
   }
 
-  async #show(everyMs: number, source: Source, signal: AbortSignal): Promise<void> {
+  async #runInteractive(everyMs: number, source: Source, signal: AbortSignal): Promise<void> {
     const { stdin, stdout } = process;
     const screen = new Screen(stdout);
     const ending = new AbortController();
     signal.addEventListener("abort", () => ending.abort(), { once: true });
-    let top = FIRST;
-    let cluster: Cluster | undefined;
+    let top = INITIAL_TOP_STATE;
+    let cluster: ClusterSnapshot | undefined;
     let notes: string[] = [];
     const draw = (): void => {
       const shown = cluster;
@@ -72,19 +79,19 @@ export default class ClusterTop extends PlainCommand {
     ): void => {
       if ((ctrl === true && name === "c") || (sequence === "q" && !top.isTyping)) return ending.abort();
       if (cluster === undefined) return;
-      top = press(top, sequence, cluster);
+      top = handleKey(top, sequence, cluster);
       if (sequence === "\r" && top.tab === "workloads" && top.detail !== undefined)
         void explain(top.detail.of, cluster.nodes);
       draw();
     };
-    const explain = async (of: string, nodes: Cluster["nodes"]): Promise<void> => {
+    const explain = async (of: string, nodes: ClusterSnapshot["nodes"]): Promise<void> => {
       const text = await withFoundDecision(of, source, nodes, explanationText).catch(
         (error: unknown) => failureOf(error, this.ctor).message,
       );
       if (top.detail?.of === of) top = { ...top, detail: { of, text } };
       draw();
     };
-    const show = (next: Cluster): boolean => {
+    const show = (next: ClusterSnapshot): boolean => {
       [cluster, notes] = [next, []];
       draw();
       return false;
@@ -97,7 +104,7 @@ export default class ClusterTop extends PlainCommand {
     stdin.setRawMode(true);
     stdin.on("keypress", onKey);
     try {
-      const read = (reading: AbortSignal): Promise<Cluster> => readWithVerdict(source, reading);
+      const read = (reading: AbortSignal): Promise<ClusterSnapshot> => readWithVerdict(source, reading);
       await watch({ intervalMs: everyMs, read, show, failed }, ending.signal);
     } finally {
       stdin.off("keypress", onKey);
@@ -108,7 +115,7 @@ export default class ClusterTop extends PlainCommand {
   }
 }
 
-async function readWithVerdict(source: Source, signal: AbortSignal): Promise<Cluster> {
+async function readWithVerdict(source: Source, signal: AbortSignal): Promise<ClusterSnapshot> {
   const { views: nodes, silent } = await source.read(signal, () => {});
   const nowMs = Date.now();
   return { nodes, silent, nowMs, verdict: verdictOf({ nodes, silent, nowMs }) };

@@ -8,8 +8,12 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { textOptions } from "../../cli/terminal/columns.js";
 import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
 import { withSource } from "../../cli/sources/source.js";
-import { statementsInFile, statementsInFolder, statementsOf } from "../../cli/local/usage-statements.js";
-import { UNKNOWN_NAME, workloadIdOf } from "../../cli/sources/workload-id.js";
+import {
+  readStatementsFromFile,
+  readStatementsFromStateDir,
+  readStatementsFromCluster,
+} from "../../cli/local/usage-statements.js";
+import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
 import { printable, safeJson } from "../../cli/terminal/printable.js";
 import {
   type Dimension,
@@ -84,24 +88,24 @@ export default class ClusterUsage extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterUsage);
-    const by = dimensions(flags.by);
+    const by = parseDimensions(flags.by);
     const nowMs = Date.now();
     const query = {
       ...(flags.node === undefined ? {} : { node: flags.node }),
-      fromMs: timeGiven("--since", flags.since, nowMs) ?? 0,
-      toMs: timeGiven("--until", flags.until, nowMs) ?? 0,
+      fromMs: parseTimeFlag("--since", flags.since, nowMs) ?? 0,
+      toMs: parseTimeFlag("--until", flags.until, nowMs) ?? 0,
     };
     const read =
       flags["state-dir"] !== undefined
-        ? statementsInFolder(flags["state-dir"], query)
+        ? readStatementsFromStateDir(flags["state-dir"], query)
         : flags.from !== undefined
-          ? await statementsInFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), query)
-          : await withSource(flags, (source) => statementsOf(source, query));
+          ? await readStatementsFromFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), query)
+          : await withSource(flags, (source) => readStatementsFromCluster(source, query));
     const hasTraffic = (workload: string): boolean => usageDocument(read, by, [workload]).rows.length > 0;
     const workloads: string[] = [];
     for (const given of flags.workload ?? []) {
-      const id = hasTraffic(given) ? given : await workloadIdOf(given, flags);
-      if (id === undefined) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME}`));
+      const id = hasTraffic(given) ? given : await resolveWorkloadName(given, flags);
+      if (id === undefined) this.logToStderr(printable(`No report has ${given}. ${UNKNOWN_NAME_HINT}`));
       workloads.push(id ?? given);
     }
     const document = usageDocument(read, by, workloads);
@@ -119,7 +123,7 @@ export default class ClusterUsage extends PlainCommand {
   }
 }
 
-function dimensions(text: string): Dimension[] {
+function parseDimensions(text: string): Dimension[] {
   const names = text
     .replace(/,\s*$/, "")
     .split(",")
@@ -131,16 +135,16 @@ function dimensions(text: string): Dimension[] {
 }
 
 /** Matches ISO 8601 and Go's default time format, such as `2026-11-29 10:00:00.123456789 +0100 CET`. */
-const TIME =
+const TIME_PATTERN =
   /^(\d{4}-\d{2}-\d{2})(?:[T ](\d{2}:\d{2}(?::\d{2}(?:\.\d{1,9})?)?) ?(Z|UTC|[+-]\d{2}:?\d{2}(?: [A-Z]{3,5})?)?)?$/i;
 
 /** Parses a date, a time (UTC by default) or a duration before now into Unix milliseconds. Throws UsageError. */
-export function timeGiven(flag: string, text: string | undefined, nowMs: number): number | undefined {
+export function parseTimeFlag(flag: string, text: string | undefined, nowMs: number): number | undefined {
   if (text === undefined) return undefined;
   const given = typed(text);
   const agoMs = parseDuration(given.replace(/ ago$/, ""));
   if (!Number.isNaN(agoMs)) return nowMs - agoMs;
-  const [, date = "", time = "00:00", zone = "Z"] = TIME.exec(given) ?? [];
+  const [, date = "", time = "00:00", zone = "Z"] = TIME_PATTERN.exec(given) ?? [];
   const ms = Date.parse(`${date}T${time}${/^[a-z]/i.test(zone) ? "Z" : zone.replace(/(\d\d):?(\d\d).*/, "$1:$2")}`);
   // Date.parse would accept February 30 and return a day in March.
   if (Number.isNaN(ms) || new Date(`${date}T00:00Z`).toISOString().slice(0, 10) !== date)

@@ -7,7 +7,7 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { readOnce, withSource } from "../../cli/sources/source.js";
+import { readNodes, withSource } from "../../cli/sources/source.js";
 import { UsageError } from "../../cli/command/failure.js";
 import type { SourceFlags } from "../../cli/flags/flags.js";
 import { printable } from "../../cli/terminal/printable.js";
@@ -50,18 +50,18 @@ export default class ClusterWhyNot extends PlainCommand {
       return { ...(answer === undefined ? { schemaVersion: 1, node: args.node } : whyNotDocument(answer)), refusal };
     };
     return policy === undefined
-      ? showKept(args.decision ?? "", flags, show)
+      ? showStoredDecision(args.decision ?? "", flags, show)
       : withLiveDecision(policy, flags, (decision) => show(decision));
   }
 }
 
-function showKept(
+function showStoredDecision(
   id: string,
   options: SourceFlags,
   show: (decision: Decision, passedOver?: readonly PassedOver[]) => Promise<object>,
 ): Promise<object> {
   return withSource(options, async (source) => {
-    const nodes = DECISION_ID_RULE.test(id) ? [] : await readOnce(source);
+    const nodes = DECISION_ID_RULE.test(id) ? [] : await readNodes(source);
     return withFoundDecision(id, source, nodes, ({ workload }, replayed) => {
       if (replayed.ok && replayed.same) return show(replayed.decision, workload?.passedOver);
       const why = replayed.ok

@@ -4,15 +4,21 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stateDirFlag } from "../../cli/command/state-command.js";
-import { moveState, ownState } from "../../cli/local/adopt-state.js";
+import { moveState, chownState } from "../../cli/local/adopt-state.js";
 import { handOver } from "../../cli/local/handed-over.js";
-import { callerFolders, hasState, SERVICE_FOLDER, serviceFolder, trialFolders } from "../../cli/local/host-folder.js";
+import {
+  sudoCallerStateDirs,
+  hasState,
+  SERVICE_STATE_DIR,
+  serviceStateDir,
+  manualRunStateDirs,
+} from "../../cli/local/host-folder.js";
 import { asOwnerOf, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
 import { SettingsError } from "../../runtime/settings.js";
 import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
 import { FolderLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { noIdentityIn, readOwnIdentity } from "../../cli/local/state-folder.js";
+import { noIdentityError, readOwnIdentity } from "../../cli/local/state-folder.js";
 import { adoptionDocument, adoptionText } from "../../cli/views/trust/identity.js";
 
 const SERVICE_USER = "hypercore-ibrl";
@@ -49,13 +55,13 @@ export default class IdentityAdopt extends PlainCommand {
     if (process.geteuid?.() !== 0 && flags["state-dir"] === undefined) {
       throw new UsageError("The service's state directory belongs to another user. Run the command with sudo.");
     }
-    const to = serviceFolder(flags["state-dir"]);
-    const trials = args.folder === undefined ? trialFolders(to) : [args.folder];
+    const to = serviceStateDir(flags["state-dir"]);
+    const trials = args.folder === undefined ? manualRunStateDirs(to) : [args.folder];
     if (flags.create && args.folder === undefined) refuseStrangers(trials);
     if (flags.create && trials.length === 0 && !hasState(to, [IDENTITY_FILE])) {
       const owner = ownerOf(to);
       makeStateFolder(to);
-      ownState(to, owner);
+      chownState(to, owner);
       const made = { schemaVersion: 1, stateDir: to, movedFrom: null, replaced: null, user: userName(owner.uid) };
       return this.show(made, ({ user }) => `There was no trial. ${to} belongs to ${user}, and has no key yet.`);
     }
@@ -74,7 +80,7 @@ export default class IdentityAdopt extends PlainCommand {
     }
     const owner = ownerOf(to);
     const replaced = from === undefined ? undefined : moveState({ from, to, owner, replace: flags.replace });
-    ownState(to, owner);
+    chownState(to, owner);
     const own = asOwnerOf(to, () => readOwnIdentity(to));
     return this.show(adoptionDocument(own, { from, replaced, user: userName(owner.uid) }), adoptionText);
   }
@@ -82,7 +88,7 @@ export default class IdentityAdopt extends PlainCommand {
 
 /** A step that is done on every host takes no key unasked: its user can sign in the name of this host. */
 function refuseStrangers(trials: readonly string[]): void {
-  const other = trials.find((folder) => !callerFolders(process.env).includes(folder));
+  const other = trials.find((folder) => !sudoCallerStateDirs(process.env).includes(folder));
   if (other === undefined) return;
   const command = `sudo hypercore identity adopt ${other}`;
   throw new CommandError("other-user", `Another user has run a sidecar here. If you trust this user, run: ${command}`);
@@ -95,7 +101,7 @@ function trialIn([folder, ...others]: readonly string[], to: string): string | u
     throw new CommandError("several", `Several users have run a sidecar here. Name the directory to take over: ${all}`);
   }
   if (folder !== undefined) {
-    if (!hasState(folder, [IDENTITY_FILE])) throw noIdentityIn(folder);
+    if (!hasState(folder, [IDENTITY_FILE])) throw noIdentityError(folder);
     return isSame(folder, to) ? undefined : realpathSync(folder);
   }
   if (hasState(to, [IDENTITY_FILE])) return undefined;
@@ -135,9 +141,9 @@ function ownerOf(folder: string): Pick<HostUser, "uid" | "gid"> {
   const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
   if (uid !== 0) return { uid, gid };
   const stat = statSync(folder, { throwIfNoEntry: false });
-  if (stat !== undefined && (stat.uid !== 0 || folder !== SERVICE_FOLDER)) return stat;
+  if (stat !== undefined && (stat.uid !== 0 || folder !== SERVICE_STATE_DIR)) return stat;
   const [user] = hostUsers(SERVICE_USER);
   if (user !== undefined) return user;
-  const command = `useradd --system --home-dir ${SERVICE_FOLDER} --shell /usr/sbin/nologin ${SERVICE_USER}`;
+  const command = `useradd --system --home-dir ${SERVICE_STATE_DIR} --shell /usr/sbin/nologin ${SERVICE_USER}`;
   throw new CommandError("no-user", `There is no user ${SERVICE_USER}. Create it: ${command}`);
 }

@@ -1,6 +1,6 @@
 import { StateCommand } from "../../cli/command/state-command.js";
 import { readOwnIdentity } from "../../cli/local/state-folder.js";
-import { keyForms } from "../../cli/views/trust/identity.js";
+import { publicKeyFormats } from "../../cli/views/trust/identity.js";
 
 export default class IdentityExport extends StateCommand {
   static override summary = "Print this node's public key (PEM).";
@@ -13,7 +13,7 @@ export default class IdentityExport extends StateCommand {
 
   async run() {
     const { flags } = await this.parse(IdentityExport);
-    const forms = keyForms(this.withFolder(flags, readOwnIdentity).publicKey);
+    const forms = publicKeyFormats(this.withFolder(flags, readOwnIdentity).publicKey);
     this.log(forms.pem.trimEnd());
     return { schemaVersion: 1, ...forms };
   }

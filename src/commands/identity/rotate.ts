@@ -1,6 +1,6 @@
 import { StateCommand } from "../../cli/command/state-command.js";
 import { prepareRotation } from "../../cli/local/state-folder.js";
-import { keyForms } from "../../cli/views/trust/identity.js";
+import { publicKeyFormats } from "../../cli/views/trust/identity.js";
 
 export default class IdentityRotate extends StateCommand {
   static override summary = "Replace this node's key with a new one.";
@@ -12,7 +12,7 @@ export default class IdentityRotate extends StateCommand {
   async run() {
     const { flags } = await this.parse(IdentityRotate);
     const { publicKey, created } = this.withFolder(flags, prepareRotation);
-    const forms = keyForms(publicKey);
+    const forms = publicKeyFormats(publicKey);
     this.log(
       `${created ? "New key" : "A new key is already prepared"}: key ID ${forms.beaconId}, ${forms.fingerprint}`,
     );

@@ -2,7 +2,7 @@ import { Args } from "@oclif/core";
 import { problemText } from "../../policy/wording.js";
 import { failureOf } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy, policyInStdin } from "../../cli/sources/policy-source.js";
+import { checkPolicy, readPolicyFromStdin } from "../../cli/sources/policy-source.js";
 import { printable } from "../../cli/terminal/printable.js";
 
 export default class PolicyCheck extends PlainCommand {
@@ -40,7 +40,7 @@ export default class PolicyCheck extends PlainCommand {
   /** Checks one file and prints the result, with `prefix` at the start of each line. */
   async #check(file: string, prefix: string) {
     const { evaluator, warnings } = await (file === "-"
-      ? checkPolicy("standard input", await policyInStdin())
+      ? checkPolicy("standard input", await readPolicyFromStdin())
       : checkPolicy(file));
     const { name, mode, hash } = evaluator.identity;
     const [kind, text] =

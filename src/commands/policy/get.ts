@@ -4,9 +4,9 @@ import { policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { findStored } from "../../cli/sources/policy-source.js";
+import { fetchStoredPolicy } from "../../cli/sources/policy-source.js";
 import { withSource } from "../../cli/sources/source.js";
-import { LogText } from "../../cli/terminal/printable.js";
+import { LogWriter } from "../../cli/terminal/printable.js";
 import { storedPolicyDocument } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyGet extends PlainCommand {
@@ -21,12 +21,12 @@ export default class PolicyGet extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyGet);
-    const { bytes, signed } = await withSource(flags, ({ stored }) => findStored(args.policy, stored));
+    const { bytes, signed } = await withSource(flags, ({ stored }) => fetchStoredPolicy(args.policy, stored));
     const isModule = bytes[0] === 0;
-    if (flags.output !== undefined) writeNew(flags.output, bytes);
+    if (flags.output !== undefined) writeNewFile(flags.output, bytes);
     else if (isModule && !this.jsonEnabled())
       throw new UsageError("this policy is a WebAssembly module. Save it to a file with --output.");
-    else if (!this.jsonEnabled()) new LogText(process.stdout).write(bytes);
+    else if (!this.jsonEnabled()) new LogWriter(process.stdout).write(bytes);
     return {
       schemaVersion: 1,
       ...(signed === undefined ? { hash: policyHash(bytes), sizeBytes: bytes.length } : storedPolicyDocument(signed)),
@@ -35,7 +35,7 @@ export default class PolicyGet extends PlainCommand {
   }
 }
 
-function writeNew(path: string, bytes: Uint8Array): void {
+function writeNewFile(path: string, bytes: Uint8Array): void {
   try {
     writeFileSync(path, bytes, { flag: "wx" });
   } catch (error) {

@@ -3,7 +3,7 @@ import { verifyStoredPolicy } from "../../policy/stored-policy.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { textOptions } from "../../cli/terminal/columns.js";
-import { readOnce, withSource } from "../../cli/sources/source.js";
+import { readNodes, withSource } from "../../cli/sources/source.js";
 import { type ListedPolicy, listedPolicyDocument, policyTable } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyList extends PlainCommand {
@@ -15,7 +15,7 @@ export default class PolicyList extends PlainCommand {
   async run() {
     const { flags } = await this.parse(PolicyList);
     return withSource(flags, async (source) => {
-      const [documents, nodes] = await Promise.all([source.stored.policies(), readOnce(source)]);
+      const [documents, nodes] = await Promise.all([source.stored.policies(), readNodes(source)]);
       const trusted = new Map(
         nodes.flatMap(({ name, trust, beacon }) =>
           isTrusted(trust) && beacon !== undefined ? [[beacon.key.hex, name] as const] : [],

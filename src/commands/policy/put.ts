@@ -1,12 +1,12 @@
 import { Args, Flags } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { callerAt, callerFlags, type SidecarFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { callOptionsFromFlags, callerFlags, type SidecarFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { withLiveDecision } from "../../cli/sources/live-decision.js";
 import { printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/no-match.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy, invalidPolicy } from "../../cli/sources/policy-source.js";
+import { checkPolicy, invalidPolicyError } from "../../cli/sources/policy-source.js";
 import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyPut extends PlainCommand {
@@ -39,22 +39,22 @@ export default class PolicyPut extends PlainCommand {
         `${JSON.stringify(name)} is not a valid policy name. Choose one with --name: letters, digits, dots, dashes and underscores.`,
       );
     const { askToPut } = await import("../../features/placement/api/policy-client.js");
-    const { value } = await askToPut(name, bytes, callerAt(flags));
+    const { value } = await askToPut(name, bytes, callOptionsFromFlags(flags));
     const opened = verifyStoredPolicy(name, value);
     if (!opened.ok || opened.signed.record.hash !== policyHash(bytes))
-      throw invalidPolicy(args.file, [
+      throw invalidPolicyError(args.file, [
         {
           path: name,
           message: `the sidecar's answer fails verification: ${opened.ok ? "another hash" : opened.detail}`,
         },
       ]);
     this.log(storedPolicyText(opened.signed));
-    await this.#tryIt(args.file, flags);
+    await this.#warnIfNoNodeMatches(args.file, flags);
     return { schemaVersion: 1, ...storedPolicyDocument(opened.signed) };
   }
 
   /** Evaluates the policy on the current nodes. A problem is only a warning, because the policy is already stored. */
-  async #tryIt(file: string, flags: SidecarFlags): Promise<void> {
+  async #warnIfNoNodeMatches(file: string, flags: SidecarFlags): Promise<void> {
     try {
       await withLiveDecision(file, flags, requireMatch);
     } catch (error) {

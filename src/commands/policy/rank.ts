@@ -1,10 +1,10 @@
 import { Args, Flags } from "@oclif/core";
 import { callerFlags } from "../../cli/flags/sidecar-flags.js";
-import { among, recordDecision, withReplay } from "../../cli/sources/kept-decision.js";
+import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/kept-decision.js";
 import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { textOptions } from "../../cli/terminal/columns.js";
-import { keptDecisionDocument, keptDecisionText } from "../../cli/views/work/kept-decision.js";
+import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
 import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 
 export default class PolicyRank extends PlainCommand {
@@ -37,10 +37,10 @@ export default class PolicyRank extends PlainCommand {
       });
     }
     const { kept, policy } = await recordDecision(args.policy, flags);
-    return withReplay(kept.signed.record, among([policy.bytes]), (replayed) => {
-      this.log(replayed.ok ? rankingTable(replayed.decision, options) : keptDecisionText(kept, replayed));
+    return withReplay(kept.signed.record, policyLookupByHash([policy.bytes]), (replayed) => {
+      this.log(replayed.ok ? rankingTable(replayed.decision, options) : decisionDetailsText(kept, replayed));
       this.log(`\nStored as decision ${kept.id}`);
-      return keptDecisionDocument(kept, replayed);
+      return decisionDocument(kept, replayed);
     });
   }
 }

@@ -1,10 +1,10 @@
 import { Args, Flags } from "@oclif/core";
 import { readUpTo } from "../../agents/read-file.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
-import { among, decisionInFile, withReplay } from "../../cli/sources/kept-decision.js";
+import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/sources/kept-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { repeatable } from "../../cli/flags/flags.js";
-import { keptDecisionDocument, keptDecisionText } from "../../cli/views/work/kept-decision.js";
+import { decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
 
 export default class PolicyReplay extends PlainCommand {
   static override summary = "Recompute a placement decision offline and check that it is the same.";
@@ -29,11 +29,11 @@ export default class PolicyReplay extends PlainCommand {
   async run() {
     const { args, flags } = await this.parse(PolicyReplay);
     const modules = (flags.module ?? []).map((path) => readUpTo(path, WASM_LIMITS.moduleBytes, "--module"));
-    const kept = await decisionInFile(args.file);
-    return withReplay(kept.signed.record, among(modules), (replayed) => {
-      this.log(keptDecisionText(kept, replayed));
+    const kept = await readDecisionFile(args.file);
+    return withReplay(kept.signed.record, policyLookupByHash(modules), (replayed) => {
+      this.log(decisionDetailsText(kept, replayed));
       if (!replayed.ok || !replayed.same) process.exitCode = 1;
-      return keptDecisionDocument(kept, replayed);
+      return decisionDocument(kept, replayed);
     });
   }
 }

@@ -5,8 +5,8 @@ import { StateCommand } from "../../cli/command/state-command.js";
 import { saveFlag } from "../../cli/flags/flags.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { sidecarFlags } from "../../cli/flags/sidecar-flags.js";
-import { UNKNOWN_NAME, workloadIdOf } from "../../cli/sources/workload-id.js";
-import { counted } from "../../cli/terminal/wording.js";
+import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
+import { pluralize } from "../../cli/terminal/wording.js";
 
 export default class ProofExport extends StateCommand {
   static override summary = "Save the run records of a workload that ran on this node.";
@@ -28,10 +28,10 @@ export default class ProofExport extends StateCommand {
     const exported = async (workload: string) => this.withFolder(flags, (stateDir) => exportProofs(stateDir, workload));
     const { file, found } = await exported(args.workload).catch(async (error: unknown) => {
       if (!(error instanceof CommandError) || error.code !== "no-proof") throw error;
-      const id = await workloadIdOf(args.workload, flags);
-      if (id === undefined) throw new CommandError(error.code, `${error.message} ${UNKNOWN_NAME}`);
+      const id = await resolveWorkloadName(args.workload, flags);
+      if (id === undefined) throw new CommandError(error.code, `${error.message} ${UNKNOWN_NAME_HINT}`);
       return exported(id);
     });
-    this.save(proofFileText(file), flags.output, `the run records of ${counted(found.length, "allocation")}`);
+    this.save(proofFileText(file), flags.output, `the run records of ${pluralize(found.length, "allocation")}`);
   }
 }

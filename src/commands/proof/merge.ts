@@ -3,7 +3,7 @@ import { Args } from "@oclif/core";
 import { mergedFileText, mergeProofs } from "../../beacon/proofs/proof-merge.js";
 import { openDecision } from "../../policy/decision/decision-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { outputFlag, trustedKeys } from "../../cli/flags/flags.js";
+import { outputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { mergedDocument, mergedText } from "../../cli/views/work/proofs.js";
@@ -18,7 +18,7 @@ export default class ProofMerge extends PlainCommand {
   static override args = {
     files: Args.string({ description: "Files from `proof export`.", required: true }),
   };
-  static override flags = { ...trustedKeys, ...outputFlag };
+  static override flags = { ...trustedKeysFlag, ...outputFlag };
 
   async run() {
     const { argv, flags } = await this.parse(ProofMerge);

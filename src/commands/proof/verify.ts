@@ -4,12 +4,12 @@ import { isMerged, verifyMerged } from "../../beacon/proofs/proof-merge.js";
 import { openDecision } from "../../policy/decision/decision-document.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { trustedKeys } from "../../cli/flags/flags.js";
+import { trustedKeysFlag } from "../../cli/flags/flags.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { verifiedDocument, verifiedText } from "../../cli/views/work/proofs.js";
 
-const NO_ROOT = {
+const NO_ROOT_FAILURE = {
   ok: false,
   step: "aggregate",
   detail: "the file is not from `proof merge` or `proof extract`, so that it has no root",
@@ -32,7 +32,7 @@ export default class ProofVerify extends PlainCommand {
     }),
   };
   static override flags = {
-    ...trustedKeys,
+    ...trustedKeysFlag,
     root: Flags.string({
       summary: "Root that `proof merge` printed, to check a merged or extracted file against: 64 hex digits.",
       helpValue: "HEX",
@@ -49,7 +49,7 @@ export default class ProofVerify extends PlainCommand {
       ? verifyMerged(content, root, trusted, openDecision)
       : root === undefined
         ? verifyProofFile(content, trusted, openDecision)
-        : NO_ROOT;
+        : NO_ROOT_FAILURE;
     if (!verdict.ok) process.exitCode = EXIT.verification;
     return this.show(verifiedDocument(verdict, trusted, root !== undefined), verifiedText);
   }

@@ -17,8 +17,8 @@ import {
   readOperatorKey,
   writeLastList,
 } from "../../cli/local/operator-file.js";
-import { refusalOf } from "../../cli/local/trust-files.js";
-import { allowDocument, allowListChange } from "../../cli/views/trust/allow-list-change.js";
+import { catchStateError } from "../../cli/local/trust-files.js";
+import { allowDocument, allowListChangeText } from "../../cli/views/trust/allow-list-change.js";
 
 const DAY_MS = 86_400_000;
 
@@ -82,7 +82,7 @@ export default class TrustAllow extends TrustCommand {
       const [stored, { pins }, present] = await Promise.all([
         readAllowListDocument(consul, datacenter, { consistency: "consistent" }),
         readPins(consul, datacenter, { consistency: "consistent" }),
-        presentKeys(consul, datacenter, given),
+        readCurrentKeys(consul, datacenter, given),
       ]);
       const add = nodesToAllow(given, flags.pinned, pins, present);
       // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.
@@ -108,7 +108,7 @@ export default class TrustAllow extends TrustCommand {
       let refusal: string | null = null;
       if (written !== null) {
         await putAllowListDocument(consul, datacenter, written, stored?.modifyIndex ?? null);
-        refusal = refusalOf(() => writeLastList(path, written));
+        refusal = catchStateError(() => writeLastList(path, written));
       }
       if (refusal !== null) process.exitCode = 1;
       const warnings = [
@@ -117,7 +117,9 @@ export default class TrustAllow extends TrustCommand {
       ];
       const document = allowDocument(signed, operatorKey, written !== null, warnings);
       for (const warning of warnings) this.logToStderr(`warning: ${warning}`);
-      this.log(allowListChange(document, `${allowListKey(datacenter)}${refusal === null ? ` and ${path}.list` : ""}`));
+      this.log(
+        allowListChangeText(document, `${allowListKey(datacenter)}${refusal === null ? ` and ${path}.list` : ""}`),
+      );
       if (isFirst)
         this.log(`Created ${path}. The list counts for sidecars that are started with --operator-key ${operatorKey}`);
       return document;
@@ -134,7 +136,7 @@ export default class TrustAllow extends TrustCommand {
 }
 
 /** Maps each node that was named without `=KEY` to the key that currently signs its beacon in the catalog. */
-async function presentKeys(
+async function readCurrentKeys(
   consul: ConsulApi,
   datacenter: string,
   given: readonly string[],

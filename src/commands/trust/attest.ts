@@ -9,9 +9,9 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { attestationDocument, attestationText } from "../../cli/views/trust/attestation.js";
 
 /** A retry is needed if the node signs a newer state record between the attestation and the listing. */
-const ATTEMPTS = 5;
+const MAX_ATTEMPTS = 5;
 
-const failed = (code: string, detail: string) =>
+const verificationError = (code: string, detail: string) =>
   new CommandError(code, `the signed answer fails verification: ${code}: ${detail}`);
 
 export default class TrustAttest extends PlainCommand {
@@ -45,12 +45,12 @@ export default class TrustAttest extends PlainCommand {
       import("../../api/client/grpc-log.js"),
     ]);
     silenceGrpcLog();
-    const asked: Asked = omitUndefined({ ...askedBy(flags), audience: certificateHash(at.tls?.cert) });
+    const asked: Asked = omitUndefined({ ...requestFromFlags(flags), audience: certificateHash(at.tls?.cert) });
     for (let attempt = 1; ; attempt += 1) {
       const { nodeId, sealed } = await askToAttest(asked, at);
       const view = (await listNodes(at)).find(({ id }) => id === nodeId);
       if (view?.state === undefined)
-        throw failed(
+        throw verificationError(
           "unknown-node",
           `the sidecar has no signed record of its node ${JSON.stringify(nodeId)}${view?.detail === undefined ? "" : `: ${view.detail}`}`,
         );
@@ -61,13 +61,14 @@ export default class TrustAttest extends PlainCommand {
         view.state,
       );
       if (checked.ok) return this.show(attestationDocument(checked.verified, view.trust), attestationText);
-      if (checked.reason !== "superseded" || attempt === ATTEMPTS) throw failed(checked.reason, checked.detail);
+      if (checked.reason !== "superseded" || attempt === MAX_ATTEMPTS)
+        throw verificationError(checked.reason, checked.detail);
     }
   }
 }
 
 /** Builds the attestation request from the flags. Throws UsageError. */
-function askedBy({
+function requestFromFlags({
   type,
   workload,
   nonce = randomBytes(32).toString("hex"),

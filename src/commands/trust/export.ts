@@ -1,7 +1,7 @@
 import { exportOf } from "../../beacon/quality/reputation-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { saveFlag, sourceFlags } from "../../cli/flags/flags.js";
-import { readRecords } from "../../cli/sources/records.js";
+import { readReputationInput } from "../../cli/sources/records.js";
 
 export default class TrustExport extends PlainCommand {
   static override summary = "Save the signed records of trusted nodes, for `trust recompute` on another machine.";
@@ -12,7 +12,7 @@ export default class TrustExport extends PlainCommand {
 
   async run(): Promise<void> {
     const { flags } = await this.parse(TrustExport);
-    const { datacenter, readAtMs, servedSha256, ...trusted } = await readRecords(flags);
+    const { datacenter, readAtMs, servedSha256, ...trusted } = await readReputationInput(flags);
     const text = `${JSON.stringify(exportOf(trusted, { datacenter, readAtMs, servedSha256 }), undefined, 1)}\n`;
     this.save(text, flags.output, `${trusted.states.length} records`);
   }

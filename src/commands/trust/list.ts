@@ -1,7 +1,7 @@
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { trustList, trustListDocument } from "../../cli/views/trust/trust-list.js";
+import { trustTable, trustListDocument } from "../../cli/views/trust/trust-list.js";
 
 export default class TrustList extends ReadingCommand {
   static override summary = "Show the trust state of each node, and why.";
@@ -18,6 +18,6 @@ export default class TrustList extends ReadingCommand {
 
   async run() {
     const { flags } = await this.parse(TrustList);
-    return this.present(flags, { text: trustList, document: trustListDocument });
+    return this.present(flags, { text: trustTable, document: trustListDocument });
   }
 }

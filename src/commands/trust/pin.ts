@@ -2,7 +2,7 @@ import { Args, Flags } from "@oclif/core";
 import type { Pin } from "../../beacon/trust/pins.js";
 import { putPin } from "../../cli/sources/trust-records.js";
 import { nodeName, pinFlags, TrustCommand, wholeKey } from "../../cli/command/trust-command.js";
-import { changeHost } from "../../cli/local/trust-files.js";
+import { changeLocalPin } from "../../cli/local/trust-files.js";
 
 export default class TrustPin extends TrustCommand {
   static override summary = "Set the expected key of a node, in Consul KV and on this host.";
@@ -25,7 +25,7 @@ export default class TrustPin extends TrustCommand {
     return this.changePin(flags, async (consul, datacenter, folder) => {
       const pin: Pin = { node, datacenter, publicKey, origin: "cluster" };
       const kv = flags["only-here"] ? null : { before: null, ...(await putPin(consul, pin, flags.replace)) };
-      return { schemaVersion: 1, node, datacenter, publicKey, kv, host: changeHost(folder, pin, pin, kv !== null) };
+      return { schemaVersion: 1, node, datacenter, publicKey, kv, host: changeLocalPin(folder, pin, pin, kv !== null) };
     });
   }
 }

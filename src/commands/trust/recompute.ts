@@ -5,7 +5,7 @@ import { reputationsFrom } from "../../beacon/quality/reputation.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { EXIT } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
-import { readRecords, type ReadRecords } from "../../cli/sources/records.js";
+import { readReputationInput, type ReputationInput } from "../../cli/sources/records.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { recomputeDocument, recomputeLines } from "../../cli/views/trust/recompute.js";
 
@@ -23,7 +23,8 @@ export default class TrustRecompute extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(TrustRecompute);
-    const { servedSha256, ...trusted } = args.file === undefined ? await readRecords(flags) : await exported(args.file);
+    const { servedSha256, ...trusted } =
+      args.file === undefined ? await readReputationInput(flags) : await readExportFile(args.file);
     const reputations = reputationsFrom(trusted);
     const document = recomputeDocument(reputations, servedSha256);
     if (flags.raw) process.stdout.write(reputationBytes(reputations));
@@ -38,7 +39,7 @@ export default class TrustRecompute extends PlainCommand {
   }
 }
 
-async function exported(path: string): Promise<ReadRecords> {
+async function readExportFile(path: string): Promise<ReputationInput> {
   const content = readJsonFile(path, EXPORT_BYTES);
   try {
     const records = exportIn(content);

@@ -3,9 +3,9 @@ import { verifyAllowList } from "../../beacon/trust/allow-list.js";
 import { readAllowListDocument, readPin } from "../../cli/sources/trust-records.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
-import { readOnce, withSource } from "../../cli/sources/source.js";
+import { readNodes, withSource } from "../../cli/sources/source.js";
 import { TrustCommand } from "../../cli/command/trust-command.js";
-import { type TrustRecords, trustShow, trustShowDocument } from "../../cli/views/trust/trust-list.js";
+import { type TrustRecords, trustShowText, trustShowDocument } from "../../cli/views/trust/trust-list.js";
 
 export default class TrustShow extends TrustCommand {
   static override summary = "Show the trust state and the keys of one node, and what to do.";
@@ -20,7 +20,7 @@ export default class TrustShow extends TrustCommand {
 
   async run() {
     const { args, flags } = await this.parse(TrustShow);
-    const [view] = selectNodes(await withSource(flags, readOnce), [args.node]);
+    const [view] = selectNodes(await withSource(flags, readNodes), [args.node]);
     if (view === undefined) throw new Error("the selected node is missing");
     // Consul can be unreachable while the sidecar responds, so a failed read is shown instead of thrown.
     const problem = ({ message }: Error) => ({ problem: message });
@@ -31,18 +31,18 @@ export default class TrustShow extends TrustCommand {
           problem,
         ),
         readAllowListDocument(consul, datacenter).then(
-          (stored) => (stored === null ? null : listed(stored.document, datacenter, view.name)),
+          (stored) => (stored === null ? null : allowListEntryOf(stored.document, datacenter, view.name)),
           problem,
         ),
       ]);
       return { pin, list };
     });
-    this.log(trustShow(view, records));
+    this.log(trustShowText(view, records));
     return trustShowDocument(view, records);
   }
 }
 
-function listed(document: Uint8Array, datacenter: string, node: string): TrustRecords["list"] {
+function allowListEntryOf(document: Uint8Array, datacenter: string, node: string): TrustRecords["list"] {
   const opened = verifyAllowList(document, datacenter);
   if (!opened.ok) return { problem: `${opened.reason}: ${opened.detail}` };
   const { record, key } = opened.signed;

@@ -2,7 +2,7 @@ import { Args } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { deletePin } from "../../cli/sources/trust-records.js";
 import { nodeName, pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { changeHost } from "../../cli/local/trust-files.js";
+import { changeLocalPin } from "../../cli/local/trust-files.js";
 
 export default class TrustUnpin extends TrustCommand {
   static override summary = "Delete the expected key of a node, in Consul KV and on this host.";
@@ -17,7 +17,7 @@ export default class TrustUnpin extends TrustCommand {
     const [node, isOnlyHere] = [nodeName(args.node), flags["only-here"]];
     return this.changePin(flags, async (consul, datacenter, folder) => {
       const stored = isOnlyHere ? null : await deletePin(consul, datacenter, node);
-      const host = changeHost(folder, { node, datacenter }, undefined, stored !== null);
+      const host = changeLocalPin(folder, { node, datacenter }, undefined, stored !== null);
       if (stored === null && (host?.before ?? null) === null)
         throw new CommandError(
           "not-pinned",

@@ -1,10 +1,10 @@
 /** Describes which tests a "good" verdict is based on, and gives advice that claims no more than those tests show. */
 import type { Tested } from "../../../beacon/diagnosis/tested.js";
 import { bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
-import { counted } from "../../terminal/wording.js";
+import { pluralize } from "../../terminal/wording.js";
 
 /** A round-trip time of this length slows most programs down, even if it is normal for the link. */
-const FAR_US = 20_000;
+const HIGH_RTT_US = 20_000;
 
 /** Returns a line such as `Tested: loss above 0.5 %, 32 paths, TCP. Slowest link: 0.7 ms, node-2 to node-3.` */
 export function basisText({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: Tested): string {
@@ -12,7 +12,7 @@ export function basisText({ maxLossRatio, unscanned, packetBytes, paths, tcp, sl
     packetBytes === undefined
       ? []
       : [`packets of ${bytesText(packetBytes)}`, `${paths} paths`, ...(tcp ? ["TCP"] : [])];
-  const gap = packetBytes === undefined ? "" : ` on ${counted(unscanned, "link")}`;
+  const gap = packetBytes === undefined ? "" : ` on ${pluralize(unscanned, "link")}`;
   return [
     `Tested: ${[`loss above ${percentText(maxLossRatio)}`, ...scanned].join(", ")}.`,
     ...(unscanned > 0 ? [`Not tested${gap}: large packets, paths, TCP.`] : tcp ? [] : ["Not tested: TCP."]),
@@ -20,8 +20,8 @@ export function basisText({ maxLossRatio, unscanned, packetBytes, paths, tcp, sl
   ].join(" ");
 }
 
-export function goodAdvice({ unscanned, tcp, slowest }: Tested): string {
-  if (slowest !== undefined && slowest.rttUs >= FAR_US)
+export function adviceWhenHealthy({ unscanned, tcp, slowest }: Tested): string {
+  if (slowest !== undefined && slowest.rttUs >= HIGH_RTT_US)
     return `Something is slow? Nothing has changed, but ${slowest.from} and ${slowest.to} are ${timeText(slowest.rttUs)} apart.`;
   return unscanned === 0 && tcp
     ? "Something is slow? It is not the network between these hosts."

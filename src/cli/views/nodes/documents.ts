@@ -13,27 +13,27 @@ import {
 import { valuesOf } from "../../../beacon/records/beacon-codec.js";
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { known, pick } from "../../terminal/printable.js";
-import type { NotRunning } from "./workload-listing.js";
-import { documentHead } from "./silence.js";
+import { undefinedToNull, pick } from "../../terminal/printable.js";
+import type { NotRunningWorkloads } from "./workload-listing.js";
+import { documentHeader } from "./silence.js";
 
 export function metricsDocument(nodes: readonly NodeView[], silent: readonly DependencyOutage[] = []) {
-  return { ...documentHead(silent), nodes: nodes.map(metricsNode) };
+  return { ...documentHeader(silent), nodes: nodes.map(metricsNodeJson) };
 }
 
 export function listDocument(
   nodes: readonly NodeView[],
   silent: readonly DependencyOutage[] = [],
-  others?: NotRunning,
+  notRunning?: NotRunningWorkloads,
 ) {
   return {
-    ...documentHead(silent),
-    nodes: nodes.map(listNode),
+    ...documentHeader(silent),
+    nodes: nodes.map(listNodeJson),
     /** Lists the workloads placed by IBRL that are failed, lost, starting or waiting. It is null if unknown. */
-    notRunning: known(
-      typeof others === "string"
+    notRunning: undefinedToNull(
+      typeof notRunning === "string"
         ? undefined
-        : others?.map((one) => ({
+        : notRunning?.map((one) => ({
             id: one.id,
             name: one.name ?? one.id,
             ...pick(one, "status", "node", "sinceMs", "reason", "exitCode", "decisionId"),
@@ -42,11 +42,11 @@ export function listDocument(
   };
 }
 
-function metricsNode(view: NodeView) {
+function metricsNodeJson(view: NodeView) {
   const figures = figuresOf(view);
   const { latencyMs, latencySource, jitterMs, lossRatio, pricePerGb, reputation, bandwidth } = figures;
-  return known({
-    ...node(view),
+  return undefinedToNull({
+    ...nodeIdentityJson(view),
     ageMs: figures.ageMs,
     latency: latencyMs === undefined ? undefined : { ms: latencyMs, source: latencySource },
     jitter: jitterMs === undefined ? undefined : { ms: jitterMs },
@@ -68,10 +68,10 @@ function metricsNode(view: NodeView) {
   });
 }
 
-function listNode(view: NodeView) {
+function listNodeJson(view: NodeView) {
   return {
-    ...node(view),
-    workloads: known(
+    ...nodeIdentityJson(view),
+    workloads: undefinedToNull(
       figuresOf(view).workloads?.map((workload) => ({
         id: workload.id,
         /** The display name is the name given by the user, or else the image or command, or else the Nomad job. */
@@ -82,10 +82,10 @@ function listNode(view: NodeView) {
   };
 }
 
-export function node(view: NodeView) {
+export function nodeIdentityJson(view: NodeView) {
   const { beaconId, publicKey, policy, version } = figuresOf(view);
   const { trust, fault } = view;
-  return known({
+  return undefinedToNull({
     node: view.name,
     nodeId: view.id,
     datacenter: view.datacenter,

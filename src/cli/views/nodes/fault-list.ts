@@ -10,7 +10,7 @@ import { findingText, troubleText } from "../../../beacon/diagnosis/wording.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { printable } from "../../terminal/printable.js";
 import { endedFaults, figuresJson, sidesJson } from "./faults.js";
-import { lostText, pastText, silentText } from "./verdict.js";
+import { unresponsiveNodeText, endedFaultText, outageText } from "./verdict.js";
 
 /** Describes one fault in the JSON output. Unknown values are null. */
 export interface ListedFault extends Pick<Finding, "scope" | "nodes" | "links"> {
@@ -35,21 +35,27 @@ export function faultListOf(verdict: Verdict): ListedFault[] {
   const isMissed = ({ scope, nodes }: Finding): boolean =>
     scope === "host" && missed.some(({ node }) => node === nodes[0]);
   return [
-    ...silent.map(ofSilent),
-    ...missed.map(ofMissed),
-    ...findings.filter((finding) => !isMissed(finding)).map(ofFinding),
-    ...endedFaults(verdict).map(ofPast),
+    ...silent.map(faultFromOutage),
+    ...missed.map(faultFromUnresponsiveNode),
+    ...findings.filter((finding) => !isMissed(finding)).map(faultFromFinding),
+    ...endedFaults(verdict).map(faultFromHistory),
   ];
 }
 
 /** Returns true if the fault involves this node or one of its links. A cluster-wide fault involves every node. */
-export function concerns({ scope, nodes }: ListedFault, node: string): boolean {
+export function involvesNode({ scope, nodes }: ListedFault, node: string): boolean {
   return scope === "cluster" || nodes.includes(node);
 }
 
-const LASTING = { sides: null, untilMs: null, cutShort: false, figures: figuresJson(), worst: "" } as const;
+const ONGOING_FAULT_DEFAULTS = {
+  sides: null,
+  untilMs: null,
+  cutShort: false,
+  figures: figuresJson(),
+  worst: "",
+} as const;
 
-function ofSilent(one: DependencyOutage): ListedFault {
+function faultFromOutage(one: DependencyOutage): ListedFault {
   return {
     kind: one.source === "this-host" ? one.source : `consul-${one.reason}`,
     scope: "cluster",
@@ -57,14 +63,14 @@ function ofSilent(one: DependencyOutage): ListedFault {
     nodes: [],
     sinceMs: one.sinceMs,
     links: 0,
-    text: printable(silentText(one)),
-    ...LASTING,
+    text: printable(outageText(one)),
+    ...ONGOING_FAULT_DEFAULTS,
   };
 }
 
-function ofMissed(host: MissedHost): ListedFault {
+function faultFromUnresponsiveNode(host: MissedHost): ListedFault {
   const { node, what, cause, witnesses, silentSinceMs, sinceMs } = host;
-  if (cause !== undefined) return ofFinding(cause);
+  if (cause !== undefined) return faultFromFinding(cause);
   return {
     kind: what === "agent-down" || what === "sidecar-down" ? what : "no-answer",
     scope: "host",
@@ -72,12 +78,12 @@ function ofMissed(host: MissedHost): ListedFault {
     nodes: [node],
     sinceMs: silentSinceMs ?? sinceMs ?? null,
     links: witnesses,
-    text: printable(lostText(host)),
-    ...LASTING,
+    text: printable(unresponsiveNodeText(host)),
+    ...ONGOING_FAULT_DEFAULTS,
   };
 }
 
-function ofFinding(finding: Finding): ListedFault {
+function faultFromFinding(finding: Finding): ListedFault {
   const { kind, scope, level, nodes, sides, sinceMs = null, links, worst, shareRatio } = finding;
   return {
     kind,
@@ -87,14 +93,14 @@ function ofFinding(finding: Finding): ListedFault {
     sinceMs,
     links,
     text: printable(findingText(finding)),
-    ...LASTING,
+    ...ONGOING_FAULT_DEFAULTS,
     sides: sidesJson(sides),
     figures: figuresJson(worst, shareRatio),
-    worst: worst === undefined ? "" : worstText(worst),
+    worst: worst === undefined ? "" : worstLinkText(worst),
   };
 }
 
-function ofPast(past: PastFault): ListedFault {
+function faultFromHistory(past: PastFault): ListedFault {
   const { kind, scope, level, nodes, sides, sinceMs, untilMs, links, shareRatio } = past;
   return {
     kind: isInterruption(past) ? "interruption" : kind,
@@ -103,15 +109,15 @@ function ofPast(past: PastFault): ListedFault {
     nodes,
     sinceMs,
     links,
-    text: printable(`${pastText(past)}.`),
+    text: printable(`${endedFaultText(past)}.`),
     sides: sidesJson(sides),
     untilMs,
     cutShort: past.isCutShort === true,
     figures: figuresJson(isInterruption(past) ? undefined : past, shareRatio),
-    worst: worstText(past),
+    worst: worstLinkText(past),
   };
 }
 
-function worstText(worst: Parameters<typeof troubleText>[0]): string {
+function worstLinkText(worst: Parameters<typeof troubleText>[0]): string {
   return worst.kind === "no-answer" ? "" : troubleText(worst);
 }

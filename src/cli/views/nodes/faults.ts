@@ -10,7 +10,7 @@ import type { PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../../beacon/diagnosis/wording.js";
 import { clockText } from "../../../beacon/time-text.js";
 import { printable } from "../../terminal/printable.js";
-import { lostText, pastText, sentenceOf, silentText } from "./verdict.js";
+import { unresponsiveNodeText, endedFaultText, sentenceOf, outageText } from "./verdict.js";
 
 export type VerdictJson = ReturnType<typeof verdictJson>;
 
@@ -61,32 +61,31 @@ export function sidesJson(sides: Finding["sides"]) {
 
 export function figuresJson(worst?: Omit<LinkIssue, "from" | "to" | "signers">, shareRatio?: number) {
   return {
-    lossPercent: percent(worst?.lossRatio),
-    latencyMs: milliseconds(worst?.rttUs),
-    usualLatencyMs: milliseconds(worst?.usualUs),
+    lossPercent: ratioToPercent(worst?.lossRatio),
+    latencyMs: usToMs(worst?.rttUs),
+    usualLatencyMs: usToMs(worst?.usualUs),
     largestPacketBytes: worst?.packetBytes ?? null,
-    sharePercent: percent(shareRatio),
+    sharePercent: ratioToPercent(shareRatio),
     interruptions: worst?.interruptions ?? null,
   };
 }
 
 function testedJson({ maxLossRatio, unscanned, packetBytes, paths, tcp, slowest }: Tested) {
   return {
-    maxLossPercent: percent(maxLossRatio),
+    maxLossPercent: ratioToPercent(maxLossRatio),
     packetBytes: packetBytes ?? null,
     paths: paths ?? null,
     tcp,
     unscannedLinks: unscanned,
-    slowest:
-      slowest === undefined ? null : { nodes: [slowest.from, slowest.to], latencyMs: milliseconds(slowest.rttUs) },
+    slowest: slowest === undefined ? null : { nodes: [slowest.from, slowest.to], latencyMs: usToMs(slowest.rttUs) },
   };
 }
 
-function percent(ratio: number | undefined): number | null {
+function ratioToPercent(ratio: number | undefined): number | null {
   return ratio === undefined ? null : Math.round(ratio * 1e6) / 1e4;
 }
 
-function milliseconds(us: number | undefined): number | null {
+function usToMs(us: number | undefined): number | null {
   return us === undefined ? null : Math.round(us) / 1_000;
 }
 
@@ -108,13 +107,13 @@ export function faultsOf(verdict: Verdict, level?: "bad") {
   ) => ({ what, hosts, sinceMs: sinceMs ?? null, untilMs, text: printable(text) });
   return [
     ...silent.map((one) =>
-      fault(one.source === "this-host" ? one.source : `consul-${one.reason}`, [], one.sinceMs, silentText(one)),
+      fault(one.source === "this-host" ? one.source : `consul-${one.reason}`, [], one.sinceMs, outageText(one)),
     ),
-    ...missed.map((host) => fault(host.what, [host.node], host.sinceMs, lostText(host))),
+    ...missed.map((host) => fault(host.what, [host.node], host.sinceMs, unresponsiveNodeText(host))),
     ...findings
       .filter((one) => !isMissed(one) && one.level === (level ?? one.level))
       .map((one) => fault(coarseKindOf(one.kind), one.nodes, one.sinceMs, findingText(one))),
-    ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${pastText(one)}.`, one.untilMs)),
+    ...past.map((one) => fault(one.what, one.nodes, one.sinceMs, `${endedFaultText(one)}.`, one.untilMs)),
   ];
 }
 
@@ -128,9 +127,9 @@ export function faultLines(verdict: Verdict, nowMs: number): string[] {
   return faultsOf(verdict).map(({ sinceMs, untilMs, text }) => {
     const since = sinceMs === null ? "unknown" : clockText(sinceMs, nowMs);
     const until = untilMs === null ? "now" : clockText(untilMs, nowMs);
-    return `${since.padEnd(SINCE)}  ${until.padEnd(SINCE)}  ${text}`;
+    return `${since.padEnd(TIME_COLUMN_WIDTH)}  ${until.padEnd(TIME_COLUMN_WIDTH)}  ${text}`;
   });
 }
 
-const SINCE = "00:00:00".length;
-export const FAULTS_HEADING = `${"SINCE".padEnd(SINCE)}  ${"UNTIL".padEnd(SINCE)}  FAULT (UTC)`;
+const TIME_COLUMN_WIDTH = "00:00:00".length;
+export const FAULTS_HEADING = `${"SINCE".padEnd(TIME_COLUMN_WIDTH)}  ${"UNTIL".padEnd(TIME_COLUMN_WIDTH)}  FAULT (UTC)`;

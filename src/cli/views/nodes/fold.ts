@@ -4,7 +4,7 @@
  * of any size, and no other row moves.
  */
 
-export interface FoldedHost {
+export interface MatrixNode {
   name: string;
   zone?: string;
   datacenter: string;
@@ -28,19 +28,19 @@ export interface Band {
 }
 
 /** Names the nodes that should get a row of their own instead of staying in their group. */
-export interface Pulled {
+export interface HighlightedNodes {
   /** Names the faulty nodes, worst first. */
   suspects: readonly string[];
   /** Names both ends of each bad link that no suspect explains, worst first. */
   ends: readonly string[];
 }
 
-const MOST_HOSTS = 24;
-const [LEAST_GROUPS, MOST_GROUPS] = [8, 12];
+const MAX_UNGROUPED_NODES = 24;
+const [MIN_GROUPS, MAX_GROUPS] = [8, 12];
 /** At most this many nodes get their own row: per group, and in total. */
-const [MOST_OF_GROUP, MOST_OF_ALL] = [2, 6];
-const STEPS = [5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
-const SUSPECT_SHARE = 0.6;
+const [MAX_OWN_ROWS_PER_GROUP, MAX_OWN_ROWS] = [2, 6];
+const CHUNK_SIZES = [5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
+const SUSPECT_ROW_HEIGHT = 0.6;
 
 interface Group {
   /** Names the group's zone or datacenter. It is empty if the nodes are grouped by name only. */
@@ -50,9 +50,9 @@ interface Group {
 
 /** Returns the rows of the matrix. `shown` holds the indexes into `hosts` of the nodes to display. */
 export function folded(
-  hosts: readonly FoldedHost[],
+  hosts: readonly MatrixNode[],
   shown: readonly number[],
-  { suspects, ends }: Pulled,
+  { suspects, ends }: HighlightedNodes,
   shared = sharedBeginning(hosts),
 ): Band[] {
   const nameOf = (place: number): string => hosts[place]?.name ?? "";
@@ -66,19 +66,19 @@ export function folded(
     isSuspect: suspects.includes(nameOf(place)),
     share,
   });
-  if (shown.length <= MOST_HOSTS) return inOrder.map((place) => single(place, 1));
+  if (shown.length <= MAX_UNGROUPED_NODES) return inOrder.map((place) => single(place, 1));
 
   const groups = groupsOf(hosts, inOrder);
-  const isBroad = ({ members }: Group): boolean =>
-    members.filter((place) => suspects.includes(nameOf(place))).length > MOST_OF_GROUP;
-  const out = pulledOut(
-    groups.filter((group) => !isBroad(group)).map(({ members }) => members.map(nameOf)),
+  const hasManySuspects = ({ members }: Group): boolean =>
+    members.filter((place) => suspects.includes(nameOf(place))).length > MAX_OWN_ROWS_PER_GROUP;
+  const out = nodesWithOwnRow(
+    groups.filter((group) => !hasManySuspects(group)).map(({ members }) => members.map(nameOf)),
     [...suspects, ...ends],
   );
   return groups.flatMap((group): Band[] => {
     const alone = group.members.filter((place) => out.has(nameOf(place)));
     const rest = group.members.filter((place) => !out.has(nameOf(place)));
-    const share = alone.length > 1 ? 1 / (alone.length + 1) : SUSPECT_SHARE;
+    const share = alone.length > 1 ? 1 / (alone.length + 1) : SUSPECT_ROW_HEIGHT;
     const singles = alone.map((place) => single(place, rest.length === 0 ? 1 / alone.length : share));
     if (rest.length === 0) return singles;
     const isCut = group.place === "" || groups.filter(({ place }) => place === group.place).length > 1;
@@ -90,7 +90,7 @@ export function folded(
         ...(isCut ? { short: range } : {}),
         members: rest,
         isGroup: true,
-        isSuspect: isBroad(group),
+        isSuspect: hasManySuspects(group),
         share: 1 - alone.length * share,
       },
       ...singles,
@@ -98,12 +98,12 @@ export function folded(
   });
 }
 
-function pulledOut(groups: readonly (readonly string[])[], names: readonly string[]): ReadonlySet<string> {
+function nodesWithOwnRow(groups: readonly (readonly string[])[], names: readonly string[]): ReadonlySet<string> {
   const out = new Set<string>();
   for (const name of names) {
     const group = groups.find((members) => members.includes(name));
-    if (group === undefined || out.size >= MOST_OF_ALL) continue;
-    if (group.filter((member) => out.has(member)).length < MOST_OF_GROUP) out.add(name);
+    if (group === undefined || out.size >= MAX_OWN_ROWS) continue;
+    if (group.filter((member) => out.has(member)).length < MAX_OWN_ROWS_PER_GROUP) out.add(name);
   }
   return out;
 }
@@ -112,8 +112,8 @@ function pulledOut(groups: readonly (readonly string[])[], names: readonly strin
  * Groups the nodes by zone, or else by datacenter, and splits the groups further if there are only a few. If neither
  * gives a usable number of groups, the sorted list of all nodes is split into chunks.
  */
-function groupsOf(hosts: readonly FoldedHost[], inOrder: readonly number[]): Group[] {
-  for (const placeOf of [(host?: FoldedHost) => host?.zone, (host?: FoldedHost) => host?.datacenter]) {
+function groupsOf(hosts: readonly MatrixNode[], inOrder: readonly number[]): Group[] {
+  for (const placeOf of [(host?: MatrixNode) => host?.zone, (host?: MatrixNode) => host?.datacenter]) {
     const places = new Map<string, number[]>();
     for (const host of inOrder) {
       const place = placeOf(hosts[host]) ?? "no zone";
@@ -121,17 +121,17 @@ function groupsOf(hosts: readonly FoldedHost[], inOrder: readonly number[]): Gro
       if (members === undefined) places.set(place, [host]);
       else members.push(host);
     }
-    if (places.size < 2 || places.size > MOST_GROUPS) continue;
+    if (places.size < 2 || places.size > MAX_GROUPS) continue;
     const groups = [...places]
       .map(([place, members]) => ({ place, members }))
       .sort((a, b) => compareNames(a.place, b.place));
-    return places.size < LEAST_GROUPS ? cut(groups) : groups;
+    return places.size < MIN_GROUPS ? splitIntoChunks(groups) : groups;
   }
-  return cut([{ place: "", members: inOrder }]);
+  return splitIntoChunks([{ place: "", members: inOrder }]);
 }
 
 /** Splits the groups into chunks of the smallest size that yields at most MAX_GROUPS chunks. */
-function cut(groups: readonly Group[]): Group[] {
+function splitIntoChunks(groups: readonly Group[]): Group[] {
   const pieces = (step: number): Group[] =>
     groups.flatMap(({ place, members }) =>
       Array.from({ length: Math.ceil(members.length / step) }, (_, i) => ({
@@ -139,7 +139,7 @@ function cut(groups: readonly Group[]): Group[] {
         members: members.slice(i * step, (i + 1) * step),
       })),
     );
-  const step = STEPS.find((each) => pieces(each).length <= MOST_GROUPS);
+  const step = CHUNK_SIZES.find((each) => pieces(each).length <= MAX_GROUPS);
   return step === undefined ? [...groups] : pieces(step);
 }
 
@@ -147,7 +147,7 @@ function cut(groups: readonly Group[]): Group[] {
  * Returns the prefix that all names share. It ends at a separator that a letter follows, so that labels stay readable:
  * `prod-web-1` and `prod-web-2` share `prod-`, while `node-1` and `node-2` share nothing.
  */
-export function sharedBeginning(hosts: readonly Pick<FoldedHost, "name">[]): string {
+export function sharedBeginning(hosts: readonly Pick<MatrixNode, "name">[]): string {
   const [first = "", ...others] = hosts.map(({ name }) => name);
   if (others.length === 0) return "";
   let length = first.length;

@@ -3,13 +3,13 @@ import type { TestedLink } from "../../../beacon/quality/capacity.js";
 import type { LinkEnd, LinkNode, LinkValues, LinkView } from "../../../beacon/quality/links.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
-import { known } from "../../terminal/printable.js";
+import { undefinedToNull } from "../../terminal/printable.js";
 import { hasNoAnswer, linkLatency } from "./link-list.js";
-import { documentHead } from "./silence.js";
+import { documentHeader } from "./silence.js";
 
 export function linksDocument(links: readonly LinkView[], silent: readonly DependencyOutage[] = [], unprobed = 0) {
   return {
-    ...documentHead(silent),
+    ...documentHeader(silent),
     links: links.map(linkJson),
     /** Counts the node pairs that are omitted because neither node probes the other. It is absent if there are none. */
     ...(unprobed > 0 && { unprobedPairs: unprobed }),
@@ -18,7 +18,7 @@ export function linksDocument(links: readonly LinkView[], silent: readonly Depen
 
 function linkJson(link: LinkView) {
   const { state, estimateUs, fiveMinutes = {} } = link;
-  return known({
+  return undefinedToNull({
     a: nodeJson(link.a),
     b: nodeJson(link.b),
     state,
@@ -30,29 +30,29 @@ function linkJson(link: LinkView) {
     present: { noAnswer: hasNoAnswer(link), ...valuesJson(link) },
     estimate: timeJson(estimateUs),
     /** Gives the throughput in each direction, as measured by the latest bandwidth test. */
-    bandwidth: { aToB: testJson(link.aToBTest), bToA: testJson(link.bToATest) },
-    fromA: link.fromA && endJson(link.fromA),
-    fromB: link.fromB && endJson(link.fromB),
+    bandwidth: { aToB: bandwidthTestJson(link.aToBTest), bToA: bandwidthTestJson(link.bToATest) },
+    fromA: link.fromA && linkEndJson(link.fromA),
+    fromB: link.fromB && linkEndJson(link.fromB),
   });
 }
 
 function valuesJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
   const latency = linkLatency(link);
   return {
-    latency: latency && { ms: latency.ms, p95Ms: msOf(link.rtt?.p95Us), source: latency.source },
+    latency: latency && { ms: latency.ms, p95Ms: usToMs(link.rtt?.p95Us), source: latency.source },
     jitter: timeJson(link.jitterUs),
     loss:
       link.lossRatio === undefined
         ? undefined
         : {
-            ratio: ratioOf(link.lossRatio),
-            aToBRatio: ratioOf(link.aToBLossRatio),
-            bToARatio: ratioOf(link.bToALossRatio),
+            ratio: roundRatio(link.lossRatio),
+            aToBRatio: roundRatio(link.aToBLossRatio),
+            bToARatio: roundRatio(link.bToALossRatio),
           },
   };
 }
 
-function testJson(test: TestedLink | undefined) {
+function bandwidthTestJson(test: TestedLink | undefined) {
   if (test === undefined) return undefined;
   const { state, kbit, isSteady, endedAtMs } = test;
   /** // `mbit` is unknown if the node refused the test. */
@@ -63,7 +63,7 @@ function nodeJson({ name, publicKey }: LinkNode) {
   return { node: name, publicKey };
 }
 
-function endJson({ half, ageMs, loss, joined }: LinkEnd) {
+function linkEndJson({ half, ageMs, loss, joined }: LinkEnd) {
   const { startMs, endMs, sent, received, rtt, pdv, duplicates, reordered, longestBurst } = half;
   return {
     startMs,
@@ -71,11 +71,20 @@ function endJson({ half, ageMs, loss, joined }: LinkEnd) {
     ageMs,
     sent,
     received,
-    rtt: rtt && { minMs: msOf(rtt.minUs), p50Ms: msOf(rtt.p50Us), p95Ms: msOf(rtt.p95Us), p99Ms: msOf(rtt.p99Us) },
+    rtt: rtt && {
+      minMs: usToMs(rtt.minUs),
+      p50Ms: usToMs(rtt.p50Us),
+      p95Ms: usToMs(rtt.p95Us),
+      p99Ms: usToMs(rtt.p99Us),
+    },
     jitter: timeJson(half.jitterUs),
-    pdv: pdv && { p95Ms: msOf(pdv.p95Us), p99Ms: msOf(pdv.p99Us) },
+    pdv: pdv && { p95Ms: usToMs(pdv.p95Us), p99Ms: usToMs(pdv.p99Us) },
     /** The loss is null for an end that sends no probes. */
-    loss: loss && { ratio: ratioOf(loss.ratio), forwardRatio: ratioOf(loss.out), backwardRatio: ratioOf(loss.back) },
+    loss: loss && {
+      ratio: roundRatio(loss.ratio),
+      forwardRatio: roundRatio(loss.out),
+      backwardRatio: roundRatio(loss.back),
+    },
     duplicates,
     reordered,
     longestBurst,
@@ -87,11 +96,11 @@ function timeJson(us: number | undefined) {
   return us === undefined ? undefined : { ms: us / 1_000 };
 }
 
-function msOf(us: number | undefined): number | undefined {
+function usToMs(us: number | undefined): number | undefined {
   return timeJson(us)?.ms;
 }
 
 /** Rounds to six decimals, which is the precision of ratios in signed records. */
-function ratioOf(value: number | undefined): number | undefined {
+function roundRatio(value: number | undefined): number | undefined {
   return value === undefined ? undefined : Math.round(value * 1_000_000) / 1_000_000;
 }

@@ -8,73 +8,79 @@ import { compareTrouble, type LinkIssue } from "../../../beacon/diagnosis/link-i
 import { troubledLinks, type Verdict } from "../../../beacon/diagnosis/verdict.js";
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, layOut, signColor, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { type Columns, layOutTable, warningMarkColor, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { age, counted, megabits, milliseconds, percent, shown } from "../../terminal/wording.js";
+import { age, pluralize, megabits, milliseconds, percent, formatOrDash } from "../../terminal/wording.js";
 
 /** A link is green if both ends agree, red if they contradict each other, and yellow if only one end reported. */
 const STATE_COLORS: Partial<Record<LinkState, number>> = { agreed: 32, disputed: 31, unconfirmed: 33 };
 /** The latency, loss and state columns already show these kinds of issue, so they need no FAULT column. */
-const MARKED_KINDS: ReadonlySet<string | undefined> = new Set([undefined, "no-answer", "loss", "slow", "disputed"]);
-const time = (us: number | undefined): string => shown(us, (known) => milliseconds(known / 1_000));
+const KINDS_SHOWN_IN_OTHER_COLUMNS: ReadonlySet<string | undefined> = new Set([
+  undefined,
+  "no-answer",
+  "loss",
+  "slow",
+  "disputed",
+]);
+const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (known) => milliseconds(known / 1_000));
 
 type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined };
 
 export const LINK_COLUMNS: Columns<LinkRow> = {
-  node: { cell: ({ a }) => a.name, isLeft: true, shrink: 1 },
-  peer: { cell: ({ b }) => b.name, isLeft: true, shrink: 2 },
+  node: { cell: ({ a }) => a.name, isLeftAligned: true, shrinkOrder: 1 },
+  peer: { cell: ({ b }) => b.name, isLeftAligned: true, shrinkOrder: 2 },
   p50: {
     cell: ({ trouble, ...link }) => {
       const latency = linkLatency(link);
       if (latency === undefined) return hasNoAnswer(link) ? KIND_WORDS["no-answer"].short : "unmeasured";
       return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${milliseconds(latency.ms)}`;
     },
-    color: signColor,
+    color: warningMarkColor,
   },
-  p95: { cell: ({ rtt }) => time(rtt?.p95Us), drop: 2 },
-  jitter: { cell: ({ jitterUs }) => time(jitterUs), drop: 3 },
+  p95: { cell: ({ rtt }) => microsecondsCell(rtt?.p95Us), dropOrder: 2 },
+  jitter: { cell: ({ jitterUs }) => microsecondsCell(jitterUs), dropOrder: 3 },
   loss: {
     cell: ({ trouble, lossRatio, isUnanswered }) =>
-      shown(
+      formatOrDash(
         lossRatio,
         (ratio) =>
           `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${percent(ratio)}`,
       ),
-    drop: 8,
-    color: signColor,
+    dropOrder: 8,
+    color: warningMarkColor,
   },
-  to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => shown(aToBLossRatio, percent), drop: 7 },
-  from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => shown(bToALossRatio, percent), drop: 6 },
+  to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, percent), dropOrder: 7 },
+  from: { heading: "LOSS ←", cell: ({ bToALossRatio }) => formatOrDash(bToALossRatio, percent), dropOrder: 6 },
   /** The cell `→ 940 ← 310 Mbit/s` gives the throughput from the first node to the second, then the reverse. */
   bandwidth: {
     cell: ({ aToBTest, bToATest }) => {
-      const text = [...way("→", aToBTest), ...way("←", bToATest)].join(" ");
+      const text = [...directionBandwidthText("→", aToBTest), ...directionBandwidthText("←", bToATest)].join(" ");
       return /\d/.test(text) ? `${text} Mbit/s` : text || undefined;
     },
-    drop: 5,
+    dropOrder: 5,
   },
   probedBy: {
     heading: "PROBED BY",
     cell: ({ probedBy = "none", a, b }) =>
       probedBy === "both" || probedBy === "none" ? probedBy : `${(probedBy === "a" ? a : b).name} only`,
-    isLeft: true,
-    drop: 4,
+    isLeftAligned: true,
+    dropOrder: 4,
   },
   state: {
     cell: ({ state, reason }) => (reason === undefined ? state : `${state}: ${reason}`),
-    isLeft: true,
-    shrink: 3,
+    isLeftAligned: true,
+    shrinkOrder: 3,
     color: (_, { state }) => STATE_COLORS[state],
   },
   fault: {
     cell: ({ trouble }) => (trouble === undefined ? "" : KIND_WORDS[trouble].short),
-    isLeft: true,
+    isLeftAligned: true,
     color: () => 31,
   },
-  age: { cell: ({ ageMs }) => shown(ageMs, age), drop: 1 },
+  age: { cell: ({ ageMs }) => formatOrDash(ageMs, age), dropOrder: 1 },
 };
 
-function way(arrow: string, test: TestedLink | undefined): string[] {
+function directionBandwidthText(arrow: string, test: TestedLink | undefined): string[] {
   if (test === undefined) return [];
   if (test.kbit === undefined) return [`${arrow} refused`];
   const value = `${arrow} ${test.isSteady ? "" : "at least "}${megabits(test.kbit / 1_000).replace(" Mbit/s", "")}`;
@@ -88,18 +94,19 @@ function way(arrow: string, test: TestedLink | undefined): string[] {
 export function linkList(
   links: readonly LinkView[],
   options: TableOptions & { verdict: Pick<Verdict, "bad" | "degraded">; unprobed?: number },
-  of?: NodeView,
+  onlyNode?: NodeView,
 ): string {
   const { unprobed = 0 } = options;
-  const unprobedNote = `${counted(unprobed, "other pair")} not probed: --all shows all`;
-  if (links.length === 0) return unprobed === 0 ? noLinks(of) : `No link is measured yet.\n${unprobedNote}`;
+  const unprobedNote = `${pluralize(unprobed, "other pair")} not probed: --all shows all`;
+  if (links.length === 0)
+    return unprobed === 0 ? noLinksMessage(onlyNode) : `No link is measured yet.\n${unprobedNote}`;
   const troubleOf = troubledLinks(options.verdict);
   // The bandwidth column is hidden if no link was tested, as in a local development cluster.
   const isTested = links.some(({ aToBTest, bToATest }) => aToBTest !== undefined || bToATest !== undefined);
   // The FAULT column is never added in a pipe, where programs read the columns by position.
-  const isUnmarked = (link: LinkView): boolean => !MARKED_KINDS.has(troubleOf(link)?.kind);
+  const isUnmarked = (link: LinkView): boolean => !KINDS_SHOWN_IN_OTHER_COLUMNS.has(troubleOf(link)?.kind);
   const needsFaultColumn = options.columns !== Infinity && links.some(isUnmarked);
-  const laidOut = layOut(
+  const laidOut = layOutTable(
     LINK_COLUMNS,
     links.map((link): LinkRow => {
       const { reason: _, ...rest } = link;
@@ -152,12 +159,12 @@ export function linkLatency({
 }
 
 /** Returns the message that explains an empty list. The parameter is the node that the user asked about, if any. */
-export function noLinks(of?: NodeView): string {
+export function noLinksMessage(onlyNode?: NodeView): string {
   const why =
-    of === undefined
+    onlyNode === undefined
       ? "fewer than two of these nodes are trusted"
-      : isTrusted(of.trust)
-        ? `no node other than ${of.name} is trusted`
-        : `${of.name} is not trusted (${of.trust})`;
+      : isTrusted(onlyNode.trust)
+        ? `no node other than ${onlyNode.name} is trusted`
+        : `${onlyNode.name} is not trusted (${onlyNode.trust})`;
   return printable(`No links to show: ${why}.`);
 }

@@ -4,33 +4,34 @@
  */
 import { type LinkView, plainState } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
-import { linkLatency, noLinks } from "./link-list.js";
+import { linkLatency, noLinksMessage } from "./link-list.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth, padTo, truncate } from "../../terminal/width.js";
 
 /** If any node name is wider than this, the columns are headed by row numbers instead of names. */
-const MAX_HEADING = 12;
+const MAX_HEADING_WIDTH = 12;
 const GAP = "  ";
 const LEGEND =
   "median latency in ms, the worse of both hosts' measurements · ~ estimated · ! disputed · x no answer · ? not measured";
 
 /** Renders the matrix without a trailing newline. If a node is given, the matrix has only that node's column. */
-export function linkMatrix(links: readonly LinkView[], { columns }: { columns: number }, of?: NodeView): string {
+export function linkMatrix(links: readonly LinkView[], { columns }: { columns: number }, onlyNode?: NodeView): string {
   const [first] = links;
-  if (first === undefined) return noLinks(of);
+  if (first === undefined) return noLinksMessage(onlyNode);
   // The links are in node order, so the first link's `a` followed by each distinct `b` lists all nodes.
-  const across = of === undefined ? [...new Set([first.a.name, ...links.map(({ b }) => b.name)])] : [first.a.name];
-  const down = of === undefined ? across : links.map(({ b }) => b.name);
-  const isNumbered = of === undefined && across.some((name) => displayWidth(printable(name)) > MAX_HEADING);
+  const across =
+    onlyNode === undefined ? [...new Set([first.a.name, ...links.map(({ b }) => b.name)])] : [first.a.name];
+  const down = onlyNode === undefined ? across : links.map(({ b }) => b.name);
+  const isNumbered = onlyNode === undefined && across.some((name) => displayWidth(printable(name)) > MAX_HEADING_WIDTH);
   const labels = down.map((name, i) => printable(isNumbered ? `${i + 1} ${name}` : name));
-  const labelWidth = Math.min(widthOf(labels), Math.max(MAX_HEADING, Math.floor(columns / 2)));
+  const labelWidth = Math.min(widthOf(labels), Math.max(MAX_HEADING_WIDTH, Math.floor(columns / 2)));
 
-  const cells = new Map(links.map((link) => [pair(link.a.name, link.b.name), cellOf(link)]));
+  const cells = new Map(links.map((link) => [pairKey(link.a.name, link.b.name), cellOf(link)]));
   const texts = across.map((name, i) => [
     isNumbered ? String(i + 1) : printable(name),
-    ...down.map((row) => (row === name ? "" : (cells.get(pair(row, name)) ?? "?"))),
+    ...down.map((row) => (row === name ? "" : (cells.get(pairKey(row, name)) ?? "?"))),
   ]);
-  const blocks = blocksOf(texts, columns - labelWidth).map((block) =>
+  const blocks = splitIntoBlocks(texts, columns - labelWidth).map((block) =>
     ["", ...labels]
       .map((label, row) =>
         [
@@ -54,12 +55,12 @@ function cellOf(link: LinkView): string {
 }
 
 /** Returns the same key for both orders. NUL is a safe separator because Consul node names cannot contain it. */
-function pair(...names: [string, string]): string {
+function pairKey(...names: [string, string]): string {
   return names.sort().join("\0");
 }
 
 /** Splits the columns into blocks that fit the given width. Each block has at least one column. */
-function blocksOf(texts: readonly string[][], room: number): string[][][] {
+function splitIntoBlocks(texts: readonly string[][], maxWidth: number): string[][][] {
   const blocks: string[][][] = [];
   let left = 0;
   for (const column of texts) {
@@ -67,7 +68,7 @@ function blocksOf(texts: readonly string[][], room: number): string[][][] {
     const block = blocks.at(-1);
     if (block === undefined || needed > left) {
       blocks.push([column]);
-      left = room - needed;
+      left = maxWidth - needed;
     } else {
       block.push(column);
       left -= needed;

@@ -9,23 +9,23 @@
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { keyIdLabel } from "../../terminal/columns.js";
-import { facts, lines } from "../../terminal/printable.js";
-import { dollars, lastLabel, milliseconds, percent, score } from "../../terminal/wording.js";
+import { labelledLines, joinLines } from "../../terminal/printable.js";
+import { dollars, staleSuffix, milliseconds, percent, formatScore } from "../../terminal/wording.js";
 import { type NodeTableOptions, nodeStates } from "./node-state.js";
 
 /** Renders the listing without a trailing newline. */
-export function listing(
+export function metricsListing(
   nodes: readonly NodeView[],
   { columns, verdict }: Pick<NodeTableOptions, "columns" | "verdict"> = { columns: Infinity },
   nowMs = Date.now(),
 ): string {
-  const isForPeople = columns !== Infinity;
-  const states = isForPeople ? [] : nodeStates(nodes, nowMs, verdict);
-  return lines(
+  const isTerminal = columns !== Infinity;
+  const states = isTerminal ? [] : nodeStates(nodes, nowMs, verdict);
+  return joinLines(
     "IBRL Cluster Metrics:",
     "====================",
     "",
-    nodes.flatMap((view, i) => block(view, isForPeople, states[i]?.text)),
+    nodes.flatMap((view, i) => nodeBlock(view, isTerminal, states[i]?.text)),
   );
 }
 
@@ -36,35 +36,36 @@ export function beaconLine({ trust }: NodeView, beaconId: string | undefined): s
     : `${`  ${keyIdLabel()}:`.padEnd(19)}${beaconId}${isTrusted(trust) ? "" : ` (${trust})`}`;
 }
 
-function block(view: NodeView, isForPeople: boolean, state: string | undefined): string[] {
+function nodeBlock(view: NodeView, isTerminal: boolean, state: string | undefined): string[] {
   const figures = figuresOf(view);
   const { beaconId, latencySource, declaredReputation: declared } = figures;
-  const last = lastLabel(view);
-  const measured = last === "" && isForPeople && figures.measuredBy === "itself" ? " (declared)" : last;
+  const last = staleSuffix(view);
+  const measured = last === "" && isTerminal && figures.measuredBy === "itself" ? " (declared)" : last;
   const text = <T>(value: T | undefined, write: (value: T) => string, after = "", otherwise = "unmeasured"): string =>
     value === undefined ? otherwise : write(value) + after;
   // A declared reputation of 1.0 is the default and tells a reader nothing, so a terminal omits it.
-  const said = declared === undefined || (isForPeople && declared === 1) ? "" : ` (declared ${score(declared)})`;
-  const price = isForPeople ? figures.setPricePerGb : figures.pricePerGb;
+  const declaredSuffix =
+    declared === undefined || (isTerminal && declared === 1) ? "" : ` (declared ${formatScore(declared)})`;
+  const price = isTerminal ? figures.setPricePerGb : figures.pricePerGb;
   const estimated = latencySource === "estimated" ? " (estimated)" : "";
   return [
     // Nodes that were registered in the catalog by hand have no ID.
-    `Node: ${isForPeople && view.id !== "" ? `${view.name} (${view.id})` : view.id || view.name}`,
+    `Node: ${isTerminal && view.id !== "" ? `${view.name} (${view.id})` : view.id || view.name}`,
     beaconLine(view, beaconId),
     ...(beaconId === undefined
       ? []
-      : facts(19, {
+      : labelledLines(19, {
           "  Latency:": text(figures.latencyMs, milliseconds, estimated + measured),
           "  Jitter:": text(figures.jitterMs, milliseconds, measured),
           "  Packet Loss:": text(figures.lossRatio, percent, measured),
           "  Queue Depth:": text(figures.queueDepth, String, last),
           "  Price/GB:": text(price, dollars, "", "unknown"),
-          "  Reputation:": text(figures.reputation, score, "", `unknown${said}`),
+          "  Reputation:": text(figures.reputation, formatScore, "", `unknown${declaredSuffix}`),
           "  Capabilities:": `[${(figures.capabilities ?? []).join(" ")}]`,
         })),
-    ...facts(19, {
+    ...labelledLines(19, {
       "  Workloads:": text(figures.workloads?.length, String, last, "unknown"),
-      "  Version:": isForPeople && figures.version,
+      "  Version:": isTerminal && figures.version,
       "  State:": state !== undefined && `${view.name}: ${state}`,
     }),
     "",

@@ -1,25 +1,25 @@
 /** Renders `cluster list` for a terminal: a table of nodes, a table of workloads, and why any are not running. */
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, keyIdLabel, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
-import { type Figures, figuresOf } from "../../terminal/figures.js";
+import { type Columns, keyIdLabel, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { type NodeFigures, figuresOf } from "../../terminal/figures.js";
 import { printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "./node-state.js";
-import { groupName, type NotRunning } from "./workload-listing.js";
+import { taskGroupName, type NotRunningWorkloads } from "./workload-listing.js";
 
-const COLUMNS: Columns<Figures & { view: NodeView; state: StateText | undefined }> = {
-  node: { cell: ({ view }) => view.name, isLeft: true, shrink: 1 },
+const COLUMNS: Columns<NodeFigures & { view: NodeView; state: StateText | undefined }> = {
+  node: { cell: ({ view }) => view.name, isLeftAligned: true, shrinkOrder: 1 },
   state: STATE_COLUMN,
   workloads: {
     cell: ({ view, workloads }) => workloads && (isCurrent(view) ? `${workloads.length}` : `(${workloads.length})`),
-    drop: 6,
+    dropOrder: 6,
   },
-  address: { cell: ({ view }) => view.address, isLeft: true, drop: 5 },
-  datacenter: { cell: ({ view }) => view.datacenter, isLeft: true, drop: 2, isForDifferences: true },
-  policy: { cell: ({ policy }) => policy && `${policy.id} (${policy.enforcement})`, isLeft: true, drop: 3 },
-  beacon: { heading: keyIdLabel().toUpperCase(), cell: ({ beaconId }) => beaconId, isLeft: true, drop: 1 },
-  version: { isLeft: true, drop: 4, isForDifferences: true },
+  address: { cell: ({ view }) => view.address, isLeftAligned: true, dropOrder: 5 },
+  datacenter: { cell: ({ view }) => view.datacenter, isLeftAligned: true, dropOrder: 2, hideIfUniform: true },
+  policy: { cell: ({ policy }) => policy && `${policy.id} (${policy.enforcement})`, isLeftAligned: true, dropOrder: 3 },
+  beacon: { heading: keyIdLabel().toUpperCase(), cell: ({ beaconId }) => beaconId, isLeftAligned: true, dropOrder: 1 },
+  version: { isLeftAligned: true, dropOrder: 4, hideIfUniform: true },
 };
 
 /** Renders the list without a trailing newline. `nowMs` is Unix time. */
@@ -27,21 +27,23 @@ export function nodeList(
   nodes: readonly NodeView[],
   options: NodeTableOptions,
   nowMs: number,
-  others: NotRunning = [],
+  notRunning: NotRunningWorkloads = [],
 ): string {
   const states = nodeStates(nodes, nowMs, options.verdict);
   const rows = nodes.map((view, i) => ({ view, state: states[i], ...figuresOf(view) }));
-  const laidOut = layOut(COLUMNS, rows, options, rows.some(({ policy }) => policy) ? [] : ["policy"]);
-  return [withNotes({ ...laidOut, hasWideFormat: true }), ...workloadLines(nodes, options, nowMs, others)].join("\n");
+  const laidOut = layOutTable(COLUMNS, rows, options, rows.some(({ policy }) => policy) ? [] : ["policy"]);
+  return [withNotes({ ...laidOut, hasWideFormat: true }), ...workloadLines(nodes, options, nowMs, notRunning)].join(
+    "\n",
+  );
 }
 
 function workloadLines(
   nodes: readonly NodeView[],
   options: NodeTableOptions,
   nowMs: number,
-  others: Exclude<NotRunning, undefined>,
+  notRunning: Exclude<NotRunningWorkloads, undefined>,
 ): string[] {
-  const failing = typeof others === "string" ? [] : others;
+  const failing = typeof notRunning === "string" ? [] : notRunning;
   const workloads = listedWorkloads(nodes, failing);
   if (workloads.length === 0) return [];
   const byReason = new Map<string, Set<string>>();
@@ -51,7 +53,7 @@ function workloadLines(
     "",
     ...workloadTable(workloads, options, nowMs),
     ...[...byReason].map(([reason, names]) => printable(`${[...names].join(", ")}: ${reason}`)),
-    ...(typeof others === "string" ? [`Workloads that do not run: unknown. ${printable(others)}`] : []),
+    ...(typeof notRunning === "string" ? [`Workloads that do not run: unknown. ${printable(notRunning)}`] : []),
   ];
 }
 
@@ -69,7 +71,7 @@ export interface ListedWorkload {
 /** Merges the workloads that the nodes report with `failing`, the workloads that should be running but are not. */
 export function listedWorkloads(
   nodes: readonly NodeView[],
-  failing: Exclude<NotRunning, string> = [],
+  failing: Exclude<NotRunningWorkloads, string> = [],
 ): ListedWorkload[] {
   const signed = nodes.flatMap((view) =>
     (figuresOf(view).workloads ?? []).map((workload) => ({ ...workload, node: view.name, isNow: isCurrent(view) })),
@@ -83,7 +85,7 @@ export function listedWorkloads(
       .filter(({ job, isNow }) => !known.has(job) && (isNow || !running.has(job)))
       .map(({ isNow, ...workload }) => ({
         job: workload.job,
-        name: workload.source === undefined ? groupName(workload) : workloadName(workload),
+        name: workload.source === undefined ? taskGroupName(workload) : workloadName(workload),
         id: workload.id.slice(0, 8),
         node: workload.node,
         status: isNow ? workload.status : `was ${workload.status}`,
@@ -103,11 +105,11 @@ export function listedWorkloads(
 /** Returns the heading line and one line per workload. */
 export function workloadTable(workloads: readonly ListedWorkload[], options: TableOptions, nowMs: number): string[] {
   const columns: Columns<ListedWorkload> = {
-    workload: { cell: ({ name }) => name, isLeft: true, shrink: 1 },
-    id: { isLeft: true },
-    node: { isLeft: true, shrink: 2 },
-    status: { isLeft: true },
+    workload: { cell: ({ name }) => name, isLeftAligned: true, shrinkOrder: 1 },
+    id: { isLeftAligned: true },
+    node: { isLeftAligned: true, shrinkOrder: 2 },
+    status: { isLeftAligned: true },
     age: { cell: ({ sinceMs }) => age(nowMs - sinceMs) },
   };
-  return layOut(columns, workloads, options).lines;
+  return layOutTable(columns, workloads, options).lines;
 }

@@ -5,7 +5,7 @@ import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon
 import { KIND_WORDS } from "../../../beacon/diagnosis/wording.js";
 import type { Column, TableOptions } from "../../terminal/columns.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { age, counted } from "../../terminal/wording.js";
+import { age, pluralize } from "../../terminal/wording.js";
 import { shortFault, trustText } from "./silence.js";
 
 export interface NodeTableOptions extends TableOptions {
@@ -22,8 +22,8 @@ const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded
 
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   cell: ({ state }) => state?.text,
-  isLeft: true,
-  shrink: 2,
+  isLeftAligned: true,
+  shrinkOrder: 2,
   color: (_, { state }) => state && COLORS[state.look],
 };
 
@@ -51,7 +51,7 @@ export function nodeStates(
     }
     const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
     const worst = links.filter(({ level }) => level === links[0]?.level);
-    if (worst[0] !== undefined) return { text: counted(worst.length, `${worst[0].level} link`), look: "wait" };
+    if (worst[0] !== undefined) return { text: pluralize(worst.length, `${worst[0].level} link`), look: "wait" };
     if (figuresOf(view).measuredBy === "others") return { text: "good", look: "good" };
     return { text: waiting > 0 ? "measuring" : "not measured", look: "wait" };
   });

@@ -10,30 +10,30 @@ import {
 } from "../../../beacon/trust/node-view.js";
 import { hidesNodes } from "../../../beacon/diagnosis/verdict.js";
 import { sinceText } from "../../../beacon/time-text.js";
-import { known, pick, printable } from "../../terminal/printable.js";
+import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
 import { age } from "../../terminal/wording.js";
 
 /** Returns the first fields of every JSON document that lists nodes. `silentSources` lists Consul's outages. */
-export function documentHead(silent: readonly DependencyOutage[]) {
+export function documentHeader(silent: readonly DependencyOutage[]) {
   return {
     schemaVersion: 1,
-    silentSources: silent.map((one) => known(pick(one, "source", "reason", "detail", "sinceMs", "forMs"))),
+    silentSources: silent.map((one) => undefinedToNull(pick(one, "source", "reason", "detail", "sinceMs", "forMs"))),
   };
 }
 
 /** Returns the lines above a listing that describe each outage and how stale the values are. It can be empty. */
 export function silenceLines(silent: readonly DependencyOutage[], nowMs: number): string[] {
   if (silent.length === 0) return [];
-  const blind = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
+  const staleForMs = silent.filter((one) => hidesNodes(one, silent)).map(({ forMs }) => forMs);
   return [
     ...silent.map((one) => {
       const { advice } = splitAdvice(one.detail ?? "");
-      const text = sentence(one, since(one.sinceMs, nowMs));
+      const text = outageSentence(one, sinceWithAge(one.sinceMs, nowMs));
       return advice === undefined ? text : `${text} ${printable(advice)}`;
     }),
-    ...(blind.length === 0
+    ...(staleForMs.length === 0
       ? []
-      : [`Consul cannot say which nodes are alive. Values below are up to ${age(Math.max(...blind))} old.`]),
+      : [`Consul cannot say which nodes are alive. Values below are up to ${age(Math.max(...staleForMs))} old.`]),
     "",
   ];
 }
@@ -79,18 +79,18 @@ export function warnings(nodes: readonly NodeView[]): string[] {
     );
     return why.length === 0 ? [] : [printable(`warning: ${name}: ${why.join(": ")}`)];
   });
-  return [...untrusted, ...undatedWarnings(nodes)];
+  return [...untrusted, ...invalidKnownDateWarnings(nodes)];
 }
 
 export const UNDATED = `its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`;
 
-export function undatedWarnings(nodes: readonly NodeView[]): string[] {
+export function invalidKnownDateWarnings(nodes: readonly NodeView[]): string[] {
   return nodes
     .filter(({ knownUntilMs }) => knownUntilMs === NO_DATE)
     .map(({ name }) => printable(`warning: ${name}: ${UNDATED}`));
 }
 
-function sentence({ source, reason, detail = "" }: DependencyOutage, when: string): string {
+function outageSentence({ source, reason, detail = "" }: DependencyOutage, when: string): string {
   // The name of the failed API call is removed from the start of the message.
   const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");
@@ -114,7 +114,7 @@ export const FAULTS: Readonly<Record<NodeFault["what"], { text: string; short?: 
 function faultText({ fault, alive }: NodeView, nowMs: number): string | undefined {
   if (fault === undefined) return alive === false ? "down" : undefined;
   const { text } = FAULTS[fault.what];
-  return fault.sinceMs === undefined ? text : `${text} ${since(fault.sinceMs, nowMs)}`;
+  return fault.sinceMs === undefined ? text : `${text} ${sinceWithAge(fault.sinceMs, nowMs)}`;
 }
 
 /** Returns a table cell such as "down 2 min", or undefined if no fault is known. */
@@ -139,6 +139,6 @@ export function aliveText(view: NodeView, nowMs: number): string {
 }
 
 /** Gives both the time of day and the age, so that the reader need not look at a clock. */
-function since(atMs: number, nowMs: number): string {
+function sinceWithAge(atMs: number, nowMs: number): string {
   return `${sinceText(atMs, nowMs)} (${age(nowMs - atMs)} ago)`;
 }

@@ -20,9 +20,9 @@ import { clockText, sinceText } from "../../../beacon/time-text.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { displayWidth } from "../../terminal/width.js";
-import { age, counted, iso } from "../../terminal/wording.js";
+import { age, pluralize, iso } from "../../terminal/wording.js";
 import { awayLines, consulAdvice, silenceLines } from "./silence.js";
-import { basisText, goodAdvice } from "./basis.js";
+import { basisText, adviceWhenHealthy } from "./basis.js";
 
 export interface Sentence {
   suspect: string;
@@ -37,12 +37,12 @@ export interface Sentence {
 export function sentenceOf(verdict: Verdict, nowMs: number): Sentence {
   const { state, level, tested } = verdict;
   const [suspect, proof, ...advice] =
-    level === "degraded" ? findingSentence(verdict, level, nowMs) : SENTENCES[state](verdict, nowMs);
+    level === "degraded" ? findingStatusLine(verdict, level, nowMs) : STATUS_LINE_BY_STATE[state](verdict, nowMs);
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(suspect),
-    proof: joined([...proof, knownText(verdict), asideText(verdict)]),
-    advice: joined(advice),
+    proof: joinSentences([...proof, knownIssuesText(verdict), excludedNodesText(verdict)]),
+    advice: joinSentences(advice),
     basis: look === "good" && tested !== undefined ? printable(basisText(tested)) : "",
     look,
   };
@@ -82,14 +82,14 @@ export function headLines(
     ),
   ];
   return [
-    ...wrapped(verdictText(verdict, nowMs), columns).map((line) =>
+    ...wrapWords(verdictText(verdict, nowMs), columns).map((line) =>
       color && code !== undefined ? `\u001b[${code}m${line}\u001b[0m` : line,
     ),
-    ...more.flatMap((line) => (line === "" ? [] : wrapped(line, columns))),
+    ...more.flatMap((line) => (line === "" ? [] : wrapWords(line, columns))),
   ];
 }
 
-function wrapped(text: string, columns: number): string[] {
+function wrapWords(text: string, columns: number): string[] {
   const lines = [""];
   for (const word of text.split(" ")) {
     const longer = `${lines.at(-1) ?? ""} ${word}`.trimStart();
@@ -99,9 +99,9 @@ function wrapped(text: string, columns: number): string[] {
   return lines;
 }
 
-type Text = string | undefined;
-type Parts = readonly [suspect: string, proof: readonly Text[], ...advice: Text[]];
-const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => Parts> = {
+type OptionalText = string | undefined;
+type StatusLineParts = readonly [suspect: string, proof: readonly OptionalText[], ...advice: OptionalText[]];
+const STATUS_LINE_BY_STATE: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => StatusLineParts> = {
   "consul-silent": (verdict, nowMs) => {
     const { missed, reached, hosts } = verdict;
     const [cause] = verdict.silent;
@@ -109,34 +109,37 @@ const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => P
     const { reason } = cause;
     const sinceWhen = sinceText(cause.sinceMs, nowMs);
     if (cause.source === "this-host") {
-      const [suspect = "", ...more] = silentText(cause).split(/(?<=:) /);
-      return [suspect.replace(/:$/, "."), [othersText(verdict)], capital(more.join(" "))];
+      const [suspect = "", ...more] = outageText(cause).split(/(?<=:) /);
+      return [suspect.replace(/:$/, "."), [otherFaultsText(verdict)], capitalize(more.join(" "))];
     }
     if (missed.length > 0) {
       const isAll = hosts > 2 && missed.length === hosts - 1;
       const isOne = missed.length === 1;
-      const who = isOne ? namesOf(missed) : capital(`${NUMBERS[missed.length] ?? missed.length} hosts`);
+      const who = isOne ? namesOf(missed) : capitalize(`${NUMBER_WORDS[missed.length] ?? missed.length} hosts`);
       return [
         `${who} and Consul do not answer.`,
         [
-          missedSince(missed, nowMs),
-          `Consul ${SILENT[reason].since} ${sinceWhen}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
+          unresponsiveSinceText(missed, nowMs),
+          `Consul ${OUTAGE_PHRASES[reason].since} ${sinceWhen}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
           reachedText(verdict),
-          othersText(verdict),
+          otherFaultsText(verdict),
         ],
         ...(isAll
           ? ["No other host answers: look at this host's own network first."]
-          : [`Look at ${isOne ? who : "these hosts"} first, then at Consul's servers.`, workText(missed, "ran")]),
+          : [
+              `Look at ${isOne ? who : "these hosts"} first, then at Consul's servers.`,
+              affectedWorkloadsText(missed, "ran"),
+            ]),
       ];
     }
     const oldestMs = Math.max(...verdict.silent.map(({ forMs }) => forMs));
     return [
-      silentText(cause),
+      outageText(cause),
       [
-        `${capital(sinceWhen)}.`,
+        `${capitalize(sinceWhen)}.`,
         reachedText(verdict),
         reached > 0 ? `Other values are up to ${age(oldestMs)} old.` : undefined,
-        othersText(verdict),
+        otherFaultsText(verdict),
       ],
       consulAdvice(cause),
     ];
@@ -148,23 +151,23 @@ const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => P
         `${namesOf(verdict.missed)} ${KIND_WORDS[cause.kind].verbs[verdict.missed.length === 1 ? 0 : 1]}.`,
         [
           `That is why Consul calls ${verdict.missed.length === 1 ? "it" : "them"} failed.`,
-          worstText(cause.worst && [cause.worst], nowMs),
-          othersText(verdict),
+          worstLinkText(cause.worst && [cause.worst], nowMs),
+          otherFaultsText(verdict),
         ],
         adviceText(cause),
       ];
-    const [suspect, advice] = missedTexts(verdict.missed);
+    const [suspect, advice] = unresponsiveNodesTexts(verdict.missed);
     return [
       suspect,
-      [witnessText(verdict.missed, nowMs), othersText(verdict)],
+      [witnessText(verdict.missed, nowMs), otherFaultsText(verdict)],
       advice,
-      workText(verdict.missed, "ran"),
+      affectedWorkloadsText(verdict.missed, "ran"),
     ];
   },
   "hosts-bad": ({ suspects, findings, bad, measured }, nowMs) => {
     const [first] = findings;
     const isAlike = suspects.every(({ kind }) => kind === first?.kind);
-    const isPlain = first?.hint === undefined && PLAIN_KINDS.has(first?.kind);
+    const isPlain = first?.hint === undefined && KINDS_WITHOUT_ADVICE.has(first?.kind);
     const wider = findings.find(({ scope, level }) => level === "bad" && (scope === "boundary" || scope === "cluster"));
     const names = suspects.map(({ node }) => node);
     const own = bad.filter(({ from, to }) => names.includes(from.name) || names.includes(to.name));
@@ -173,30 +176,30 @@ const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => P
     return [
       suspectText(suspects),
       [
-        `${bad.length} of ${counted(measured, "link")} are bad, ` +
+        `${bad.length} of ${pluralize(measured, "link")} are bad, ` +
           `${share} with ${isMany ? "one of these hosts" : names.join(" or ")} at one end.`,
-        worstText(suspects.map(({ worst }) => worst).sort(compareTrouble), nowMs),
+        worstLinkText(suspects.map(({ worst }) => worst).sort(compareTrouble), nowMs),
         wider && findingText(wider),
       ],
       first !== undefined && isAlike && !isPlain
         ? adviceText(first)
         : `Look at ${isMany ? "these hosts" : namesOf(suspects)} first.`,
-      workText(suspects, "run"),
+      affectedWorkloadsText(suspects, "run"),
     ];
   },
-  "links-bad": (verdict, nowMs) => findingSentence(verdict, "bad", nowMs),
+  "links-bad": (verdict, nowMs) => findingStatusLine(verdict, "bad", nowMs),
   "hosts-refused": (verdict) => {
     const { refused } = verdict;
     const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
     const reasons = [...new Set(refused.map(({ trust }) => trust))].join(", ");
     return [
       `${namesOf(refused)} ${is} not trusted.`,
-      [`What Consul has of ${them} is refused: ${reasons}.`, othersText(verdict)],
-      SAYS_WHY,
+      [`What Consul has of ${them} is refused: ${reasons}.`, otherFaultsText(verdict)],
+      TRUST_LIST_ADVICE,
     ];
   },
   measuring: ({ measured, waiting, readyInMs, unlinked }) => [
-    `Still measuring: ${measured} of ${counted(measured + waiting, "link")} ${measured === 1 ? "is" : "are"} known.`,
+    `Still measuring: ${measured} of ${pluralize(measured + waiting, "link")} ${measured === 1 ? "is" : "are"} known.`,
     [
       measured === 0 ? undefined : measured === 1 ? "It is good." : `All ${measured} are good.`,
       measured > 0 && unlinked.length > 0
@@ -226,21 +229,21 @@ const SENTENCES: Record<Verdict["state"], (verdict: Verdict, nowMs: number) => P
     measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
     [
       hosts - known.length < 2 ? undefined : `${hosts - known.length} hosts reach each other as usual.`,
-      lastText(past, nowMs),
+      lastFaultText(past, nowMs),
     ],
-    tested && goodAdvice(tested),
+    tested && adviceWhenHealthy(tested),
   ],
   "nothing-measured": ({ hosts, aside }) => {
     const isOpen = hosts === 0 && aside["not-trusted"] > 0;
     return [
       isOpen ? "No host is trusted." : "No link is measured yet.",
       [hosts === 1 ? "There is one host with a sidecar." : undefined],
-      isOpen ? SAYS_WHY : "Start a sidecar on a second host.",
+      isOpen ? TRUST_LIST_ADVICE : "Start a sidecar on a second host.",
     ];
   },
 };
 /** These kinds of fault have no specific advice, so the advice only says where to look. */
-const PLAIN_KINDS: ReadonlySet<Finding["kind"] | undefined> = new Set([
+const KINDS_WITHOUT_ADVICE: ReadonlySet<Finding["kind"] | undefined> = new Set([
   "no-answer",
   "loss",
   "slow",
@@ -249,24 +252,28 @@ const PLAIN_KINDS: ReadonlySet<Finding["kind"] | undefined> = new Set([
 ]);
 
 /** Builds the status line from the worst finding of this level. Several unrelated links are reported as a count. */
-function findingSentence({ findings, bad, degraded, measured }: Verdict, level: Level, nowMs: number): Parts {
+function findingStatusLine(
+  { findings, bad, degraded, measured }: Verdict,
+  level: Level,
+  nowMs: number,
+): StatusLineParts {
   const [first, ...others] = findings.filter((finding) => finding.level === level);
   const faulty = level === "bad" ? bad : degraded;
   const share = (links: number): string =>
-    `${links} of ${counted(measured, "link")} ${links === 1 ? "is" : "are"} ${level}.`;
+    `${links} of ${pluralize(measured, "link")} ${links === 1 ? "is" : "are"} ${level}.`;
   if (first?.worst === undefined) return [share(faulty.length), []];
   const { scope, worst, kind } = first;
   if (scope !== "link")
     return [
       findingText(first),
-      [share(first.links), worstText([worst], nowMs), others[0] && `Also: ${findingText(others[0])}`],
+      [share(first.links), worstLinkText([worst], nowMs), others[0] && `Also: ${findingText(others[0])}`],
       adviceText(first),
     ];
   if (others.length > 0) {
-    const isAlike = others.every((other) => other.kind === kind) && !PLAIN_KINDS.has(kind);
+    const isAlike = others.every((other) => other.kind === kind) && !KINDS_WITHOUT_ADVICE.has(kind);
     return [
       share(faulty.length),
-      [commonText(faulty), worstText(faulty, nowMs)],
+      [commonEndText(faulty), worstLinkText(faulty, nowMs)],
       isAlike ? adviceText(first) : "Look at what these links have in common: switches, routes, uplinks.",
     ];
   }
@@ -275,22 +282,25 @@ function findingSentence({ findings, bad, degraded, measured }: Verdict, level: 
     good === 1 ? "The other link is good." : `The other ${good} links are good, also those of these two hosts.`;
   return [
     findingText(first),
-    [`${capital(troubleText(worst))}${sinceOf(worst, nowMs)}.`, good > 0 && good === measured - 1 ? rest : undefined],
+    [
+      `${capitalize(troubleText(worst))}${sinceSuffix(worst, nowMs)}.`,
+      good > 0 && good === measured - 1 ? rest : undefined,
+    ],
     adviceText(first),
   ];
 }
 
-const SAYS_WHY = "`hypercore trust list` says why.";
-const NUMBERS = ["no", "one", "two", "three", "four", "five", "six"];
+const TRUST_LIST_ADVICE = "`hypercore trust list` says why.";
+const NUMBER_WORDS = ["no", "one", "two", "three", "four", "five", "six"];
 
-const SILENT = {
+const OUTAGE_PHRASES = {
   "no-leader": { now: "has no leader", since: "has had no leader" },
   "no-answer": { now: "does not answer", since: "has not answered" },
   refused: { now: "refuses this sidecar", since: "has refused this sidecar" },
 };
 
 /** Describes what is wrong with the unresponsive nodes, and what to do about it. */
-function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: string] {
+function unresponsiveNodesTexts(missed: readonly MissedHost[]): [suspect: string, advice: string] {
   const names = namesOf(missed);
   const [s, is, does, runs] = missed.length === 1 ? ["", "is", "does", "it runs"] : ["s", "are", "do", "they run"];
   // The advice repeats the names, because the evidence printed before it can mention other nodes.
@@ -319,13 +329,13 @@ function missedTexts(missed: readonly MissedHost[]): [suspect: string, advice: s
 }
 
 /** Returns a sentence such as `node-2 is down.` */
-export function lostText(host: MissedHost): string {
-  return host.cause === undefined ? missedTexts([host])[0] : findingText(host.cause);
+export function unresponsiveNodeText(host: MissedHost): string {
+  return host.cause === undefined ? unresponsiveNodesTexts([host])[0] : findingText(host.cause);
 }
 
 /** Returns a sentence such as `Consul has no leader.` */
-export function silentText({ source, reason, detail }: DependencyOutage): string {
-  return source === "this-host" ? (detail ?? "") : `Consul ${SILENT[reason].now}.`;
+export function outageText({ source, reason, detail }: DependencyOutage): string {
+  return source === "this-host" ? (detail ?? "") : `Consul ${OUTAGE_PHRASES[reason].now}.`;
 }
 
 /** Returns a sentence such as `node-3 is slow.` */
@@ -337,22 +347,22 @@ function suspectText(suspects: Verdict["suspects"]): string {
   return `${namesOf(suspects)} ${verbs[isOne ? 0 : 1]}.`;
 }
 
-function wayText({ from, to }: Pick<LinkIssue, "from" | "to">): string {
+function directionText({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return `${from.name} → ${to.name}`;
 }
 
-function commonText(bad: readonly LinkIssue[]): Text {
+function commonEndText(bad: readonly LinkIssue[]): OptionalText {
   const [first, ...others] = bad.map(({ from, to }) => [from.name, to.name]);
   const common = first?.find((name) => others.every((ends) => ends.includes(name)));
   return common && `${bad.length === 2 ? "Both" : "All"} have ${common} at one end.`;
 }
 
-function worstText([worst]: readonly LinkIssue[] = [], nowMs: number): Text {
-  return worst && `Worst: ${wayText(worst)}, ${troubleText(worst)}${sinceOf(worst, nowMs)}.`;
+function worstLinkText([worst]: readonly LinkIssue[] = [], nowMs: number): OptionalText {
+  return worst && `Worst: ${directionText(worst)}, ${troubleText(worst)}${sinceSuffix(worst, nowMs)}.`;
 }
 
 /** Describes an ended fault, for example `node-3 was slow for 14 min`. */
-export function pastText(past: PastFault): string {
+export function endedFaultText(past: PastFault): string {
   const { kind, scope, to, sinceMs, untilMs, isCutShort, becameUsual } = past;
   // A stall is a fault of one node, so the text names that end instead of the link.
   const place = kind === "host-stalled" && scope === "link" ? to : placeText(past);
@@ -361,11 +371,11 @@ export function pastText(past: PastFault): string {
   return `${place} ${verb} for ${time}${becameUsual ? ", which is usual now" : ""}`;
 }
 
-function lastText([last]: readonly PastFault[], nowMs: number): Text {
+function lastFaultText([last]: readonly PastFault[], nowMs: number): OptionalText {
   if (last === undefined) return undefined;
   const day = (ms: number): string => iso(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
-  return `The last fault ended ${when} ${clockText(last.untilMs, nowMs)} UTC: ${pastText(last)}.`;
+  return `The last fault ended ${when} ${clockText(last.untilMs, nowMs)} UTC: ${endedFaultText(last)}.`;
 }
 
 function witnessText(missed: readonly MissedHost[], nowMs: number): string {
@@ -373,17 +383,17 @@ function witnessText(missed: readonly MissedHost[], nowMs: number): string {
   const witnesses = Math.min(...missed.map((host) => host.witnesses));
   const who = [
     ...(missed.every(({ what }) => what !== "no-answer") ? ["Consul"] : []),
-    ...(witnesses > 0 ? [`${witnesses} of ${counted(observers, "host")}`] : []),
+    ...(witnesses > 0 ? [`${witnesses} of ${pluralize(observers, "host")}`] : []),
   ];
   const since = missed.flatMap(({ sinceMs }) => sinceMs ?? []).sort((a, b) => a - b);
   const times = [...new Set(since.map((ms) => clockText(ms, nowMs)))];
   const when = times.length > 2 ? `the first since ${times[0] ?? ""}` : `since ${times.join(" and ")}`;
   const said =
     who.length === 0 ? [] : [`${who.join(" and ")} ${who.length === 1 && witnesses <= 1 ? "says" : "say"} so`];
-  return capital(`${[...said, ...(times.length === 0 ? [] : [`${when} UTC`])].join(", ")}.`);
+  return capitalize(`${[...said, ...(times.length === 0 ? [] : [`${when} UTC`])].join(", ")}.`);
 }
 
-function missedSince(missed: readonly MissedHost[], nowMs: number): Text {
+function unresponsiveSinceText(missed: readonly MissedHost[], nowMs: number): OptionalText {
   const known = missed.flatMap(({ node, sinceMs }) =>
     sinceMs === undefined ? [] : [`${node} ${sinceText(sinceMs, nowMs)}`],
   );
@@ -392,19 +402,19 @@ function missedSince(missed: readonly MissedHost[], nowMs: number): Text {
 }
 
 /** Says how many other nodes this sidecar's probes reach, which is all that is known during a Consul outage. */
-function reachedText({ reached, hosts, missed }: Verdict): Text {
+function reachedText({ reached, hosts, missed }: Verdict): OptionalText {
   const others = reached - 1;
   if (others <= 0) return undefined;
   const all = others === 1 ? "the other host" : others === 2 ? "both other hosts" : `all ${others} other hosts`;
-  return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : counted(others, "other host")}.`;
+  return `This sidecar still reaches ${others === hosts - 1 - missed.length ? all : pluralize(others, "other host")}.`;
 }
 
 /** Describes the remaining faults, or says that the other links are good. */
-function othersText({ measured, suspects, findings, bad, missed, refused }: Verdict): Text {
+function otherFaultsText({ measured, suspects, findings, bad, missed, refused }: Verdict): OptionalText {
   const [worst, ...more] = findings.filter(
     ({ nodes, scope }) => scope !== "host" || !missed.some(({ node }) => node === nodes[0]),
   );
-  const share = `${bad.length} of the other ${counted(measured, "link")} are bad.`;
+  const share = `${bad.length} of the other ${pluralize(measured, "link")} are bad.`;
   if (suspects.length > 0) return `${suspectText(suspects)} ${share}`;
   if (worst !== undefined) return bad.length > 1 && more.length > 0 ? share : findingText(worst);
   if (measured === 0) return undefined;
@@ -414,9 +424,9 @@ function othersText({ measured, suspects, findings, bad, missed, refused }: Verd
     : `${isAll ? "All" : "The other"} ${measured} links are good.`;
 }
 
-function knownText({ known }: Verdict): Text {
+function knownIssuesText({ known }: Verdict): OptionalText {
   if (known.length > 2) return `${known.length} other hosts have a known trouble.`;
-  return joined(
+  return joinSentences(
     known.map(({ node, untilMs, what }) => {
       const [day = "", time = ""] = iso(untilMs).split("T");
       const until = time === "00:00:00.000Z" ? day : `${day} ${time.slice(0, 5)} UTC`;
@@ -426,7 +436,7 @@ function knownText({ known }: Verdict): Text {
   );
 }
 
-const ASIDE: Record<keyof Verdict["aside"], string> = {
+const EXCLUSION_PHRASES: Record<keyof Verdict["aside"], string> = {
   left: "left the cluster",
   maintenance: "in maintenance",
   "no-sidecar": "without a sidecar",
@@ -434,9 +444,11 @@ const ASIDE: Record<keyof Verdict["aside"], string> = {
   "not-trusted": "not trusted",
 };
 
-function asideText({ aside }: Verdict): Text {
-  const counts = (Object.keys(ASIDE) as (keyof typeof ASIDE)[]).filter((reason) => aside[reason] > 0);
-  const texts = counts.map((reason) => `${counted(aside[reason], "host")} ${ASIDE[reason]}`);
+function excludedNodesText({ aside }: Verdict): OptionalText {
+  const counts = (Object.keys(EXCLUSION_PHRASES) as (keyof typeof EXCLUSION_PHRASES)[]).filter(
+    (reason) => aside[reason] > 0,
+  );
+  const texts = counts.map((reason) => `${pluralize(aside[reason], "host")} ${EXCLUSION_PHRASES[reason]}`);
   return texts.length === 0 ? undefined : `Not counted: ${texts.join(", ")}.`;
 }
 
@@ -447,21 +459,21 @@ function namesOf(hosts: readonly { node: string; zone?: string }[]): string {
   return `${hosts.length} hosts${zone === undefined || others.length > 0 ? "" : ` in ${zone}`}`;
 }
 
-function workText(hosts: readonly { workloads: readonly string[] }[], verb: "run" | "ran"): Text {
+function affectedWorkloadsText(hosts: readonly { workloads: readonly string[] }[], verb: "run" | "ran"): OptionalText {
   const names = hosts.flatMap(({ workloads }) => workloads);
   if (names.length === 0) return undefined;
-  const what = `${counted(names.length, "workload")} ${verb === "run" && names.length === 1 ? "runs" : verb} there`;
+  const what = `${pluralize(names.length, "workload")} ${verb === "run" && names.length === 1 ? "runs" : verb} there`;
   return names.length > 3 ? `${what}.` : `${what}: ${names.join(", ")}.`;
 }
 
-function sinceOf({ sinceMs }: LinkIssue, nowMs: number): string {
+function sinceSuffix({ sinceMs }: LinkIssue, nowMs: number): string {
   return sinceMs === undefined ? "" : ` ${sinceText(sinceMs, nowMs)}`;
 }
 
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.slice(0, 1).toUpperCase() + text.slice(1);
 }
 
-function joined(parts: readonly Text[]): string {
+function joinSentences(parts: readonly OptionalText[]): string {
   return printable(parts.filter(Boolean).join(" "));
 }

@@ -3,71 +3,75 @@ import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { Workload } from "../../../beacon/records/record.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { facts, lines, printable } from "../../terminal/printable.js";
+import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
 import { beaconLine } from "./listing.js";
 import { aliveText } from "./silence.js";
 import { padTo, displayWidth } from "../../terminal/width.js";
-import { age, lastLabel } from "../../terminal/wording.js";
+import { age, staleSuffix } from "../../terminal/wording.js";
 
 /**
  * Lists the workloads that should be running but are not. A string explains why the list is unavailable, and undefined
  * means that Nomad was not queried.
  */
-export type NotRunning = readonly WorkloadStatus[] | string | undefined;
+export type NotRunningWorkloads = readonly WorkloadStatus[] | string | undefined;
 
 /** Renders the listing without a trailing newline. `nowMs` is Unix time. */
-export function workloadListing(nodes: readonly NodeView[], nowMs: number, others: NotRunning = []): string {
+export function workloadListing(
+  nodes: readonly NodeView[],
+  nowMs: number,
+  notRunning: NotRunningWorkloads = [],
+): string {
   const unknown =
-    typeof others === "string" && nodes.some((view) => figuresOf(view).workloads !== undefined)
-      ? [`Workloads that do not run: unknown. ${others}`, ""]
+    typeof notRunning === "string" && nodes.some((view) => figuresOf(view).workloads !== undefined)
+      ? [`Workloads that do not run: unknown. ${notRunning}`, ""]
       : [];
-  const rows = (typeof others === "string" ? [] : others).map(({ id, status, node, sinceMs, reason }) => [
+  const rows = (typeof notRunning === "string" ? [] : notRunning).map(({ id, status, node, sinceMs, reason }) => [
     id,
     status,
     node,
     age(nowMs - sinceMs),
     reason,
   ]);
-  return lines(
+  return joinLines(
     "IBRL Cluster Nodes:",
     "==================",
     "",
-    nodes.flatMap((view) => block(view, nowMs)),
+    nodes.flatMap((view) => nodeBlock(view, nowMs)),
     unknown,
-    rows.length > 0 && ["Workloads that do not run:", ...aligned(rows), ""],
+    rows.length > 0 && ["Workloads that do not run:", ...alignColumns(rows), ""],
   );
 }
 
-function block(view: NodeView, nowMs: number): string[] {
+function nodeBlock(view: NodeView, nowMs: number): string[] {
   const { beaconId, workloads, policy } = figuresOf(view);
   const isNow = isCurrent(view);
   const rows = (workloads ?? []).map((workload) => [
     workload.id.slice(0, 8), // Nomad's CLI shortens allocation IDs in the same way.
-    groupName(workload),
+    taskGroupName(workload),
     isNow ? workload.status : `was ${workload.status}`,
     age(nowMs - workload.createdAtMs),
   ]);
   return [
     `Node: ${view.id || view.name}`,
-    ...facts(19, { "  Name:": view.name, "  Address:": view.address, "  Datacenter:": view.datacenter }),
+    ...labelledLines(19, { "  Name:": view.name, "  Address:": view.address, "  Datacenter:": view.datacenter }),
     beaconLine(view, beaconId),
-    ...facts(19, {
+    ...labelledLines(19, {
       "  Trust:": view.trust,
       "  Alive:": aliveText(view, nowMs),
       "  Policy:": policy && `${policy.id} (${policy.enforcement}) [${policy.tags.join(" ")}]`,
-      "  Workloads:": `${workloads?.length ?? "unknown"}${lastLabel(view)}`,
+      "  Workloads:": `${workloads?.length ?? "unknown"}${staleSuffix(view)}`,
     }),
-    ...aligned(rows),
+    ...alignColumns(rows),
     "",
   ];
 }
 
 /** Returns `[namespace:]job/group`. The task group is included because a Nomad job can have several. */
-export function groupName({ job, taskGroup, namespace }: Workload): string {
+export function taskGroupName({ job, taskGroup, namespace }: Workload): string {
   return `${namespace === "default" || namespace === "" ? "" : `${namespace}:`}${job}/${taskGroup}`;
 }
 
-function aligned(rows: readonly string[][]): string[] {
+function alignColumns(rows: readonly string[][]): string[] {
   const safe = rows.map((row) => row.map(printable));
   const widths = (safe[0] ?? []).map((_, column) => Math.max(...safe.map((row) => displayWidth(row[column] ?? ""))));
   return safe.map((row) => `    ${row.map((cell, column) => padTo(cell, widths[column] ?? 0)).join("  ")}`.trimEnd());

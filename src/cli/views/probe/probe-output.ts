@@ -4,17 +4,17 @@
  * gives unknown values as null (schemas/probe.schema.json).
  */
 import type { LinkSummary, ProbeSample } from "../../../beacon/quality/statistics.js";
-import { facts, known, lines, pick, printable } from "../../terminal/printable.js";
+import { labelledLines, undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 import { type ProbedTarget, type ProbeFindings, probeProblem, wasAnswered } from "./probe-problem.js";
-import { counted, percent } from "../../terminal/wording.js";
+import { pluralize, percent } from "../../terminal/wording.js";
 
-export function probeHead(target: ProbedTarget): string {
+export function probeHeaderLine(target: ProbedTarget): string {
   const mode = target.authenticated ? "authenticated" : "unauthenticated";
   const by = target.sidecar === undefined ? "" : `, sent by the sidecar at ${target.sidecar}`;
-  return printable(`PROBE ${nameOf(target)} (UDP, STAMP, ${mode}), ${target.sizeBytes} bytes${by}`);
+  return printable(`PROBE ${targetText(target)} (UDP, STAMP, ${mode}), ${target.sizeBytes} bytes${by}`);
 }
 
-const OUTCOMES: Readonly<Record<Exclude<ProbeSample["outcome"], "received">, string>> = {
+const OUTCOME_TEXTS: Readonly<Record<Exclude<ProbeSample["outcome"], "received">, string>> = {
   discarded: "answered, but not measured: this computer was too busy",
   lost: "no answer",
   late: "answered too late",
@@ -22,7 +22,7 @@ const OUTCOMES: Readonly<Record<Exclude<ProbeSample["outcome"], "received">, str
 };
 
 export function probeLine(sample: ProbeSample): string {
-  const outcome = sample.outcome === "received" ? `${ms(sample.rttUs)} ms` : OUTCOMES[sample.outcome];
+  const outcome = sample.outcome === "received" ? `${usAsMsText(sample.rttUs)} ms` : OUTCOME_TEXTS[sample.outcome];
   return `seq=${sample.sequence}  ${outcome}${"reordered" in sample && sample.reordered ? ", out of order" : ""}`;
 }
 
@@ -30,19 +30,19 @@ export function probeLine(sample: ProbeSample): string {
 export function probeSummary(target: ProbedTarget, findings: ProbeFindings): string {
   const { summary, maxUs, leftOut } = findings;
   const { sent, received, rtt, jitterUs, pdv } = summary;
-  return lines(
+  return joinLines(
     "",
-    `--- ${nameOf(target)} ---`,
-    !wasAnswered(findings) && `not measured: ${counted(sent, "probe")} sent, none answered`,
-    facts(8, {
-      probes: wasAnswered(findings) && countsOf(summary),
-      lost: summary.lost > 0 && received > 0 && lossOf(summary),
+    `--- ${targetText(target)} ---`,
+    !wasAnswered(findings) && `not measured: ${pluralize(sent, "probe")} sent, none answered`,
+    labelledLines(8, {
+      probes: wasAnswered(findings) && countsText(summary),
+      lost: summary.lost > 0 && received > 0 && lossDirectionText(summary),
       rtt:
         rtt &&
         maxUs !== undefined &&
-        `min ${ms(rtt.minUs)}  p50 ${ms(rtt.p50Us)}  p95 ${ms(rtt.p95Us)}  p99 ${ms(rtt.p99Us)}  max ${ms(maxUs)} ms`,
-      jitter: jitterUs !== undefined && `${ms(jitterUs)} ms (RFC 3550)`,
-      pdv: pdv && `p95 ${ms(pdv.p95Us)}  p99 ${ms(pdv.p99Us)} ms over the minimum (RFC 5481)`,
+        `min ${usAsMsText(rtt.minUs)}  p50 ${usAsMsText(rtt.p50Us)}  p95 ${usAsMsText(rtt.p95Us)}  p99 ${usAsMsText(rtt.p99Us)}  max ${usAsMsText(maxUs)} ms`,
+      jitter: jitterUs !== undefined && `${usAsMsText(jitterUs)} ms (RFC 3550)`,
+      pdv: pdv && `p95 ${usAsMsText(pdv.p95Us)}  p99 ${usAsMsText(pdv.p99Us)} ms over the minimum (RFC 5481)`,
       window: leftOut > 0 && `only the last ${sent} probes; ${leftOut} samples before them are left out`,
     }),
     received === 0 && summary.late > 0 && "All answers were too late. Set a longer time with -W.",
@@ -50,7 +50,7 @@ export function probeSummary(target: ProbedTarget, findings: ProbeFindings): str
   );
 }
 
-function countsOf({ sent, received, lossRatio, discarded, late, duplicates, reordered }: LinkSummary): string {
+function countsText({ sent, received, lossRatio, discarded, late, duplicates, reordered }: LinkSummary): string {
   const more = Object.entries({ late, duplicates, reordered, "not measured": discarded }).filter(
     ([, count]) => count > 0,
   );
@@ -63,7 +63,7 @@ function countsOf({ sent, received, lossRatio, discarded, late, duplicates, reor
 }
 
 /** Describes the loss by direction, which is known only if the reflector numbers its own replies (stateful mode). */
-function lossOf({ direction, bursts }: LinkSummary): string {
+function lossDirectionText({ direction, bursts }: LinkSummary): string {
   const ways =
     direction === undefined
       ? "direction unknown (the reflector does not count its answers)"
@@ -71,12 +71,12 @@ function lossOf({ direction, bursts }: LinkSummary): string {
   return `${ways}, longest burst ${bursts.longest}`;
 }
 
-function nameOf({ host: given, address, node: host = given, port }: ProbedTarget): string {
+function targetText({ host: given, address, node: host = given, port }: ProbedTarget): string {
   return `${host === address ? address : `${host} (${address})`} port ${port}`;
 }
 
 /** Three decimals are needed because a hop within a rack takes about 50 µs. */
-function ms(us: number): string {
+function usAsMsText(us: number): string {
   return (us / 1_000).toFixed(3);
 }
 
@@ -87,7 +87,7 @@ export function probeDocument(sample: ProbeSample) {
     schemaVersion: 1,
     type: "probe" as const,
     ...pick(sample, "sequence", "sentAtMs", "outcome"),
-    rttMs: sample.outcome === "received" ? msOf(sample.rttUs) : null,
+    rttMs: sample.outcome === "received" ? usToMs(sample.rttUs) : null,
     reordered: "reordered" in sample && sample.reordered,
   };
 }
@@ -96,7 +96,7 @@ export function summaryDocument(target: ProbedTarget, findings: ProbeFindings) {
   const { summary, maxUs, leftOut } = findings;
   const { lossRatio: ratio, bursts, direction, rtt, jitterUs, pdv } = summary;
   const answered = wasAnswered(findings);
-  return known({
+  return undefinedToNull({
     schemaVersion: 1,
     type: "summary" as const,
     target,
@@ -106,19 +106,19 @@ export function summaryDocument(target: ProbedTarget, findings: ProbeFindings) {
     leftOut,
     loss: ratio === undefined || !answered ? undefined : { ratio, bursts, direction },
     rtt: rtt && {
-      minMs: msOf(rtt.minUs),
-      p50Ms: msOf(rtt.p50Us),
-      p95Ms: msOf(rtt.p95Us),
-      p99Ms: msOf(rtt.p99Us),
-      maxMs: msOf(maxUs ?? rtt.p99Us),
+      minMs: usToMs(rtt.minUs),
+      p50Ms: usToMs(rtt.p50Us),
+      p95Ms: usToMs(rtt.p95Us),
+      p99Ms: usToMs(rtt.p99Us),
+      maxMs: usToMs(maxUs ?? rtt.p99Us),
     },
-    jitter: jitterUs === undefined ? undefined : { ms: msOf(jitterUs) },
-    pdv: pdv && { p95Ms: msOf(pdv.p95Us), p99Ms: msOf(pdv.p99Us) },
+    jitter: jitterUs === undefined ? undefined : { ms: usToMs(jitterUs) },
+    pdv: pdv && { p95Ms: usToMs(pdv.p95Us), p99Ms: usToMs(pdv.p99Us) },
     problem: probeProblem(target, findings),
   });
 }
 
 /** Converts to milliseconds and rounds to a nanosecond, which is finer than the clocks' resolution. */
-function msOf(us: number): number {
+function usToMs(us: number): number {
   return Math.round(us * 1_000) / 1_000_000;
 }

@@ -3,7 +3,7 @@ import type { ProbedHost } from "../../../api/messages/tables.js";
 import type { PingResult } from "../../../sidecar/probe/ping.js";
 import { ASKED_LIMITS } from "../../../sidecar/probe/probe-settings.js";
 import { printable } from "../../terminal/printable.js";
-import { counted } from "../../terminal/wording.js";
+import { pluralize } from "../../terminal/wording.js";
 
 export interface ProbedTarget {
   /** Holds the host as the user typed it. */
@@ -20,7 +20,7 @@ export interface ProbedTarget {
 }
 
 /** Holds what the local sidecar reported about the target, or why it did not send the probes. */
-export interface SidecarWord extends Partial<ProbedHost> {
+export interface SidecarReport extends Partial<ProbedHost> {
   /** Holds the sidecar's address as HOST:PORT. */
   at: string;
   /** Holds the refusal code from proto/ibrl.proto. It is absent if the sidecar sent the probes or was unreachable. */
@@ -32,12 +32,12 @@ export interface SidecarWord extends Partial<ProbedHost> {
 export interface ProbeFindings extends Omit<PingResult, "refused"> {
   refused: Readonly<Record<string, number>>;
   /** The report is absent if no sidecar was asked. */
-  word?: SidecarWord;
+  sidecarReport?: SidecarReport;
   /** Says whether minimum-size probes got a reply after the large ones got none. It is absent if not tested. */
   smallProbesPass?: boolean;
 }
 
-export const STATELESS_FIREWALL =
+export const STATELESS_FIREWALL_HINT =
   "A stateless firewall must also allow the replies, which go to random ports unless you set --probe-source-ports.";
 
 export interface ProbeProblem {
@@ -54,13 +54,13 @@ export function wasAnswered({ summary }: Pick<ProbeFindings, "summary">): boolea
 export function probeProblem(target: ProbedTarget, findings: ProbeFindings): ProbeProblem | undefined {
   if (wasAnswered(findings)) return undefined;
   const { address, port } = target;
-  const { summary, refused, unreachable, word } = findings;
+  const { summary, refused, unreachable, sidecarReport } = findings;
   const { "bad-hmac": badHmac = 0, ...others } = refused;
   const reasons = Object.entries(others).flatMap(([reason, count]) => (count > 0 ? [`${reason} ${count}`] : []));
   if (badHmac > 0)
     return {
       code: "bad-hmac",
-      message: `${counted(badHmac, "answer")} had no HMAC or one of another key. Use the reflector's key with --key-file. Without it, probes are unauthenticated.`,
+      message: `${pluralize(badHmac, "answer")} had no HMAC or one of another key. Use the reflector's key with --key-file. Without it, probes are unauthenticated.`,
     };
   if (reasons.length > 0)
     return {
@@ -79,9 +79,9 @@ export function probeProblem(target: ProbedTarget, findings: ProbeFindings): Pro
     };
   }
   const isClosed = unreachable === "ECONNREFUSED";
-  const known = word && reasonInCluster(target, findings, word);
-  if (known !== undefined) return { code: isClosed ? "port-unreachable" : "no-answer", message: known };
-  const outside = word === undefined ? "" : `${reasonOutside(target.host, word)}\n`;
+  const clusterReason = sidecarReport && clusterNodeNoReplyText(target, findings, sidecarReport);
+  if (clusterReason !== undefined) return { code: isClosed ? "port-unreachable" : "no-answer", message: clusterReason };
+  const outside = sidecarReport === undefined ? "" : `${whySidecarDidNotProbe(target.host, sidecarReport)}\n`;
   if (isClosed)
     return {
       code: "port-unreachable",
@@ -111,28 +111,33 @@ export function probeProblem(target: ProbedTarget, findings: ProbeFindings): Pro
 }
 
 /** Explains why the sidecar refuses to probe a cluster node. Returns undefined for other kinds of refusal. */
-export function refusalInCluster({ at, refusal, node: name = "", consulStatus = "" }: SidecarWord): string | undefined {
+export function clusterNodeRefusalText({
+  at,
+  refusal,
+  node: name = "",
+  consulStatus = "",
+}: SidecarReport): string | undefined {
   const node = printable(name);
   if (refusal === "itself") return `${node} is the host that sends the probes. Name another one.`;
   if (refusal === "busy")
     return `The sidecar at ${at} sends probes for another user now. Try again when that has ended.`;
   if (node === "" || (refusal !== "no-sidecar" && refusal !== "not-trusted")) return undefined;
-  if (isDown(consulStatus)) return `${reported(node, consulStatus)} Check if the host is up.`;
+  if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the host is up.`;
   if (refusal === "no-sidecar") return `No sidecar runs on ${node}. Start one there with \`hypercore sidecar\`.`;
   return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
 }
 
 /** Explains why a cluster node did not reply. Returns undefined if the sidecar's report adds nothing. */
-function reasonInCluster(
+function clusterNodeNoReplyText(
   { port, address }: ProbedTarget,
   { summary, unreachable }: ProbeFindings,
-  word: SidecarWord,
+  report: SidecarReport,
 ): string | undefined {
-  if (word.refusal !== undefined) return refusalInCluster(word);
-  const { node: name = "", consulStatus = "", isKnown = true, isGuest = false } = word;
+  if (report.refusal !== undefined) return clusterNodeRefusalText(report);
+  const { node: name = "", consulStatus = "", isKnown = true, isGuest = false } = report;
   const node = printable(name);
   if (node === "" || (summary.sent === 0 && unreachable === undefined)) return undefined;
-  if (isDown(consulStatus)) return `${reported(node, consulStatus)} Check if the host is up.`;
+  if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the host is up.`;
   if (unreachable === "ECONNREFUSED")
     return `No program uses UDP port ${port} on ${node} (${address}). Start the sidecar there.`;
   if (unreachable !== undefined) return undefined;
@@ -140,15 +145,18 @@ function reasonInCluster(
     isGuest && !isKnown
       ? " In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them."
       : "";
-  return `Consul does not report ${node} as down. Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL}`;
+  return `Consul does not report ${node} as down. Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL_HINT}`;
 }
 
 const isDown = (consulStatus: string): boolean => consulStatus !== "" && consulStatus !== "alive";
-const reported = (node: string, consulStatus: string): string =>
+const consulStatusText = (node: string, consulStatus: string): string =>
   printable(`Consul reports ${node} as ${consulStatus}.`);
 
 /** Explains why the sidecar sent no probes: the call failed, it is not ready, or it does not know this host or port. */
-export function reasonOutside(host: string, { at, failure, refusal, node = "", port = 0 }: SidecarWord): string {
+export function whySidecarDidNotProbe(
+  host: string,
+  { at, failure, refusal, node = "", port = 0 }: SidecarReport,
+): string {
   if (failure !== undefined) return `Only a sidecar can measure hosts of its cluster: ${failure}`;
   if (refusal === "other-port" && port !== 0)
     return `The sidecar of ${printable(node)} answers probes at port ${port}.`;
@@ -161,18 +169,18 @@ export function reasonOutside(host: string, { at, failure, refusal, node = "", p
 
 /** Returns the notes printed before the first probe, which say why a cluster node may not reply at once. */
 export function hostNotes({ node, consulStatus, isKnown }: ProbedHost): string[] {
-  if (isDown(consulStatus)) return [reported(node, consulStatus)];
+  if (isDown(consulStatus)) return [consulStatusText(node, consulStatus)];
   return isKnown
     ? []
     : [printable(`${node} did not answer this sidecar before. The first answer can take some seconds.`)];
 }
 
-export function olderSidecar(at: string): string {
+export function olderSidecarText(at: string): string {
   return `the one at ${at} is of an older release. Update it. \`hypercore cluster links\` shows what it measures.`;
 }
 
 /** Returns the error message for options that exceed the sidecar's limits for probing a cluster node. */
-export function overLimits(host: string): string {
+export function overLimitsText(host: string): string {
   const { count, intervalMs, sizeBytes } = ASKED_LIMITS;
   const limits = `-c ${count.max} or fewer, -i ${intervalMs.min}ms or longer, and --size ${sizeBytes.min} or more`;
   return `${printable(host)} is a host of the cluster: use ${limits}`;

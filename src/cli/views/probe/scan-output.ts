@@ -7,11 +7,16 @@ import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import type { ProbedHost } from "../../../api/messages/tables.js";
 import type { ScanFigures } from "../../../sidecar/probe/scan/asked-scan.js";
-import { known, lines, printable } from "../../terminal/printable.js";
-import { counted } from "../../terminal/wording.js";
-import { reasonOutside, refusalInCluster, STATELESS_FIREWALL, type SidecarWord } from "./probe-problem.js";
+import { undefinedToNull, joinLines, printable } from "../../terminal/printable.js";
+import { pluralize } from "../../terminal/wording.js";
+import {
+  whySidecarDidNotProbe,
+  clusterNodeRefusalText,
+  STATELESS_FIREWALL_HINT,
+  type SidecarReport,
+} from "./probe-problem.js";
 
-const TITLES = {
+const TEST_TITLES = {
   reply: "reply",
   loss: "loss",
   "new-flows": "new flows",
@@ -19,32 +24,32 @@ const TITLES = {
   "large-packets": "large packets",
   tcp: "TCP",
 } as const;
-type TestName = keyof typeof TITLES;
-const TEST_NAMES = Object.keys(TITLES) as TestName[];
+type TestName = keyof typeof TEST_TITLES;
+const TEST_NAMES = Object.keys(TEST_TITLES) as TestName[];
 
-interface Check {
+interface CheckResult {
   status: "passed" | "failed" | "not-tested";
   message: string;
   /** The advice is absent if another failed test explains this failure. */
   advice?: string | undefined;
 }
 
-const MARKS: Record<Check["status"], string> = { passed: "ok", failed: "FAIL", "not-tested": "--" };
+const STATUS_MARKS: Record<CheckResult["status"], string> = { passed: "ok", failed: "FAIL", "not-tested": "--" };
 
 /** A monitored link is judged by the same loss threshold. Fewer than MIN_LOST_PROBES losses can be chance. */
 const BAD_LOSS_RATIO = 0.0075;
-const MIN_LOST = 5;
+const MIN_LOST_PROBES = 5;
 /** With fewer rounds, missing replies prove neither that the node is unresponsive nor that new flows fail. */
 const MIN_ROUNDS = 3;
 /** Fewer probes cannot show that the loss is below the threshold. */
 const MIN_PROBES = 300;
-const TOO_FEW = "too few probes could be sent in time";
+const TOO_FEW_PROBES_TEXT = "too few probes could be sent in time";
 
-const passed = (message: string): Check => ({ status: "passed", message });
-const failed = (message: string, advice?: string): Check => ({ status: "failed", message, advice });
-const untested = (reason: string): Check => ({ status: "not-tested", message: `not tested: ${reason}` });
+const passed = (message: string): CheckResult => ({ status: "passed", message });
+const failed = (message: string, advice?: string): CheckResult => ({ status: "failed", message, advice });
+const untested = (reason: string): CheckResult => ({ status: "not-tested", message: `not tested: ${reason}` });
 
-export function scanHead({ node, address, port }: ProbedHost, sidecar: string): string {
+export function scanHeaderLine({ node, address, port }: ProbedHost, sidecar: string): string {
   return printable(`SCAN ${node} (${address}) port ${port}, from the sidecar at ${sidecar}`);
 }
 
@@ -54,8 +59,8 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
   const { rounds, replies, rttUs, badPaths, mtu, packetBytes } = figures;
   const found = checksOf(host, figures);
   const checks = TEST_NAMES.map((test) => ({ test, ...found[test], advice: found[test].advice }));
-  const has = (status: Check["status"]): boolean => checks.some((check) => check.status === status);
-  return known({
+  const has = (status: CheckResult["status"]): boolean => checks.some((check) => check.status === status);
+  return undefinedToNull({
     schemaVersion: 1,
     type: "scan" as const,
     target: { host: given, node: host.node, address: host.address, port: host.port, sidecar },
@@ -71,13 +76,15 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
 }
 
 export function scanText({ checks, result, target }: ScanDocument): string {
-  const count = (status: Check["status"]): number => checks.filter((check) => check.status === status).length;
-  return lines(
-    checks.map(({ test, status, message }) => `  ${MARKS[status].padEnd(6)}${TITLES[test].padEnd(15)}${message}`),
+  const count = (status: CheckResult["status"]): number => checks.filter((check) => check.status === status).length;
+  return joinLines(
+    checks.map(
+      ({ test, status, message }) => `  ${STATUS_MARKS[status].padEnd(6)}${TEST_TITLES[test].padEnd(15)}${message}`,
+    ),
     "",
     {
       passed: `All ${checks.length} tests from this host to ${target.node} passed.`,
-      failed: `${counted(count("failed"), "test")} of ${checks.length} failed.`,
+      failed: `${pluralize(count("failed"), "test")} of ${checks.length} failed.`,
       incomplete: `No test failed, but ${count("not-tested")} of ${checks.length} could not run.`,
     }[result],
     checks.flatMap(({ advice }) => advice?.split("\n") ?? []),
@@ -85,28 +92,28 @@ export function scanText({ checks, result, target }: ScanDocument): string {
 }
 
 /** Explains why the sidecar refused to scan. */
-export function scanRefusal(given: string, word: SidecarWord): string {
-  const { at, refusal, node = given } = word;
+export function scanRefusal(given: string, report: SidecarReport): string {
+  const { at, refusal, node = given } = report;
   const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
   if (refusal === "unimplemented")
     return `The sidecar at ${at} cannot scan: it is of release 0.2 or older. Update it. ${instead}`;
   if (refusal === "scans-off") return `The sidecar at ${at} runs with --probe-scans off. ${instead}`;
   if (refusal === "peer-takes-no-scans")
     return `${node} takes no scans: its sidecar is of release 0.2 or older, or runs with --probe-scans off. ${instead}`;
-  return refusalInCluster(word) ?? reasonOutside(given, word);
+  return clusterNodeRefusalText(report) ?? whySidecarDidNotProbe(given, report);
 }
 
-function checksOf(host: ProbedHost, figures: ScanFigures): Record<TestName, Check> {
+function checksOf(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
   const { rounds, replies, rttUs, badPaths } = figures;
   const [steady = 0, ...ofNewFlows] = replies;
-  if (sum(replies) === 0) return checksOfSilence(host, figures);
+  if (sum(replies) === 0) return checksWithoutReplies(host, figures);
   const newFlows = ofNewFlows.filter((count) => count > 0).length;
   const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
   const size = sizeCheck(host, figures);
   if (newFlows === 0) {
     const rest = untested("no new flow passes");
     const message = `the old flow passes, and none of ${ofNewFlows.length} new ones`;
-    const flows = steady < MIN_ROUNDS ? untested(TOO_FEW) : failed(message, adviceFor("new-flows", host));
+    const flows = steady < MIN_ROUNDS ? untested(TOO_FEW_PROBES_TEXT) : failed(message, adviceFor("new-flows", host));
     const tcp = { ...tcpCheck(host, figures), ...(flows.status === "failed" && { advice: undefined }) };
     return { reply, loss: rest, "new-flows": flows, paths: rest, "large-packets": size, tcp };
   }
@@ -121,14 +128,14 @@ function checksOf(host: ProbedHost, figures: ScanFigures): Record<TestName, Chec
   };
 }
 
-function checksOfSilence(host: ProbedHost, figures: ScanFigures): Record<TestName, Check> {
+function checksWithoutReplies(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
   const { rounds, replies, tcp } = figures;
-  const isSilent = rounds >= MIN_ROUNDS;
-  const rest = untested(isSilent ? "no probe gets a reply" : TOO_FEW);
+  const isUnresponsive = rounds >= MIN_ROUNDS;
+  const rest = untested(isUnresponsive ? "no probe gets a reply" : TOO_FEW_PROBES_TEXT);
   const message = `none of ${rounds * replies.length} probes got a reply`;
   return {
-    reply: isSilent
-      ? failed(message, silenceAdvice(host, tcp))
+    reply: isUnresponsive
+      ? failed(message, noReplyAdvice(host, tcp))
       : { ...rest, advice: "A bandwidth test or a busy sidecar can prevent a scan. Try again." },
     loss: rest,
     "new-flows": rest,
@@ -138,40 +145,40 @@ function checksOfSilence(host: ProbedHost, figures: ScanFigures): Record<TestNam
   };
 }
 
-function silenceAdvice(host: ProbedHost, tcp: ScanFigures["tcp"]): string {
+function noReplyAdvice(host: ProbedHost, tcp: ScanFigures["tcp"]): string {
   const { node, consulStatus } = host;
   if (tcp === "connected" || tcp === "refused")
-    return `${node} is up. Check that its sidecar runs.\n${adviceFor("probe-port", host)}\n${STATELESS_FIREWALL}`;
+    return `${node} is up. Check that its sidecar runs.\n${adviceFor("probe-port", host)}\n${STATELESS_FIREWALL_HINT}`;
   const status = consulStatus === "" || consulStatus === "alive" ? "" : `Consul reports ${node} as ${consulStatus}. `;
   return `${status}Check that ${node} is up, and that its connection table is not full.\n${adviceFor("no-answer", host)}`;
 }
 
-function lossCheck(host: ProbedHost, sent: number, received: number): Check {
+function lossCheck(host: ProbedHost, sent: number, received: number): CheckResult {
   const lost = sent - received;
   const message = `${lost} of ${sent} probes lost${lost === 0 ? "" : ` (${percentText(lost / sent)})`}`;
-  if (lost / sent < BAD_LOSS_RATIO) return sent < MIN_PROBES ? untested(TOO_FEW) : passed(message);
-  return lost < MIN_LOST ? untested(TOO_FEW) : failed(message, adviceFor("loss", host));
+  if (lost / sent < BAD_LOSS_RATIO) return sent < MIN_PROBES ? untested(TOO_FEW_PROBES_TEXT) : passed(message);
+  return lost < MIN_LOST_PROBES ? untested(TOO_FEW_PROBES_TEXT) : failed(message, adviceFor("loss", host));
 }
 
-function pathsCheck(host: ProbedHost, { rounds, replies, badPaths }: ScanFigures): Check {
+function pathsCheck(host: ProbedHost, { rounds, replies, badPaths }: ScanFigures): CheckResult {
   if (badPaths !== undefined) {
     const { shareRatio, lossRatio } = badPaths;
     const what = lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`;
     return failed(`${percentText(shareRatio)} of the flows ${what}`, adviceFor("some-paths", host));
   }
-  if (rounds * replies.length < MIN_PROBES) return untested(TOO_FEW);
+  if (rounds * replies.length < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
   if (replies.includes(0)) return untested("too many probes are lost");
   return passed(`each of ${replies.length} flows gets replies`);
 }
 
-function sizeCheck(host: ProbedHost, { mtu, packetBytes }: ScanFigures): Check {
+function sizeCheck(host: ProbedHost, { mtu, packetBytes }: ScanFigures): CheckResult {
   if (packetBytes === undefined) return untested("too many small probes are lost, or the time ran out");
   if (packetBytes >= mtu) return passed(`${bytesText(packetBytes)} pass`);
   const message = `no packet above ${bytesText(packetBytes)} passes, and the hosts' MTU is ${bytesText(mtu)}`;
   return failed(message, adviceFor("large-packets", host, packetBytes));
 }
 
-function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): Check {
+function tcpCheck(host: ProbedHost, { tcp, tcpPort }: ScanFigures): CheckResult {
   if (tcpPort === undefined) return untested(`the sidecar does not know the gossip port of ${host.node}`);
   const port = `Consul's gossip port ${tcpPort}`;
   if (tcp === "connected") return passed(`${port} accepts a connection`);

@@ -1,10 +1,10 @@
 /** Formats the changes that `trust allow` makes to the allow-list, as text and as JSON. */
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { EditedList } from "../../../beacon/trust/allow-list.js";
-import { known, lines } from "../../terminal/printable.js";
-import { counted, iso } from "../../terminal/wording.js";
+import { undefinedToNull, joinLines } from "../../terminal/printable.js";
+import { pluralize, iso } from "../../terminal/wording.js";
 
-const idOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
+const keyIdOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
 
 /** Builds the JSON output. `written` is false with --dry-run or if nothing changed. */
 export function allowDocument(
@@ -13,7 +13,7 @@ export function allowDocument(
   written: boolean,
   warnings: string[],
 ) {
-  return known({
+  return undefinedToNull({
     schemaVersion: 1,
     datacenter: list.datacenter,
     operatorKey,
@@ -22,22 +22,22 @@ export function allowDocument(
     expiresAtMs: list.expiresAtMs,
     written,
     changes: changes.map(({ node, before, after }) => ({ node, before, after })),
-    nodes: list.nodes.map(({ node, publicKey }) => ({ node, beaconId: idOf(publicKey), publicKey })),
+    nodes: list.nodes.map(({ node, publicKey }) => ({ node, beaconId: keyIdOf(publicKey), publicKey })),
     warnings,
   });
 }
 
 /** Renders the changes without a trailing newline. `destination` names where the list was written. */
-export function allowListChange(document: ReturnType<typeof allowDocument>, place: string): string {
+export function allowListChangeText(document: ReturnType<typeof allowDocument>, destination: string): string {
   const { datacenter, operatorKey, serial, expiresAtMs, written, changes, nodes } = document;
   const end = expiresAtMs === null ? "does not expire" : `expires ${iso(expiresAtMs)}`;
-  return lines(
+  return joinLines(
     `Allow-list of ${datacenter}, serial ${serial}, ${end}, signed by ${operatorKey}`,
     changes.map(({ node, before, after }) => {
-      if (after === null) return `  - ${node}  key ID ${idOf(before ?? "")}`;
-      const id = before === null ? idOf(after) : `${idOf(before)} becomes ${idOf(after)}`;
+      if (after === null) return `  - ${node}  key ID ${keyIdOf(before ?? "")}`;
+      const id = before === null ? keyIdOf(after) : `${keyIdOf(before)} becomes ${keyIdOf(after)}`;
       return `  ${before === null ? "+" : "~"} ${node}  key ID ${id}  key ${after}`;
     }),
-    `The list has ${counted(nodes.length, "node")}. ${written ? `Written to ${place}.` : "Nothing was written."}`,
+    `The list has ${pluralize(nodes.length, "node")}. ${written ? `Written to ${destination}.` : "Nothing was written."}`,
   );
 }

@@ -2,7 +2,7 @@
 import type { Attestation } from "../../../beacon/trust/attestation.js";
 import type { Verified } from "../../../beacon/records/envelope.js";
 import type { TrustState } from "../../../beacon/trust/registry.js";
-import { facts, lines, pick } from "../../terminal/printable.js";
+import { labelledLines, joinLines, pick } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
 
 /** Builds the JSON output. `trust` is the node's trust state according to the sidecar. */
@@ -30,9 +30,9 @@ export function attestationDocument(
 /** Renders the attestation without a trailing newline. */
 export function attestationText(document: ReturnType<typeof attestationDocument>): string {
   const { beaconId, publicKey, trust, state, workload } = document;
-  return lines(
+  return joinLines(
     `${document.type}: ${document.node}, ${document.datacenter} (Consul node ID ${document.nodeId})`,
-    facts(13, {
+    labelledLines(13, {
       "  signed by": `${publicKey} (key ID ${beaconId}, ${trust}), ${document.ageMs} ms ago`,
       "  nonce": document.nonce,
       "  record": `epoch ${state.epoch}, sequence ${state.sequence}, SHA-256 ${state.sha256}`,

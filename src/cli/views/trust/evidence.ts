@@ -2,7 +2,7 @@
  * Verifies stored conflicting records again and formats them for `trust evidence` (schemas/trust-evidence.schema.json).
  */
 import { type Evidence, verifyEvidence } from "../../../beacon/trust/evidence.js";
-import { known, lines } from "../../terminal/printable.js";
+import { undefinedToNull, joinLines } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
 
 export function evidenceDocumentOf(kept: readonly Evidence[]) {
@@ -12,7 +12,7 @@ export function evidenceDocumentOf(kept: readonly Evidence[]) {
 function evidenceJson(evidence: Evidence) {
   const { kind, node, datacenter, seenAtMs, pinnedKey, records } = evidence;
   const verdict = verifyEvidence(evidence);
-  return known({
+  return undefinedToNull({
     kind,
     node,
     datacenter,
@@ -40,14 +40,14 @@ function evidenceJson(evidence: Evidence) {
 /** Renders the evidence without a trailing newline. */
 export function evidenceText({ evidence }: ReturnType<typeof evidenceDocumentOf>): string {
   if (evidence.length === 0) return "No conflicting records.";
-  return lines(
+  return joinLines(
     ...evidence.map(({ kind, node, datacenter, seenAt, reason, pinnedKey, records }) => [
       `${kind}  ${node} in ${datacenter}, seen ${seenAt}: ${reason === null ? "verified" : `fails verification: ${reason}`}`,
       pinnedKey && `  pinned key  ${pinnedKey}`,
-      ...records.map(({ purpose, node: speaker, publicKey, epoch, sequence, issuedAt, sealed }) =>
+      ...records.map(({ purpose, node: signer, publicKey, epoch, sequence, issuedAt, sealed }) =>
         publicKey === null
           ? `  ${purpose}  ${Buffer.from(sealed, "base64").length} bytes`
-          : `  ${purpose}  ${speaker}, key ${publicKey.slice(0, 16)}, epoch ${epoch} sequence ${sequence}, issued ${issuedAt}`,
+          : `  ${purpose}  ${signer}, key ${publicKey.slice(0, 16)}, epoch ${epoch} sequence ${sequence}, issued ${issuedAt}`,
       ),
     ]),
   );

@@ -3,10 +3,10 @@ import { createHash } from "node:crypto";
 import { beaconId, publicKeyPem } from "../../../beacon/records/keys.js";
 import type { OwnIdentity } from "../../local/state-folder.js";
 import { keyIdLabel } from "../../terminal/columns.js";
-import { facts, known, lines, pick } from "../../terminal/printable.js";
-import { counted, iso } from "../../terminal/wording.js";
+import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
+import { pluralize, iso } from "../../terminal/wording.js";
 
-export function keyForms(key: Uint8Array) {
+export function publicKeyFormats(key: Uint8Array) {
   return {
     beaconId: beaconId(key),
     /** The whole key is given in lower-case hex. */
@@ -18,10 +18,10 @@ export function keyForms(key: Uint8Array) {
 }
 
 export function identityDocument({ stateDir, publicKey, epoch, ownPins, otherPins, rotations, nextKey }: OwnIdentity) {
-  return known({
+  return undefinedToNull({
     schemaVersion: 1,
     stateDir,
-    ...keyForms(publicKey),
+    ...publicKeyFormats(publicKey),
     epoch: epoch === 0 ? undefined : epoch,
     pins: ownPins.map(({ formerKeys = [], ...pin }) => ({ ...pick(pin, "node", "datacenter", "origin"), formerKeys })),
     pinsOfOthers: otherPins,
@@ -29,15 +29,15 @@ export function identityDocument({ stateDir, publicKey, epoch, ownPins, otherPin
       ...pick(rotation, "node", "datacenter", "oldKey", "newKey", "epoch"),
       issuedAt: iso(rotation.issuedAtMs),
     })),
-    prepared: nextKey && keyForms(nextKey),
+    prepared: nextKey && publicKeyFormats(nextKey),
   });
 }
 
 /** Renders the identity without a trailing newline. */
 export function identityText(document: ReturnType<typeof identityDocument>): string {
   const { pins, rotations, prepared } = document;
-  return lines(
-    facts(14, {
+  return joinLines(
+    labelledLines(14, {
       [`${keyIdLabel()}:`]: document.beaconId,
       "Public key:": document.publicKey,
       "Fingerprint:": document.fingerprint,
@@ -77,9 +77,9 @@ export function adoptionText(document: ReturnType<typeof adoptionDocument>): str
   const { movedFrom, replaced, beaconId, pins, pinsOfOthers } = document;
   const place = `${document.stateDir}, which belongs to ${document.user}`;
   const nodes = pins.map(({ node, datacenter }) => ` of ${node} in ${datacenter}`);
-  return lines(
+  return joinLines(
     movedFrom === null ? `Nothing to move. The key is in ${place}.` : `Moved ${movedFrom} to ${place}.`,
-    `The service has the key${nodes.join(" and")}, key ID ${beaconId}. It knows ${counted(pinsOfOthers, "key")} of other nodes.`,
+    `The service has the key${nodes.join(" and")}, key ID ${beaconId}. It knows ${pluralize(pinsOfOthers, "key")} of other nodes.`,
     replaced && `Its former key is in ${replaced}. Delete this directory if you do not need it.`,
     "You can start the service now.",
   );

@@ -2,8 +2,8 @@
 import { beaconId } from "../../../beacon/records/keys.js";
 import type { PinChange } from "../../sources/trust-records.js";
 import type { HostFolder } from "../../local/host-folder.js";
-import type { HostChange } from "../../local/trust-files.js";
-import { lines } from "../../terminal/printable.js";
+import type { LocalPinChange } from "../../local/trust-files.js";
+import { joinLines } from "../../terminal/printable.js";
 
 export interface PinChangeDocument {
   schemaVersion: 1;
@@ -13,7 +13,7 @@ export interface PinChangeDocument {
   publicKey: string | null;
   /** The field is null with --only-here, which leaves KV untouched. */
   kv: { change: PinChange["change"] | "removed" | "absent"; before: string | null } | null;
-  host: HostChange;
+  host: LocalPinChange;
 }
 
 /** Renders the change without a trailing newline. */
@@ -23,7 +23,7 @@ export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDo
     publicKey === null
       ? ["deleted", "the old", " If the node's sidecar runs, it stores its key again: stop it first."]
       : [`set to ${publicKey} (key ID ${beaconId(Buffer.from(publicKey, "hex"))})`, "another", ""];
-  return lines(
+  return joinLines(
     `${node} in ${datacenter}: expected key ${set}`,
     kv && `  KV: ${kv.change}${was(kv.before)}`,
     host === null

@@ -1,7 +1,7 @@
 /** Formats the output of `trust recompute` (schemas/trust-recompute.schema.json). An unknown value is null, never 0. */
 import type { Reputations } from "../../../beacon/quality/reputation.js";
 import { reputationHash } from "../../../beacon/quality/reputation-document.js";
-import { type Columns, layOut } from "../../terminal/columns.js";
+import { type Columns, layOutTable } from "../../terminal/columns.js";
 
 export type RecomputeDocument = ReturnType<typeof recomputeDocument>;
 
@@ -26,10 +26,10 @@ export function recomputeDocument(reputations: Reputations, servedSha256: string
 }
 
 const COLUMNS: Columns<RecomputeDocument["nodes"][number]> = {
-  node: { isLeft: true },
+  node: { isLeftAligned: true },
   reputation: { cell: ({ reputation }) => reputation?.score.toFixed(6) ?? "unknown" },
   observers: { cell: ({ votes }) => `${votes}` },
-  key: { heading: "PUBLIC KEY", cell: ({ publicKey }) => publicKey, isLeft: true },
+  key: { heading: "PUBLIC KEY", cell: ({ publicKey }) => publicKey, isLeftAligned: true },
 };
 
 export function recomputeLines(document: RecomputeDocument): string[] {
@@ -41,7 +41,7 @@ export function recomputeLines(document: RecomputeDocument): string[] {
         ? "the same as the sidecar's"
         : `the sidecar's is ${servedSha256}`;
   return [
-    ...layOut(COLUMNS, nodes, { columns: Infinity, color: false }).lines,
+    ...layOutTable(COLUMNS, nodes, { columns: Infinity, color: false }).lines,
     "",
     `${observing} nodes observe others. A score needs at least ${quorum} observations.`,
     `SHA-256 ${sha256} (${compared})`,

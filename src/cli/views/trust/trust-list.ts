@@ -2,10 +2,10 @@
  * Formats each node's trust state and its reason for `trust list` and `trust show`. Unknown values are null in JSON.
  */
 import { isRejected, type NodeView } from "../../../beacon/trust/node-view.js";
-import { type Columns, keyIdLabel, layOut, type TableOptions } from "../../terminal/columns.js";
-import { node as nodeJson } from "../nodes/documents.js";
+import { type Columns, keyIdLabel, layOutTable, type TableOptions } from "../../terminal/columns.js";
+import { nodeIdentityJson as nodeJson } from "../nodes/documents.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { facts, lines } from "../../terminal/printable.js";
+import { labelledLines, joinLines } from "../../terminal/printable.js";
 import type { TrustState } from "../../../beacon/trust/registry.js";
 
 /** Explains each trust state and what to do about it. The table in docs/explain/trust.md is generated from this. */
@@ -45,19 +45,19 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
 };
 
 const COLUMNS: Columns<NodeView> = {
-  node: { cell: ({ name }) => name, isLeft: true, shrink: 2 },
+  node: { cell: ({ name }) => name, isLeftAligned: true, shrinkOrder: 2 },
   trust: {
     cell: ({ trust }) => trust,
-    isLeft: true,
+    isLeftAligned: true,
     color: (_, { trust }) => (isRejected(trust) ? 31 : undefined),
   },
-  beaconId: { heading: keyIdLabel().toUpperCase(), cell: (view) => figuresOf(view).beaconId, isLeft: true },
-  why: { cell: ({ detail = "" }) => detail, isLeft: true, shrink: 1 },
+  beaconId: { heading: keyIdLabel().toUpperCase(), cell: (view) => figuresOf(view).beaconId, isLeftAligned: true },
+  why: { cell: ({ detail = "" }) => detail, isLeftAligned: true, shrinkOrder: 1 },
 };
 
 /** Renders the table without a trailing newline. */
-export function trustList(nodes: readonly NodeView[], options: TableOptions): string {
-  return layOut(COLUMNS, nodes, options)
+export function trustTable(nodes: readonly NodeView[], options: TableOptions): string {
+  return layOutTable(COLUMNS, nodes, options)
     .lines.map((line) => line.trimEnd())
     .join("\n");
 }
@@ -78,11 +78,11 @@ export function trustShowDocument(view: NodeView, records: TrustRecords) {
 }
 
 /** Renders the output of `trust show` without a trailing newline. */
-export function trustShow(view: NodeView, { pin, list }: TrustRecords): string {
+export function trustShowText(view: NodeView, { pin, list }: TrustRecords): string {
   const { beaconId = "unknown", publicKey = "unknown" } = figuresOf(view);
   const { means, todo } = TRUST_MEANING[view.trust];
-  return lines(
-    facts(13, {
+  return joinLines(
+    labelledLines(13, {
       "Node:": view.name,
       "Trust:": `${view.trust}: ${means}`,
       "Why:": view.detail,
@@ -90,12 +90,12 @@ export function trustShow(view: NodeView, { pin, list }: TrustRecords): string {
       [`${keyIdLabel()}:`]: beaconId,
       "Key:": publicKey,
       "Key in KV:": "problem" in pin ? `unknown: ${pin.problem}` : (pin.publicKey ?? "none"),
-      "Allow-list:": listText(list),
+      "Allow-list:": allowListEntryText(list),
     }),
   );
 }
 
-function listText(list: TrustRecords["list"]): string {
+function allowListEntryText(list: TrustRecords["list"]): string {
   if (list === null) return "none";
   if ("problem" in list) return `unknown: ${list.problem}`;
   const key = list.publicKey === null ? "without this node" : `with the key ${list.publicKey}`;

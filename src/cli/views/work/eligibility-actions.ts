@@ -1,10 +1,10 @@
 /** Reads and formats the actions that --nomad-eligibility took, for `cluster faults`. */
 import { type Action, isLedgerKey, type Ledger, parseLedger } from "../../../features/placement/eligibility/ledger.js";
 import type { StoredRecords } from "../../../features/placement/choose/stored-records.js";
-import { type Columns, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 
-const WORDS: ReadonlyMap<string, readonly [done: string, dryRun: string]> = new Map([
+const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun: string]> = new Map([
   ["ineligible", ["made ineligible", "would make ineligible"]],
   ["eligible", ["made eligible", "would make eligible"]],
   ["moved", ["moved off", "would move off"]],
@@ -12,9 +12,9 @@ const WORDS: ReadonlyMap<string, readonly [done: string, dryRun: string]> = new 
 ]);
 
 /** If Consul takes longer than this, the faults are listed without the actions. */
-const READ_MS = 3_000;
+const READ_TIMEOUT_MS = 3_000;
 
-export class ActionList {
+export class EligibilityActions {
   /** Holds the error message of the last read, or undefined if it succeeded. */
   problem: string | undefined;
   #ledgers: Ledger[] | undefined;
@@ -23,7 +23,9 @@ export class ActionList {
   async read(stored: Pick<StoredRecords, "eligibility">): Promise<void> {
     try {
       // An older sidecar does not know this request and responds with its policies, which the filter removes.
-      const documents = (await stored.eligibility({ timeoutMs: READ_MS })).filter(({ name }) => isLedgerKey(name));
+      const documents = (await stored.eligibility({ timeoutMs: READ_TIMEOUT_MS })).filter(({ name }) =>
+        isLedgerKey(name),
+      );
       this.#ledgers = documents.map(({ name, value }) => parseLedger(name, value));
       this.problem = undefined;
     } catch (error) {
@@ -39,10 +41,10 @@ export class ActionList {
    */
   since(sinceMs: number): Action[] | null {
     const listed = this.#ledgers?.flatMap(({ notes, actions }) => {
-      const lasting = notes
+      const stillInEffect = notes
         .filter(({ phase }) => phase === "ineligible")
         .map((note) => actions.findLast(({ node, what }) => node === note.node && what === "ineligible"));
-      return actions.filter((action) => action.atMs >= sinceMs || lasting.includes(action)).reverse();
+      return actions.filter((action) => action.atMs >= sinceMs || stillInEffect.includes(action)).reverse();
     });
     return listed ?? null;
   }
@@ -50,14 +52,14 @@ export class ActionList {
 
 export function actionTable(actions: readonly Action[], timeText: (ms: number) => string, options: TableOptions) {
   const columns: Columns<Action> = {
-    at: { heading: "AT (UTC)", isLeft: true, cell: ({ atMs }) => timeText(atMs) },
-    node: { isLeft: true, cell: ({ node }) => printable(node) },
+    at: { heading: "AT (UTC)", isLeftAligned: true, cell: ({ atMs }) => timeText(atMs) },
+    node: { isLeftAligned: true, cell: ({ node }) => printable(node) },
     what: {
       heading: "ACTION IN NOMAD",
-      isLeft: true,
-      cell: ({ what, isDryRun }) => WORDS.get(what)?.[isDryRun ? 1 : 0] ?? printable(what),
+      isLeftAligned: true,
+      cell: ({ what, isDryRun }) => ACTION_TEXTS.get(what)?.[isDryRun ? 1 : 0] ?? printable(what),
     },
-    reason: { heading: "DETAIL", isLeft: true, shrink: 1, cell: ({ reason }) => printable(reason) },
+    reason: { heading: "DETAIL", isLeftAligned: true, shrinkOrder: 1, cell: ({ reason }) => printable(reason) },
   };
-  return withNotes(layOut(columns, actions, options));
+  return withNotes(layOutTable(columns, actions, options));
 }

@@ -11,24 +11,24 @@ import type { Replay } from "../../../policy/decision/replay.js";
 import { failureText, limitText, foundText, valueText } from "../../../policy/wording.js";
 import type { MoveCause } from "../../../runtime/metrics.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
-import type { FoundDecision, KeptDecision } from "../../sources/kept-decision.js";
-import { facts, known, lines, pick } from "../../terminal/printable.js";
+import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/kept-decision.js";
+import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
 import { rankedNodes } from "./ranking.js";
 import { whatLacks, whyChosen } from "../../../policy/why.js";
 
-const VERDICT: Readonly<Record<Verdict, string>> = {
+const RULE_RESULT_TEXTS: Readonly<Record<Verdict, string>> = {
   pass: "passes",
   fail: "BROKEN",
   "unknown-passes": "unknown, passes",
   "unknown-fails": "unknown, BROKEN",
 };
 
-const MAX_OTHERS = 12;
+const MAX_OTHER_NODES_NAMED = 12;
 
 /** Summarizes why a workload is on its node. decisionDetailsText gives the full version and explains `signer`. */
 export function explanationText(
-  { kept, workload }: FoundDecision,
+  { kept, workload }: DecisionWithWorkload,
   replayed: Replay,
   signer: NodeView | undefined,
 ): string {
@@ -36,39 +36,39 @@ export function explanationText(
   const { passedOver = [] } = workload ?? {};
   const rejected = new Set(passedOver.map(({ node }) => node));
   const order = record.candidates.filter(({ status }) => status !== "excluded").map(({ facts: { node } }) => node);
-  const on = workload?.node || order.find((node) => !rejected.has(node));
-  const isOther = ({ node }: { node: string }) => node !== on && !rejected.has(node);
+  const chosenNode = workload?.node || order.find((node) => !rejected.has(node));
+  const isOther = ({ node }: { node: string }) => node !== chosenNode && !rejected.has(node);
   const lacks = (decision: Decision) =>
     decision
       .all()
       .filter(isOther)
-      .map(({ node }) => `  ${node}: ${whatLacks(decision, node, on).join("; ")}`);
+      .map(({ node }) => `  ${node}: ${whatLacks(decision, node, chosenNode).join("; ")}`);
   const others = [
     ...(replayed.ok ? lacks(replayed.decision) : []),
     ...record.leftOut.filter(isOther).map(({ node, reason }) => `  ${node}: ${reason}`),
   ];
-  const more = others.length - MAX_OTHERS;
-  const isSound = signerOf(kept, signer).believed === true && replayed.ok && replayed.same;
-  return lines(
+  const more = others.length - MAX_OTHER_NODES_NAMED;
+  const isVerified = checkSigner(kept, signer).believed === true && replayed.ok && replayed.same;
+  return joinLines(
     workload === undefined
-      ? `${record.job ?? "The workload"}: ${on === undefined ? "no node can run it" : `${on} ranked first`}.`
-      : `${workload.id}${workload.name === undefined ? "" : ` (${workload.name})`} ${placeText(workload)}.`,
-    on !== undefined &&
+      ? `${record.job ?? "The workload"}: ${chosenNode === undefined ? "no node can run it" : `${chosenNode} ranked first`}.`
+      : `${workload.id}${workload.name === undefined ? "" : ` (${workload.name})`} ${workloadStatusText(workload)}.`,
+    chosenNode !== undefined &&
       replayed.ok &&
-      `Why ${on}: ${whyChosen(replayed.decision, on, record.counts.eligible + record.counts.violating)}.`,
+      `Why ${chosenNode}: ${whyChosen(replayed.decision, chosenNode, record.counts.eligible + record.counts.violating)}.`,
     record.move && `Moved ${moveText(record.move)}.`,
     passedOver.map(({ node, reason }) => `Could not run on ${node}: ${reason}`),
-    others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHERS)],
+    others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,
     `Decision ${kept.id}, made by ${record.node} at ${iso(record.decidedAtMs)}. --verbose shows all of it.`,
-    !isSound && [
+    !isVerified && [
       `It is signed with ${signerText(kept, signer)}.`,
       ...replayLines(replayed).map((line) => `Computed again: ${line}`),
     ],
   );
 }
 
-const PLACES: Record<WorkloadStatus["status"], string> = {
+const STATUS_PHRASES: Record<WorkloadStatus["status"], string> = {
   running: "runs on",
   starting: "starts on",
   waiting: "waits. It was placed on",
@@ -79,23 +79,23 @@ const PLACES: Record<WorkloadStatus["status"], string> = {
 };
 
 /** Returns a text such as `runs on node-1` or `failed on node-1: task main: ended with exit code 1`. */
-export function placeText({ status, node, reason }: WorkloadStatus): string {
-  return `${PLACES[status]} ${node}${reason === "" || status === "running" ? "" : `: ${reason}`}`;
+export function workloadStatusText({ status, node, reason }: WorkloadStatus): string {
+  return `${STATUS_PHRASES[status]} ${node}${reason === "" || status === "running" ? "" : `: ${reason}`}`;
 }
 
 /**
  * Renders a decision in full. `signer` is the node that the record names as its signer. It is undefined if the cluster
  * was not queried or has no such node.
  */
-export function keptDecisionText(kept: KeptDecision, replayed: Replay, signer?: NodeView): string {
+export function decisionDetailsText(kept: VerifiedDecision, replayed: Replay, signer?: NodeView): string {
   const { record, key } = kept.signed;
   const { eligible, violating, excluded } = record.counts;
   const [replay, ...differences] = replayLines(replayed);
   const ofJob = record.job === undefined ? "" : `, for job ${record.job}`;
   const first = chosenOf(record)?.facts.node ?? "no node";
-  return lines(
+  return joinLines(
     `Decision ${kept.id}`,
-    facts(12, {
+    labelledLines(12, {
       "  decided": `${iso(record.decidedAtMs)} by ${record.node} in ${record.datacenter}${ofJob}`,
       "  moved": record.move && moveText(record.move),
       "  signed": `by key ${key.hex}: ${signerText(kept, signer)}`,
@@ -104,7 +104,7 @@ export function keptDecisionText(kept: KeptDecision, replayed: Replay, signer?: 
       "  replay": replay,
     }),
     differences.map((line) => `            ${line}`),
-    replayed.ok ? reasonLines(replayed.decision) : verdictLines(record),
+    replayed.ok ? reasonLines(replayed.decision) : recordedRuleLines(record),
     record.rest && [
       "",
       `The record has no reasons for ${eligible + violating + excluded - record.candidates.length} more nodes, to stay small.`,
@@ -112,7 +112,7 @@ export function keptDecisionText(kept: KeptDecision, replayed: Replay, signer?: 
   );
 }
 
-const CAUSE: Readonly<Record<string, string>> = {
+const MOVE_CAUSE_TEXTS: Readonly<Record<string, string>> = {
   failed: "the workload failed there",
   stopped: "the workload was stopped there",
   unplaced: "Nomad did not start it",
@@ -125,19 +125,19 @@ const CAUSE: Readonly<Record<string, string>> = {
 function moveText({ from, cause, broken, brokenForMs }: MoveReason): string {
   const rules = broken.length === 0 ? "" : `: ${broken.join("; ")}`;
   const time = brokenForMs === undefined ? "" : ` for ${(brokenForMs / 1_000).toFixed(1)} s`;
-  return `away from ${from}: ${CAUSE[cause] ?? cause}${time}${rules}`;
+  return `away from ${from}: ${MOVE_CAUSE_TEXTS[cause] ?? cause}${time}${rules}`;
 }
 
 /** Builds the JSON output. Its `document` field holds the KV value, so that `policy replay` can read this output. */
-export function keptDecisionDocument(kept: KeptDecision, replayed: Replay, signer?: NodeView): object {
+export function decisionDocument(kept: VerifiedDecision, replayed: Replay, signer?: NodeView): object {
   const { record, key, beaconId } = kept.signed;
   const { move, rest } = record;
   return {
-    ...known({
+    ...undefinedToNull({
       schemaVersion: 1,
       id: kept.id,
       verified: true,
-      signedBy: { publicKey: key.hex, beaconId, node: record.node, ...signerOf(kept, signer) },
+      signedBy: { publicKey: key.hex, beaconId, node: record.node, ...checkSigner(kept, signer) },
       decidedAtMs: record.decidedAtMs,
       datacenter: record.datacenter,
       job: record.job,
@@ -177,14 +177,14 @@ function replayLines(replayed: Replay): string[] {
  * Checks whether the record was signed with the trusted node's current key or one that it rotated from. Both fields are
  * null if `signer` is unknown.
  */
-function signerOf({ signed }: KeptDecision, signer: NodeView | undefined) {
+function checkSigner({ signed }: VerifiedDecision, signer: NodeView | undefined) {
   if (signer === undefined) return { believed: null, trust: null };
   const keys = [signer.beacon?.key.hex, ...(signer.rotations ?? []).map(({ oldKey }) => oldKey)];
   return { believed: isTrusted(signer.trust) && keys.includes(signed.key.hex), trust: signer.trust };
 }
 
-function signerText(kept: KeptDecision, signer: NodeView | undefined): string {
-  const { believed, trust } = signerOf(kept, signer);
+function signerText(kept: VerifiedDecision, signer: NodeView | undefined): string {
+  const { believed, trust } = checkSigner(kept, signer);
   const { node } = kept.signed.record;
   return believed === null
     ? `not compared with the key of ${node}`
@@ -216,7 +216,7 @@ function ruleText(result: RuleResult, of: Candidate): string {
   const { rule, value, verdict } = result;
   const found =
     verdict === "fail" ? failureText(result) : `${rule.name}: ${foundText(rule, value, of)} (${limitText(rule)})`;
-  return `${found}: ${VERDICT[verdict]}`;
+  return `${found}: ${RULE_RESULT_TEXTS[verdict]}`;
 }
 
 function termText({ term, value, score }: TermResult, of: Candidate): string {
@@ -229,11 +229,11 @@ function termText({ term, value, score }: TermResult, of: Candidate): string {
 }
 
 /** Lists only the recorded result of each rule. It is the fallback if the decision cannot be replayed. */
-function verdictLines({ candidates, policies }: DecisionRecord): string[] {
+function recordedRuleLines({ candidates, policies }: DecisionRecord): string[] {
   const names = policies.flatMap(({ role, rules }) => rules.map(({ name }) => `${role}  ${name}`));
   return candidates.flatMap((candidate) => [
     "",
     statusText(candidate.facts, candidate.status, candidate.scorePpm),
-    ...candidate.verdicts.map((verdict, i) => `    rule  ${names[i] ?? ""}: ${VERDICT[verdict]}`),
+    ...candidate.verdicts.map((verdict, i) => `    rule  ${names[i] ?? ""}: ${RULE_RESULT_TEXTS[verdict]}`),
   ]);
 }

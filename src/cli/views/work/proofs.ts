@@ -2,9 +2,9 @@
 import type { ProofFileVerdict, VerifiedChain } from "../../../beacon/proofs/proof-file.js";
 import type { MergedProofs, MergedVerdict } from "../../../beacon/proofs/proof-merge.js";
 import { endOf } from "../../../beacon/proofs/proof-record.js";
-import type { KeptProof } from "../../local/kept-proofs.js";
-import { facts, known, lines, pick } from "../../terminal/printable.js";
-import { bytesText, counted, dollars, iso, milliseconds } from "../../terminal/wording.js";
+import type { StoredRunLog } from "../../local/kept-proofs.js";
+import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
+import { bytesText, pluralize, dollars, iso, milliseconds } from "../../terminal/wording.js";
 
 type VerifiedDocument = ReturnType<typeof verifiedDocument>;
 type Chain = VerifiedDocument["chains"][number];
@@ -19,7 +19,7 @@ const NOT_PROVED = [
 const NOT_PROVED_IF_MERGED =
   "that the merged file has everything that ran, or who merged it and when: the root is not signed";
 
-export function proofListDocument(kept: readonly KeptProof[]) {
+export function proofListDocument(kept: readonly StoredRunLog[]) {
   return {
     schemaVersion: 1,
     proofs: kept.map(({ allocation, segments, newest: { record } }) => ({
@@ -37,7 +37,7 @@ export function proofListDocument(kept: readonly KeptProof[]) {
 export function proofListText({ proofs }: ReturnType<typeof proofListDocument>): string {
   if (proofs.length === 0)
     return "No run records: no Nomad allocation has run on this node since its sidecar was started.";
-  return lines(
+  return joinLines(
     proofs.map(({ allocation, job, driver, segments, until, ended, restarts }) =>
       [
         allocation,
@@ -46,7 +46,7 @@ export function proofListText({ proofs }: ReturnType<typeof proofListDocument>):
         ended ?? "not ended",
         `until ${until}`,
         `${segments} ${segments === 1 ? "entry" : "entries"}`,
-        counted(restarts, "restart"),
+        pluralize(restarts, "restart"),
       ].join("  "),
     ),
   );
@@ -70,7 +70,7 @@ export function mergedText(path: string, { root, count, places }: ReturnType<typ
   const what =
     only !== undefined && others.length === 0 && count > 1
       ? `allocation ${only.allocation}`
-      : counted(places.length, "allocation");
+      : pluralize(places.length, "allocation");
   return `${path}: ${what}, root ${root}`;
 }
 
@@ -87,7 +87,7 @@ export function verifiedDocument(
     /** Describes the first error, or is null if there is none. Chains and entries are numbered from 1. */
     broken: verdict.ok
       ? null
-      : known({ step: verdict.step, chain: verdict.chain, entry: verdict.position, detail: verdict.detail }),
+      : undefinedToNull({ step: verdict.step, chain: verdict.chain, entry: verdict.position, detail: verdict.detail }),
     chains: verdict.ok ? verdict.chains.map((chain) => chainDocument(chain, trusted)) : [],
     notProved: merged === undefined ? NOT_PROVED : [...NOT_PROVED, NOT_PROVED_IF_MERGED],
     /** The field is null if the file comes from `proof export` or fails verification. */
@@ -109,7 +109,7 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
   const latest = beacons?.at(-1);
   const figures = (name: "memoryBytes" | "cpuPpm"): number[] => spans.flatMap((span) => span[name] ?? []);
   const [memory, cpu] = [figures("memoryBytes"), figures("cpuPpm")];
-  return known({
+  return undefinedToNull({
     ...pick(record, "node", "datacenter", "allocation", "job", "namespace", "taskGroup", "jobVersion"),
     jobSha256: record.jobHash,
     driver: record.driver,
@@ -138,8 +138,8 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
     ended: record.ended || undefined,
     ...pick(totals, "watchedMs", "gapMs", "restarts"),
     gaps: verdict.gaps,
-    memory: { samples: memory.length, maxBytes: largest(memory) },
-    cpu: { samples: cpu.length, maxPpm: largest(cpu) },
+    memory: { samples: memory.length, maxBytes: maxOrUndefined(memory) },
+    cpu: { samples: cpu.length, maxPpm: maxOrUndefined(cpu) },
     traffic: totals.traffic,
     events: chain.events.map((event) => ({
       ...pick(event, "task", "type"),
@@ -156,7 +156,7 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
   });
 }
 
-function largest(figures: readonly number[]): number | undefined {
+function maxOrUndefined(figures: readonly number[]): number | undefined {
   return figures.length === 0 ? undefined : Math.max(...figures);
 }
 
@@ -165,10 +165,10 @@ export function verifiedText({ broken, chains, notProved, aggregate }: VerifiedD
   if (broken !== null) {
     const { step, chain, entry, detail } = broken;
     const place = [chain === null ? [] : `chain ${chain}`, entry === null ? [] : `entry ${entry}`].flat().join(", ");
-    return lines(`fails verification: ${step}${place && ` (${place})`}: ${detail}`);
+    return joinLines(`fails verification: ${step}${place && ` (${place})`}: ${detail}`);
   }
   // The chains are not spread into arguments, because a merged file can exceed the argument limit.
-  return lines(
+  return joinLines(
     aggregate && rootLines(aggregate),
     chains.flatMap(chainLines),
     "Not proved:",
@@ -180,17 +180,17 @@ function rootLines({ root, count, inFile, heldAgainst }: NonNullable<VerifiedDoc
   const found = inFile === count ? "all are in the file and verified" : `${inFile} of them in the file, verified`;
   const compared =
     heldAgainst === null ? "not compared; to compare it with yours, add --root" : "the same as the one that you gave";
-  return [`Root ${root} of ${counted(count, "allocation")}: ${found}`, `  root       ${compared}`];
+  return [`Root ${root} of ${pluralize(count, "allocation")}: ${found}`, `  root       ${compared}`];
 }
 
 function chainLines(chain: Chain): string[] {
   const { root, memory, cpu, traffic, prunedSegments: pruned, decisionId, decision } = chain;
-  const most = (text: string | false, samples: number): string =>
-    text === false ? "unknown: Nomad reported no value" : `at most ${text} in ${counted(samples, "sample")}`;
-  const gaps = chain.gaps.map(({ reason, ms }) => `, ${reason} ${seconds(ms)}`).join("");
+  const peakText = (text: string | false, samples: number): string =>
+    text === false ? "unknown: Nomad reported no value" : `at most ${text} in ${pluralize(samples, "sample")}`;
+  const gaps = chain.gaps.map(({ reason, ms }) => `, ${reason} ${formatSeconds(ms)}`).join("");
   return [
     `Allocation ${chain.allocation} of ${chain.job}/${chain.taskGroup}: verified`,
-    ...facts(13, {
+    ...labelledLines(13, {
       "  node": `${chain.node} in ${chain.datacenter}, signed with key ${chain.signers.join(", then ")}`,
       "  job": `version ${chain.jobVersion}, sha256 ${chain.jobSha256}, driver ${chain.driver}`,
       "  beacon": beaconText(chain),
@@ -200,19 +200,19 @@ function chainLines(chain: Chain): string[] {
           : decision === null
             ? `${decisionId}, not in the file`
             : `${decision.id}, ${decision.decidedAt}: ` +
-              `the node was number ${decision.place} of ${counted(decision.candidates, "candidate")}`,
+              `the node was number ${decision.place} of ${pluralize(decision.candidates, "candidate")}`,
       "  decided by":
         decision &&
         `${decision.decider.node}, key ${decision.deciderKey}${decision.trusted ? "" : ", which is not one of the given keys"}`,
       "  policy": decision?.policies.map(({ role, name, sha256 }) => `${role} ${name}, sha256 ${sha256}`),
-      "  time": `${chain.from} to ${chain.until}: ${chain.ended ?? "had not ended"}, ${counted(chain.restarts, "restart")}`,
-      "  observed": `${seconds(chain.watchedMs)}; not observed ${seconds(chain.gapMs)}${gaps}`,
-      "  memory": most(memory.maxBytes !== null && bytesText(memory.maxBytes), memory.samples),
-      "  CPU": most(cpu.maxPpm !== null && `${(cpu.maxPpm / 1e6).toFixed(3)} cores`, cpu.samples),
+      "  time": `${chain.from} to ${chain.until}: ${chain.ended ?? "had not ended"}, ${pluralize(chain.restarts, "restart")}`,
+      "  observed": `${formatSeconds(chain.watchedMs)}; not observed ${formatSeconds(chain.gapMs)}${gaps}`,
+      "  memory": peakText(memory.maxBytes !== null && bytesText(memory.maxBytes), memory.samples),
+      "  CPU": peakText(cpu.maxPpm !== null && `${(cpu.maxPpm / 1e6).toFixed(3)} cores`, cpu.samples),
       "  traffic":
         traffic === null
           ? "unknown: not counted"
-          : `${bytesText(traffic.bytesIn)} in, ${bytesText(traffic.bytesOut)} out, counted for ${seconds(traffic.meteredMs)}`,
+          : `${bytesText(traffic.bytesIn)} in, ${bytesText(traffic.bytesOut)} out, counted for ${formatSeconds(traffic.meteredMs)}`,
       "  event": chain.events.map(
         ({ task, type, at, exitCode, signal }) =>
           `${at}  ${task}  ${type}${exitCode === null ? "" : `, exit code ${exitCode}`}${signal === null ? "" : `, signal ${signal}`}`,
@@ -221,7 +221,7 @@ function chainLines(chain: Chain): string[] {
       "  root":
         root === null
           ? "none in the file: the node had not published one yet"
-          : `${root.sha256} of ${counted(root.chains, "allocation")}, ${root.issuedAt}, contains entry ${root.entry}`,
+          : `${root.sha256} of ${pluralize(root.chains, "allocation")}, ${root.issuedAt}, contains entry ${root.entry}`,
     }),
   ];
 }
@@ -231,9 +231,9 @@ function beaconText({ beacons, beaconSha256 }: Chain): string {
   const { sequence, epoch, latencyUs, priceMicroUsdPerGb: price, isDefaultPrice } = beacons.latest;
   const latency = latencyUs === null ? "latency unmeasured" : milliseconds(latencyUs / 1_000);
   const priced = price === null ? ", price unknown" : isDefaultPrice ? "" : `, ${dollars(price / 1e6)}/GB`;
-  return `${counted(beacons.count, "record")} of the node, the last of epoch ${epoch}, sequence ${sequence}: ${latency}${priced}`;
+  return `${pluralize(beacons.count, "record")} of the node, the last of epoch ${epoch}, sequence ${sequence}: ${latency}${priced}`;
 }
 
-function seconds(ms: number): string {
+function formatSeconds(ms: number): string {
   return `${(ms / 1_000).toFixed(1)} s`;
 }

@@ -11,15 +11,15 @@ import type { Route } from "../../../policy/route.js";
 import type { Change, WhyNot } from "../../../policy/why-not.js";
 import { failureText, foundText, valueText } from "../../../policy/wording.js";
 import { areEquallyGood, whatLacks } from "../../../policy/why.js";
-import { type Columns, layOut, type TableOptions } from "../../terminal/columns.js";
-import { known, lines, pick, printable } from "../../terminal/printable.js";
+import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
+import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
 
 const COLUMNS: Columns<object> = {
   place: {},
-  node: { isLeft: true, shrink: 2 },
-  status: { isLeft: true },
+  node: { isLeftAligned: true, shrinkOrder: 2 },
+  status: { isLeftAligned: true },
   score: {},
-  why: { isLeft: true, shrink: 1 },
+  why: { isLeftAligned: true, shrinkOrder: 1 },
 };
 
 /** Renders the table without a trailing newline. */
@@ -47,7 +47,7 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
     ...STATUS_NAMES.map((status) => `${decision.count(status)} ${status}`),
     ...(leftOut > 0 ? [`${leftOut} left out`] : []),
   ].join(", ");
-  return [`Policy ${policies}: ${counts}`, "", ...layOut(COLUMNS, rows, options).lines].join("\n");
+  return [`Policy ${policies}: ${counts}`, "", ...layOutTable(COLUMNS, rows, options).lines].join("\n");
 }
 
 /** Returns the addresses, best first, such as `10.0.0.1:8080 10.0.0.2:8080`. The line is empty if there are none. */
@@ -91,7 +91,7 @@ function policiesOf({ applied }: Decision): object[] {
 /** Returns each node's rank, with the value and result of every rule and scoring term. */
 export function rankedNodes(decision: Decision): object[] {
   return decision.all().map(({ place, sharedPlace, candidate, status, scorePpm }) => ({
-    ...known({
+    ...undefinedToNull({
       place,
       sharedPlace,
       node: candidate.node,
@@ -111,12 +111,12 @@ export function rankedNodes(decision: Decision): object[] {
 }
 
 function ruleJson({ rule, value, verdict, note }: RuleResult): object {
-  return { ...rule, ...known({ value, verdict, note }) };
+  return { ...rule, ...undefinedToNull({ value, verdict, note }) };
 }
 
 export function whyNotDocument({ standing, first, failures, placeIfMet, changes, said }: WhyNot): object {
   const { candidate, place, status, scorePpm } = standing;
-  return known({
+  return undefinedToNull({
     schemaVersion: 1,
     node: candidate.node,
     publicKey: candidate.publicKey,
@@ -136,7 +136,7 @@ export function whyNotText({ standing, first, failures, placeIfMet, changes }: W
   const { place, node } = standing;
   const leader = first?.node;
   const isFirst = place === 1;
-  return lines(
+  return joinLines(
     isFirst
       ? `${node} is first.`
       : place === undefined
@@ -170,13 +170,13 @@ function reasonsText(decision: Decision, candidate: Candidate): string {
   const terms = (reasons.at(-1)?.reasons.terms ?? []).map(
     ({ term, value, score }) => `${term.name} ${foundText(term, value, candidate)} (${score.toFixed(2)})`,
   );
-  return (broken.length > 0 ? broken : [...terms, ...freeText(candidate)]).join("; ");
+  return (broken.length > 0 ? broken : [...terms, ...freeCapacityText(candidate)]).join("; ");
 }
 
 /**
  * Describes the free capacity, which breaks ties between equal scores. It is known only through a sidecar with Nomad.
  */
-function freeText({ freeCpuPpm, freeMemoryPpm, workloadCount }: Candidate): string[] {
+function freeCapacityText({ freeCpuPpm, freeMemoryPpm, workloadCount }: Candidate): string[] {
   if (freeCpuPpm === undefined || freeMemoryPpm === undefined) return [];
   const [cpu, memory] = [freeCpuPpm, freeMemoryPpm].map((ppm) => `${Math.round(ppm / 10_000)}%`);
   return [`free: ${cpu} CPU, ${memory} memory; ${workloadCount} workloads`];

@@ -1,7 +1,7 @@
 /** Formats the policies stored in Consul KV as table rows and as JSON. */
 import type { Signed } from "../../../beacon/records/envelope.js";
 import type { verifyStoredPolicy, StoredPolicy } from "../../../policy/stored-policy.js";
-import { type Columns, layOut, type TableOptions } from "../../terminal/columns.js";
+import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
 
@@ -17,25 +17,25 @@ const cellOf =
   ({ opened }: ListedPolicy): string | undefined =>
     opened.ok ? write(opened.signed.record) : undefined;
 const COLUMNS: Columns<ListedPolicy> = {
-  name: { isLeft: true },
-  kind: { cell: cellOf(({ kind }) => kind), isLeft: true },
+  name: { isLeftAligned: true },
+  kind: { cell: cellOf(({ kind }) => kind), isLeftAligned: true },
   bytes: { cell: cellOf(({ sizeBytes }) => `${sizeBytes}`) },
-  sha256: { cell: cellOf(({ hash }) => hash), isLeft: true, shrink: 1 },
-  put: { cell: cellOf(({ putAtMs }) => iso(putAtMs).replace(/\.\d+Z$/, "Z")), isLeft: true, drop: 2 },
-  by: { cell: cellOf(({ putBy }) => putBy), isLeft: true, drop: 1 },
+  sha256: { cell: cellOf(({ hash }) => hash), isLeftAligned: true, shrinkOrder: 1 },
+  put: { cell: cellOf(({ putAtMs }) => iso(putAtMs).replace(/\.\d+Z$/, "Z")), isLeftAligned: true, dropOrder: 2 },
+  by: { cell: cellOf(({ putBy }) => putBy), isLeftAligned: true, dropOrder: 1 },
   signed: {
     heading: "SIGNED BY",
     cell: ({ opened, node }) =>
       opened.ok ? (node ?? `unknown key ${opened.signed.beaconId}`) : `FAILS VERIFICATION: ${opened.reason}`,
-    isLeft: true,
-    shrink: 2,
+    isLeftAligned: true,
+    shrinkOrder: 2,
   },
 };
 
 /** Renders the table without a trailing newline. */
 export function policyTable(policies: readonly ListedPolicy[], options: TableOptions): string {
   if (policies.length === 0) return "No policies are stored. To store one, run `hypercore policy put FILE`.";
-  return layOut(COLUMNS, policies, options).lines.join("\n");
+  return layOutTable(COLUMNS, policies, options).lines.join("\n");
 }
 
 export function listedPolicyDocument({ name, opened, node }: ListedPolicy): object {

@@ -1,8 +1,8 @@
 /** Formats traffic and its cost for `cluster usage` as a table, CSV or JSON. Unknown values are null in JSON. */
 import { type AllocationUsage, type PeerVerdict, usageOf } from "../../../beacon/proofs/usage.js";
 import { isClosed } from "../../../beacon/proofs/usage-record.js";
-import { brokenLinks, type ReadStatements } from "../../local/usage-statements.js";
-import { type Columns, layOut, type TableOptions, withNotes } from "../../terminal/columns.js";
+import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
+import { type Columns, layOutTable, type TableOptions, withNotes } from "../../terminal/columns.js";
 import { pick, printable } from "../../terminal/printable.js";
 import { bytesText, iso } from "../../terminal/wording.js";
 
@@ -13,14 +13,14 @@ export type Dimension = (typeof DIMENSIONS)[number];
 export type UsageDocument = ReturnType<typeof usageDocument>;
 type Row = UsageDocument["rows"][number];
 
-export function usageDocument(read: ReadStatements, by: readonly Dimension[], workloads: readonly string[]) {
+export function usageDocument(read: CheckedStatements, by: readonly Dimension[], workloads: readonly string[]) {
   const used = usageOf(read.statements).filter(
     ({ job, allocation }) =>
       workloads.length === 0 || workloads.some((one) => one === job || (one.length >= 8 && allocation.startsWith(one))),
   );
   const groups = new Map<string, [AllocationUsage, ...AllocationUsage[]]>();
   for (const usage of used) {
-    const place = JSON.stringify(placeOf(usage, by));
+    const place = JSON.stringify(groupKeyOf(usage, by));
     const group = groups.get(place);
     if (group === undefined) groups.set(place, [usage]);
     else group.push(usage);
@@ -29,11 +29,11 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
     schemaVersion: 1,
     by,
     rows: [...groups.values()].map((group) => ({
-      ...placeOf(group[0], by),
-      ...sum(group),
+      ...groupKeyOf(group[0], by),
+      ...sumUsage(group),
       statements: [...new Set(group.flatMap(({ statements }) => statements))],
     })),
-    total: sum(used),
+    total: sumUsage(used),
     /** For each workload and peer node, this lists the bytes that each of the two sides counted. */
     pairs: used.flatMap((usage) =>
       usage.peers.map(({ node: peer, key: peerKey, seen, ...counted }) => ({
@@ -63,7 +63,7 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
     rotations: read.rotations.map(({ sealed }) => [base64(sealed.byOld), base64(sealed.byNew)]),
     rejected: read.rejected,
     /** Lists the reports whose hash link to the preceding report is broken. */
-    broken: brokenLinks(read.statements).map(({ periodStartMs, ...place }) => ({
+    broken: hashChainBreaks(read.statements).map(({ periodStartMs, ...place }) => ({
       ...place,
       period: iso(periodStartMs),
     })),
@@ -71,7 +71,7 @@ export function usageDocument(read: ReadStatements, by: readonly Dimension[], wo
 }
 
 /** Returns the values that identify a usage's group. Dimensions that are not grouped by are null. */
-function placeOf(usage: AllocationUsage, by: readonly Dimension[]) {
+function groupKeyOf(usage: AllocationUsage, by: readonly Dimension[]) {
   const [hasNode, hasAllocation] = [by.includes("node"), by.includes("allocation")];
   const hasWorkload = by.includes("workload") || hasAllocation;
   return {
@@ -84,7 +84,7 @@ function placeOf(usage: AllocationUsage, by: readonly Dimension[]) {
   };
 }
 
-function sum(group: readonly AllocationUsage[]) {
+function sumUsage(group: readonly AllocationUsage[]) {
   const prices = new Set(group.flatMap(({ pricesMicroUsdPerGb }) => pricesMicroUsdPerGb));
   const [price] = prices;
   const amounts = group.map(({ amountFemtoUsd }) => amountFemtoUsd);
@@ -115,28 +115,28 @@ function sum(group: readonly AllocationUsage[]) {
 
 /** The grouping columns are optional because the total row lacks them. */
 const COLUMNS: Columns<UsageDocument["total"] & Partial<Row>> = {
-  period: { cell: ({ period }) => period?.replace("T", " ").replace(".000Z", "") ?? "", isLeft: true },
-  node: { cell: ({ node }) => node ?? "", isLeft: true, shrink: 3 },
-  workload: { cell: ({ workload }) => workload ?? "", isLeft: true, shrink: 1 },
-  allocation: { cell: ({ allocation }) => allocation?.slice(0, 8) ?? "", isLeft: true, shrink: 2 },
+  period: { cell: ({ period }) => period?.replace("T", " ").replace(".000Z", "") ?? "", isLeftAligned: true },
+  node: { cell: ({ node }) => node ?? "", isLeftAligned: true, shrinkOrder: 3 },
+  workload: { cell: ({ workload }) => workload ?? "", isLeftAligned: true, shrinkOrder: 1 },
+  allocation: { cell: ({ allocation }) => allocation?.slice(0, 8) ?? "", isLeftAligned: true, shrinkOrder: 2 },
   in: { cell: ({ bytesIn }) => bytesText(bytesIn) },
   out: { cell: ({ bytesOut }) => bytesText(bytesOut) },
   price: {
     heading: "PRICE/GB",
     cell: ({ pricePerGb, isDefaultPrice }) => (pricePerGb === null || isDefaultPrice ? undefined : `$${pricePerGb}`),
-    drop: 1,
+    dropOrder: 1,
   },
   amount: {
     cell: ({ amountUsd, isDefaultPrice }) => (amountUsd === null || isDefaultPrice ? undefined : `$${amountUsd}`),
   },
-  confirmed: { cell: ({ confirmed }) => bytesText(confirmed.bytesIn + confirmed.bytesOut), drop: 3 },
+  confirmed: { cell: ({ confirmed }) => bytesText(confirmed.bytesIn + confirmed.bytesOut), dropOrder: 3 },
   peers: {
     cell: ({ peers }) =>
       Object.entries(peers)
         .flatMap(([verdict, count]) => (count === 0 ? [] : [`${count} ${verdict}`]))
         .join(", ") || undefined,
-    isLeft: true,
-    drop: 2,
+    isLeftAligned: true,
+    dropOrder: 2,
   },
 };
 
@@ -147,7 +147,7 @@ export function usageTable({ rows, total, by, rejected, broken }: UsageDocument,
   return [
     rows.length === 0
       ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
-      : withNotes(layOut(COLUMNS, all, options, hidden)),
+      : withNotes(layOutTable(COLUMNS, all, options, hidden)),
     ...rejected.map(rejectedLine),
     ...broken.map(({ node, period }) =>
       printable(`${node}: the report of ${period} does not follow the one before it. A report was replaced.`),
@@ -155,12 +155,12 @@ export function usageTable({ rows, total, by, rejected, broken }: UsageDocument,
   ].join("\n");
 }
 
-export function rejectedLine({ name, reason }: ReadStatements["rejected"][number]): string {
+export function rejectedLine({ name, reason }: CheckedStatements["rejected"][number]): string {
   return printable(`not used: ${name}: ${reason}`);
 }
 
 /** Returns the CSV fields that follow the grouping columns. */
-function csvOf({ confirmed, peers, ...row }: UsageDocument["total"], statements: readonly string[]) {
+function csvValues({ confirmed, peers, ...row }: UsageDocument["total"], statements: readonly string[]) {
   return {
     bytes_in: row.bytesIn,
     bytes_out: row.bytesOut,
@@ -181,8 +181,8 @@ function csvOf({ confirmed, peers, ...row }: UsageDocument["total"], statements:
 export function usageCsv({ rows, by, total }: UsageDocument): string {
   const headings = by.map((dimension) => (dimension === "period" ? "period_start" : dimension));
   return [
-    [...headings, ...Object.keys(csvOf(total, []))],
-    ...rows.map((row) => [...by.map((dimension) => row[dimension]), ...Object.values(csvOf(row, row.statements))]),
+    [...headings, ...Object.keys(csvValues(total, []))],
+    ...rows.map((row) => [...by.map((dimension) => row[dimension]), ...Object.values(csvValues(row, row.statements))]),
   ]
     .map((line) => line.map((value) => csvField(`${value ?? ""}`)).join(","))
     .join("\r\n");

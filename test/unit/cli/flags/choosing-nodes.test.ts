@@ -7,7 +7,7 @@ import {
   sortNodes,
   type SortKey,
 } from "../../../../src/cli/flags/choose-nodes.js";
-import { type Figures, figuresOf } from "../../../../src/cli/terminal/figures.js";
+import { type NodeFigures, figuresOf } from "../../../../src/cli/terminal/figures.js";
 import { bareView, fullView, type Known, unobserved } from "../../../harness/node-views.js";
 
 /** Sealing is slow, so properties draw from a pool: extremes, ties, each value unknown, and nodes without a beacon. */
@@ -36,7 +36,7 @@ const pool: readonly NodeView[] = [
   bareView("bare-2", { id: "aaaa0000-0000-4000-8000-000000000002", trust: "unverified", alive: true }),
 ];
 const someNodes = fc.shuffledSubarray([...pool]);
-const RANK: Record<Exclude<SortKey, "name">, (f: Figures) => number | undefined> = {
+const RANK: Record<Exclude<SortKey, "name">, (f: NodeFigures) => number | undefined> = {
   latency: (f) => f.latencyMs,
   jitter: (f) => f.jitterMs,
   loss: (f) => f.lossRatio,

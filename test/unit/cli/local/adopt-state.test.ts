@@ -20,7 +20,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { moveState, ownState } from "../../../../src/cli/local/adopt-state.js";
+import { moveState, chownState } from "../../../../src/cli/local/adopt-state.js";
 import { copyFormerKey } from "../../../../src/cli/local/former-key.js";
 import { awaitKey, handOver, withHandedOver } from "../../../../src/cli/local/handed-over.js";
 import { FolderLock } from "../../../../src/sidecar/disk/folder-lock.js";
@@ -239,7 +239,7 @@ asRoot("a directory in place, with files of root or of a trial, is given to the 
   const files = filesOf(from);
   chownSync(join(from, PIN_FILE), 0, 0);
   chownSync(from, SERVICE, SERVICE);
-  ownState(from, owner);
+  chownState(from, owner);
   expect(filesOf(from)).toEqual(files);
   for (const name of ["proofs", ...Object.keys(files)]) expect(statSync(join(from, name))).toMatchObject(owner);
 });

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { hostFolder } from "../../../../src/cli/local/host-folder.js";
 import { asOwnerOf } from "../../../../src/cli/local/host-users.js";
 import { prepareRotation, readOwnIdentity } from "../../../../src/cli/local/state-folder.js";
-import { changeHost, pinFolder } from "../../../../src/cli/local/trust-files.js";
+import { changeLocalPin, pinFolder } from "../../../../src/cli/local/trust-files.js";
 import { NEXT_KEY_FILE } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";
@@ -75,7 +75,7 @@ describe("a directory of another user", () => {
       publicKey: Buffer.from(publicKey).toString("hex"),
       origin: "cluster" as const,
     };
-    expect(changeHost(pinFolder(service), pin, pin, false)).toMatchObject({ before: null, error: null });
+    expect(changeLocalPin(pinFolder(service), pin, pin, false)).toMatchObject({ before: null, error: null });
     for (const file of [IDENTITY_FILE, NEXT_KEY_FILE, PIN_FILE])
       expect(statSync(join(service, file))).toMatchObject({ uid: SERVICE, gid: SERVICE });
     expect([process.geteuid?.(), process.getegid?.()]).toEqual([0, 0]);

@@ -9,14 +9,14 @@ import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, type Pin } from "../../../../src/beacon/trust/pins.js";
 import { nodesToAllow, signAllowList, type SigningInput } from "../../../../src/cli/local/allow-list-signing.js";
-import { changeHost, pinFolder } from "../../../../src/cli/local/trust-files.js";
-import { allowDocument, allowListChange } from "../../../../src/cli/views/trust/allow-list-change.js";
+import { changeLocalPin, pinFolder } from "../../../../src/cli/local/trust-files.js";
+import { allowDocument, allowListChangeText } from "../../../../src/cli/views/trust/allow-list-change.js";
 import { pinChange } from "../../../../src/cli/views/trust/pin-change.js";
 import {
   TRUST_MEANING,
-  trustList,
+  trustTable,
   trustListDocument,
-  trustShow,
+  trustShowText,
   trustShowDocument,
 } from "../../../../src/cli/views/trust/trust-list.js";
 import type { ConsulApi, KvEntry } from "../../../../src/agents/consul/api.js";
@@ -73,7 +73,7 @@ describe("the next allow-list", () => {
       { node: "n3", after: keyOf(3) },
     ]);
     const document = allowDocument(next, hex(operator.publicKey), true, []);
-    expect(allowListChange(document, "KV")).toBe(
+    expect(allowListChangeText(document, "KV")).toBe(
       [
         `Allow-list of dc1, serial 2, does not expire, signed by ${hex(operator.publicKey)}`,
         `  ~ n1  key ID ${idOf(1)} becomes ${idOf(9)}  key ${keyOf(9)}`,
@@ -209,7 +209,7 @@ describe("views", () => {
   const conflict = bareView("node-3", { trust: "pin-conflict", detail: "its pin is gone\u001b[2J" });
 
   test("trust list names state, ID and reason, safe for a terminal", () => {
-    expect(trustList([fullView(), conflict], { columns: Infinity, color: false })).toBe(
+    expect(trustTable([fullView(), conflict], { columns: Infinity, color: false })).toBe(
       [
         "NODE    TRUST         BEACON ID         WHY",
         `node-1  pinned        ${idOf(1)}`,
@@ -224,13 +224,13 @@ describe("views", () => {
 
   test("trust show says what to do, and what is unknown", () => {
     const records = { pin: { publicKey: keyOf(1) }, list: { serial: 4, signedBy: keyOf(200), publicKey: null } };
-    const text = trustShow(conflict, records);
+    const text = trustShowText(conflict, records);
     expect(text).toContain(
       "Do:          if a sidecar ran there before as another user, run `sudo hypercore identity adopt --replace` there",
     );
     expect(text).toContain(`Key in KV:   ${keyOf(1)}`);
     expect(text).toContain(`Allow-list:  serial 4, signed by ${keyOf(200)}, without this node`);
-    expect(trustShow(fullView(), { pin: { problem: "no agent" }, list: null })).toMatch(
+    expect(trustShowText(fullView(), { pin: { problem: "no agent" }, list: null })).toMatch(
       /Key in KV: {3}unknown: no agent\nAllow-list: {2}none$/,
     );
     expect(trustShowDocument(conflict, records)).toMatchObject({
@@ -250,7 +250,7 @@ describe("views", () => {
       kv: { change: "replaced" as const, before: keyOf(2) },
       host: null,
     };
-    expect(pinChange(change, { path: "/var/lib/x", isThere: false })).toMatch(
+    expect(pinChange(change, { path: "/var/lib/x", hasState: false })).toMatch(
       /expected key set to .* \(key ID .*\)\n {2}KV: replaced, was .*\n {2}This host: \/var\/lib\/x has no keys.*\n {2}Other hosts: /,
     );
     const gone = {
@@ -259,7 +259,7 @@ describe("views", () => {
       kv: null,
       host: { folder: "/var/lib/x", before: keyOf(1), error: null },
     };
-    expect(pinChange(gone, { path: "/var/lib/x", isThere: true })).not.toContain("KV:");
+    expect(pinChange(gone, { path: "/var/lib/x", hasState: true })).not.toContain("KV:");
   });
 
   test("a disk that refuses the pin is told beside what was done in KV, and is the error where nothing was", () => {
@@ -269,8 +269,8 @@ describe("views", () => {
       chmodSync(join(path, PIN_FILE), 0o644); // refused, as a full disk is, by whoever runs this
       const folder = pinFolder(path);
       const added = pin("n1", 1);
-      expect(() => changeHost(folder, added, added, false)).toThrow("has mode 0644");
-      const host = changeHost(folder, added, added, true);
+      expect(() => changeLocalPin(folder, added, added, false)).toThrow("has mode 0644");
+      const host = changeLocalPin(folder, added, added, true);
       const text = pinChange(
         {
           schemaVersion: 1,

@@ -1,5 +1,5 @@
 /** The line of `cluster spawn` and `cluster run` that says why a node was chosen, which the command computes again. */
-import { whySpawned } from "../../../../src/cli/sources/kept-decision.js";
+import { explainSpawn } from "../../../../src/cli/sources/kept-decision.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
 import type { Evaluator } from "../../../../src/policy/evaluate/evaluator.js";
 import { policyHash } from "../../../../src/policy/stored-policy.js";
@@ -15,7 +15,7 @@ async function answerBy(spawn: Evaluator) {
 
 test("it comes from the signed decision", async () => {
   const answer = await answerBy(evaluator({ name: "any" }));
-  expect(await whySpawned(answer, undefined)).toBe("the only node that can run it by policy any");
+  expect(await explainSpawn(answer, undefined)).toBe("the only node that can run it by policy any");
 });
 
 test("if a module answered the sidecar and fails here, there is no line and no error: the workload runs", async () => {
@@ -26,5 +26,5 @@ test("if a module answered the sidecar and fails here, there is no line and no e
     file: undefined,
     evaluate: (batch) => evaluator().evaluate(batch),
   });
-  expect(await whySpawned(answer, module)).toBeUndefined();
+  expect(await explainSpawn(answer, module)).toBeUndefined();
 });

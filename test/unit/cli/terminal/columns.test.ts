@@ -1,19 +1,19 @@
 /** How a table fits a terminal: which columns go, and which come back. */
 import fc from "fast-check";
-import { type Columns, layOut } from "../../../../src/cli/terminal/columns.js";
+import { type Columns, layOutTable } from "../../../../src/cli/terminal/columns.js";
 
 const columnsOf: Columns<ReturnType<typeof cells>> = {
-  name: { heading: "N", cell: ({ name }) => name, isLeft: true, shrink: 1 },
-  wide: { heading: "W", cell: ({ wide }) => wide, drop: 2 },
-  narrow: { heading: "A", cell: ({ narrow }) => narrow, drop: 1 },
-  last: { heading: "L", cell: ({ last }) => last, drop: 3 },
+  name: { heading: "N", cell: ({ name }) => name, isLeftAligned: true, shrinkOrder: 1 },
+  wide: { heading: "W", cell: ({ wide }) => wide, dropOrder: 2 },
+  narrow: { heading: "A", cell: ({ narrow }) => narrow, dropOrder: 1 },
+  last: { heading: "L", cell: ({ last }) => last, dropOrder: 3 },
 };
 const cells = (widths: readonly number[]) => {
   const [name = 1, wide = 1, narrow = 1, last = 1] = widths;
   return { name: "n".repeat(name), wide: "w".repeat(wide), narrow: "a".repeat(narrow), last: "l".repeat(last) };
 };
 const laidOut = (widths: readonly number[], columns: number, hidden: readonly "wide"[] = []) =>
-  layOut(columnsOf, [cells(widths)], { columns, color: false }, hidden);
+  layOutTable(columnsOf, [cells(widths)], { columns, color: false }, hidden);
 
 test("a narrow column that went before a wide one comes back", () => {
   expect(laidOut([4, 20, 3, 3], 31)).toMatchObject({ dropped: ["narrow"] });

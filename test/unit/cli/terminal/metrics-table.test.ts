@@ -3,7 +3,7 @@ import stringWidth from "string-width";
 import type { Beacon } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { withNetworks } from "../../../../src/beacon/quality/judged.js";
-import { UNLIMITED } from "../../../../src/cli/terminal/columns.js";
+import { UNLIMITED_WIDTH } from "../../../../src/cli/terminal/columns.js";
 import { NODE_COLUMNS, table } from "../../../../src/cli/terminal/table.js";
 import { displayWidth, padTo, truncate } from "../../../../src/cli/terminal/width.js";
 import { halfAbout, linkedView } from "../../../harness/links.js";
@@ -30,8 +30,8 @@ const nodes = [
 const pipe = { columns: Infinity, color: false };
 /** The first is the first to go. */
 const DROP_ORDER = Object.entries(NODE_COLUMNS)
-  .filter(([, { drop }]) => drop !== undefined)
-  .sort(([, a], [, b]) => (a.drop ?? 0) - (b.drop ?? 0))
+  .filter(([, { dropOrder: drop }]) => drop !== undefined)
+  .sort(([, a], [, b]) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0))
   .map(([name]) => name);
 
 test("in a pipe everything is shown, aligned by display width", () => {
@@ -122,7 +122,7 @@ test("versions have a column if they differ, or if every column is asked for", (
   const [first, ...others] = measured as [NodeView, ...NodeView[]];
   const earlier = linkedView(4, []);
   expect(table([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
-  expect(table([first, ...others], at(UNLIMITED), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
+  expect(table([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
   expect(table([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
   expect(table([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
 });

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { LogText, printable, printableLines, safeJson } from "../../../../src/cli/terminal/printable.js";
+import { LogWriter, printable, printableLines, safeJson } from "../../../../src/cli/terminal/printable.js";
 import { safeLine } from "../../../../src/runtime/log.js";
 
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
@@ -45,7 +45,10 @@ test("the sidecar's log: the same values for machines, and on a terminal text th
 test("what a workload writes steers no terminal, and gets into a pipe as it is", () => {
   const written = (isTTY: boolean, ...parts: (string | Buffer)[]) => {
     const got: Buffer[] = [];
-    const to = new LogText({ isTTY, write: (part: string | Uint8Array) => got.push(Buffer.from(part as string)) > 0 });
+    const to = new LogWriter({
+      isTTY,
+      write: (part: string | Uint8Array) => got.push(Buffer.from(part as string)) > 0,
+    });
     for (const part of parts) to.write(Buffer.from(part as string));
     return Buffer.concat(got).toString("latin1");
   };

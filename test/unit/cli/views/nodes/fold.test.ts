@@ -1,21 +1,21 @@
 /** How a matrix of all hosts folds. */
 import fc from "fast-check";
-import { type Band, folded, type FoldedHost, sharedBeginning } from "../../../../../src/cli/views/nodes/fold.js";
+import { type Band, folded, type MatrixNode, sharedBeginning } from "../../../../../src/cli/views/nodes/fold.js";
 
 const ZONES = ["eu-1a", "eu-1b", "eu-1c", "us-1a", "us-1b", "us-1c", "ap-1a", "ap-1b", "ap-1c"];
 const NOBODY = { suspects: [], ends: [] };
-const host = (name: string, zone?: string): FoldedHost => ({
+const host = (name: string, zone?: string): MatrixNode => ({
   name,
   datacenter: "dc1",
   ...(zone === undefined ? {} : { zone }),
 });
 /** `web-001`, `web-002` …, in as many zones as asked for. */
-function cluster(hosts: number, zones = 0, before = "web-"): FoldedHost[] {
+function cluster(hosts: number, zones = 0, before = "web-"): MatrixNode[] {
   return Array.from({ length: hosts }, (_, i) =>
     host(`${before}${String(i + 1).padStart(3, "0")}`, zones === 0 ? undefined : ZONES[i % zones]),
   );
 }
-const fold = (hosts: readonly FoldedHost[], pulled: Partial<Parameters<typeof folded>[2]> = {}): Band[] =>
+const fold = (hosts: readonly MatrixNode[], pulled: Partial<Parameters<typeof folded>[2]> = {}): Band[] =>
   folded(
     hosts,
     hosts.map((_, place) => place),

@@ -13,7 +13,7 @@ import {
 } from "../../../../../src/beacon/quality/links.js";
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { layOut } from "../../../../../src/cli/terminal/columns.js";
+import { layOutTable } from "../../../../../src/cli/terminal/columns.js";
 import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.js";
 import { LINK_COLUMNS, linkList, worstFirst } from "../../../../../src/cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../../../../src/cli/views/nodes/link-matrix.js";
@@ -50,8 +50,8 @@ const verdict = verdictOf({ nodes: views, silent: [], nowMs: NOW_MS });
 const pipe = { columns: Infinity, color: false, verdict };
 /** The first is the first to go. */
 const DROP_ORDER = Object.entries(LINK_COLUMNS)
-  .filter(([, { drop }]) => drop !== undefined)
-  .sort(([, a], [, b]) => (a.drop ?? 0) - (b.drop ?? 0))
+  .filter(([, { dropOrder: drop }]) => drop !== undefined)
+  .sort(([, a], [, b]) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0))
   .map(([name]) => name);
 
 test("the list has a line for each pair, and never a 0 for what is not measured", () => {
@@ -242,7 +242,7 @@ test("for a node that is not believed, or the only one that is, they say that", 
 
 test("more rows than a call may have arguments are laid out", () => {
   const rows = Array.from({ length: 200_000 }, () => ({ only: "x" }));
-  expect(layOut({ only: { cell: ({ only }) => only } }, rows, pipe).lines).toHaveLength(200_001);
+  expect(layOutTable({ only: { cell: ({ only }) => only } }, rows, pipe).lines).toHaveLength(200_001);
 });
 
 describe("JSON", () => {

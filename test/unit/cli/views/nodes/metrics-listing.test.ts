@@ -1,6 +1,6 @@
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
-import { listing } from "../../../../../src/cli/views/nodes/listing.js";
+import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
 import { warnings } from "../../../../../src/cli/views/nodes/silence.js";
 import { bareView, fullView, type Known, unobserved } from "../../../../harness/node-views.js";
 import { identity } from "../../../../harness/records.js";
@@ -27,12 +27,12 @@ Node: 5f3a2b1c-0000-4000-8000-000000000001
 
 /** As it arrives on stdout, where the command ends it with a newline, but without the lines that IBRL adds. */
 function printed(...nodes: NodeView[]): string {
-  return `${listing(nodes)}\n`.replaceAll(/^ {2}State: .*\n/gm, "");
+  return `${metricsListing(nodes)}\n`.replaceAll(/^ {2}State: .*\n/gm, "");
 }
 
 test("in a pipe, each block ends with the node's name and state", () => {
   const down = fullView({ name: "node-2", key: 2, view: { alive: false } });
-  const blocks = listing([fullView(), down, bareView("node-9")])
+  const blocks = metricsListing([fullView(), down, bareView("node-9")])
     .trimEnd()
     .split("\n\n")
     .slice(1);
@@ -115,17 +115,17 @@ describe("what is not known differs in its value only", () => {
 test("a price and a reputation that nobody set: programs get them, people do not", () => {
   const view = unobserved(fullView({ beacon: { isDefaultPrice: true } }));
   const told = (columns: number) =>
-    listing([view], { columns })
+    metricsListing([view], { columns })
       .split("\n")
       .filter((line) => /Price|Reputation/.test(line));
   expect(told(Infinity)).toEqual(["  Price/GB:        $0.0100", "  Reputation:      unknown (declared 1.0)"]);
   expect(told(80)).toEqual(["  Price/GB:        unknown", "  Reputation:      unknown"]);
-  const set = listing([unobserved(fullView({ beacon: { declaredReputation: 0.8 } }))], { columns: 80 });
+  const set = metricsListing([unobserved(fullView({ beacon: { declaredReputation: 0.8 } }))], { columns: 80 });
   expect(set).toContain("  Price/GB:        $0.0100\n  Reputation:      unknown (declared 0.8)\n");
 });
 
 test("on a terminal a node has its name and version, and declared values are marked", () => {
-  const [block] = listing([fullView()], { columns: 80 }).split("\n\n").slice(1);
+  const [block] = metricsListing([fullView()], { columns: 80 }).split("\n\n").slice(1);
   expect(block).toMatch(/^Node: node-1 \(5f3a2b1c-/);
   expect(block).toContain(
     "  Latency:         12.35 ms (declared)\n  Jitter:          1.00 ms (declared)\n  Packet Loss:     0.00% (declared)\n  Queue Depth:     3\n",

@@ -1,7 +1,7 @@
 /** What `cluster list` prints in a terminal. */
 import stringWidth from "string-width";
 import type { Workload } from "../../../../../src/beacon/records/record.js";
-import { UNLIMITED } from "../../../../../src/cli/terminal/columns.js";
+import { UNLIMITED_WIDTH } from "../../../../../src/cli/terminal/columns.js";
 import { nodeList } from "../../../../../src/cli/views/nodes/node-list.js";
 import type { WorkloadStatus } from "../../../../../src/features/placement/workload-status.js";
 import { linkedView } from "../../../../harness/links.js";
@@ -98,5 +98,5 @@ test("versions and policies have a column if they say something", () => {
     /POLICY .* VERSION\n.* balanced@0123456789abcdef \(enforce\) .* 0\.2\.0\n.* earlier$/,
   );
   expect(nodeList(nodes.slice(1), at(160), NOW_MS)).not.toMatch(/POLICY|VERSION|DATACENTER/);
-  expect(nodeList(nodes.slice(1), at(UNLIMITED), NOW_MS)).toMatch(/DATACENTER .* VERSION\n/);
+  expect(nodeList(nodes.slice(1), at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/DATACENTER .* VERSION\n/);
 });

@@ -1,6 +1,6 @@
 /** How silence is worded, and that no number of a silent node passes for a present one. */
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
-import { listing } from "../../../../../src/cli/views/nodes/listing.js";
+import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
 import { aliveText, awayLines, silenceLines } from "../../../../../src/cli/views/nodes/silence.js";
 import { table } from "../../../../../src/cli/terminal/table.js";
 import { workloadListing } from "../../../../../src/cli/views/nodes/workload-listing.js";
@@ -89,7 +89,7 @@ test.each([
   ["dead", dead],
   ["unheard", unheard()],
 ])("the last numbers of a node that is %s are marked in every form", (_, view) => {
-  expect(listing([view])).toContain("  Packet Loss:     0.00% (last, 0 s ago)\n");
+  expect(metricsListing([view])).toContain("  Packet Loss:     0.00% (last, 0 s ago)\n");
   expect(workloadListing([view], NOW_MS)).toContain("  Workloads:       2 (last, 0 s ago)");
   const [, row] = table([view], { columns: 80, color: false }, NOW_MS).split("\n");
   expect(row).toMatch(/^node-1 {2}(down|no answer) 2 min {2}\(12\.35 ms\) /);

@@ -2,12 +2,18 @@
 import stringWidth from "string-width";
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { type Cluster, FIRST, press, type Top, topFrame } from "../../../../../src/cli/views/nodes/top.js";
+import {
+  type ClusterSnapshot,
+  INITIAL_TOP_STATE,
+  handleKey,
+  type TopState,
+  topFrame,
+} from "../../../../../src/cli/views/nodes/top.js";
 import { halfAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS, workload } from "../../../../harness/records.js";
 
 const bad = halfAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } });
-const clusterOf = (nodes: NodeView[]): Cluster => ({
+const clusterOf = (nodes: NodeView[]): ClusterSnapshot => ({
   nodes,
   silent: [],
   verdict: verdictOf({ nodes, silent: [], nowMs: NOW_MS }),
@@ -19,7 +25,8 @@ const cluster = clusterOf([
   linkedView(3, [halfAbout(1)]),
 ]);
 const size = { columns: 80, rows: 24, color: false };
-const after = (...keys: string[]): Top => keys.reduce((top, key) => press(top, key, cluster), FIRST);
+const after = (...keys: string[]): TopState =>
+  keys.reduce((top, key) => handleKey(top, key, cluster), INITIAL_TOP_STATE);
 const frame = (...keys: string[]): string[] => topFrame(after(...keys), cluster, size).split("\n");
 
 test("the first line answers the question; all fits into 80 columns and 24 lines", () => {
@@ -50,13 +57,13 @@ test("keys: select, sort, filter, tabs, detail and back", () => {
 test("the bad link comes first, and the selected row stays on the screen", () => {
   expect(frame("l").find((line) => /^node-1 +node-/.test(line))).toMatch(/^node-1 +node-3/);
   const many = clusterOf(Array.from({ length: 60 }, (_, i) => linkedView(i + 1, [])));
-  const top = { ...FIRST, selected: 59 };
+  const top = { ...INITIAL_TOP_STATE, selected: 59 };
   expect(topFrame(top, many, size)).toMatch(/^node-60 /m);
   expect(topFrame(top, many, size)).not.toMatch(/^node-1 /m);
 });
 
 test("nothing to show, and a node that is gone", () => {
   const empty = clusterOf([]);
-  expect(topFrame(press(FIRST, "\r", empty), empty, size)).toContain("Nothing to show.");
-  expect(topFrame({ ...FIRST, detail: { of: "node-9" } }, cluster, size)).toContain("Asking why …");
+  expect(topFrame(handleKey(INITIAL_TOP_STATE, "\r", empty), empty, size)).toContain("Nothing to show.");
+  expect(topFrame({ ...INITIAL_TOP_STATE, detail: { of: "node-9" } }, cluster, size)).toContain("Asking why …");
 });

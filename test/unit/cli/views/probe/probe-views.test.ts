@@ -5,17 +5,17 @@ import { Ajv2020 } from "ajv/dist/2020.js";
 import { type ProbeSample, summarizeProbes } from "../../../../../src/beacon/quality/statistics.js";
 import {
   probeDocument,
-  probeHead,
+  probeHeaderLine,
   probeLine,
   probeSummary,
   summaryDocument,
 } from "../../../../../src/cli/views/probe/probe-output.js";
 import {
-  olderSidecar,
+  olderSidecarText,
   type ProbedTarget,
   type ProbeFindings,
   probeProblem,
-  type SidecarWord,
+  type SidecarReport,
 } from "../../../../../src/cli/views/probe/probe-problem.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 
@@ -54,8 +54,10 @@ function findings(samples: ProbeSample[], more: Partial<ProbeFindings> = {}): Pr
 }
 
 test("a line for each outcome", () => {
-  expect(probeHead(target)).toBe("PROBE far.example (192.0.2.9) port 8862 (UDP, STAMP, unauthenticated), 44 bytes");
-  expect(probeHead({ ...target, host: "::1", address: "::1", authenticated: true, sizeBytes: 112 })).toBe(
+  expect(probeHeaderLine(target)).toBe(
+    "PROBE far.example (192.0.2.9) port 8862 (UDP, STAMP, unauthenticated), 44 bytes",
+  );
+  expect(probeHeaderLine({ ...target, host: "::1", address: "::1", authenticated: true, sizeBytes: 112 })).toBe(
     "PROBE ::1 port 8862 (UDP, STAMP, authenticated), 112 bytes",
   );
   expect(
@@ -123,7 +125,7 @@ test.each<[string, Partial<ProbeFindings>, Partial<ProbedTarget>, string, string
 const WORD = { at: "127.0.0.1:8000", node: "web-17", address: "192.0.2.9", port: 8862, consulStatus: "alive" };
 const { at: AT } = WORD;
 const CLOSED = { unreachable: "ECONNREFUSED" };
-test.each<[string, SidecarWord, Partial<ProbeFindings>, string, string]>([
+test.each<[string, SidecarReport, Partial<ProbeFindings>, string, string]>([
   [
     "a host that is down for Consul",
     { ...WORD, consulStatus: "failed" },
@@ -197,13 +199,13 @@ test.each<[string, SidecarWord, Partial<ProbeFindings>, string, string]>([
   ],
   [
     "an older sidecar here",
-    { at: AT, failure: olderSidecar(AT) },
+    { at: AT, failure: olderSidecarText(AT) },
     {},
     "no-answer",
     "is of an older release. Update it.",
   ],
 ])("%s: not measured, and why", (_, word, more, code, message) => {
-  const found = findings([lost(0), lost(1)], { ...more, word });
+  const found = findings([lost(0), lost(1)], { ...more, sidecarReport: word });
   expect(probeProblem(target, found)).toEqual({ code, message: expect.stringContaining(message) });
   const text = probeSummary(target, found);
   expect(text).toContain(`not measured: 2 probes sent, none answered\n`);
@@ -217,7 +219,7 @@ test("nothing finished is no loss; one answer is no problem", () => {
 });
 
 test("a name from the command line cannot write on the terminal", () => {
-  expect(probeHead({ ...target, host: "a\u001b[2J" })).toContain("a\\u001b[2J");
+  expect(probeHeaderLine({ ...target, host: "a\u001b[2J" })).toContain("a\\u001b[2J");
 });
 
 describe("--json", () => {

@@ -1,5 +1,5 @@
 /** The actions of --nomad-eligibility in `cluster faults`. */
-import { ActionList, actionTable } from "../../../../../src/cli/views/work/eligibility-actions.js";
+import { EligibilityActions, actionTable } from "../../../../../src/cli/views/work/eligibility-actions.js";
 import { storedIn } from "../../../../../src/features/placement/choose/stored-records.js";
 import { textOptions } from "../../../../../src/cli/terminal/columns.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
@@ -7,7 +7,7 @@ import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 test("ActionList lists the newest first, and an old action only while its host is ineligible", async () => {
   const model = new EligibilityModel(4);
   const listed = async (sinceMs: number) => {
-    const list = new ActionList();
+    const list = new EligibilityActions();
     await list.read(storedIn(model.kv));
     return list.since(sinceMs)?.map(({ what }) => what);
   };
@@ -24,13 +24,13 @@ test("ActionList lists the newest first, and an old action only while its host i
 });
 
 test("ActionList ignores the policies with which an older sidecar answers", async () => {
-  const list = new ActionList();
+  const list = new EligibilityActions();
   await list.read({ eligibility: async () => [{ name: "eligibility", value: new Uint8Array([1]) }] });
   expect([list.since(0), list.problem]).toEqual([[], undefined]);
 });
 
 test("ActionList has null, not an empty list, if the ledger cannot be read", async () => {
-  const list = new ActionList();
+  const list = new EligibilityActions();
   await list.read({ eligibility: () => Promise.reject(new Error("No cluster leader")) });
   expect([list.since(0), list.problem]).toEqual([null, expect.stringContaining("No cluster leader")]);
 });

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { jest } from "@jest/globals";
 import { Config } from "@oclif/core";
-import { brokenLinks, statementsInFile } from "../../../../../src/cli/local/usage-statements.js";
-import ClusterUsage, { timeGiven } from "../../../../../src/commands/cluster/usage.js";
+import { hashChainBreaks, readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
+import ClusterUsage, { parseTimeFlag } from "../../../../../src/commands/cluster/usage.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { femtoUsdText, usageCsv, usageDocument, usageTable } from "../../../../../src/cli/views/work/usage.js";
 import { bytesText } from "../../../../../src/cli/terminal/wording.js";
@@ -131,8 +131,8 @@ test("a statement that follows another one than the one at hand is named", () =>
   const first = statement();
   const next = (previousHash: string) =>
     statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS, previousHash });
-  expect(brokenLinks([first, next(first.hash)])).toEqual([]);
-  expect(brokenLinks([statement({ rows: [row({ bytesOut: 1 })] }), next(first.hash)])).toEqual([
+  expect(hashChainBreaks([first, next(first.hash)])).toEqual([]);
+  expect(hashChainBreaks([statement({ rows: [row({ bytesOut: 1 })] }), next(first.hash)])).toEqual([
     { node: "node-1", datacenter: "dc1", periodStartMs: START_MS + PERIOD_MS },
   ]);
 });
@@ -149,7 +149,7 @@ test("in a file, a trusted key that speaks for another node takes both out: whos
           rotations: [],
         }),
       );
-      const { statements: taken, rejected } = await statementsInFile(path, new Set([keyOf(own), keyOf(peer)]), {
+      const { statements: taken, rejected } = await readStatementsFromFile(path, new Set([keyOf(own), keyOf(peer)]), {
         fromMs: 0,
         toMs: 0,
       });
@@ -220,10 +220,10 @@ test.each([
   ["2026-11-29 10:30:05.123456789 +0100 CET", Date.UTC(2026, 10, 29, 9, 30, 5, 123)],
   ["1h30m", 1_000_000_000 - 5_400_000],
   ["2 days ago", 1_000_000_000 - 172_800_000],
-])("a time: %s", (text, expected) => expect(timeGiven("--since", text, 1_000_000_000)).toBe(expected));
+])("a time: %s", (text, expected) => expect(parseTimeFlag("--since", text, 1_000_000_000)).toBe(expected));
 test.each(["yesterday", "24", "2026-13-01", "2026-02-30", "2026-11-31T10:00", "29.11.2026", "11/12/2026", "-5h", ""])(
   "no time: %j",
-  (text) => expect(() => timeGiven("--since", text, 0)).toThrow("--since"),
+  (text) => expect(() => parseTimeFlag("--since", text, 0)).toThrow("--since"),
 );
 test.each([
   [0, "0 B"],
