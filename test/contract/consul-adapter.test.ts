@@ -112,9 +112,9 @@ describe("the adapter on a real agent", () => {
     await eventually(async () => expect(await second.hold(signal)).toBe(true));
     await eventually(async () => expect(await first.hold(signal)).toBe(false), { timeoutMs: 60_000 });
     expect([await first.stillHeld(signal), await second.stillHeld(signal)]).toEqual([false, true]);
-    await first.leave(signal);
+    await first.release(signal);
     expect(await second.stillHeld(signal)).toBe(true);
-    await second.leave(signal);
+    await second.release(signal);
   });
 
   it("reports an agent that is gone as unreachable, and finds it again when it is back", async () => {

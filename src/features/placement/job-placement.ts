@@ -11,7 +11,7 @@
 import { unless } from "../../agents/agent-error.js";
 import type { JobDocument } from "../../agents/nomad/api.js";
 import type { PassedOver } from "../../agents/nomad/job-meta.js";
-import type { Choice, SelectionRequest } from "./choose/node-selection.js";
+import type { NodeChoice, SelectionRequest } from "./choose/node-selection.js";
 import type { Recheck } from "./choose/recheck.js";
 import type { Budget, Parts } from "./parts.js";
 import { invalid, PlacementError } from "./placement-error.js";
@@ -44,7 +44,10 @@ export class JobPlacement {
    * true, a running job has this policy, so it is accepted even if only an earlier release would accept it. Throws
    * PlacementError `invalid`.
    */
-  open(policy: Uint8Array | undefined, isInUse: boolean): Pick<JobToPlace, "policy"> & { warnings: string[] } {
+  openRequestPolicy(
+    policy: Uint8Array | undefined,
+    isInUse: boolean,
+  ): Pick<JobToPlace, "policy"> & { warnings: string[] } {
     if (policy === undefined) return { warnings: [] };
     const opened = openPolicy(policy, `module-${policyHash(policy).slice(0, 8)}`, this.deps.wasm, isInUse);
     if (opened.ok) return { policy: opened.evaluator, warnings: opened.warnings.map(problemText) };
@@ -59,11 +62,11 @@ export class JobPlacement {
    * job does not run there and gets the next node. The reservation is released unless the job ends up registered.
    * Rejects as NodeSelection.select() and Recheck.check() do.
    */
-  async *choices(job: JobToPlace, budget: Budget): AsyncGenerator<Choice, void, undefined> {
+  async *choices(job: JobToPlace, budget: Budget): AsyncGenerator<NodeChoice, void, undefined> {
     const { selection, reservations, logger } = this.deps;
     const mayTake = (node: string) =>
       job.rejected.every((other) => other.node !== node) && job.mayTake?.(node) !== false;
-    let choice: Choice | undefined;
+    let choice: NodeChoice | undefined;
     let isReserved = false;
     try {
       for (let tried = 0; tried < job.maxNodes; tried++) {
@@ -89,10 +92,10 @@ export class JobPlacement {
    * Asks Nomad to plan the job on the chosen node. If the job fits, it stores the decision and returns the plan as a
    * JSON value. Otherwise it adds the node to `rejected` and returns undefined.
    */
-  async plan({ rejected }: JobToPlace, choice: Choice, document: JobDocument, budget: Budget) {
+  async plan({ rejected }: JobToPlace, choice: NodeChoice, document: JobDocument, budget: Budget) {
     const { nomad, decisions } = this.deps;
     const { problems, answer } = await nomad.plan(document, budget);
-    if (problems.length === 0) await decisions.keep(choice.sealed, { signal: budget.signal });
+    if (problems.length === 0) await decisions.store(choice.sealed, { signal: budget.signal });
     else rejected.push({ node: choice.node.name, reason: problems.join(", ") });
     return problems.length === 0 ? answer : undefined;
   }
@@ -101,11 +104,16 @@ export class JobPlacement {
    * Registers the job if its modify index in Nomad is still `expectedIndex` (0 for a new job). Resolves with the new
    * index, or with undefined if somebody else has changed the job.
    */
-  async register(choice: Choice, document: JobDocument, from: number, budget: Budget): Promise<number | undefined> {
+  async register(
+    choice: NodeChoice,
+    document: JobDocument,
+    expectedIndex: number,
+    budget: Budget,
+  ): Promise<number | undefined> {
     const { nomad, locks } = this.deps;
-    const index = await locks.hold(document.ID, budget, async (at) => {
-      if (((await nomad.job(document.ID, at))?.modifyIndex ?? 0) !== from) return undefined;
-      return unless("conflict", nomad.register(document, from, at));
+    const index = await locks.hold(document.ID, budget, async (lockedDeadline) => {
+      if (((await nomad.job(document.ID, lockedDeadline))?.modifyIndex ?? 0) !== expectedIndex) return undefined;
+      return unless("conflict", nomad.register(document, expectedIndex, lockedDeadline));
     });
     choice.isRegistered = index !== undefined;
     return index;

@@ -10,20 +10,20 @@ import type { LogPart, LogQuery } from "./workloads.js";
 import type { Budget } from "./parts.js";
 
 /** A log that is not followed is read up to this size per stream, counted from its end. */
-const LAST_BYTES = 256 * 1024;
-const FOLLOW_FROM_BYTES = 8 * 1024;
+const MAX_TAIL_BYTES = 256 * 1024;
+const FOLLOW_TAIL_BYTES = 8 * 1024;
 /**
  * Nomad may still send the rest of a log after the workload has ended. The log counts as complete once nothing has
  * arrived for this long.
  */
-const DRAIN_MS = 1_000;
-const DRAIN_POLL_MS = 100;
+const DRAIN_IDLE_TIMEOUT_MS = 1_000;
+const DRAIN_POLL_INTERVAL_MS = 100;
 /** The wait is well below 60 s, because many proxies close a connection that is idle for that long. */
-const POLL_MS = 30_000;
-const RETRY: BackoffLimits = { initialMs: 250, maxMs: 5_000 };
+const BLOCKING_QUERY_WAIT_MS = 30_000;
+const POLL_BACKOFF: BackoffLimits = { initialMs: 250, maxMs: 5_000 };
 /** If Nomad closes a log because its task has ended, Nomad's servers report the task's end within this time. */
-const END_REPORTED_MS = 2_000;
-const ENDED: ReadonlySet<string> = new Set(["complete", "failed", "lost"]);
+const END_REPORT_TIMEOUT_MS = 2_000;
+const TERMINAL_STATUSES: ReadonlySet<string> = new Set(["complete", "failed", "lost"]);
 
 export async function readLogs(
   nomad: NomadJobs,
@@ -31,16 +31,16 @@ export async function readLogs(
   query: LogQuery,
   budget: Budget,
 ): Promise<LogPart[]> {
-  const task = taskOf(allocation, query.task);
+  const task = resolveTaskName(allocation, query.task);
   const parts: LogPart[] = [];
-  for (const stream of streamsOf(query)) {
+  for (const stream of requestedStreams(query)) {
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
     const log = { allocationId: allocation.id, task, stream };
-    for await (const chunk of await nomad.logs({ ...log, follow: false, lastBytes: LAST_BYTES }, budget)) {
+    for await (const chunk of await nomad.logs({ ...log, follow: false, lastBytes: MAX_TAIL_BYTES }, budget)) {
       chunks.push(chunk);
       sizeBytes += chunk.length;
-      if (sizeBytes >= LAST_BYTES) break;
+      if (sizeBytes >= MAX_TAIL_BYTES) break;
     }
     parts.push({ ...log, bytes: Buffer.concat(chunks) });
   }
@@ -53,34 +53,38 @@ export async function* followLogs(
   query: LogQuery,
   options: Pick<Budget, "signal" | "token">,
 ): AsyncGenerator<LogPart> {
-  const task = taskOf(allocation, query.task);
+  const task = resolveTaskName(allocation, query.task);
   const done = childController(options.signal);
   const { signal } = done;
   const reader = { isBusy: false, lastMs: performance.now() };
-  const end = untilEnded(nomad, allocation, { ...options, signal });
+  const end = waitForAllocationEnd(nomad, allocation, { ...options, signal });
   // Nomad keeps the stream open after the task has ended, so it is closed here once the whole log has been read.
   const drained = end
     .then(async ({ error }) => {
-      while (error === undefined && !signal.aborted && (reader.isBusy || performance.now() - reader.lastMs < DRAIN_MS))
-        await sleep(DRAIN_POLL_MS);
+      while (
+        error === undefined &&
+        !signal.aborted &&
+        (reader.isBusy || performance.now() - reader.lastMs < DRAIN_IDLE_TIMEOUT_MS)
+      )
+        await sleep(DRAIN_POLL_INTERVAL_MS);
     })
     .finally(() => done.abort());
-  const lastBytes = query.whole === true ? undefined : FOLLOW_FROM_BYTES;
+  const lastBytes = query.whole === true ? undefined : FOLLOW_TAIL_BYTES;
   const logOf = (stream: LogPart["stream"]) => ({ allocationId: allocation.id, task, stream });
-  const unread = new Set(streamsOf(query));
+  const unread = new Set(requestedStreams(query));
   try {
-    const sources = streamsOf(query).map(async function* (stream): AsyncGenerator<LogPart> {
+    const sources = requestedStreams(query).map(async function* (stream): AsyncGenerator<LogPart> {
       const log = logOf(stream);
       for await (const bytes of await nomad.logs({ ...log, follow: true, lastBytes }, { ...options, signal }))
         yield { ...log, bytes };
       // Nomad also closes the stream after an error of its own, and a proxy can close it at any time.
-      if ((await Promise.race([end, systemClock.sleep(END_REPORTED_MS, signal)])) === undefined)
+      if ((await Promise.race([end, systemClock.sleep(END_REPORT_TIMEOUT_MS, signal)])) === undefined)
         throw new PlacementError(
           "unavailable",
           `Nomad closed the log of allocation ${allocation.id}, which still runs`,
         );
     });
-    for await (const part of merged(sources)) {
+    for await (const part of mergeStreams(sources)) {
       unread.delete(part.stream);
       reader.isBusy = true;
       yield part;
@@ -104,37 +108,39 @@ export async function* followLogs(
  * Resolves when the allocation has ended or the signal aborts, and never rejects. `hasLog` is true if the client still
  * has the log. A failed poll is retried, unless Nomad would refuse it again: then `error` has the refusal.
  */
-async function untilEnded(
+async function waitForAllocationEnd(
   nomad: NomadJobs,
   { jobId, id }: JobAllocation,
   { signal, token }: Pick<Budget, "signal" | "token">,
 ): Promise<{ hasLog?: boolean; error?: NomadError }> {
   const polling = childController(signal);
-  let end: Awaited<ReturnType<typeof untilEnded>> = {};
+  let end: Awaited<ReturnType<typeof waitForAllocationEnd>> = {};
   const finish = (how: typeof end) => {
     end = how;
     polling.abort();
   };
-  const read = (at: BlockingQueryOptions) => nomad.jobAllocations(jobId, { ...at, waitMs: POLL_MS, token });
-  const take = ({ value }: { value: readonly JobAllocation[] }) => {
+  const read = (at: BlockingQueryOptions) =>
+    nomad.jobAllocations(jobId, { ...at, waitMs: BLOCKING_QUERY_WAIT_MS, token });
+  const onAllocations = ({ value }: { value: readonly JobAllocation[] }) => {
     const status = value.find((allocation) => allocation.id === id)?.clientStatus ?? "lost";
-    if (ENDED.has(status)) finish({ hasLog: status !== "lost" });
+    if (TERMINAL_STATUSES.has(status)) finish({ hasLog: status !== "lost" });
   };
-  const ended = (error: unknown) => {
+  const onPollResult = (error: unknown) => {
     if (error instanceof NomadError && !error.transient) finish({ error });
   };
-  await watchBlocking(systemClock, () => 0, read, take, { onResult: ended, backoff: new Backoff(Math.random, RETRY) })(
-    polling.signal,
-  );
+  await watchBlocking(systemClock, () => 0, read, onAllocations, {
+    onResult: onPollResult,
+    backoff: new Backoff(Math.random, POLL_BACKOFF),
+  })(polling.signal);
   polling.abort();
   return end;
 }
 
-function streamsOf({ stream }: LogQuery): ("stdout" | "stderr")[] {
+function requestedStreams({ stream }: LogQuery): ("stdout" | "stderr")[] {
   return stream === undefined ? ["stdout", "stderr"] : [stream];
 }
 
-function taskOf({ tasks, id }: JobAllocation, wanted: string | undefined): string {
+function resolveTaskName({ tasks, id }: JobAllocation, wanted: string | undefined): string {
   const names = [...tasks.keys()];
   const task = wanted === undefined ? names[0] : names.find((name) => name === wanted);
   if (task !== undefined) return task;
@@ -147,7 +153,7 @@ function taskOf({ tasks, id }: JobAllocation, wanted: string | undefined): strin
 }
 
 /** Merges the sources in the order in which their items arrive. It buffers at most one item per source. */
-export async function* merged<T>(sources: readonly AsyncGenerator<T>[]): AsyncGenerator<T> {
+export async function* mergeStreams<T>(sources: readonly AsyncGenerator<T>[]): AsyncGenerator<T> {
   const next = (source: AsyncGenerator<T>) => source.next().then((result) => ({ source, result }));
   const waiting = new Map(sources.map((source) => [source, next(source)]));
   try {

@@ -29,20 +29,20 @@ export function invalid(field: string, problem: string): PlacementError {
 }
 
 /** Converts an error of Nomad or Consul to a PlacementError, and returns any other error unchanged. */
-export function placementErrorOf(error: unknown, isLate = false): unknown {
+export function toPlacementError(error: unknown, isPastDeadline = false): unknown {
   if (!(error instanceof AgentError)) return error;
-  const text = isLate ? `no answer before the call's deadline: ${error.message}` : error.message;
-  return new PlacementError(codeOf(error), text, { cause: error });
+  const text = isPastDeadline ? `no answer before the call's deadline: ${error.message}` : error.message;
+  return new PlacementError(placementCodeFor(error), text, { cause: error });
 }
 
-const OUTAGES: ReadonlySet<string> = new Set(["unreachable", "aborted", "no-leader", "rate-limited"]);
+const OUTAGE_CODES: ReadonlySet<string> = new Set(["unreachable", "aborted", "no-leader", "rate-limited"]);
 
 /** Returns true if Nomad or Consul is unavailable, which means that the request itself is not at fault. */
 export function isOutage(error: unknown): boolean {
-  return error instanceof AgentError && OUTAGES.has(error.code);
+  return error instanceof AgentError && OUTAGE_CODES.has(error.code);
 }
 
-function codeOf(error: AgentError): PlacementError["code"] {
+function placementCodeFor(error: AgentError): PlacementError["code"] {
   if (error.code === "permission") return "denied";
   if (error.code === "rejected") return "refused";
   return error.code === "not-found" ? "not-found" : "unavailable";

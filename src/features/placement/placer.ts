@@ -6,29 +6,29 @@ import { passedOverIn, type PassedOver, readMeta } from "../../agents/nomad/job-
 import type { JobAllocation, JobDocument, NomadJob } from "../../agents/nomad/api.js";
 import { invalid, PlacementError } from "./placement-error.js";
 import { orderHash, type SpawnOrder } from "./spawn-order.js";
-import { failoverMs } from "./move/move-rules.js";
+import { maxFailoverMs } from "./move/move-rules.js";
 import type { Spawned } from "./workloads.js";
 import type { Budget, Parts } from "./parts.js";
 import { readLogs } from "./log-reading.js";
 import { byReason } from "../../policy/no-match.js";
-import type { Choice } from "./choose/node-selection.js";
-import { jobIdOf, jobOf, killMsOf, portLabel } from "./job/job.js";
-import { type Start, type Started, waitForStart } from "./job/job-start.js";
+import type { NodeChoice } from "./choose/node-selection.js";
+import { jobIdOf, jobOf, shutdownTimeoutMs, portLabel } from "./job/job.js";
+import { type StartState, type StartResult, waitForStart } from "./job/job-start.js";
 import type { JsonObject } from "./job/job-template.js";
-import { type Driver, readReference, type Reference } from "./job/reference.js";
+import { type Driver, readReference, type ImageReference } from "./job/reference.js";
 
-const MAX_NODES = 5;
-const KBIT = 1_000;
+const MAX_NODES_TRIED = 5;
+const KBIT_PER_MBIT = 1_000;
 /**
  * A program that exits at once on two nodes most likely does so on all, so the search ends there. Other start failures
  * can be specific to a node and do not count toward this limit.
  */
-const MAX_ENDED = 2;
-const LAST_LINES = 10;
-const LAST_CHARACTERS = 2_000;
+const MAX_IMMEDIATE_EXITS = 2;
+const LOG_TAIL_LINES = 10;
+const LOG_TAIL_MAX_LENGTH = 2_000;
 
 /** Describes what an earlier request with the same ID has left in Nomad. */
-interface Left {
+interface EarlierAttempt {
   /** This is the job's modify index in Nomad, or 0 if there is no job. */
   index: number;
   /** The next registration of the job gets this generation number. */
@@ -40,7 +40,7 @@ interface Left {
 }
 
 /** A batch program that ran and exited with an error has started successfully: the caller gets its exit code. */
-function hasFailed<S extends Start>({ batch }: SpawnOrder, start: S): start is Extract<S, { state: "failed" }> {
+function hasFailed<S extends StartState>({ batch }: SpawnOrder, start: S): start is Extract<S, { state: "failed" }> {
   return start.state === "failed" && !(batch && start.exitCode !== undefined);
 }
 
@@ -64,15 +64,15 @@ export class Placer {
     // Look for the job first, because the same request may have been sent before or at the same time.
     const id = jobIdOf(requestId);
     const job = await nomad.job(id, budget);
-    const left: Left =
-      job === null ? { index: 0, generation: 1, rejected: [] } : await this.#leftOf(job, order, budget);
-    const { policy, warnings } = placement.open(order.policy, job?.stopped === false);
-    const { rejected, started } = left;
-    const answer = { id, requestId, passedOver: rejected, policyWarnings: warnings };
-    if (started !== undefined) return { ...answer, ...started };
+    const attempt: EarlierAttempt =
+      job === null ? { index: 0, generation: 1, rejected: [] } : await this.#readEarlierAttempt(job, order, budget);
+    const { policy, warnings } = placement.openRequestPolicy(order.policy, job?.stopped === false);
+    const { rejected, started } = attempt;
+    const response = { id, requestId, passedOver: rejected, policyWarnings: warnings };
+    if (started !== undefined) return { ...response, ...started };
 
     // Try the nodes in order, the best first. Each one is reserved while it is tried.
-    let { index, generation } = left;
+    let { index, generation } = attempt;
     const failedOn = rejected.map(({ node }) => node);
     const ended: JobAllocation[] = [];
     const wanted = {
@@ -81,18 +81,18 @@ export class Placer {
       driver,
       policy,
       rejected,
-      promisedKbit: order.bandwidthMbit * KBIT,
+      promisedKbit: order.bandwidthMbit * KBIT_PER_MBIT,
       hostPorts: order.ports.map(({ host }) => host),
-      maxNodes: MAX_NODES,
+      maxNodes: MAX_NODES_TRIED,
     };
     for await (const choice of placement.choices(wanted, budget)) {
       const { name: node } = choice.node;
       const { id: decisionId } = choice.sealed;
-      const document = this.#document(order, reference, choice, { generation, rejected });
+      const document = this.#buildJob(order, reference, choice, { generation, rejected });
       const plan = await placement.plan(wanted, choice, document, budget);
       if (plan === undefined) continue;
-      const decision = decisionOf(choice);
-      if (dryRun) return { ...answer, url: "", node, status: "planned", decisionId, decision, plan };
+      const decision = decisionForResponse(choice);
+      if (dryRun) return { ...response, url: "", node, status: "planned", decisionId, decision, plan };
 
       // Register the job. If another sidecar has registered it in the meantime, start over to report that result.
       const earlier = index === 0 ? [] : (await nomad.jobAllocations(id, budget)).value.map((one) => one.id);
@@ -104,14 +104,14 @@ export class Placer {
       // Wait for the start, so that a failure can be retried on the next node before the caller gets a response.
       const start = await waitForStart(nomad, id, earlier, budget);
       if (!hasFailed(order, start)) {
-        if (start.state !== "pending") outcomes.ran(node, failedOn);
-        const killMs = killMsOf(this.templates.get(driver) as JsonObject);
+        if (start.state !== "pending") outcomes.recordRun(node, failedOn);
+        const killMs = shutdownTimeoutMs(this.templates.get(driver) as JsonObject);
         return {
-          ...answer,
-          ...(await this.#started(order, start, node, budget)),
+          ...response,
+          ...(await this.#describeStart(order, start, node, budget)),
           decisionId,
           decision,
-          failoverMs: failoverMs(choice.stop?.withinMs, killMs),
+          failoverMs: maxFailoverMs(choice.stop?.withinMs, killMs),
         };
       }
       rejected.push({ node, reason: start.reason });
@@ -119,21 +119,21 @@ export class Placer {
       if (start.allocation === undefined) continue;
       failedOn.push(node);
       if (start.exitCode !== undefined) ended.push(start.allocation);
-      if (start.exitCode === 0 || ended.length === MAX_ENDED) break;
+      if (start.exitCode === 0 || ended.length === MAX_IMMEDIATE_EXITS) break;
     }
     return this.#giveUp(id, dryRun ? 0 : index, rejected, ended.at(-1), budget);
   }
 
-  async #leftOf(job: NomadJob, order: SpawnOrder, budget: Budget): Promise<Left> {
+  async #readEarlierAttempt(job: NomadJob, order: SpawnOrder, budget: Budget): Promise<EarlierAttempt> {
     const { nomad } = this.deps;
     const { requestId } = order;
     const meta = readMeta(job.meta);
     if (meta === undefined)
       throw new PlacementError("conflict", `Nomad has another job with the ID ${job.id}, which was not placed here`);
     const { source, placed } = meta;
-    const left = { index: job.modifyIndex, generation: source.generation + 1, rejected: [] };
+    const attempt = { index: job.modifyIndex, generation: source.generation + 1, rejected: [] };
     // Such a job was stopped because it started on no node, and is kept only for its log. Its request ID can be reused.
-    if (job.stopped && (await nomad.jobAllocations(job.id, budget)).value[0]?.clientStatus === "failed") return left;
+    if (job.stopped && (await nomad.jobAllocations(job.id, budget)).value[0]?.clientStatus === "failed") return attempt;
     if (meta.orderHash !== orderHash(order))
       throw new PlacementError(
         "conflict",
@@ -146,12 +146,12 @@ export class Placer {
       );
     const start = await waitForStart(nomad, job.id, [], budget);
     if (!hasFailed(order, start)) {
-      const started = await this.#started(order, start, placed?.node, budget);
-      return { ...left, started: { ...started, decisionId: source.decisionId } };
+      const started = await this.#describeStart(order, start, placed?.node, budget);
+      return { ...attempt, started: { ...started, decisionId: source.decisionId } };
     }
     return start.allocation === undefined || placed === undefined
-      ? left
-      : { ...left, rejected: [{ node: placed.node, reason: start.reason }] };
+      ? attempt
+      : { ...attempt, rejected: [{ node: placed.node, reason: start.reason }] };
   }
 
   /**
@@ -166,17 +166,20 @@ export class Placer {
     budget: Budget,
   ): Promise<never> {
     const { nomad, locks } = this.deps;
-    const output = ended === undefined ? "" : await this.#lastLines(ended, budget);
+    const output = ended === undefined ? "" : await this.#readLogTail(ended, budget);
     const hasFailed = ended?.clientStatus === "failed";
     if (index > 0)
-      await locks.hold(jobId, budget, async (at) => {
-        if ((await nomad.job(jobId, at))?.modifyIndex === index) await nomad.stop(jobId, { ...at, purge: !hasFailed });
+      await locks.hold(jobId, budget, async (lockedDeadline) => {
+        if ((await nomad.job(jobId, lockedDeadline))?.modifyIndex === index)
+          await nomad.stop(jobId, { ...lockedDeadline, purge: !hasFailed });
       });
-    const why = byReason(rejected, rejected.length < MAX_NODES ? "nodes" : "nodes that were tried").join("; ");
+    const reasons = byReason(rejected, rejected.length < MAX_NODES_TRIED ? "nodes" : "nodes that were tried").join(
+      "; ",
+    );
     throw new PlacementError(
       "nobody-runs-it",
       [
-        ended === undefined ? `no node can run it: ${why}` : `${jobId}: its program ends at once. ${why}`,
+        ended === undefined ? `no node can run it: ${reasons}` : `${jobId}: its program ends at once. ${reasons}`,
         ...(output === "" ? [] : [`Its last lines:\n${output}`]),
         ...(hasFailed ? [`All of its output: hypercore cluster logs ${ended.id.slice(0, 8)}`] : []),
         ...(ended === undefined || hasFailed
@@ -187,22 +190,22 @@ export class Placer {
   }
 
   /** Returns the last lines of stdout and stderr, or an empty string if they cannot be read. */
-  async #lastLines(allocation: JobAllocation, budget: Budget): Promise<string> {
+  async #readLogTail(allocation: JobAllocation, budget: Budget): Promise<string> {
     const parts = await readLogs(this.deps.nomad, allocation, { id: allocation.id }, budget).catch(() => []);
     const lines = parts.flatMap(({ bytes }) => Buffer.from(bytes).toString().trimEnd().split("\n"));
     const text = lines
       .filter((line) => line !== "")
-      .slice(-LAST_LINES)
+      .slice(-LOG_TAIL_LINES)
       .map((line) => `  ${line}`)
       .join("\n");
-    return text.slice(-LAST_CHARACTERS).toWellFormed();
+    return text.slice(-LOG_TAIL_MAX_LENGTH).toWellFormed();
   }
 
-  #document(
+  #buildJob(
     order: SpawnOrder,
-    reference: Reference,
-    { node, nomadNodeId, sealed, stop }: Choice,
-    { generation, rejected }: Pick<Left, "generation" | "rejected">,
+    reference: ImageReference,
+    { node, nomadNodeId, sealed, stop }: NodeChoice,
+    { generation, rejected }: Pick<EarlierAttempt, "generation" | "rejected">,
   ): JobDocument {
     const template = this.templates.get(reference.driver) as JsonObject;
     const placed = {
@@ -211,7 +214,7 @@ export class Placer {
       moves: 0,
       tried: [],
       stopAfterMs: stop?.afterMs ?? 0,
-      killMs: killMsOf(template),
+      killMs: shutdownTimeoutMs(template),
       ...passedOverIn(rejected),
     };
     const source = { ...order, decisionId: sealed.id, generation };
@@ -219,9 +222,9 @@ export class Placer {
     return jobOf({ template, reference, order, meta, nomadNodeId, stop: stop?.clause });
   }
 
-  async #started(
+  async #describeStart(
     { ports, dynamicPorts }: SpawnOrder,
-    { state, allocation }: Started,
+    { state, allocation }: StartResult,
     node: string | undefined,
     budget: Budget,
   ): Promise<Pick<Spawned, "url" | "node" | "status" | "allocationId">> {
@@ -238,7 +241,7 @@ export class Placer {
 }
 
 /** Returns the decision as API clients get it: the stored document plus the ranking of all nodes. */
-function decisionOf({ sealed, decision }: Choice): object {
+function decisionForResponse({ sealed, decision }: NodeChoice): object {
   return {
     ...(JSON.parse(sealed.document) as object),
     order: decision.all().map(({ node, place, status, scorePpm, comparedPpm }) => ({

@@ -6,13 +6,13 @@ import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } f
 import { typed } from "../../agents/typed-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { MAX_STORED_BYTES } from "../../policy/stored-policy.js";
-import { wholeReference } from "./job/reference.js";
+import { normalizeReference } from "./job/reference.js";
 import { invalid } from "./placement-error.js";
 
 /** A spawn request after validation, with defaults filled in. */
 export interface SpawnOrder extends ReturnType<typeof readSpawn> {}
 
-const FIELDS = [
+const SPAWN_FIELDS = [
   "image_ref",
   "cores",
   "memory",
@@ -28,7 +28,7 @@ const FIELDS = [
   "bandwidth_mbit",
   "name",
 ] as const;
-export type RawSpawn = Partial<Record<(typeof FIELDS)[number], unknown>>;
+export type RawSpawn = Partial<Record<(typeof SPAWN_FIELDS)[number], unknown>>;
 
 export const SPAWN_LIMITS = {
   cores: 512,
@@ -45,18 +45,18 @@ const MIN_CPU_MHZ = 10;
 const MIN_MEMORY_MB = 10;
 const ENV_NAME = /^[A-Za-z_][A-Za-z0-9_]*$/;
 /** These names are refused as environment variables, because they have a special meaning in a JavaScript object. */
-const NO_NAMES: ReadonlySet<string> = new Set(["__proto__", "constructor", "prototype"]);
+const RESERVED_ENV_NAMES: ReadonlySet<string> = new Set(["__proto__", "constructor", "prototype"]);
 
 /**
  * Rejects unknown fields and an empty request ID in a JSON request. A mistyped field would otherwise be ignored, and an
  * empty ID usually comes from an unset variable. Throws PlacementError `invalid`.
  */
 export function checkFields(raw: Readonly<Record<string, unknown>>): void {
-  const unknown = Object.keys(raw).find((name) => !FIELDS.some((field) => field === name));
+  const unknown = Object.keys(raw).find((name) => !SPAWN_FIELDS.some((field) => field === name));
   if (unknown !== undefined)
     throw invalid(
       JSON.stringify(unknown.slice(0, 80)),
-      `is not a field of a spawn request. Fields: ${FIELDS.join(", ")}`,
+      `is not a field of a spawn request. Fields: ${SPAWN_FIELDS.join(", ")}`,
     );
   if (raw["request_id"] === "") throw invalid("request_id", "is empty. Leave it out to get a new one");
 }
@@ -66,8 +66,8 @@ export function checkFields(raw: Readonly<Record<string, unknown>>): void {
  * `invalid`.
  */
 export function readSpawn(raw: RawSpawn, newId: () => string) {
-  const imageRef = imageRefOf(raw.image_ref);
-  const cores = integer("cores", raw.cores, 1, SPAWN_LIMITS.cores);
+  const imageRef = parseImageRef(raw.image_ref);
+  const cores = parseInteger("cores", raw.cores, 1, SPAWN_LIMITS.cores);
   const order = {
     imageRef,
     cores,
@@ -77,33 +77,33 @@ export function readSpawn(raw: RawSpawn, newId: () => string) {
     cpuMhz:
       (raw.cpu_mhz ?? 0) === 0
         ? cores * MHZ_PER_CORE
-        : integer("cpu_mhz", raw.cpu_mhz, MIN_CPU_MHZ, SPAWN_LIMITS.cores * MHZ_PER_CORE),
-    memoryMb: integer("memory", raw.memory, MIN_MEMORY_MB, SPAWN_LIMITS.memoryMb, " (megabytes)"),
+        : parseInteger("cpu_mhz", raw.cpu_mhz, MIN_CPU_MHZ, SPAWN_LIMITS.cores * MHZ_PER_CORE),
+    memoryMb: parseInteger("memory", raw.memory, MIN_MEMORY_MB, SPAWN_LIMITS.memoryMb, " (megabytes)"),
     /** This much outgoing bandwidth is reserved for the workload. 0 reserves none. */
-    bandwidthMbit: integer("bandwidth_mbit", raw.bandwidth_mbit ?? 0, 0, MAX_BANDWIDTH_MBIT, " (Mbit/s)"),
+    bandwidthMbit: parseInteger("bandwidth_mbit", raw.bandwidth_mbit ?? 0, 0, MAX_BANDWIDTH_MBIT, " (Mbit/s)"),
     /** The ports are sorted by host port. */
-    ports: portsOf(raw.ports),
+    ports: parsePorts(raw.ports),
     /** Nomad chooses the host port for each of these workload ports. The list is sorted. */
-    dynamicPorts: list("dynamic_ports", raw.dynamic_ports, SPAWN_LIMITS.ports)
-      .map((port) => integer("dynamic_ports", port, 1, 65_535))
+    dynamicPorts: parseList("dynamic_ports", raw.dynamic_ports, SPAWN_LIMITS.ports)
+      .map((port) => parseInteger("dynamic_ports", port, 1, 65_535))
       .sort((a, b) => a - b),
-    env: envOf(raw.env),
-    dryRun: flag("dry_run", raw.dry_run),
+    env: parseEnv(raw.env),
+    dryRun: parseBoolean("dry_run", raw.dry_run),
     /** Requests with the same ID refer to the same workload. */
-    requestId: requestIdOf(raw.request_id, newId),
+    requestId: parseRequestId(raw.request_id, newId),
     /** If this is true, the old and the new allocation may both run for a while during a move. */
-    allowOverlap: flag("allow_overlap", raw.allow_overlap),
+    allowOverlap: parseBoolean("allow_overlap", raw.allow_overlap),
     /** If this is true, the program runs once to its end and is not restarted. */
-    batch: flag("batch", raw.batch),
+    batch: parseBoolean("batch", raw.batch),
   };
   const workloadPorts = [...order.ports.map(({ workload }) => workload), ...order.dynamicPorts];
   if (new Set(workloadPorts).size < workloadPorts.length)
     throw invalid("ports", "have a workload port twice; each can have only one host port");
   return omitUndefined({
     ...order,
-    policy: policyOf(raw.policy),
+    policy: parsePolicy(raw.policy),
     /** The name is only a label for people, so it is not part of the request's hash. */
-    name: nameOf(raw.name),
+    name: parseWorkloadName(raw.name),
   });
 }
 
@@ -141,13 +141,13 @@ export function orderHash({
     .digest("hex");
 }
 
-function imageRefOf(value: unknown): string {
+function parseImageRef(value: unknown): string {
   if (typeof value !== "string" || value === "")
     throw invalid(
       "image_ref",
       "is missing. Use an image such as nginx:1.27, or a program such as exec:///usr/bin/python3?arg=-V",
     );
-  const reference = wholeReference(typed(value));
+  const reference = normalizeReference(typed(value));
   if (/\s/.test(reference))
     throw invalid(
       "image_ref",
@@ -158,23 +158,23 @@ function imageRefOf(value: unknown): string {
   return reference;
 }
 
-function requestIdOf(value: unknown, newId: () => string): string {
+function parseRequestId(value: unknown, newId: () => string): string {
   if ((value ?? "") === "") return newId();
   if (typeof value !== "string" || !REQUEST_ID.test(value)) throw invalid("request_id", `must match ${REQUEST_ID}`);
   return value;
 }
 
-function nameOf(value: unknown): string | undefined {
+function parseWorkloadName(value: unknown): string | undefined {
   if ((value ?? "") === "") return undefined;
   if (typeof value === "string" && WORKLOAD_NAME.test(value)) return value;
   throw invalid(
     "name",
-    `${shown(value)} is not a name for a workload. Use 1 to 64 letters, digits, ".", "_" and "-", and not the form of an ID`,
+    `${describeValue(value)} is not a name for a workload. Use 1 to 64 letters, digits, ".", "_" and "-", and not the form of an ID`,
   );
 }
 
 /** Parses an object that maps host ports, as decimal strings, to workload ports. */
-function portsOf(value: unknown) {
+function parsePorts(value: unknown) {
   const ports = value ?? {};
   if (typeof ports !== "object" || Array.isArray(ports))
     throw invalid("ports", 'must be an object of host port to workload port, such as {"8080": 80}');
@@ -182,25 +182,25 @@ function portsOf(value: unknown) {
   if (entries.length > SPAWN_LIMITS.ports) throw invalid("ports", `can have at most ${SPAWN_LIMITS.ports} entries`);
   return entries
     .map(([host, workload]) => ({
-      host: integer("ports: the host port", /^-?\d{1,15}$/.test(host) ? Number(host) : host, 1, 65_535),
-      workload: integer("ports: the workload port", workload, 1, 65_535),
+      host: parseInteger("ports: the host port", /^-?\d{1,15}$/.test(host) ? Number(host) : host, 1, 65_535),
+      workload: parseInteger("ports: the workload port", workload, 1, 65_535),
     }))
     .sort((a, b) => a.host - b.host);
 }
 
-function envOf(value: unknown): string[] {
-  const env = list("env", value, SPAWN_LIMITS.env).map((entry) => {
+function parseEnv(value: unknown): string[] {
+  const env = parseList("env", value, SPAWN_LIMITS.env).map((entry) => {
     const name = typeof entry === "string" ? (entry.split("=", 1)[0] ?? "") : "";
     if (
       typeof entry !== "string" ||
       !entry.includes("=") ||
       !ENV_NAME.test(name) ||
-      NO_NAMES.has(name) ||
+      RESERVED_ENV_NAMES.has(name) ||
       entry.includes("\0")
     ) {
       throw invalid(
         "env",
-        `${JSON.stringify(name)}: write NAME=value. A name has letters, digits and _, does not begin with a digit, and is none of ${[...NO_NAMES].join(", ")}`,
+        `${JSON.stringify(name)}: write NAME=value. A name has letters, digits and _, does not begin with a digit, and is none of ${[...RESERVED_ENV_NAMES].join(", ")}`,
       );
     }
     return entry;
@@ -210,9 +210,9 @@ function envOf(value: unknown): string[] {
   return env;
 }
 
-function policyOf(value: unknown): Uint8Array | undefined {
+function parsePolicy(value: unknown): Uint8Array | undefined {
   if ((value ?? "") === "") return undefined;
-  const bytes = typeof value === "string" ? policyIn(value) : value;
+  const bytes = typeof value === "string" ? decodePolicyText(value) : value;
   if (!(bytes instanceof Uint8Array))
     throw invalid("policy", "must be a policy file: its text, or its bytes as base64. A name is not possible here");
   if (bytes.length > SPAWN_LIMITS.policyBytes)
@@ -224,33 +224,33 @@ function policyOf(value: unknown): Uint8Array | undefined {
  * Decodes a policy that JSON carries either as text or as base64. The text begins with "{", which base64 never
  * contains. Returns undefined for anything else, such as the name of a stored policy.
  */
-function policyIn(text: string): Uint8Array | undefined {
+function decodePolicyText(text: string): Uint8Array | undefined {
   if (text.trimStart().startsWith("{")) return Buffer.from(text);
   const bytes = Buffer.from(text, "base64");
   return bytes.includes("{") || bytes.includes("asm") ? bytes : undefined;
 }
 
-function integer(field: string, value: unknown, min: number, max: number, unit = ""): number {
+function parseInteger(field: string, value: unknown, min: number, max: number, unit = ""): number {
   if (typeof value !== "number" || !Number.isInteger(value) || value < min || value > max) {
-    throw invalid(field, `${shown(value)} is not an integer from ${min} to ${max}${unit}`);
+    throw invalid(field, `${describeValue(value)} is not an integer from ${min} to ${max}${unit}`);
   }
   return value;
 }
 
-function list(field: string, value: unknown, most: number): unknown[] {
+function parseList(field: string, value: unknown, maxEntries: number): unknown[] {
   const all = value ?? [];
   if (!Array.isArray(all)) throw invalid(field, "must be a list");
-  if (all.length > most) throw invalid(field, `can have at most ${most} entries`);
+  if (all.length > maxEntries) throw invalid(field, `can have at most ${maxEntries} entries`);
   return all as unknown[];
 }
 
-function flag(field: string, value: unknown): boolean {
+function parseBoolean(field: string, value: unknown): boolean {
   const isSet = value ?? false;
   if (typeof isSet !== "boolean") throw invalid(field, "must be true or false");
   return isSet;
 }
 
-function shown(value: unknown): string {
+function describeValue(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value.slice(0, 40));
   if (typeof value === "number") return String(value);
   return (value ?? undefined) === undefined ? "nothing" : `a value of type ${typeof value}`;

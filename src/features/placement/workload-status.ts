@@ -31,16 +31,16 @@ export interface WorkloadStatus {
   passedOver: readonly PassedOver[];
 }
 
-const MAX_LISTED = 200;
-const READS_AT_ONCE = 8;
+const MAX_LISTED_WORKLOADS = 200;
+const MAX_CONCURRENT_READS = 8;
 
 /** Returns undefined if IBRL did not place the job. `allocations` must be sorted newest first. */
-export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): WorkloadStatus | undefined {
+export function workloadStatusOf(job: NomadJob, allocations: readonly JobAllocation[]): WorkloadStatus | undefined {
   const meta = readMeta(job.meta);
   if (meta === undefined) return undefined;
-  const [newest] = newestVersion(allocations);
+  const [newest] = allocationsOfNewestVersion(allocations);
   const { placed, source } = meta;
-  const end = newest === undefined ? undefined : lastEnd(newest);
+  const end = newest === undefined ? undefined : lastTaskExit(newest);
   const base = {
     id: job.id,
     name: workloadName({ job: job.id, source }),
@@ -70,7 +70,7 @@ export function statusOf(job: NomadJob, allocations: readonly JobAllocation[]): 
   }
 }
 
-export function newestVersion(allocations: readonly JobAllocation[]): JobAllocation[] {
+export function allocationsOfNewestVersion(allocations: readonly JobAllocation[]): JobAllocation[] {
   const version = Math.max(...allocations.map(({ jobVersion }) => jobVersion));
   return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
@@ -79,7 +79,7 @@ export function newestVersion(allocations: readonly JobAllocation[]): JobAllocat
  * Lists up to 200 workloads that should be running but are not. It skips a job that cannot be read. Rejects with
  * NomadError.
  */
-export async function notRunning(
+export async function listNotRunning(
   { nomad, leftOut }: Pick<Parts, "nomad" | "leftOut">,
   budget: Pick<Budget, "signal">,
 ): Promise<WorkloadStatus[]> {
@@ -91,18 +91,18 @@ export async function notRunning(
   for (const allocation of all)
     if (allocation.jobVersion > (newest.get(allocation.jobId)?.jobVersion ?? -1))
       newest.set(allocation.jobId, allocation);
-  const doubtful = jobs
+  const notRunningJobs = jobs
     .filter(({ id, stopped }) => !stopped && newest.get(id)?.clientStatus !== "running")
-    .slice(0, MAX_LISTED);
+    .slice(0, MAX_LISTED_WORKLOADS);
   const found: WorkloadStatus[] = [];
-  await forEachOf(doubtful, READS_AT_ONCE, async ({ id }) => {
+  await forEachOf(notRunningJobs, MAX_CONCURRENT_READS, async ({ id }) => {
     try {
       const [job, { value: allocations }] = await Promise.all([
         nomad.job(id, budget),
         nomad.jobAllocations(id, budget),
       ]);
-      const status = job === null ? undefined : statusOf(job, allocations);
-      if (status !== undefined && isWrong(status)) found.push(status);
+      const status = job === null ? undefined : workloadStatusOf(job, allocations);
+      if (status !== undefined && needsAttention(status)) found.push(status);
     } catch (error) {
       if (!isFaultOfItem(error)) throw error;
       leftOut.add("placement", `job ${id}`, error);
@@ -112,10 +112,15 @@ export async function notRunning(
 }
 
 /** Nomad reports one of these event types for a task that could not be started. */
-export const NEVER_RAN = ["Driver Failure", "Setup Failure", "Failed Validation", "Failed Artifact Download"];
+export const START_FAILURE_EVENTS = [
+  "Driver Failure",
+  "Setup Failure",
+  "Failed Validation",
+  "Failed Artifact Download",
+];
 
 /** Returns true if the workload should be running but is not. A first start that is still in progress is no problem. */
-export function isWrong({ status, reason }: WorkloadStatus): boolean {
+export function needsAttention({ status, reason }: WorkloadStatus): boolean {
   return status === "starting" ? reason !== "" : ["waiting", "failed", "lost"].includes(status);
 }
 
@@ -123,23 +128,25 @@ export function isWrong({ status, reason }: WorkloadStatus): boolean {
  * Describes the latest exit or start failure of the allocation's tasks, or returns undefined if there was none. If one
  * task failed, only failed tasks count, because Nomad then kills the others.
  */
-export function lastEnd({
+export function lastTaskExit({
   tasks,
 }: Pick<JobAllocation, "tasks">): { reason: string; exitCode: number | undefined } | undefined {
   const failed = [...tasks].filter(([, task]) => task.failed);
   const ends = (failed.length > 0 ? failed : [...tasks]).flatMap(([task, { events }]) =>
-    events.filter(({ type }) => type === "Terminated" || NEVER_RAN.includes(type)).map((event) => ({ task, event })),
+    events
+      .filter(({ type }) => type === "Terminated" || START_FAILURE_EVENTS.includes(type))
+      .map((event) => ({ task, event })),
   );
   const last = ends.sort((a, b) => a.event.atNs - b.event.atNs).at(-1);
   if (last === undefined) return undefined;
   const { signal, exitCode } = last.event;
   return {
-    reason: `task ${last.task}: ${endText(last.event)}`,
+    reason: `task ${last.task}: ${describeExit(last.event)}`,
     exitCode: signal === undefined ? exitCode : 128 + signal,
   };
 }
 
-function endText({ type, message, exitCode, signal }: TaskEvent): string {
+function describeExit({ type, message, exitCode, signal }: TaskEvent): string {
   if (type !== "Terminated") return `${type}: ${message}`;
   return signal === undefined ? `ended with exit code ${exitCode ?? "unknown"}` : `killed by signal ${signal}`;
 }

@@ -8,26 +8,26 @@ import type { TrafficPart } from "../../../policy/file/policy.js";
 import type { StoredRecords } from "./stored-records.js";
 
 /** The window covers two reporting periods of the default length. */
-const LAST_MS = 7_200_000;
+const LOOKBACK_WINDOW_MS = 7_200_000;
 /** A smaller sample says nothing about where the traffic goes. */
-const LEAST_BYTES = 1_000_000;
+const MIN_SAMPLE_BYTES = 1_000_000;
 /** The timeout is short because the reports only improve a choice, while the workload may be down. */
-const WAIT_MS = 1_000;
+const READ_TIMEOUT_MS = 1_000;
 /** Only the largest destinations are kept, because the rest hardly affects the cost. */
-const MAX_PARTS = 8;
+const MAX_DESTINATIONS = 8;
 
 /**
  * Returns the job's bytes per destination from the reports of `node` that are signed with `publicKey`. Returns
  * undefined if there is too little traffic, or if the reports cannot be read in time. Never rejects.
  */
-export async function countedTraffic(
+export async function readMeasuredTraffic(
   stored: Pick<StoredRecords, "usage">,
   nowMs: number,
   job: string,
   { node, publicKey }: { node: string; publicKey: string },
 ): Promise<TrafficPart[] | undefined> {
   const documents = await stored
-    .usage({ node, fromMs: nowMs - LAST_MS, toMs: 0 }, { signal: AbortSignal.timeout(WAIT_MS) })
+    .usage({ node, fromMs: nowMs - LOOKBACK_WINDOW_MS, toMs: 0 }, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) })
     .catch(() => []);
   const rows = documents.flatMap(({ value }) => {
     const opened = verifyStatement(USAGE, sealedUsageIn(value) ?? new Uint8Array());
@@ -44,9 +44,9 @@ export async function countedTraffic(
       add(peer.node, peer.bytesIn + peer.bytesOut);
     }
   }
-  if ([...bytes.values()].reduce((sum, part) => sum + part, 0) < LEAST_BYTES) return undefined;
+  if ([...bytes.values()].reduce((sum, part) => sum + part, 0) < MIN_SAMPLE_BYTES) return undefined;
   const parts = [...bytes].flatMap(([to, share]): TrafficPart[] =>
     share <= 0 ? [] : [{ to: to === "" ? "internet" : { node: to }, share }],
   );
-  return parts.sort((a, b) => b.share - a.share).slice(0, MAX_PARTS);
+  return parts.sort((a, b) => b.share - a.share).slice(0, MAX_DESTINATIONS);
 }

@@ -5,12 +5,12 @@ import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.j
 
 export const DECISION_LIST_FILE = "decisions.json";
 
-const listed = {
+const listedDecisionFields = {
   id: matching(/^[0-9a-f]{32}$/),
   /** The decision placed this Nomad job. The field is absent if it placed nothing. */
   job: optional(text),
 };
-export interface ListedDecision extends Of<typeof listed> {}
+export interface ListedDecision extends Of<typeof listedDecisionFields> {}
 
 /**
  * Returns an empty list if the file is malformed, which leaves its decisions in KV. Throws StateError if the file
@@ -18,7 +18,7 @@ export interface ListedDecision extends Of<typeof listed> {}
  */
 export function readDecisionList(stateDir: string): ListedDecision[] {
   const read = ({ decisions }: Record<string, unknown>) =>
-    (decisions as unknown[]).filter((row) => hasFields(listed, row));
+    (decisions as unknown[]).filter((row) => hasFields(listedDecisionFields, row));
   return readDocument(join(stateDir, DECISION_LIST_FILE), read) ?? [];
 }
 

@@ -22,11 +22,11 @@ import { readMeta } from "../../../agents/nomad/job-meta.js";
  * A node keeps this many of its newest decisions in KV, plus older ones that a job still refers to. Each takes about 2
  * KiB plus 200 bytes per candidate, and at most 430 KiB.
  */
-export const KEPT_DECISIONS = 100;
+export const MAX_RECENT_DECISIONS = 100;
 /**
  * Each new decision triggers a check of this many old ones for deletion. It is more than one so that a backlog shrinks.
  */
-const CHECKED = 2;
+const PRUNE_BATCH_SIZE = 2;
 
 export class Decisions {
   constructor(
@@ -50,9 +50,9 @@ export class Decisions {
     options: CallOptions = {},
   ): Promise<{ decision: Decision; sealed: SealedDecision }> {
     const { clock, metrics, logger, clusterPolicy, consul } = this.deps;
-    const { identity, nodeRef: place } = this.deps.self;
+    const { identity, nodeRef } = this.deps.self;
     if (clusterPolicy?.fault !== undefined) throw new PlacementError("unavailable", clusterPolicy.fault);
-    if (place === undefined)
+    if (nodeRef === undefined)
       throw new PlacementError(
         "unavailable",
         "this sidecar has not joined a cluster yet, so it cannot place workloads",
@@ -73,43 +73,49 @@ export class Decisions {
       throw error;
     }
     metrics.policyDecision.observe((clock.monoMs() - startedMs) / 1_000);
-    this.#tell(decision);
-    return { decision, sealed: signDecision(decision, place, identity) };
+    this.#reportDecision(decision);
+    return { decision, sealed: signDecision(decision, nodeRef, identity) };
   }
 
-  #tell(decision: Decision): void {
+  #reportDecision(decision: Decision): void {
     const { metrics, logger } = this.deps;
     const [first] = decision.best(1);
     metrics.policyEvaluation(first === undefined ? "no-match" : "match");
     for (const { evaluation } of decision.applied)
       for (const [rule, count] of evaluation.violations) metrics.policyViolation(kindOf(rule), count);
-    const told = { policies: decision.policyNames, job: decision.request.job };
+    const logFields = { policies: decision.policyNames, job: decision.request.job };
     if (first === undefined)
-      logger.warn({ ...told, nodes: decision.table.size }, "no node satisfies the policy: no node was chosen");
+      logger.warn({ ...logFields, nodes: decision.table.size }, "no node satisfies the policy: no node was chosen");
     else if (first.status === "violating")
-      logger.warn({ ...told, node: first.node }, "every node violates the permissive policy: chose the best of them");
+      logger.warn(
+        { ...logFields, node: first.node },
+        "every node violates the permissive policy: chose the best of them",
+      );
   }
 
   /** Writes the decision to KV and prunes old ones. If it rejects with ConsulError, nothing may act on the decision. */
-  async keep({ id, key, document, signed }: SealedDecision, options: CallOptions = {}): Promise<void> {
+  async store({ id, key, document, signed }: SealedDecision, options: CallOptions = {}): Promise<void> {
     const { job } = signed.record;
-    this.#change((all) => [...all.filter((other) => other.id !== id), { id, ...(job === undefined ? {} : { job }) }]);
+    this.#updateList((all) => [
+      ...all.filter((other) => other.id !== id),
+      { id, ...(job === undefined ? {} : { job }) },
+    ]);
     await this.deps.consul.kvPut(key, document, options);
-    await this.#dropOld(options).catch((error: unknown) => this.#stale(error));
+    await this.#pruneOld(options).catch((error: unknown) => this.#logPruneFailure(error));
   }
 
-  async #dropOld(options: CallOptions): Promise<void> {
+  async #pruneOld(options: CallOptions): Promise<void> {
     const { consul, nomad, stateDir } = this.deps;
     const decisionOf = async (job: string) =>
       readMeta((await nomad.job(job, options))?.meta ?? new Map())?.source.decisionId;
-    for (const old of readDecisionList(stateDir).slice(0, -KEPT_DECISIONS).slice(0, CHECKED)) {
+    for (const old of readDecisionList(stateDir).slice(0, -MAX_RECENT_DECISIONS).slice(0, PRUNE_BATCH_SIZE)) {
       // A job that cannot be read may still refer to the decision. One such entry must not block the others.
-      const isNamed = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
-      if (!isNamed) await consul.kvDelete(decisionKey(old.id), options);
+      const isReferenced = old.job !== undefined && (await decisionOf(old.job).catch(() => old.id)) === old.id;
+      if (!isReferenced) await consul.kvDelete(decisionKey(old.id), options);
       // A decision that stays moves behind the other old ones, and is checked again after them.
-      this.#change((all) => {
+      this.#updateList((all) => {
         const others = all.filter(({ id }) => id !== old.id);
-        return isNamed ? others.toSpliced(-KEPT_DECISIONS, 0, old) : others;
+        return isReferenced ? others.toSpliced(-MAX_RECENT_DECISIONS, 0, old) : others;
       });
     }
   }
@@ -118,17 +124,17 @@ export class Decisions {
    * Updates the list on disk. Callers add a decision before they write it to KV and remove it after they delete it
    * there, so the list never misses one.
    */
-  #change(of: (all: readonly ListedDecision[]) => ListedDecision[]): void {
+  #updateList(of: (all: readonly ListedDecision[]) => ListedDecision[]): void {
     const { stateDir } = this.deps;
     try {
       writeDecisionList(stateDir, of(readDecisionList(stateDir)));
     } catch (error) {
-      this.#stale(error);
+      this.#logPruneFailure(error);
     }
   }
 
   /** A failed cleanup is only logged, because no placement depends on it. */
-  #stale(error: unknown): void {
+  #logPruneFailure(error: unknown): void {
     this.deps.logger.warn({ err: error }, "could not delete an old decision from Consul KV");
   }
 }

@@ -17,7 +17,7 @@ export interface NomadLoads {
  */
 export function nodeLoads(
   nodes: readonly NodeView[],
-  { job, promisedKbit: askedKbit }: { job: string; promisedKbit: number },
+  { job, promisedKbit: requestedKbit }: { job: string; promisedKbit: number },
   { capacities, work }: NomadLoads,
   reservations: readonly Reservation[],
 ): NodeLoads {
@@ -64,7 +64,7 @@ export function nodeLoads(
           freeCpuPpm: freePpm("cpuMhz"),
           freeMemoryPpm: freePpm("memoryMb"),
           ...bandwidth,
-          ...(askedKbit === 0 ? { freeBandwidthPpm: undefined } : {}),
+          ...(requestedKbit === 0 ? { freeBandwidthPpm: undefined } : {}),
         },
       ];
     }),

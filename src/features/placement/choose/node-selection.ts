@@ -16,11 +16,11 @@ import { byReason, NoMatchError, requireMatch } from "../../../policy/no-match.j
 import { warnedHosts } from "../../../policy/warned.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
-import { countedTraffic } from "./counted-traffic.js";
+import { readMeasuredTraffic } from "./counted-traffic.js";
 import type { Resources } from "../../../agents/nomad/api.js";
 import { PlacementError } from "../placement-error.js";
 import type { Budget, Parts } from "../parts.js";
-import type { CopyStop } from "../job/client-stops.js";
+import type { ClientStop } from "../job/client-stops.js";
 import { nodeLoads, type NomadLoads } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
@@ -49,7 +49,7 @@ export interface SelectionRequest extends Resources {
 }
 
 /** The node that was chosen for a job, with the decision behind it. The later steps of a placement fill in the rest. */
-export interface Choice {
+export interface NodeChoice {
   node: NodeView;
   /** This is the ID of the node's Nomad client. */
   nomadNodeId: string;
@@ -57,19 +57,19 @@ export interface Choice {
   /** The signed decision must be stored in KV before anything acts on it. */
   sealed: SealedDecision;
   /** The field says how the client stops the workload if it loses the servers. It is absent if overlap is allowed. */
-  stop?: CopyStop;
+  stop?: ClientStop;
   /** The flag is true once Nomad has the job for this node. Until then the node is only reserved. */
   isRegistered?: boolean;
 }
 
 /** Nomad's allocations and the list of faulty nodes are cached for this long. Reservations cover newer placements. */
-const LOADS_MS = 1_000;
+const CACHE_TTL_MS = 1_000;
 
 export class NodeSelection {
-  #nomad: { atMs: number; read: Promise<NomadLoads> } | undefined;
-  #warned: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
+  #nomadLoadsCache: { atMs: number; read: Promise<NomadLoads> } | undefined;
+  #faultyNodesCache: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
   /** Spawns and moves have separate mutexes, so that a failover does not wait behind spawns. */
-  readonly #turns = { spawn: new Semaphore(1), move: new Semaphore(1) };
+  readonly #mutexes = { spawn: new Semaphore(1), move: new Semaphore(1) };
 
   constructor(
     private readonly deps: Pick<Parts, "nodes" | "nomad" | "reservations" | "decisions" | "stored" | "clock">,
@@ -79,11 +79,11 @@ export class NodeSelection {
    * Selects the best node and reserves it for the job. Resolves with undefined if `mayTake` allows none of the matching
    * nodes. Rejects with PlacementError `no-match`, NomadError or ConsulError.
    */
-  select(request: SelectionRequest, { signal }: Pick<Budget, "signal">): Promise<Choice | undefined> {
-    return this.#turns[request.move === undefined ? "spawn" : "move"].run(async () => {
+  select(request: SelectionRequest, { signal }: Pick<Budget, "signal">): Promise<NodeChoice | undefined> {
+    return this.#mutexes[request.move === undefined ? "spawn" : "move"].run(async () => {
       for (;;) {
         if (signal.aborted) throw new PlacementError("unavailable", "nobody waits for it any more");
-        const result = await this.#select(request, signal);
+        const result = await this.#trySelect(request, signal);
         if (result !== "outdated") return result;
       }
     });
@@ -92,20 +92,20 @@ export class NodeSelection {
   /**
    * Resolves with `outdated` if another sidecar has made a reservation in the meantime, so the caller must try again.
    */
-  async #select(request: SelectionRequest, signal: AbortSignal): Promise<Choice | undefined | "outdated"> {
+  async #trySelect(request: SelectionRequest, signal: AbortSignal): Promise<NodeChoice | undefined | "outdated"> {
     const { job, driver, cpuMhz, memoryMb, promisedKbit, limits, move, hostPorts = [], mayTake = () => true } = request;
-    const { views, nomad, reserved, loads } = await this.#read(request, signal);
+    const { views, nomad, reserved, loads } = await this.#readLoads(request, signal);
     // Nomad does not know that the nodes of a local cluster are one host.
-    const neighbour = nomad.work?.find(
+    const portConflict = nomad.work?.find(
       ({ jobId, loopbackPorts }) => jobId !== job && loopbackPorts.some((port) => hostPorts.includes(port)),
     );
-    if (neighbour !== undefined)
+    if (portConflict !== undefined)
       throw new PlacementError(
         "no-match",
-        `${neighbour.jobId} has the same host port, and all nodes of this local cluster share one address. Use another port, or auto`,
+        `${portConflict.jobId} has the same host port, and all nodes of this local cluster share one address. Use another port, or auto`,
       );
-    const unable = (view: NodeView) => problemOf(view, driver, nomad.capacities);
-    const full = ({ name }: NodeView) => lackOfBandwidth(promisedKbit, loads.get(name)?.freeBandwidthKbit);
+    const unable = (view: NodeView) => exclusionReason(view, driver, nomad.capacities);
+    const full = ({ name }: NodeView) => bandwidthShortage(promisedKbit, loads.get(name)?.freeBandwidthKbit);
     // In a failover the bandwidth requirement is waived if no node meets it: running slowly is better than not running.
     const isWaived = limits === "rank" && views.every((view) => (unable(view) ?? full(view)) !== undefined);
     const among = new Set<string>();
@@ -123,7 +123,8 @@ export class NodeSelection {
     const from = views.find(({ name }) => name === move?.from)?.beacon;
     const { stored, clock } = this.deps;
     const traffic =
-      from && (await countedTraffic(stored, clock.nowMs(), job, { node: from.record.node, publicKey: from.key.hex }));
+      from &&
+      (await readMeasuredTraffic(stored, clock.nowMs(), job, { node: from.record.node, publicKey: from.key.hex }));
     let made;
     try {
       made = await this.deps.decisions.make(
@@ -131,7 +132,7 @@ export class NodeSelection {
           nodes: views,
           among,
           mayTake,
-          warned: this.#warnedOf(views),
+          warned: this.#faultyNodes(views),
           spawn: request.policy,
           loads,
           request: { job, limits, move, leftOut: leftOut.filter(({ node }) => NAME_RULE.test(node)), traffic },
@@ -156,52 +157,52 @@ export class NodeSelection {
   }
 
   /** Reads all nodes, and computes the jobs and free capacity of each as this job sees them. */
-  async #read(asked: Pick<SelectionRequest, "job" | "promisedKbit">, signal: AbortSignal) {
+  async #readLoads(request: Pick<SelectionRequest, "job" | "promisedKbit">, signal: AbortSignal) {
     const [views, nomad, reserved] = await Promise.all([
       this.deps.nodes(),
-      this.#readNomad(signal),
+      this.#readNomadLoads(signal),
       this.deps.reservations.read(signal),
     ]);
-    return { views, nomad, reserved, loads: nodeLoads(views, asked, nomad, reserved.all) };
+    return { views, nomad, reserved, loads: nodeLoads(views, request, nomad, reserved.all) };
   }
 
   /** Reads with the sidecar's own Nomad token, because all requests share the cached result. */
-  #readNomad(signal: AbortSignal): Promise<NomadLoads> {
+  #readNomadLoads(signal: AbortSignal): Promise<NomadLoads> {
     const { nomad, clock } = this.deps;
-    if (this.#nomad === undefined || clock.monoMs() - this.#nomad.atMs >= LOADS_MS) {
+    if (this.#nomadLoadsCache === undefined || clock.monoMs() - this.#nomadLoadsCache.atMs >= CACHE_TTL_MS) {
       const read = Promise.all([
         nomad.capacities({ signal }),
         nomad.reservedWork({ signal }).catch(() => undefined),
       ]).then(([capacities, work]) => ({ capacities, work }));
-      this.#nomad = { atMs: clock.monoMs(), read };
-      read.catch(() => (this.#nomad = undefined));
+      this.#nomadLoadsCache = { atMs: clock.monoMs(), read };
+      read.catch(() => (this.#nomadLoadsCache = undefined));
     }
-    return this.#nomad.read;
+    return this.#nomadLoadsCache.read;
   }
 
   /**
    * Returns the nodes with a recent network fault. The result is cached, because the diagnosis is slow in a large
    * cluster.
    */
-  #warnedOf(nodes: readonly NodeView[]): ReadonlyMap<string, string> {
+  #faultyNodes(nodes: readonly NodeView[]): ReadonlyMap<string, string> {
     const { clock } = this.deps;
-    if (this.#warned === undefined || clock.monoMs() - this.#warned.atMs >= LOADS_MS)
-      this.#warned = { atMs: clock.monoMs(), hosts: warnedHosts(nodes, clock.nowMs()) };
-    return this.#warned.hosts;
+    if (this.#faultyNodesCache === undefined || clock.monoMs() - this.#faultyNodesCache.atMs >= CACHE_TTL_MS)
+      this.#faultyNodesCache = { atMs: clock.monoMs(), hosts: warnedHosts(nodes, clock.nowMs()) };
+    return this.#faultyNodesCache.hosts;
   }
 
   /** Returns each node's load and availability as a spawn would see them now. Rejects with NomadError. */
   async rooms(signal: AbortSignal): Promise<NodeRoom[]> {
-    const { views, nomad, loads } = await this.#read({ job: "", promisedKbit: 0 }, signal);
+    const { views, nomad, loads } = await this.#readLoads({ job: "", promisedKbit: 0 }, signal);
     return views.map((view) => ({
       node: view.name,
-      problem: problemOf(view, undefined, nomad.capacities),
+      problem: exclusionReason(view, undefined, nomad.capacities),
       load: loads.get(view.name) ?? { jobs: [] },
     }));
   }
 
   /** Returns, by node name, the Nomad client ID that each trusted node reports in its signed record. */
-  async clients(): Promise<ReadonlyMap<string, string>> {
+  async nomadClientIds(): Promise<ReadonlyMap<string, string>> {
     const views = await this.deps.nodes();
     return new Map(
       views.flatMap(({ name, trust, state }) =>
@@ -211,16 +212,16 @@ export class NodeSelection {
   }
 }
 
-function lackOfBandwidth(askedKbit: number, freeKbit: number | undefined): string | undefined {
-  if (askedKbit === 0 || (freeKbit !== undefined && freeKbit >= askedKbit)) return undefined;
-  const asked = valueText(askedKbit, "kbps");
+function bandwidthShortage(requestedKbit: number, freeKbit: number | undefined): string | undefined {
+  if (requestedKbit === 0 || (freeKbit !== undefined && freeKbit >= requestedKbit)) return undefined;
+  const requested = valueText(requestedKbit, "kbps");
   return freeKbit === undefined
-    ? `its free bandwidth is unknown, and ${asked} are asked for`
-    : `has ${valueText(freeKbit, "kbps")} of bandwidth left, and ${asked} are asked for`;
+    ? `its free bandwidth is unknown, and ${requested} are asked for`
+    : `has ${valueText(freeKbit, "kbps")} of bandwidth left, and ${requested} are asked for`;
 }
 
 /** Returns why the node is not a candidate at all, or undefined if it is one. */
-function problemOf(
+function exclusionReason(
   view: NodeView,
   driver: Driver | undefined,
   eligible: ReadonlyMap<string, unknown>,

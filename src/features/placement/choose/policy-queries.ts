@@ -38,26 +38,26 @@ export class PolicyQueries {
    * PolicyQueryError or ConsulError.
    */
   async answer({ node, workload, role }: PolicyQuestion, options: CallOptions = {}): Promise<PolicyContext> {
-    if (workload !== undefined) return this.#ofWorkload(workload, role, options);
-    if (node === undefined) return found(this.deps.clusterPolicy?.context, "this sidecar has no cluster policy");
+    if (workload !== undefined) return this.#policyOfWorkload(workload, role, options);
+    if (node === undefined) return requireFound(this.deps.clusterPolicy?.context, "this sidecar has no cluster policy");
     const view = (await this.deps.nodes()).find(({ name }) => name === node);
     if (view === undefined || !isTrusted(view.trust))
       throw new PolicyQueryError("not-found", `this sidecar knows no trusted node ${JSON.stringify(node)}`);
-    return found(view.state?.record.policy, `the node record of ${node} names no cluster policy`);
+    return requireFound(view.state?.record.policy, `the node record of ${node} names no cluster policy`);
   }
 
-  async #ofWorkload(workload: string, role: Role | undefined, options: CallOptions): Promise<PolicyContext> {
+  async #policyOfWorkload(workload: string, role: Role | undefined, options: CallOptions): Promise<PolicyContext> {
     const all = (await this.deps.nodes()).flatMap(({ trust, state }) =>
       isTrusted(trust) ? (state?.record.workloads ?? []) : [],
     );
     const sources = all.flatMap(({ id, job, source }) =>
       source !== undefined && (id === workload || job === workload) ? [source] : [],
     );
-    const { decisionId } = found(
+    const { decisionId } = requireFound(
       sources.sort((a, b) => b.generation - a.generation)[0],
       `no workload ${JSON.stringify(workload)} was placed by a decision`,
     );
-    const value = found(
+    const value = requireFound(
       await this.deps.stored.decision(decisionId, options),
       `decision ${decisionId} is no longer in Consul KV`,
     );
@@ -68,7 +68,7 @@ export class PolicyQueries {
         `decision ${decisionId} fails verification: ${opened.reason}: ${opened.detail}`,
       );
     const { policies } = opened.signed.record;
-    const policy = found(
+    const policy = requireFound(
       role === undefined ? policies.at(-1) : policies.find((one) => one.role === role),
       `decision ${decisionId} has no ${role ?? ""} policy`,
     );
@@ -77,7 +77,7 @@ export class PolicyQueries {
   }
 }
 
-function found<T>(value: T | undefined, otherwise: string): T {
+function requireFound<T>(value: T | undefined, otherwise: string): T {
   if (value === undefined) throw new PolicyQueryError("not-found", otherwise);
   return value;
 }

@@ -20,7 +20,7 @@ import { PlacementError } from "../placement-error.js";
 import type { StoredDocument } from "./stored-records.js";
 import type { Parts } from "../parts.js";
 
-export interface DecideOrder {
+export interface DecideRequest {
   policy: Uint8Array;
   /** A WebAssembly module gets this name, because it contains none. */
   name: string;
@@ -28,7 +28,7 @@ export interface DecideOrder {
 }
 
 /** Each warning names a part of the submitted policy that has no effect. */
-export interface Warned {
+export interface PolicyWarnings {
   warnings: readonly string[];
 }
 
@@ -38,12 +38,15 @@ export class PolicyRequests {
   /**
    * Ranks the nodes, then signs and stores the decision. Rejects with PlacementError, WasmPolicyError or ConsulError.
    */
-  async decide({ policy, name, job }: DecideOrder, options: CallOptions = {}): Promise<SealedDecision & Warned> {
+  async decide(
+    { policy, name, job }: DecideRequest,
+    options: CallOptions = {},
+  ): Promise<SealedDecision & PolicyWarnings> {
     const { decisions, nodes, wasm } = this.deps;
-    const { evaluator: spawn, warnings } = opened(policy, name, wasm);
+    const { evaluator: spawn, warnings } = requireValidPolicy(policy, name, wasm);
     try {
       const { sealed } = await decisions.make({ nodes: await nodes(), spawn, request: { job } }, options);
-      await decisions.keep(sealed, options);
+      await decisions.store(sealed, options);
       return { ...sealed, warnings };
     } finally {
       await spawn.close?.();
@@ -57,7 +60,7 @@ export class PolicyRequests {
   async put(
     { name, bytes, putBy }: { name: string; bytes: Uint8Array; putBy: string },
     options: CallOptions = {},
-  ): Promise<StoredDocument & Warned> {
+  ): Promise<StoredDocument & PolicyWarnings> {
     const { consul, self, clock, wasm } = this.deps;
     if (!POLICY_NAME_RULE.test(name))
       throw new PlacementError(
@@ -66,7 +69,7 @@ export class PolicyRequests {
       );
     if (bytes.length > MAX_STORED_BYTES)
       throw new PlacementError("invalid", `the policy is too large: ${bytes.length} bytes, limit ${MAX_STORED_BYTES}`);
-    const { evaluator, warnings } = opened(bytes, name, wasm);
+    const { evaluator, warnings } = requireValidPolicy(bytes, name, wasm);
     const hash = policyHash(bytes);
     const kind = evaluator.file === undefined ? "module" : "file";
     const document = signStoredPolicy(
@@ -79,7 +82,11 @@ export class PolicyRequests {
   }
 }
 
-function opened(bytes: Uint8Array, name: string, wasm: WasmHostOptions): { evaluator: Evaluator } & Warned {
+function requireValidPolicy(
+  bytes: Uint8Array,
+  name: string,
+  wasm: WasmHostOptions,
+): { evaluator: Evaluator } & PolicyWarnings {
   const policy = openPolicy(bytes, name, wasm);
   if (policy.ok) return { evaluator: policy.evaluator, warnings: policy.warnings.map(problemText) };
   throw new PlacementError("invalid", `the policy is not valid: ${policy.problems.map(problemText).join("; ")}`);

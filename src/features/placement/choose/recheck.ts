@@ -11,9 +11,9 @@ import { readInstances } from "../../../sidecar/watch/catalog.js";
 import type { HostPort } from "../../../runtime/settings.js";
 import { unless } from "../../../agents/agent-error.js";
 import type { Budget, Parts } from "../parts.js";
-import { copyStopOn } from "../job/client-stops.js";
+import { planClientStop } from "../job/client-stops.js";
 import type { Driver } from "../job/reference.js";
-import type { Choice } from "./node-selection.js";
+import type { NodeChoice } from "./node-selection.js";
 
 /**
  * Asks a node's sidecar to prove that it has the key of its node record. Resolves with the reason if it fails to, and
@@ -36,13 +36,13 @@ export class Recheck {
    * sets `choice.stop`. Rejects with ConsulError or NomadError.
    */
   async check(
-    choice: Choice,
+    choice: NodeChoice,
     { driver, allowOverlap }: { driver: Driver; allowOverlap: boolean },
     budget: Budget,
   ): Promise<string | undefined> {
     const { nomad, settings } = this.deps;
     const { node, nomadNodeId } = choice;
-    const problem = await this.problem(node, budget.signal);
+    const problem = await this.findNodeProblem(node, budget.signal);
     if (problem !== undefined) return problem;
     const client = await unless("not-found", nomad.node(nomadNodeId, budget));
     if (client === undefined) return `Nomad no longer has its client ${nomadNodeId}`;
@@ -55,7 +55,7 @@ export class Recheck {
     const found = client.drivers.get(driver);
     if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
     if (allowOverlap) return undefined;
-    const stop = await copyStopOn(nomad, client, settings.stopOnClientAfterMs, budget);
+    const stop = await planClientStop(nomad, client, settings.stopOnClientAfterMs, budget);
     if (typeof stop === "string") return stop;
     choice.stop = stop;
     return undefined;
@@ -65,7 +65,7 @@ export class Recheck {
    * Returns why the node cannot be used according to Consul and its sidecar, or undefined if it can. Rejects with
    * ConsulError.
    */
-  async problem(view: NodeView, signal: AbortSignal): Promise<string | undefined> {
+  async findNodeProblem(view: NodeView, signal: AbortSignal): Promise<string | undefined> {
     const { consul, clock } = this.deps;
     const options = { consistency: "consistent", signal } as const;
     const [{ value: instances }, { value: entry }] = await Promise.all([

@@ -10,7 +10,7 @@ import { isPast } from "../../../beacon/records/record.js";
 import { json, lax, named } from "../../../agents/json-fields.js";
 import type { Parts } from "../parts.js";
 
-const fields = {
+const reservationFields = {
   job: text,
   /** The job was placed on the node with this name in Consul. */
   node: text,
@@ -20,12 +20,12 @@ const fields = {
   promisedKbit: optional(int()),
   atMs: int(),
 };
-export interface Reservation extends Of<typeof fields> {}
+export interface Reservation extends Of<typeof reservationFields> {}
 /** The codec reads the KV document, and yields undefined for each malformed row. */
-const ROWS = lax(json(list(lax(named(fields)))));
+const RESERVATIONS_CODEC = lax(json(list(lax(named(reservationFields)))));
 
 /** The reservations as they were read from KV. `add` and `remove` succeed only if nobody has written since. */
-export interface Reservations {
+export interface ReservationSnapshot {
   all: readonly Reservation[];
   /** Adds a reservation. Resolves with false if another sidecar has written first, which makes `all` out of date. */
   add: (reservation: Omit<Reservation, "atMs">) => Promise<boolean>;
@@ -34,12 +34,12 @@ export interface Reservations {
 }
 
 /** A reservation expires after this time, by which Nomad has the allocation and every sidecar has read it. */
-const KEPT_MS = 15_000;
-const RELEASE_MS = 5_000;
+const RESERVATION_TTL_MS = 15_000;
+const RELEASE_TIMEOUT_MS = 5_000;
 /**
  * The limit is enough for a burst of a thousand spawns, and keeps the document below Consul's size limit for a value.
  */
-const MAX_KEPT = 2_000;
+const MAX_RESERVATIONS = 2_000;
 
 export class ReservationStore {
   constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self" | "health">) {}
@@ -48,19 +48,19 @@ export class ReservationStore {
    * Never rejects. If KV cannot be read or written, placement continues without reservations until Nomad shows the
    * jobs.
    */
-  async read(signal: AbortSignal): Promise<Reservations> {
+  async read(signal: AbortSignal): Promise<ReservationSnapshot> {
     const { consul, clock, self, health } = this.deps;
     const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}reservations`;
     try {
       const { value } = await consul.kvGet(key, { signal, consistency: "consistent" });
       const nowMs = clock.nowMs();
-      const rows = ROWS.read(value === null ? "[]" : Buffer.from(value.value).toString()) ?? [];
-      const stored = rows.filter((row) => row !== undefined).filter(({ atMs }) => atMs >= nowMs - KEPT_MS);
+      const rows = RESERVATIONS_CODEC.read(value === null ? "[]" : Buffer.from(value.value).toString()) ?? [];
+      const stored = rows.filter((row) => row !== undefined).filter(({ atMs }) => atMs >= nowMs - RESERVATION_TTL_MS);
       const all = stored.filter(({ atMs }) => isPast(atMs, nowMs));
       health.up();
       const write = (next: readonly Reservation[]) =>
         consul
-          .kvPut(key, JSON.stringify(next.slice(-MAX_KEPT)), { cas: value?.modifyIndex ?? "0", signal })
+          .kvPut(key, JSON.stringify(next.slice(-MAX_RESERVATIONS)), { cas: value?.modifyIndex ?? "0", signal })
           .catch((error: unknown) => {
             health.down(error);
             return true;
@@ -78,7 +78,7 @@ export class ReservationStore {
   }
 
   /** Removes the reservation of a stopped job, so that its successor can use the capacity. Never rejects. */
-  async release(job: string, signal = AbortSignal.timeout(RELEASE_MS)): Promise<void> {
+  async release(job: string, signal = AbortSignal.timeout(RELEASE_TIMEOUT_MS)): Promise<void> {
     while (!signal.aborted && !(await (await this.read(signal)).remove(job)));
   }
 }

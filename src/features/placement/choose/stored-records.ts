@@ -33,21 +33,21 @@ export interface StoredRecords {
 }
 
 /** Every method rejects with ConsulError. The options in `defaults` apply to all reads. */
-export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOptions = {}): StoredRecords {
+export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, defaults: ReadOptions = {}): StoredRecords {
   const get = async (key: string, options?: ReadOptions) =>
-    (await consul.kvGet(key, { ...at, ...options })).value?.value;
-  const lists = new OneAtATime<StoredDocument[]>();
+    (await consul.kvGet(key, { ...defaults, ...options })).value?.value;
+  const lists = new SharedReadQueue<StoredDocument[]>();
   const list = (
     prefix: string,
     { signal, ...options }: ReadOptions = {},
     query = "",
     only: (key: string) => boolean = () => true,
   ) =>
-    lists.ask(
+    lists.read(
       `${prefix} ${query}`,
       async () => {
         const { value } = await requireComplete(
-          consul.kvList(prefix, { ...at, ...options, maxValueBytes: MAX_STORED_BYTES, only }),
+          consul.kvList(prefix, { ...defaults, ...options, maxValueBytes: MAX_STORED_BYTES, only }),
           "kv.list",
           `key:read below "${prefix}"`,
         );
@@ -56,12 +56,12 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
       signal,
     );
   /** Lists a KV prefix, and strips the prefix from each document's name. */
-  const named = async (prefix: string, options?: ReadOptions) =>
+  const listByName = async (prefix: string, options?: ReadOptions) =>
     (await list(prefix, options)).map(({ name, value }) => ({ name: name.slice(prefix.length), value }));
   return {
     decision: (id, options) => get(decisionKey(id), options),
     decisionFor: async (job, options) => {
-      const all = await named(DECISIONS_PREFIX, options);
+      const all = await listByName(DECISIONS_PREFIX, options);
       const made = all.flatMap((document) => {
         const decision = readableDecision(document.value);
         return decision?.job === job ? [{ ...document, at: decision.decidedAt }] : [];
@@ -78,35 +78,35 @@ export function storedIn(consul: Pick<ConsulApi, "kvGet" | "kvList">, at: ReadOp
       return list(USAGE_PREFIX, options, JSON.stringify(query), isWanted);
     },
     eligibility: (options) => list(LEDGERS_PREFIX, options, "", isLedgerKey),
-    policies: (options) => named(POLICY_NAMES_PREFIX, options),
+    policies: (options) => listByName(POLICY_NAMES_PREFIX, options),
   };
 }
 
 /**
  * Runs expensive reads one at a time, and lets equal concurrent requests share one result. Any client can trigger them.
  */
-export class OneAtATime<T> {
-  readonly #asked = new Map<string, { answer: Promise<T>; by: (AbortSignal | undefined)[] }>();
-  readonly #turns = new Semaphore(1);
+export class SharedReadQueue<T> {
+  readonly #pending = new Map<string, { result: Promise<T>; signals: (AbortSignal | undefined)[] }>();
+  readonly #mutex = new Semaphore(1);
 
   /**
    * Queues `read`, or joins a pending read with the same `key`. The read is skipped if all its callers have aborted.
    * Rejects as `read` does.
    */
-  ask(what: string, read: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const same = this.#asked.get(what);
+  read(key: string, read: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const same = this.#pending.get(key);
     if (same !== undefined) {
-      same.by.push(signal);
-      return same.answer;
+      same.signals.push(signal);
+      return same.result;
     }
-    const by = [signal];
-    const answer = this.#turns
+    const signals = [signal];
+    const result = this.#mutex
       .run(() => {
-        for (const one of by) if (one?.aborted !== true) return read();
+        for (const one of signals) if (one?.aborted !== true) return read();
         throw new Error("all callers have aborted");
       })
-      .finally(() => this.#asked.delete(what));
-    this.#asked.set(what, { answer, by });
-    return answer;
+      .finally(() => this.#pending.delete(key));
+    this.#pending.set(key, { result, signals });
+    return result;
   }
 }

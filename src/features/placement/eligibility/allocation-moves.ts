@@ -6,12 +6,12 @@ import { unless } from "../../../agents/agent-error.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { progressOf, reasonToStay } from "./allocation-rules.js";
-import type { Action, Move, Note } from "./ledger.js";
+import { moveProgress, reasonToStay } from "./allocation-rules.js";
+import type { Action, AllocationMove, LedgerEntry } from "./ledger.js";
 
 export interface MoveStep {
   /** This value replaces the ledger's `move`. It is absent if no move is in progress. */
-  move?: Move;
+  move?: AllocationMove;
   actions?: Action[];
   /** If this is set, the caller stops the allocation of `move` after it has written the ledger. */
   shouldStop?: true;
@@ -20,13 +20,13 @@ export interface MoveStep {
 /**
  * A job whose allocations had to stay is checked again only after this time, because each plan loads Nomad's leader.
  */
-const RETRY_MS = 30_000;
+const JOB_RECHECK_INTERVAL_MS = 30_000;
 
 export class AllocationMoves {
   /** The map holds, for each job, the monotonic time before which it is not checked again. */
   readonly #retryAtMs = new Map<string, number>();
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
-  readonly #reported = new Set<string>();
+  readonly #reportedInDryRun = new Set<string>();
 
   constructor(
     private readonly deps: {
@@ -37,13 +37,13 @@ export class AllocationMoves {
   ) {}
 
   /** Checks how far the move has come, and returns what to write to the ledger. Rejects with NomadError. */
-  async follow(move: Move, signal: AbortSignal): Promise<MoveStep> {
+  async checkProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
     const { nomad, clock } = this.deps;
     const job = await unless("not-found", nomad.job(move, { signal }));
     if (job === undefined) return {};
     const all = await nomad.allocations(move, { signal });
-    const progress = progressOf(move, all, job.counts.get(move.group) ?? 0, clock.nowMs());
-    if (progress === "stopped") return { move: { ...move, isStopped: true }, actions: [actionOf(move, false)] };
+    const progress = moveProgress(move, all, job.counts.get(move.group) ?? 0, clock.nowMs());
+    if (progress === "stopped") return { move: { ...move, isStopped: true }, actions: [movedAction(move, false)] };
     return progress === "over" ? {} : { move };
   }
 
@@ -51,23 +51,27 @@ export class AllocationMoves {
    * Picks the next allocation to move off the nodes of `notes`. Allocations on the `avoided` clients do not count as
    * healthy. Rejects with NomadError.
    */
-  async next(notes: readonly Note[], avoided: ReadonlySet<string>, signal: AbortSignal): Promise<MoveStep> {
+  async findNextMove(
+    notes: readonly LedgerEntry[],
+    avoided: ReadonlySet<string>,
+    signal: AbortSignal,
+  ): Promise<MoveStep> {
     const { nomad, clock, onStay } = this.deps;
     if (notes.length === 0) {
       this.#retryAtMs.clear();
-      this.#reported.clear();
+      this.#reportedInDryRun.clear();
       return {};
     }
     for (const name of await nomad.movableJobs({ signal })) {
       const key = JSON.stringify(name);
       if (clock.monoMs() < (this.#retryAtMs.get(key) ?? Number.NEGATIVE_INFINITY)) continue;
-      const step = await this.#nextOf(name, notes, avoided, signal).catch((error: unknown) => {
+      const step = await this.#nextMoveInJob(name, notes, avoided, signal).catch((error: unknown) => {
         // A job that Nomad refuses to show or plan must not hold up the others.
         if (!(error instanceof NomadError) || ["unreachable", "timeout", "aborted"].includes(error.code)) throw error;
         return onStay({ job: name.jobId, reason: error.message });
       });
       if (step !== undefined) return step;
-      this.#retryAtMs.set(key, clock.monoMs() + RETRY_MS);
+      this.#retryAtMs.set(key, clock.monoMs() + JOB_RECHECK_INTERVAL_MS);
     }
     return {};
   }
@@ -77,35 +81,40 @@ export class AllocationMoves {
     this.#retryAtMs.set(JSON.stringify({ namespace, jobId }), this.deps.clock.monoMs() + forMs);
   }
 
-  async #nextOf(name: JobName, notes: readonly Note[], avoided: ReadonlySet<string>, signal: AbortSignal) {
+  async #nextMoveInJob(
+    name: JobName,
+    notes: readonly LedgerEntry[],
+    avoided: ReadonlySet<string>,
+    signal: AbortSignal,
+  ) {
     const { nomad, clock, onStay } = this.deps;
     const all = await nomad.allocations(name, { signal });
-    for (const allocation of all.filter(({ id, isLive }) => isLive && !this.#reported.has(id))) {
+    for (const allocation of all.filter(({ id, isLive }) => isLive && !this.#reportedInDryRun.has(id))) {
       const { id, group } = allocation;
       const note = notes.find(({ clientId }) => clientId === allocation.clientId);
       if (note === undefined) continue;
       const job = await nomad.job(name, { signal });
       const reason =
         reasonToStay(allocation, all, job.counts.get(group) ?? 0, avoided) ??
-        noRoomText(await nomad.planExtraCopy(job, group, { signal }));
+        noCapacityReason(await nomad.planExtraCopy(job, group, { signal }));
       if (reason !== undefined) {
         onStay({ node: note.node, job: name.jobId, allocation: id, reason });
         continue;
       }
       const move = { node: note.node, ...name, group, allocationId: id, atMs: clock.nowMs(), isStopped: false };
       if (!note.isDryRun) return { move, shouldStop: true } satisfies MoveStep;
-      this.#reported.add(id);
-      return { actions: [actionOf(move, true)] } satisfies MoveStep;
+      this.#reportedInDryRun.add(id);
+      return { actions: [movedAction(move, true)] } satisfies MoveStep;
     }
     return undefined;
   }
 }
 
-function noRoomText(obstacles: readonly string[]): string | undefined {
+function noCapacityReason(obstacles: readonly string[]): string | undefined {
   return obstacles.length === 0 ? undefined : `No host has room for another copy: ${obstacles.join(", ")}.`;
 }
 
-function actionOf({ node, namespace, jobId, group, allocationId, atMs }: Move, isDryRun: boolean): Action {
+function movedAction({ node, namespace, jobId, group, allocationId, atMs }: AllocationMove, isDryRun: boolean): Action {
   const job = namespace === "default" ? jobId : `${namespace}/${jobId}`;
   const reason = `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
   return { atMs, node, what: "moved", reason, isDryRun };

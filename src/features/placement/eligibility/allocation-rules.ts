@@ -1,6 +1,6 @@
 /** Decides whether an allocation can leave an ineligible node, and when its move is over. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/eligibility.js";
-import { CALL_MS, type Move } from "./ledger.js";
+import { CALL_LOST_AFTER_MS, type AllocationMove } from "./ledger.js";
 
 const MIN_HEALTHY_ELSEWHERE = 2;
 /**
@@ -31,17 +31,17 @@ export function reasonToStay(
  * Returns the phase of a move. `requested`: Nomad does not show the stop yet. `stopped`: Nomad shows it for the first
  * time. `replacing`: the group is not complete and healthy yet. `over`: the next move can begin.
  */
-export function progressOf(
-  move: Move,
+export function moveProgress(
+  move: AllocationMove,
   all: readonly GroupAllocation[],
   count: number,
   nowMs: number,
-): "noted" | "stopped" | "replacing" | "over" {
+): "requested" | "stopped" | "replacing" | "over" {
   const ageMs = Math.abs(nowMs - move.atMs);
   const moved = all.find(({ id }) => id === move.allocationId);
   if (!move.isStopped) {
     if (moved?.isLive === false) return "stopped";
-    return moved === undefined || ageMs > CALL_MS ? "over" : "noted";
+    return moved === undefined || ageMs > CALL_LOST_AFTER_MS ? "over" : "requested";
   }
   const live = all.filter(({ group, isLive }) => group === move.group && isLive);
   const isWhole = live.length >= count && live.every(({ isHealthy }) => isHealthy);

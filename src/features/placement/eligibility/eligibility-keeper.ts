@@ -11,12 +11,20 @@ import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligib
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { AllocationMoves, type MoveStep } from "./allocation-moves.js";
-import { clientsToRead, decide, type Mode } from "./eligibility-rules.js";
-import { type HostCondition, NO_CONDITIONS, observe } from "./host-conditions.js";
-import { type Action, CALL_MS, encodeLedger, type Ledger, ledgerKey, readLedger, withActions } from "./ledger.js";
+import { clientsToRead, decideEligibility, type EligibilityMode } from "./eligibility-rules.js";
+import { type HostCondition, NO_CONDITIONS, addObservation } from "./host-conditions.js";
+import {
+  type Action,
+  CALL_LOST_AFTER_MS,
+  encodeLedger,
+  type Ledger,
+  ledgerKey,
+  readLedger,
+  withActions,
+} from "./ledger.js";
 
 export interface KeeperDeps {
-  mode: Exclude<Mode, "stopping">;
+  mode: Exclude<EligibilityMode, "stopping">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   nomad: NomadEligibility;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
@@ -32,20 +40,20 @@ export interface KeeperDeps {
 }
 
 /** The ledger as it was read from KV, with the index for a check-and-set. */
-interface Stored {
+interface StoredLedger {
   datacenter: string;
   ledger: Ledger;
   index: string;
 }
 
-const ROUND_MS = 5_000;
+const ROUND_INTERVAL_MS = 5_000;
 /** After a call to Nomad, the next round follows this soon to record the result. */
-const CONFIRM_MS = 1_000;
-const STOP_MS = 4_000;
-const READS_AT_ONCE = 4;
-const MAX_WARNED = 1_000;
+const CONFIRM_DELAY_MS = 1_000;
+const SHUTDOWN_TIMEOUT_MS = 4_000;
+const MAX_CONCURRENT_READS = 4;
+const MAX_REMEMBERED_WARNINGS = 1_000;
 
-const MESSAGES: Readonly<Record<string, readonly [done: string, dryRun: string]>> = {
+const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRun: string]>> = {
   ineligible: ["made a bad host ineligible in Nomad", "dry run: would make a bad host ineligible in Nomad"],
   eligible: ["made a host eligible in Nomad again", "dry run: would make a host eligible in Nomad again"],
   moved: ["moved an allocation off a bad host", "dry run: would move an allocation off a bad host"],
@@ -55,8 +63,8 @@ const MESSAGES: Readonly<Record<string, readonly [done: string, dryRun: string]>
 export class EligibilityKeeper {
   #conditions = NO_CONDITIONS;
   #isIdle = false;
-  #pauseMs = ROUND_MS;
-  readonly #warned = new Set<string>();
+  #nextRoundDelayMs = ROUND_INTERVAL_MS;
+  readonly #loggedWarnings = new Set<string>();
   readonly #moves: AllocationMoves;
 
   constructor(private readonly deps: KeeperDeps) {
@@ -67,27 +75,27 @@ export class EligibilityKeeper {
   /** Runs until the signal aborts, and then makes the nodes eligible again. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, mode, onRound } = this.deps;
-    const round = (until: AbortSignal) => this.#round(mode, until);
-    await every(clock, () => this.#pauseMs, round, { onResult: onRound })(signal);
-    await this.#releaseAll();
+    const round = (until: AbortSignal) => this.#runRound(mode, until);
+    await every(clock, () => this.#nextRoundDelayMs, round, { onResult: onRound })(signal);
+    await this.#releaseAllNodes();
   }
 
   /** Makes all nodes eligible again at shutdown, because no other sidecar with placement may be left to do it. */
-  async #releaseAll(): Promise<void> {
-    const signal = AbortSignal.timeout(STOP_MS);
+  async #releaseAllNodes(): Promise<void> {
+    const signal = AbortSignal.timeout(SHUTDOWN_TIMEOUT_MS);
     try {
       // The first round can confirm a call that was in flight, the second releases the nodes, and the third records
       // that.
-      for (let round = 0; round < 3 && !this.#isIdle; round++) await this.#round("stopping", signal);
+      for (let round = 0; round < 3 && !this.#isIdle; round++) await this.#runRound("stopping", signal);
     } catch (error) {
       this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
     }
   }
 
-  async #round(mode: Mode, signal: AbortSignal): Promise<void> {
+  async #runRound(mode: EligibilityMode, signal: AbortSignal): Promise<void> {
     const { consul, clock, leads, conditions } = this.deps;
     const datacenter = leads();
-    this.#pauseMs = ROUND_MS;
+    this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#isIdle = false;
@@ -95,74 +103,80 @@ export class EligibilityKeeper {
     }
     if (mode === "off" && this.#isIdle) return;
     const before = this.#conditions;
-    this.#conditions = observe(before, undefined, [], clock.monoMs());
+    this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
     const { notes, move } = stored.ledger;
     this.#isIdle = notes.length === 0 && move === undefined;
     if (mode === "on" || mode === "dry-run") {
       const noted = notes.map(({ node }) => node);
-      this.#conditions = observe(before, await conditions(), noted, clock.monoMs());
+      this.#conditions = addObservation(before, await conditions(), noted, clock.monoMs());
       if (this.#conditions.isStale) return;
     }
-    if (!(await this.#keepClients(mode, stored, signal))) await this.#keepAllocations(mode, stored, signal);
+    if (!(await this.#reconcileClients(mode, stored, signal))) await this.#reconcileAllocations(mode, stored, signal);
   }
 
   /** Changes the eligibility of Nomad clients as the rules decide. Returns true if there was something to change. */
-  async #keepClients(mode: Mode, stored: Stored, signal: AbortSignal): Promise<boolean> {
+  async #reconcileClients(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<boolean> {
     const { nomad, clock } = this.deps;
     const known = { mode, ...stored, hosts: this.#conditions.hosts, nowMs: clock.nowMs() };
     const ids = clientsToRead(known);
     if (ids.length === 0) {
-      this.#warned.clear();
+      this.#loggedWarnings.clear();
       return false;
     }
     const listed = await nomad.clients({ signal });
     const clients = new Map<string, NomadClient>();
     // A node can sign any text as its client's ID, so only IDs that Nomad lists are requested.
     const existing = listed.filter(({ id }) => ids.includes(id));
-    await forEachOf(existing, READS_AT_ONCE, async ({ id }) => {
+    await forEachOf(existing, MAX_CONCURRENT_READS, async ({ id }) => {
       const client = await unless("not-found", nomad.client(id, { signal }));
       if (client !== undefined) clients.set(id, client);
     });
-    const { notes, actions, calls, skipped } = decide({ ...known, listed, clients, nowMs: clock.nowMs() });
+    const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: clock.nowMs() });
     for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
     const ledger = withActions({ ...stored.ledger, notes }, actions);
     if (calls.length === 0 && encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
-    if (!(await this.#write(mode, stored, ledger, actions, signal))) return true;
+    if (!(await this.#writeLedger(mode, stored, ledger, actions, signal))) return true;
     await forEachOf(calls, 1, ({ clientId, isEligible }) => nomad.setEligible(clientId, isEligible, { signal }));
-    this.#pauseMs = CONFIRM_MS;
+    this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
     return true;
   }
 
-  async #keepAllocations(mode: Mode, stored: Stored, signal: AbortSignal): Promise<void> {
+  async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<void> {
     if (mode === "stopping") return;
     const { move, actions = [], shouldStop } = await this.#moveStep(mode, stored.ledger, signal);
     const ledger = withActions({ ...stored.ledger, move }, actions);
     if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return;
-    if (!(await this.#write(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop) return;
+    if (!(await this.#writeLedger(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop) return;
     await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
-      this.#moves.postpone(move, 5 * CALL_MS);
+      this.#moves.postpone(move, 5 * CALL_LOST_AFTER_MS);
       throw error;
     });
-    this.#pauseMs = CONFIRM_MS;
+    this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
   }
 
-  async #moveStep(mode: Mode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
-    if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.follow(move, signal);
+  async #moveStep(mode: EligibilityMode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
+    if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
     const { hosts } = this.#conditions;
     // A node that has become good again keeps the allocations that still run there.
     const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && hosts.get(node)?.condition === "bad");
     const avoided = [...hosts.values()].flatMap(({ condition, clientId }) =>
-      condition === "bad" || condition === "silent" ? (clientId ?? []) : [],
+      condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
     );
-    return this.#moves.next(leaving, new Set(avoided), signal);
+    return this.#moves.findNextMove(leaving, new Set(avoided), signal);
   }
 
   /**
    * Writes the ledger and logs the actions. Returns false if another sidecar leads or has written the ledger in the
    * meantime. The caller must not call Nomad then.
    */
-  async #write(mode: Mode, stored: Stored, ledger: Ledger, actions: readonly Action[], signal: AbortSignal) {
+  async #writeLedger(
+    mode: EligibilityMode,
+    stored: StoredLedger,
+    ledger: Ledger,
+    actions: readonly Action[],
+    signal: AbortSignal,
+  ) {
     const { consul, logger, stillLeads } = this.deps;
     // The lock is not checked at shutdown, because the sidecar releases it at the same time.
     if (mode !== "stopping" && !(await stillLeads(signal))) return false;
@@ -172,15 +186,15 @@ export class EligibilityKeeper {
     if (value === encodeLedger(stored.ledger)) return true;
     if (!(await consul.kvPut(ledgerKey(stored.datacenter), value, { cas: stored.index, signal }))) return false;
     for (const { what, node, reason, isDryRun } of actions)
-      logger.info({ node, reason }, MESSAGES[what]?.[isDryRun ? 1 : 0] ?? what);
+      logger.info({ node, reason }, ACTION_LOG_MESSAGES[what]?.[isDryRun ? 1 : 0] ?? what);
     return true;
   }
 
   #warnOnce(fields: object, message: string): void {
     const key = JSON.stringify(fields);
-    if (this.#warned.has(key)) return;
-    if (this.#warned.size >= MAX_WARNED) this.#warned.clear();
-    this.#warned.add(key);
+    if (this.#loggedWarnings.has(key)) return;
+    if (this.#loggedWarnings.size >= MAX_REMEMBERED_WARNINGS) this.#loggedWarnings.clear();
+    this.#loggedWarnings.add(key);
     this.deps.logger.warn(fields, message);
   }
 }

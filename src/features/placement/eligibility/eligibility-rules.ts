@@ -9,21 +9,21 @@
  * same path as a call that succeeds.
  */
 import type { ListedClient, NomadClient } from "../../../agents/nomad/eligibility.js";
-import type { TimedCondition } from "./host-conditions.js";
-import { type Action, CALL_MS, type Ledger, type Note } from "./ledger.js";
+import type { TimedNodeCondition } from "./host-conditions.js";
+import { type Action, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "./ledger.js";
 
 /**
  * The mode is the value of --nomad-eligibility, or `stopping` while the leader's sidecar shuts down and cannot know
  * whether another sidecar will take over.
  */
-export type Mode = "off" | "dry-run" | "on" | "stopping";
+export type EligibilityMode = "off" | "dry-run" | "on" | "stopping";
 
-export interface Situation {
-  mode: Mode;
+export interface EligibilityInput {
+  mode: EligibilityMode;
   nowMs: number;
   datacenter: string;
   ledger: Ledger;
-  hosts: ReadonlyMap<string, TimedCondition>;
+  hosts: ReadonlyMap<string, TimedNodeCondition>;
   /** This list has all of Nomad's clients. */
   listed: readonly ListedClient[];
   /**
@@ -32,9 +32,9 @@ export interface Situation {
   clients: ReadonlyMap<string, NomadClient>;
 }
 
-export interface Decision {
+export interface EligibilityDecision {
   /** These entries replace those in the ledger. They must be written to KV before any of the `calls` is made. */
-  notes: Note[];
+  notes: LedgerEntry[];
   /** These actions are appended to the ledger's history. */
   actions: Action[];
   calls: { clientId: string; isEligible: boolean }[];
@@ -42,48 +42,53 @@ export interface Decision {
   skipped: { node: string; reason: string }[];
 }
 
-const BAD_MS = 120_000;
-const GOOD_MS = 300_000;
+const BAD_BEFORE_INELIGIBLE_MS = 120_000;
+const GOOD_BEFORE_ELIGIBLE_MS = 300_000;
 /** A sidecar restarts in less time than this, so a restart does not make its node eligible again. */
-const SILENT_MS = 30_000;
-const LEADER_STOPS = "The placement leader stopped.";
+const UNRESPONSIVE_BEFORE_ELIGIBLE_MS = 30_000;
+const LEADER_STOPPED_REASON = "The placement leader stopped.";
 
 /** Returns how many nodes can be ineligible at once in a cluster of this size. */
-export function limitOf(hosts: number): number {
+export function maxIneligibleNodes(hosts: number): number {
   return hosts < 3 ? 0 : Math.max(1, Math.floor(hosts / 10));
 }
 
 /** Returns the IDs of the Nomad clients that decideEligibility() needs: those in the ledger and those of bad nodes. */
-export function clientsToRead(situation: Pick<Situation, "mode" | "nowMs" | "ledger" | "hosts">): string[] {
+export function clientsToRead(situation: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "hosts">): string[] {
   const noted = situation.ledger.notes.map(({ clientId }) => clientId);
-  return [...new Set([...noted, ...dueHosts(situation).map(({ clientId }) => clientId)])];
+  return [...new Set([...noted, ...nodesToDisable(situation).map(({ clientId }) => clientId)])];
 }
 
-export function decide(situation: Situation): Decision {
-  const decision: Decision = { notes: [], actions: [], calls: [], skipped: [] };
+export function decideEligibility(situation: EligibilityInput): EligibilityDecision {
+  const decision: EligibilityDecision = { notes: [], actions: [], calls: [], skipped: [] };
   // A node that has only just become unresponsive still counts toward the limit for keeping nodes ineligible, but not
   // toward the limit for adding one.
-  const unread = [...situation.hosts.values()].filter(
-    (host) => host.condition === "silent" && !isSilent(host) && host.clientId === undefined,
+  const unidentified = [...situation.hosts.values()].filter(
+    (host) => host.condition === "unresponsive" && !isLongUnresponsive(host) && host.clientId === undefined,
   );
-  const keepLimit = limitOf(countHosts(situation, (host) => !isSilent(host)) + unread.length);
-  const addLimit = limitOf(countHosts(situation, ({ condition }) => condition !== "silent"));
-  const take = ({ note, action, call }: Step, { node, clientId, isDryRun }: Note): void => {
+  const keepLimit = maxIneligibleNodes(
+    countWorkingNodes(situation, (host) => !isLongUnresponsive(host)) + unidentified.length,
+  );
+  const addLimit = maxIneligibleNodes(countWorkingNodes(situation, ({ condition }) => condition !== "unresponsive"));
+  const applyTransition = (
+    { note, action, call }: EntryTransition,
+    { node, clientId, isDryRun }: LedgerEntry,
+  ): void => {
     if (note !== undefined) decision.notes.push(note);
     if (action !== undefined) decision.actions.push({ atMs: situation.nowMs, node, ...action, isDryRun });
     if (call !== undefined) decision.calls.push({ clientId, isEligible: call === "enable" });
   };
   for (const note of situation.ledger.notes) {
-    const isOverLimit = decision.notes.filter(isHolding).length >= keepLimit;
-    take(advance(note, situation, releaseReason(note, situation, isOverLimit)), note);
+    const isOverLimit = decision.notes.filter(keepsNodeIneligible).length >= keepLimit;
+    applyTransition(nextTransition(note, situation, releaseReason(note, situation, isOverLimit)), note);
   }
-  for (const host of dueHosts(situation)) {
+  for (const host of nodesToDisable(situation)) {
     const client = verifiedClient(host, situation);
     if (typeof client === "string") {
       decision.skipped.push({ node: host.node, reason: client });
       continue;
     }
-    const note: Note = {
+    const note: LedgerEntry = {
       node: host.node,
       clientId: client.id,
       phase: "disabling",
@@ -93,22 +98,23 @@ export function decide(situation: Situation): Decision {
       lastDrain: client.lastDrain,
       isDryRun: situation.mode === "dry-run",
     };
-    if (!client.isEligible) take(leaveToOperator(note, situation, "An operator has made it ineligible."), note);
+    if (!client.isEligible)
+      applyTransition(leaveToOperator(note, situation, "An operator has made it ineligible."), note);
     else if (decision.notes.filter(({ phase }) => phase !== "operator").length >= addLimit)
       decision.skipped.push({ node: host.node, reason: `At most ${addLimit} of the hosts can be ineligible.` });
-    else take(note.isDryRun ? confirm(note) : { note, call: "disable" }, note);
+    else applyTransition(note.isDryRun ? confirmIneligible(note) : { note, call: "disable" }, note);
   }
   return decision;
 }
 
 /** One step in the life of a ledger entry. If `note` is absent, the entry is deleted. */
-interface Step {
-  note?: Note;
+interface EntryTransition {
+  note?: LedgerEntry;
   action?: Pick<Action, "what" | "reason">;
   call?: "disable" | "enable";
 }
 
-function advance(note: Note, situation: Situation, release: string | undefined): Step {
+function nextTransition(note: LedgerEntry, situation: EligibilityInput, release: string | undefined): EntryTransition {
   const { mode, nowMs, hosts, clients } = situation;
   const client = clients.get(note.clientId);
   if (client === undefined) return {};
@@ -129,51 +135,58 @@ function advance(note: Note, situation: Situation, release: string | undefined):
       ? { note }
       : { note: { ...note, phase: "enabling", atMs: nowMs, reason: release }, call: "enable" };
   if (!client.isEligible)
-    return changes.some(({ atMs }) => atMs > note.atMs + CALL_MS)
+    return changes.some(({ atMs }) => atMs > note.atMs + CALL_LOST_AFTER_MS)
       ? leaveToOperator(note, situation, "An operator has made it ineligible.")
-      : confirm(note);
+      : confirmIneligible(note);
   // The call has had no effect so far. The entry stays for as long as the call can still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
-  const isWanted = release === undefined && isDue(note.node, situation) && verifiedClient(note, situation) === client;
-  if (!isWanted) return ageMs > CALL_MS ? {} : { note };
-  return { note: ageMs > CALL_MS / 2 ? { ...note, atMs: nowMs } : note, call: "disable" };
+  const isWanted =
+    release === undefined && shouldDisable(note.node, situation) && verifiedClient(note, situation) === client;
+  if (!isWanted) return ageMs > CALL_LOST_AFTER_MS ? {} : { note };
+  return { note: ageMs > CALL_LOST_AFTER_MS / 2 ? { ...note, atMs: nowMs } : note, call: "disable" };
 }
 
-function confirm(note: Note): Step {
+function confirmIneligible(note: LedgerEntry): EntryTransition {
   return { note: { ...note, phase: "ineligible" }, action: { what: "ineligible", reason: note.reason } };
 }
 
-function leaveToOperator(note: Note, { nowMs }: Situation, reason: string): Step {
+function leaveToOperator(note: LedgerEntry, { nowMs }: EligibilityInput, reason: string): EntryTransition {
   return { note: { ...note, phase: "operator", atMs: nowMs, reason }, action: { what: "left-to-operator", reason } };
 }
 
 /** Returns why the node must become eligible again, or undefined if it can stay ineligible. */
-function releaseReason(note: Note, { mode, hosts }: Situation, isOverLimit: boolean): string | undefined {
-  if (mode === "stopping") return LEADER_STOPS;
+function releaseReason(note: LedgerEntry, { mode, hosts }: EligibilityInput, isOverLimit: boolean): string | undefined {
+  if (mode === "stopping") return LEADER_STOPPED_REASON;
   if (mode === "off" || (mode === "dry-run" && !note.isDryRun)) return `--nomad-eligibility is ${mode}.`;
   const host = hosts.get(note.node);
-  if (isSilent(host)) return "Its sidecar does not publish.";
+  if (isLongUnresponsive(host)) return "Its sidecar does not publish.";
   if (hasRecovered(host)) return "It has been good for five minutes.";
   if (host?.clientId !== undefined && host.clientId !== note.clientId) return "It has another Nomad client.";
   return isOverLimit ? "Too few other hosts take work." : undefined;
 }
 
 /** Returns the nodes that have been bad for long enough and are not in the ledger yet, the longest first. */
-function dueHosts(situation: Pick<Situation, "mode" | "nowMs" | "ledger" | "hosts">) {
+function nodesToDisable(situation: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "hosts">) {
   const noted = new Set(situation.ledger.notes.map(({ node }) => node));
   return [...situation.hosts]
     .sort(([, a], [, b]) => b.forMs - a.forMs)
     .flatMap(([node, { clientId, finding = "" }]) =>
-      clientId !== undefined && !noted.has(node) && isDue(node, situation) ? [{ node, clientId, finding }] : [],
+      clientId !== undefined && !noted.has(node) && shouldDisable(node, situation) ? [{ node, clientId, finding }] : [],
     );
 }
 
-function isDue(node: string, { mode, nowMs, ledger, hosts }: Pick<Situation, "mode" | "nowMs" | "ledger" | "hosts">) {
+function shouldDisable(
+  node: string,
+  { mode, nowMs, ledger, hosts }: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "hosts">,
+) {
   const host = hosts.get(node);
   if (host?.condition !== "bad" || mode === "off" || mode === "stopping") return false;
   // A node that became eligible only because the last leader stopped has already been bad for two minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
-  return host.forMs >= BAD_MS || (last?.reason === LEADER_STOPS && nowMs - last.atMs < BAD_MS);
+  return (
+    host.forMs >= BAD_BEFORE_INELIGIBLE_MS ||
+    (last?.reason === LEADER_STOPPED_REASON && nowMs - last.atMs < BAD_BEFORE_INELIGIBLE_MS)
+  );
 }
 
 /**
@@ -182,7 +195,7 @@ function isDue(node: string, { mode, nowMs, ledger, hosts }: Pick<Situation, "mo
  */
 function verifiedClient(
   { node, clientId }: { node: string; clientId: string },
-  { clients, datacenter }: Situation,
+  { clients, datacenter }: EligibilityInput,
 ): NomadClient | string {
   const client = clients.get(clientId);
   if (client === undefined) return "Nomad does not know the client that the host names.";
@@ -195,21 +208,24 @@ function verifiedClient(
  * Counts the nodes that accept work, or would if IBRL had not made them ineligible. Two nodes that name the same client
  * count once.
  */
-function countHosts({ hosts, listed, ledger }: Situation, counts: (host: TimedCondition) => boolean): number {
+function countWorkingNodes(
+  { hosts, listed, ledger }: EligibilityInput,
+  counts: (host: TimedNodeCondition) => boolean,
+): number {
   const named = new Set([...hosts.values()].filter(counts).map(({ clientId }) => clientId));
   const ours = new Set(ledger.notes.filter(({ phase }) => phase !== "operator").map(({ clientId }) => clientId));
   return listed.filter(({ id, isReady, isEligible }) => named.has(id) && (ours.has(id) || (isReady && isEligible)))
     .length;
 }
 
-function isHolding({ phase }: Note): boolean {
+function keepsNodeIneligible({ phase }: LedgerEntry): boolean {
   return phase === "disabling" || phase === "ineligible";
 }
 
-function isSilent(host: TimedCondition | undefined): boolean {
-  return host?.condition === "silent" && host.forMs >= SILENT_MS;
+function isLongUnresponsive(host: TimedNodeCondition | undefined): boolean {
+  return host?.condition === "unresponsive" && host.forMs >= UNRESPONSIVE_BEFORE_ELIGIBLE_MS;
 }
 
-function hasRecovered(host: TimedCondition | undefined): boolean {
-  return host?.condition === "good" && host.forMs >= GOOD_MS;
+function hasRecovered(host: TimedNodeCondition | undefined): boolean {
+  return host?.condition === "good" && host.forMs >= GOOD_BEFORE_ELIGIBLE_MS;
 }

@@ -9,7 +9,7 @@ export interface HostCondition {
    * it for nothing. `unclear`: the node is degraded, not measured or in maintenance. `unresponsive`: its sidecar does
    * not publish, or the node has left the cluster.
    */
-  condition: "bad" | "good" | "unclear" | "silent";
+  condition: "bad" | "good" | "unclear" | "unresponsive";
   /** The node reports this Nomad client as its own. The claim is signed, but not yet checked against Nomad. */
   clientId?: string | undefined;
   /** A bad node has its fault here, as a sentence for the operator. */
@@ -17,38 +17,38 @@ export interface HostCondition {
 }
 
 /** `forMs` is how long the placement leader has seen the node in this condition without interruption. */
-export type TimedCondition = HostCondition & { forMs: number };
+export type TimedNodeCondition = HostCondition & { forMs: number };
 
-export interface Conditions {
+export interface ObservedConditions {
   /** The map is keyed by node name. */
-  hosts: ReadonlyMap<string, TimedCondition>;
+  hosts: ReadonlyMap<string, TimedNodeCondition>;
   /** The conditions were observed at this time on the monotonic clock. */
   atMs: number;
   /** The flag is true if a later attempt to observe the nodes has failed. */
   isStale: boolean;
 }
 
-export const NO_CONDITIONS: Conditions = { hosts: new Map(), atMs: Number.NEGATIVE_INFINITY, isStale: true };
+export const NO_CONDITIONS: ObservedConditions = { hosts: new Map(), atMs: Number.NEGATIVE_INFINITY, isStale: true };
 
 /** If two observations are further apart than this, all durations restart at 0. */
-const MAX_GAP_MS = 60_000;
+const MAX_OBSERVATION_GAP_MS = 60_000;
 /** A node with no fault, or with one of these, still publishes its records. */
-const PUBLISHING_FAULTS: ReadonlySet<string | undefined> = new Set([undefined, "unhealthy", "no-answer"]);
+const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([undefined, "unhealthy", "no-answer"]);
 
 /**
  * Returns each node's condition by name, or undefined during a Consul outage, because the node views are stale then.
  */
 export function conditionsOf(nodes: readonly NodeView[], verdict: Verdict): Map<string, HostCondition> | undefined {
   if (verdict.silent.some((source) => hidesNodes(source, verdict.silent))) return undefined;
-  const ofHosts = verdict.findings.filter(({ scope }) => scope === "host");
+  const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
   // The diagnosis reports nothing about these nodes, however bad their network is.
   const unjudged = new Set([...verdict.unlinked, ...verdict.known.map(({ node }) => node)]);
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): HostCondition => {
     const clientId = state?.record.nomadNodeId;
-    if (!isTrusted(trust) || alive !== true || !PUBLISHING_FAULTS.has(fault?.what) || state === undefined)
-      return { condition: "silent", clientId };
+    if (!isTrusted(trust) || alive !== true || !FAULTS_THAT_STILL_PUBLISH.has(fault?.what) || state === undefined)
+      return { condition: "unresponsive", clientId };
     // The findings are sorted worst first.
-    const finding = ofHosts.find(({ nodes: [node] }) => node === name);
+    const finding = nodeFindings.find(({ nodes: [node] }) => node === name);
     if (finding?.level === "bad") return { condition: "bad", clientId, finding: findingText(finding) };
     const isUnclear = finding !== undefined || unjudged.has(name) || fault?.isMaintenance === true;
     return { condition: isUnclear ? "unclear" : "good", clientId };
@@ -61,24 +61,24 @@ export function conditionsOf(nodes: readonly NodeView[], verdict: Verdict): Map<
  * between two successful observations adds to a duration. A node of `inLedger` that is missing from `seen` counts as
  * unresponsive.
  */
-export function observe(
-  before: Conditions,
+export function addObservation(
+  before: ObservedConditions,
   seen: ReadonlyMap<string, HostCondition> | undefined,
-  noted: readonly string[],
+  inLedger: readonly string[],
   monoMs: number,
-): Conditions {
+): ObservedConditions {
   if (seen === undefined) return { ...before, isStale: true };
   const gapMs = monoMs - before.atMs;
-  const hosts = new Map<string, TimedCondition>();
-  for (const node of new Set([...seen.keys(), ...noted])) {
-    const now = seen.get(node) ?? { condition: "silent" };
+  const hosts = new Map<string, TimedNodeCondition>();
+  for (const node of new Set([...seen.keys(), ...inLedger])) {
+    const now = seen.get(node) ?? { condition: "unresponsive" };
     const last = before.hosts.get(node);
-    const continues = last?.condition === now.condition && gapMs <= MAX_GAP_MS;
+    const continues = last?.condition === now.condition && gapMs <= MAX_OBSERVATION_GAP_MS;
     const forMs = continues ? last.forMs + (before.isStale ? 0 : gapMs) : 0;
     hosts.set(node, {
       forMs,
       ...now,
-      clientId: now.clientId ?? (now.condition === "silent" ? last?.clientId : undefined),
+      clientId: now.clientId ?? (now.condition === "unresponsive" ? last?.clientId : undefined),
     });
   }
   return { hosts, atMs: monoMs, isStale: false };

@@ -7,7 +7,7 @@ import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import { count, type Json, list, object, ShapeError, string, text } from "../../../agents/json.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 
-const PHASES = [
+const ENTRY_PHASES = [
   "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
   "ineligible", // The client is ineligible because of IBRL.
   "enabling", // The leader is about to make the client eligible again, or has not seen the result yet.
@@ -15,10 +15,10 @@ const PHASES = [
 ] as const;
 
 /** An entry tracks one node whose eligibility IBRL is changing or has changed. */
-export interface Note {
+export interface LedgerEntry {
   node: string;
   clientId: string;
-  phase: (typeof PHASES)[number];
+  phase: (typeof ENTRY_PHASES)[number];
   /** The current phase began at this time. */
   atMs: number;
   /** This sentence tells the operator why the phase began. */
@@ -33,7 +33,7 @@ export interface Note {
 }
 
 /** An allocation that is being moved off an ineligible node. Only one is moved at a time. */
-export interface Move {
+export interface AllocationMove {
   node: string;
   namespace: string;
   jobId: string;
@@ -56,16 +56,16 @@ export interface Action {
 }
 
 export interface Ledger {
-  notes: readonly Note[];
-  move?: Move | undefined;
+  notes: readonly LedgerEntry[];
+  move?: AllocationMove | undefined;
   /** The oldest action comes first. */
   actions: readonly Action[];
 }
 
 /** A call to Nomad that shows no effect after this time is assumed to be lost. */
-export const CALL_MS = 60_000;
+export const CALL_LOST_AFTER_MS = 60_000;
 const MAX_ACTIONS = 200;
-const VERSION = 1;
+const LEDGER_VERSION = 1;
 
 export class LedgerError extends Error {
   override readonly name = "LedgerError";
@@ -115,14 +115,14 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
 }
 
 export function encodeLedger({ notes, move, actions }: Ledger): string {
-  return JSON.stringify({ version: VERSION, notes, move, actions });
+  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions });
 }
 
 function decodeLedger(value: unknown): Ledger {
   const ledger = object(value, "the value");
-  if (ledger["version"] !== VERSION) throw new ShapeError(`version is not ${VERSION}`);
+  if (ledger["version"] !== LEDGER_VERSION) throw new ShapeError(`version is not ${LEDGER_VERSION}`);
   return {
-    notes: list(ledger, "notes").map(decodeNote),
+    notes: list(ledger, "notes").map(decodeEntry),
     move: ledger["move"] === undefined ? undefined : decodeMove(object(ledger["move"], "move")),
     actions: list(ledger, "actions").map((action) => ({
       atMs: count(action, "atMs"),
@@ -134,9 +134,9 @@ function decodeLedger(value: unknown): Ledger {
   };
 }
 
-function decodeNote(note: Json): Note {
-  const phase = PHASES.find((known) => known === note["phase"]);
-  if (phase === undefined) throw new ShapeError(`phase is not one of ${PHASES.join(", ")}`);
+function decodeEntry(note: Json): LedgerEntry {
+  const phase = ENTRY_PHASES.find((known) => known === note["phase"]);
+  if (phase === undefined) throw new ShapeError(`phase is not one of ${ENTRY_PHASES.join(", ")}`);
   return {
     node: text(note, "node"),
     clientId: text(note, "clientId"),
@@ -149,7 +149,7 @@ function decodeNote(note: Json): Note {
   };
 }
 
-function decodeMove(move: Json): Move {
+function decodeMove(move: Json): AllocationMove {
   return {
     node: text(move, "node"),
     namespace: text(move, "namespace"),

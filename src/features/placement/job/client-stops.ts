@@ -17,12 +17,12 @@ import type { JsonObject } from "./job-template.js";
 
 const NS_PER_MS = 1_000_000;
 /** A Nomad client before 1.10.2 checks at this interval which allocations it must stop. */
-const CHECK_MS = 5_000;
+const CLIENT_CHECK_INTERVAL_MS = 5_000;
 /** Stop timeouts differ by more than the client's check interval, so that no two are due at the same check. */
-const APART_MS = 6_000;
+const MIN_TIMEOUT_SPACING_MS = 6_000;
 
 /** Describes how a Nomad client stops a workload by itself after it has lost contact with the servers. */
-export interface CopyStop {
+export interface ClientStop {
   /** The job is given this stop timeout. */
   afterMs: number;
   /** The client begins to stop the workload at most this long after it has lost contact. */
@@ -35,22 +35,24 @@ export interface CopyStop {
  * Chooses a stop timeout of at least `minMs` for a new workload on this client. Returns a string with the reason if the
  * client could not be relied on to stop the workload. Rejects with NomadError.
  */
-export async function copyStopOn(
+export async function planClientStop(
   nomad: Pick<NomadJobs, "serverVersions" | "stopsOnClient">,
   { id, attributes }: Pick<NomadNode, "id" | "attributes">,
-  leastMs: number,
+  minMs: number,
   options: NomadCallOptions,
-): Promise<CopyStop | string> {
+): Promise<ClientStop | string> {
   const servers = await nomad.serverVersions(options);
   const version = attributes.get("nomad.version") ?? "";
-  const others = endsAll(version) ? { timesMs: [] } : await unless("too-large", nomad.stopsOnClient(id, options));
+  const others = hasSimultaneousStopFix(version)
+    ? { timesMs: [] }
+    : await unless("too-large", nomad.stopsOnClient(id, options));
   if (others === undefined)
     return "its Nomad client has too many allocations to know when it would stop the workload if the node is cut off";
   const { timesMs } = others;
-  const afterMs = endsAll(version) ? leastMs : ownStopMs(leastMs, timesMs);
+  const afterMs = hasSimultaneousStopFix(version) ? minMs : uniqueStopTimeoutMs(minMs, timesMs);
   const clause = servers.length === 0 ? undefined : stopClause([version, ...servers], afterMs);
   if (clause !== undefined)
-    return { afterMs, withinMs: stopsWithinMs(version, afterMs, [...timesMs, afterMs]), clause };
+    return { afterMs, withinMs: maxStopDelayMs(version, afterMs, [...timesMs, afterMs]), clause };
   return `nothing would stop the workload there if the node is cut off: its Nomad client is ${version || "of an unknown version"}, the servers are ${servers.join(", ") || "of an unknown version"}. Use --allow-overlap, or one version of Nomad`;
 }
 
@@ -58,10 +60,10 @@ export async function copyStopOn(
  * Returns the task group fields for a stop timeout that all these Nomad versions know, or undefined if there are none.
  */
 export function stopClause(versions: readonly string[], afterMs: number): JsonObject | undefined {
-  if (versions.length === 0 || !versions.every((version) => isAtLeast(version, "1.0.0"))) return undefined;
-  if (versions.every((version) => isAtLeast(version, "1.8.0")))
+  if (versions.length === 0 || !versions.every((version) => isVersionAtLeast(version, "1.0.0"))) return undefined;
+  if (versions.every((version) => isVersionAtLeast(version, "1.8.0")))
     return { Disconnect: { StopOnClientAfter: afterMs * NS_PER_MS, Replace: false } };
-  return versions.some((version) => isAtLeast(version, "1.10.0"))
+  return versions.some((version) => isVersionAtLeast(version, "1.10.0"))
     ? undefined
     : { StopAfterClientDisconnect: afterMs * NS_PER_MS };
 }
@@ -70,36 +72,41 @@ export function stopClause(versions: readonly string[], afterMs: number): JsonOb
  * Returns the shortest stop timeout from `minMs` on that collides with none in `takenMs`. That list has the timeouts of
  * all allocations on the client, including those that have ended.
  */
-export function ownStopMs(leastMs: number, givenMs: readonly number[]): number {
-  return givenMs
+export function uniqueStopTimeoutMs(minMs: number, takenMs: readonly number[]): number {
+  return takenMs
     .toSorted((a, b) => a - b)
-    .reduce((atMs, otherMs) => (Math.abs(otherMs - atMs) < APART_MS ? otherMs + APART_MS : atMs), leastMs);
+    .reduce(
+      (atMs, otherMs) => (Math.abs(otherMs - atMs) < MIN_TIMEOUT_SPACING_MS ? otherMs + MIN_TIMEOUT_SPACING_MS : atMs),
+      minMs,
+    );
 }
 
 /**
  * Returns the longest time that a disconnected client needs before it begins to stop an allocation, or Infinity if it
  * may never do so. `takenMs` has the timeouts of all its allocations, including this one.
  */
-export function stopsWithinMs(version: string, stopMs: number, givenMs: readonly number[]): number {
-  if (endsAll(version)) return givenMs.some((otherMs) => otherMs < stopMs) ? 2 * stopMs : stopMs;
-  const due = givenMs.filter((otherMs) => otherMs < stopMs + APART_MS).toSorted((a, b) => a - b);
-  return due.some((otherMs, i) => otherMs - (due[i - 1] ?? -Infinity) < APART_MS) ? Infinity : stopMs + CHECK_MS;
+export function maxStopDelayMs(version: string, stopMs: number, takenMs: readonly number[]): number {
+  if (hasSimultaneousStopFix(version)) return takenMs.some((otherMs) => otherMs < stopMs) ? 2 * stopMs : stopMs;
+  const due = takenMs.filter((otherMs) => otherMs < stopMs + MIN_TIMEOUT_SPACING_MS).toSorted((a, b) => a - b);
+  return due.some((otherMs, i) => otherMs - (due[i - 1] ?? -Infinity) < MIN_TIMEOUT_SPACING_MS)
+    ? Infinity
+    : stopMs + CLIENT_CHECK_INTERVAL_MS;
 }
 
 /**
  * Returns true if this Nomad version stops allocations that are due at the same check (hashicorp/nomad#25946). The
  * Enterprise releases of 1.8 and 1.9 have the fix too.
  */
-export function endsAll(version: string): boolean {
+export function hasSimultaneousStopFix(version: string): boolean {
   const fixed = [
     ["1.8.", "1.8.14"],
     ["1.9.", "1.9.10"],
   ].find(([line]) => version.startsWith(line ?? ""))?.[1];
-  return isAtLeast(version, fixed ?? "1.10.2");
+  return isVersionAtLeast(version, fixed ?? "1.10.2");
 }
 
 /** Compares the three numbers of a version, and ignores a suffix such as `+ent`. */
-function isAtLeast(version: string, least: string): boolean {
+function isVersionAtLeast(version: string, minVersion: string): boolean {
   const [numbers] = /^\d+\.\d+\.\d+/.exec(version) ?? [];
-  return numbers !== undefined && numbers.localeCompare(least, "en", { numeric: true }) >= 0;
+  return numbers !== undefined && numbers.localeCompare(minVersion, "en", { numeric: true }) >= 0;
 }

@@ -11,10 +11,10 @@ import { childController } from "../../../runtime/child-signal.js";
 import type { Budget, Parts } from "../parts.js";
 
 /** Consul allows no shorter session TTL. */
-const SESSION_MS = 10_000;
-const WITHIN_MS = 6_000;
-const AGAIN_MS = 100;
-const LEAVE_MS = 2_000;
+const SESSION_TTL_MS = 10_000;
+const MAX_HOLD_MS = 6_000;
+const RETRY_DELAY_MS = 100;
+const RELEASE_TIMEOUT_MS = 2_000;
 
 export class JobLocks {
   constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
@@ -24,29 +24,29 @@ export class JobLocks {
     const { consul, self } = this.deps;
     const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}jobs/${jobId}`;
     const session = await consul.createSession(
-      { name: `ibrl ${jobId} ${randomUUID()}`, ttlMs: SESSION_MS, lockDelayMs: 0 },
+      { name: `ibrl ${jobId} ${randomUUID()}`, ttlMs: SESSION_TTL_MS, lockDelayMs: 0 },
       budget,
     );
     let held: AbortController | undefined;
     try {
-      while (!(await consul.acquireLock(key, session, "", budget))) await this.#untilFree(key, session, budget);
-      held = childController(budget.signal, WITHIN_MS);
+      while (!(await consul.acquireLock(key, session, "", budget))) await this.#waitUntilUnlocked(key, session, budget);
+      held = childController(budget.signal, MAX_HOLD_MS);
       return await act({ ...budget, signal: held.signal });
     } finally {
       held?.abort();
       // If this fails, the session's TTL releases the lock.
-      await consul.destroySession(session, { timeoutMs: LEAVE_MS }).catch(() => {});
+      await consul.destroySession(session, { timeoutMs: RELEASE_TIMEOUT_MS }).catch(() => {});
     }
   }
 
   /** Waits with blocking queries, because each attempt to acquire a lock is a Raft write, even if it fails. */
-  async #untilFree(key: string, session: string, budget: Budget): Promise<void> {
+  async #waitUntilUnlocked(key: string, session: string, budget: Budget): Promise<void> {
     const { consul, clock } = this.deps;
-    await clock.sleep(AGAIN_MS, budget.signal);
+    await clock.sleep(RETRY_DELAY_MS, budget.signal);
     let lock = await consul.kvGet(key, budget);
     while (lock.value !== null) {
       await consul.renewSession(session, budget); // A renewal is not a Raft write.
-      lock = await consul.kvGet(key, { ...budget, index: lock.index, waitMs: SESSION_MS / 2 });
+      lock = await consul.kvGet(key, { ...budget, index: lock.index, waitMs: SESSION_TTL_MS / 2 });
     }
   }
 }

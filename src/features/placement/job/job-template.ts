@@ -29,7 +29,7 @@ const PLACEHOLDERS = [
   "port_labels",
   "port_map",
 ] as const;
-export type Values = Readonly<Record<(typeof PLACEHOLDERS)[number], Json>>;
+export type TemplateValues = Readonly<Record<(typeof PLACEHOLDERS)[number], Json>>;
 
 /**
  * Loads one template per driver. A file in `directory` overrides the packaged one, and `onUnused` is called for each
@@ -37,35 +37,35 @@ export type Values = Readonly<Record<(typeof PLACEHOLDERS)[number], Json>>;
  */
 export function loadTemplates(
   packaged: string,
-  folder?: string,
+  directory?: string,
   onUnused: (file: string) => void = () => {},
 ): ReadonlyMap<Driver, JsonObject> {
   const nameOf = (driver: Driver): string => `${driver}.json`;
-  const own = folder === undefined ? [] : filesIn(folder);
-  for (const file of own) if (!DRIVERS.some((driver) => nameOf(driver) === file)) onUnused(file);
+  const overrides = directory === undefined ? [] : listTemplateFiles(directory);
+  for (const file of overrides) if (!DRIVERS.some((driver) => nameOf(driver) === file)) onUnused(file);
   return new Map(
     DRIVERS.map((driver) => {
       const name = nameOf(driver);
       return [
         driver,
-        readTemplate(join(folder !== undefined && own.includes(name) ? folder : packaged, name)),
+        readTemplate(join(directory !== undefined && overrides.includes(name) ? directory : packaged, name)),
       ] as const;
     }),
   );
 }
 
-function filesIn(folder: string): string[] {
+function listTemplateFiles(directory: string): string[] {
   try {
-    return readdirSync(folder);
+    return readdirSync(directory);
   } catch (error) {
     throw new SettingsError(
-      `--job-templates: ${folder}`,
+      `--job-templates: ${directory}`,
       `is not a folder that can be read: ${(error as Error).message}`,
     );
   }
 }
 
-export function fill(template: JsonObject, values: Values): JsonObject {
+export function fillTemplate(template: JsonObject, values: TemplateValues): JsonObject {
   // JSON.parse does not revisit what a reviver returns, so an inserted value is never mistaken for a placeholder.
   return JSON.parse(JSON.stringify(template), (_, value: Json) => {
     const name = PLACEHOLDERS.find((known) => value === `{{${known}}}`);

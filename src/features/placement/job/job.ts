@@ -6,12 +6,12 @@ import { createHash } from "node:crypto";
 import { DEFAULT_KILL_MS, type JobMeta, JOB_PREFIX, metaOf, type Placed } from "../../../agents/nomad/job-meta.js";
 import type { JobDocument } from "../../../agents/nomad/api.js";
 import type { SpawnOrder } from "../spawn-order.js";
-import { fill, type Json, type JsonObject, type Values } from "./job-template.js";
-import type { Reference } from "./reference.js";
+import { fillTemplate, type Json, type JsonObject, type TemplateValues } from "./job-template.js";
+import type { ImageReference } from "./reference.js";
 
 export interface JobSpec {
   template: JsonObject;
-  reference: Reference;
+  reference: ImageReference;
   order: SpawnOrder;
   meta: JobMeta;
   /**
@@ -26,11 +26,11 @@ export interface JobSpec {
   stop?: JsonObject | undefined;
 }
 
-const NODE_ID = "${node.unique.id}";
+const NODE_ID_ATTRIBUTE = "${node.unique.id}";
 const NS_PER_MS = 1_000_000;
 
 /** A batch program is not restarted or rescheduled if it fails, because the caller wants its exit code. */
-const ONCE: JsonObject = {
+const RUN_ONCE_POLICIES: JsonObject = {
   RestartPolicy: { Attempts: 0, Interval: 60_000 * NS_PER_MS, Delay: 1_000 * NS_PER_MS, Mode: "fail" },
   ReschedulePolicy: { Attempts: 0, Unlimited: false },
 };
@@ -45,7 +45,7 @@ export function portLabel(workloadPort: number): string {
 }
 
 export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {} }: JobSpec): JobDocument {
-  const job = fill(template, valuesOf(reference, order));
+  const job = fillTemplate(template, templateValues(reference, order));
   const [group] = job["TaskGroups"] as readonly JsonObject[];
   const id = jobIdOf(order.requestId);
   return {
@@ -53,9 +53,9 @@ export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {}
     ID: id,
     Name: order.name ?? id,
     Meta: { ...(job["Meta"] as JsonObject | undefined), ...metaOf(meta) },
-    Constraints: [...((job["Constraints"] as Json[] | undefined) ?? []), pinTo(nomadNodeId)],
+    Constraints: [...((job["Constraints"] as Json[] | undefined) ?? []), nodeConstraint(nomadNodeId)],
     ...(order.batch ? { Type: "batch" } : {}),
-    TaskGroups: [{ ...group, Name: groupName(meta), ...(order.batch ? ONCE : {}), ...stop }],
+    TaskGroups: [{ ...group, Name: groupName(meta), ...(order.batch ? RUN_ONCE_POLICIES : {}), ...stop }],
   };
 }
 
@@ -75,7 +75,7 @@ export function movedJob(
   return {
     ...current,
     Meta: { ...(current["Meta"] as JsonObject | null), ...metaOf(meta) },
-    Constraints: [...constraints.filter(({ LTarget }) => LTarget !== NODE_ID), pinTo(nomadNodeId)],
+    Constraints: [...constraints.filter(({ LTarget }) => LTarget !== NODE_ID_ATTRIBUTE), nodeConstraint(nomadNodeId)],
     TaskGroups: [
       {
         ...group,
@@ -87,7 +87,7 @@ export function movedJob(
 }
 
 /** Returns how long Nomad gives the template's tasks to shut down before it kills them. A client may allow less. */
-export function killMsOf(template: JsonObject): number {
+export function shutdownTimeoutMs(template: JsonObject): number {
   const [group = {}] = template["TaskGroups"] as readonly JsonObject[];
   const ns = (value: Json | undefined, otherwise: number): number =>
     typeof value === "number" ? value : otherwise * NS_PER_MS;
@@ -99,8 +99,8 @@ export function killMsOf(template: JsonObject): number {
   return Math.ceil((ns(group["ShutdownDelay"], 0) + longestNs) / NS_PER_MS);
 }
 
-function pinTo(nomadNodeId: string): JsonObject {
-  return { LTarget: NODE_ID, RTarget: nomadNodeId, Operand: "=" };
+function nodeConstraint(nomadNodeId: string): JsonObject {
+  return { LTarget: NODE_ID_ATTRIBUTE, RTarget: nomadNodeId, Operand: "=" };
 }
 
 /**
@@ -111,10 +111,10 @@ function groupName({ source }: JobMeta): string {
   return source.allowOverlap ? `work-${source.generation}` : "work";
 }
 
-function valuesOf(
-  { target, args, jvmArgs, artifacts }: Reference,
+function templateValues(
+  { target, args, jvmArgs, artifacts }: ImageReference,
   { cores, cpuMhz, memoryMb, ports, dynamicPorts, env }: SpawnOrder,
-): Values {
+): TemplateValues {
   const labels = [...ports.map(({ workload }) => workload), ...dynamicPorts];
   return {
     image: target,

@@ -9,9 +9,9 @@ import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import { policyBytesKey, policyHash } from "../../../policy/stored-policy.js";
 import { PlacementError } from "../placement-error.js";
 
-const HASH_META = "ibrl_policy_sha256";
-const MAX_META = 90_000;
-const MAX_CACHED = 8;
+const POLICY_HASH_META = "ibrl_policy_sha256";
+const MAX_POLICY_META_LENGTH = 90_000;
+const MAX_CACHED_POLICIES = 8;
 
 /**
  * Wraps the Nomad client so that callers always see the whole policy in a job's meta, whatever its size. The wrapped
@@ -27,30 +27,30 @@ export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvG
       throw new PlacementError("unavailable", `the job's policy ${hash} is no longer in Consul KV`);
     const text = Buffer.from(bytes).toString("base64");
     const [oldest] = cached.keys();
-    if (cached.size >= MAX_CACHED && oldest !== undefined) cached.delete(oldest);
+    if (cached.size >= MAX_CACHED_POLICIES && oldest !== undefined) cached.delete(oldest);
     cached.set(hash, text);
     return text;
   };
-  const whole = async <J extends NomadJob | null>(job: J, { signal }: CallOptions = {}): Promise<J> => {
-    const hash = job?.meta.get(HASH_META);
+  const restorePolicy = async <J extends NomadJob | null>(job: J, { signal }: CallOptions = {}): Promise<J> => {
+    const hash = job?.meta.get(POLICY_HASH_META);
     if (job === null || hash === undefined) return job;
     const policy = cached.get(hash) ?? (await read(hash, { signal }));
     return { ...job, meta: new Map([...job.meta, [POLICY_META, policy]]) };
   };
   return {
     ...nomad,
-    job: async (id, options) => whole(await nomad.job(id, options), options),
+    job: async (id, options) => restorePolicy(await nomad.job(id, options), options),
     document: async (id, options) => {
       const found = await nomad.document(id, options);
-      return found === null ? null : { ...found, job: await whole(found.job, options) };
+      return found === null ? null : { ...found, job: await restorePolicy(found.job, options) };
     },
-    plan: (job, options) => nomad.plan(small(job).job, options),
+    plan: (job, options) => nomad.plan(extractLargePolicy(job).job, options),
     register: async (job, index, options = {}) => {
-      const { job: document, policy } = small(job);
+      const { job: document, policy } = extractLargePolicy(job);
       if (policy !== undefined) {
         const key = policyBytesKey(policyHash(policy));
-        const at = { signal: options.signal };
-        if ((await consul.kvGet(key, at)).value === null) await consul.kvPut(key, policy, at);
+        const kvOptions = { signal: options.signal };
+        if ((await consul.kvGet(key, kvOptions)).value === null) await consul.kvPut(key, policy, kvOptions);
       }
       return nomad.register(document, index, options);
     },
@@ -60,9 +60,9 @@ export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvG
 /**
  * Replaces a large policy in the job's meta by its hash. `policy` has the removed bytes, and is absent for a small one.
  */
-function small(job: JobDocument): { job: JobDocument; policy?: Uint8Array } {
+function extractLargePolicy(job: JobDocument): { job: JobDocument; policy?: Uint8Array } {
   const { [POLICY_META]: text = "", ...meta } = (job["Meta"] ?? {}) as Record<string, string>;
-  if (text.length <= MAX_META) return { job };
+  if (text.length <= MAX_POLICY_META_LENGTH) return { job };
   const policy = Buffer.from(text, "base64");
-  return { job: { ...job, Meta: { ...meta, [HASH_META]: policyHash(policy) } }, policy };
+  return { job: { ...job, Meta: { ...meta, [POLICY_HASH_META]: policyHash(policy) } }, policy };
 }

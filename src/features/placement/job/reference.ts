@@ -13,7 +13,7 @@ import { invalid } from "../placement-error.js";
 export const DRIVERS = ["docker", "exec", "raw_exec", "java", "podman", "qemu"] as const;
 export type Driver = (typeof DRIVERS)[number];
 
-export interface Reference {
+export interface ImageReference {
   driver: Driver;
   /** The target is an image name for Docker and Podman, and a file path for the other drivers. */
   target: string;
@@ -24,18 +24,18 @@ export interface Reference {
   artifacts: string[];
 }
 
-const IMAGES: ReadonlySet<Driver> = new Set(["docker", "podman"]);
-const PARAMETERS: ReadonlySet<string> = new Set(["arg", "args", "jvm", "artifact"]);
+const CONTAINER_DRIVERS: ReadonlySet<Driver> = new Set(["docker", "podman"]);
+const QUERY_PARAMETERS: ReadonlySet<string> = new Set(["arg", "args", "jvm", "artifact"]);
 
 /** Lower-cases the scheme and adds missing slashes: `RAW_EXEC:/bin/sleep` becomes `raw_exec:///bin/sleep`. */
-export function wholeReference(text: string): string {
+export function normalizeReference(text: string): string {
   const [, scheme = "", rest = ""] = /^([a-z_]+):\/(.*)$/is.exec(text) ?? [];
   const driver = DRIVERS.find((name) => name === scheme.toLowerCase());
   return driver === undefined ? text : `${driver}:/${rest.startsWith("/") ? "" : "//"}${rest}`;
 }
 
 /** Throws PlacementError `invalid` if the reference is malformed. */
-export function readReference(imageRef: string): Reference {
+export function readReference(imageRef: string): ImageReference {
   const [, scheme = "docker", rest = imageRef] = /^([a-z][a-z0-9_+.-]*):\/\/(.*)$/.exec(imageRef) ?? [];
   const driver = DRIVERS.find((name) => name === scheme);
   if (driver === undefined)
@@ -45,11 +45,11 @@ export function readReference(imageRef: string): Reference {
     );
   const [path = "", ...query] = rest.split("?");
   const parameters = [...new URLSearchParams(query.join("?"))];
-  const unknown = parameters.find(([name]) => !PARAMETERS.has(name));
+  const unknown = parameters.find(([name]) => !QUERY_PARAMETERS.has(name));
   if (unknown !== undefined)
     throw invalid(
       "image_ref",
-      `has the unknown parameter ${JSON.stringify(unknown[0])}. Use ${[...PARAMETERS].join(", ")}`,
+      `has the unknown parameter ${JSON.stringify(unknown[0])}. Use ${[...QUERY_PARAMETERS].join(", ")}`,
     );
   const all = (...names: string[]) => parameters.filter(([name]) => names.includes(name)).map(([, value]) => value);
   const artifacts = all("artifact");
@@ -57,25 +57,25 @@ export function readReference(imageRef: string): Reference {
     throw invalid("image_ref", "has an artifact that is not an http or https URL");
   return {
     driver,
-    target: IMAGES.has(driver) ? imageOf(path, driver) : pathOf(path, artifacts.length > 0),
+    target: CONTAINER_DRIVERS.has(driver) ? parseImageName(path, driver) : parsePath(path, artifacts.length > 0),
     args: all("arg", "args"),
     jvmArgs: all("jvm"),
     artifacts,
   };
 }
 
-const PART = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*";
+const IMAGE_NAME_COMPONENT = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*";
 /**
  * An image name follows Docker's grammar (distribution/reference): optional registry, name, optional tag and digest.
  */
-const IMAGE = new RegExp(
-  `^(?:[A-Za-z0-9.-]+(?::\\d+)?/)?${PART}(?:/${PART})*(?::\\w[\\w.-]{0,127})?(?:@[\\w+.-]+:[0-9a-f]+)?$`,
+const IMAGE_NAME = new RegExp(
+  `^(?:[A-Za-z0-9.-]+(?::\\d+)?/)?${IMAGE_NAME_COMPONENT}(?:/${IMAGE_NAME_COMPONENT})*(?::\\w[\\w.-]{0,127})?(?:@[\\w+.-]+:[0-9a-f]+)?$`,
 );
 /** Podman also takes images from files, such as `oci-archive:/images/web.tar`. */
-const IMAGE_FILE = /^[a-z-]+:\/[\w.:/@-]+$/;
+const IMAGE_ARCHIVE = /^[a-z-]+:\/[\w.:/@-]+$/;
 
-function imageOf(name: string, driver: Driver): string {
-  if (IMAGE.test(name) || (driver === "podman" && IMAGE_FILE.test(name))) return name;
+function parseImageName(name: string, driver: Driver): string {
+  if (IMAGE_NAME.test(name) || (driver === "podman" && IMAGE_ARCHIVE.test(name))) return name;
   throw invalid(
     "image_ref",
     `${JSON.stringify(name)} is not a valid image name. Write it in lower case, with a tag if you want one, such as nginx:1.27`,
@@ -85,7 +85,7 @@ function imageOf(name: string, driver: Driver): string {
 /**
  * Validates and decodes a path. A downloaded artifact gets a path in the task's `local` directory, where Nomad puts it.
  */
-function pathOf(path: string, isFetched: boolean): string {
+function parsePath(path: string, isArtifact: boolean): string {
   let decoded: string;
   try {
     decoded = decodeURIComponent(path);
@@ -95,5 +95,5 @@ function pathOf(path: string, isFetched: boolean): string {
   if (!decoded.startsWith("/") || decoded === "/" || decoded.includes("\0") || decoded.split("/").includes("..")) {
     throw invalid("image_ref", "must have an absolute path without .. after the scheme, such as exec:///usr/bin/env");
   }
-  return isFetched ? `local${decoded}` : decoded;
+  return isArtifact ? `local${decoded}` : decoded;
 }

@@ -5,9 +5,9 @@
 import { type JobMeta, type Placed, readMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, NomadJob } from "../../../agents/nomad/api.js";
 import type { Budget, Parts } from "../parts.js";
-import { lastEnd } from "../workload-status.js";
+import { lastTaskExit } from "../workload-status.js";
 import { ClientDisconnects } from "./client-disconnects.js";
-import { type NodeLife, type MoveDecision, decideMove } from "./move-rules.js";
+import { type NodeLiveness, type MoveDecision, decideMove } from "./move-rules.js";
 import type { LeaderLock } from "./leader-lock.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
@@ -20,8 +20,8 @@ export interface PlacedJob {
 }
 
 /** A job that should leave its node, now or later. */
-export interface Leaving extends PlacedJob {
-  verdict: Exclude<MoveDecision, { state: "fine" }>;
+export interface JobToMove extends PlacedJob {
+  moveDecision: Exclude<MoveDecision, { state: "fine" }>;
   /** The flag is true if the node has a new Nomad client, so the job may be placed on the same node again. */
   isReplaced: boolean;
 }
@@ -33,85 +33,86 @@ export interface LeaderDeps extends Parts {
 }
 
 /** While a workload is lost on a live node, the nodes' Nomad client IDs are cached for this long. */
-const CLIENTS_MS = 10_000;
+const CLIENT_IDS_TTL_MS = 10_000;
 
 /** Returns undefined if IBRL did not place the job, or if the job was stopped. */
-export function placedJob(
-  { id, stopped, meta: written }: NomadJob,
+export function toPlacedJob(
+  { id, stopped, meta: rawMeta }: NomadJob,
   allocations: readonly JobAllocation[],
 ): PlacedJob | undefined {
-  const meta = stopped ? undefined : readMeta(written);
+  const meta = stopped ? undefined : readMeta(rawMeta);
   return meta?.placed === undefined ? undefined : { id, meta: { ...meta, placed: meta.placed }, allocations };
 }
 
 export class JobChecks {
   readonly disconnects: ClientDisconnects;
   /** The map holds the last text that was logged for each job and kind of message, so that nothing is logged twice. */
-  readonly #logged = new Map<string, Partial<Record<string, string>>>();
+  readonly #lastLogged = new Map<string, Partial<Record<string, string>>>();
   /** The map caches, by job ID, whether a batch program that failed after a move had started at all. */
-  readonly #ran = new Map<string, { allocation: string; hasRun: boolean }>();
+  readonly #batchRuns = new Map<string, { allocation: string; hasRun: boolean }>();
   /** The field caches the ID of each node's Nomad client, by Consul node name. */
-  #clients: { atMs: number; byNode: ReadonlyMap<string, string> } = { atMs: -Infinity, byNode: new Map() };
+  #clientIds: { atMs: number; byNode: ReadonlyMap<string, string> } = { atMs: -Infinity, byNode: new Map() };
 
   constructor(
     private readonly deps: LeaderDeps,
-    private readonly lifeOf: (node: string) => NodeLife,
+    private readonly livenessOf: (node: string) => NodeLiveness,
   ) {
     this.disconnects = new ClientDisconnects(deps);
   }
 
   /** Returns the job with its move decision, or undefined if the job can stay where it is. */
-  async check(job: PlacedJob, budget: Budget): Promise<Leaving | undefined> {
+  async check(job: PlacedJob, budget: Budget): Promise<JobToMove | undefined> {
     const { policies, clock, logger } = this.deps;
     const { id, meta, allocations } = job;
     const { placed, source, policy } = meta;
-    const consul = this.lifeOf(placed.node);
+    const consul = this.livenessOf(placed.node);
     const [newest] = allocations;
     const disconnect =
-      consul === "alive" || newest === undefined ? undefined : await this.disconnects.of(newest.nodeId, budget);
+      consul === "alive" || newest === undefined ? undefined : await this.disconnects.read(newest.nodeId, budget);
     const isReplaced =
-      consul === "alive" && newest?.clientStatus === "lost" && (await this.#isReplaced(placed.node, newest.nodeId));
+      consul === "alive" && newest?.clientStatus === "lost" && (await this.#hasNewClient(placed.node, newest.nodeId));
     const batch = meta.batch
-      ? { hasRun: newest !== undefined && (await this.#hasRun(id, placed, newest, budget)) }
+      ? { hasRun: newest !== undefined && (await this.#hasBatchRun(id, placed, newest, budget)) }
       : undefined;
-    const { breaks, gains } = policies.of(policy) ?? {};
-    const better = gains?.of(placed.node);
-    if (better?.rebalance.dryRun === true && this.isNew(id, "dry run", `${placed.node} ${better.to}`)) {
+    const { violations, targets } = policies.resultsFor(policy) ?? {};
+    const better = targets?.targetFor(placed.node);
+    if (better?.rebalance.dryRun === true && this.shouldLog(id, "dry run", `${placed.node} ${better.to}`)) {
       const { to, gain, savingUsd, heldForMs } = better;
       logger.info(
         { job: id, from: placed.node, to, gain, savingUsd, heldForMs },
         "dry run: a rebalance would move this workload",
       );
     }
-    const verdict = decideMove({
+    const moveDecision = decideMove({
       placed,
       allowOverlap: source.allowOverlap,
       batch,
       allocations,
       consul,
       isReplaced,
-      breaksPolicy: breaks?.of(placed.node) !== undefined,
-      betterAfterMs: better?.rebalance.dryRun === false ? better.rebalance.cooldownMs : undefined,
+      violatesPolicy: violations?.violationOf(placed.node) !== undefined,
+      rebalanceCooldownMs: better?.rebalance.dryRun === false ? better.rebalance.cooldownMs : undefined,
       disconnect,
       nowMs: clock.nowMs(),
     });
-    return verdict.state === "fine" ? undefined : { ...job, verdict, isReplaced };
+    return moveDecision.state === "fine" ? undefined : { ...job, moveDecision, isReplaced };
   }
 
   /** Returns true unless `text` is what was last logged for this job and kind of message, and remembers it. */
-  isNew(job: string, kind: string, text: string): boolean {
-    const logged = this.#logged.get(job);
+  shouldLog(job: string, kind: string, text: string): boolean {
+    const logged = this.#lastLogged.get(job);
     if (logged?.[kind] === text) return false;
-    this.#logged.set(job, { ...logged, [kind]: text });
+    this.#lastLogged.set(job, { ...logged, [kind]: text });
     return true;
   }
 
-  keepOnly(jobs: ReadonlySet<string>): void {
-    for (const known of [this.#logged, this.#ran]) for (const id of known.keys()) if (!jobs.has(id)) known.delete(id);
+  retainJobs(jobs: ReadonlySet<string>): void {
+    for (const known of [this.#lastLogged, this.#batchRuns])
+      for (const id of known.keys()) if (!jobs.has(id)) known.delete(id);
   }
 
   forget(): void {
-    this.keepOnly(new Set());
+    this.retainJobs(new Set());
     this.disconnects.forget();
   }
 
@@ -119,7 +120,7 @@ export class JobChecks {
    * Returns true if the batch program ran and exited. After a move, a failed allocation may also never have started,
    * which only its task events show.
    */
-  async #hasRun(
+  async #hasBatchRun(
     job: string,
     { moves }: Placed,
     { id, clientStatus, desiredStatus }: JobAllocation,
@@ -127,12 +128,12 @@ export class JobChecks {
   ): Promise<boolean> {
     if (desiredStatus !== "run" || (clientStatus !== "complete" && clientStatus !== "failed")) return false;
     if (clientStatus === "complete" || moves === 0) return true;
-    const known = this.#ran.get(job);
+    const known = this.#batchRuns.get(job);
     if (known?.allocation === id) return known.hasRun;
     // The list of all allocations has no task events, so the job's own list is read.
     const { value: allocations } = await this.deps.nomad.jobAllocations(job, budget);
-    const hasRun = allocations.some((one) => one.id === id && lastEnd(one)?.exitCode !== undefined);
-    this.#ran.set(job, { allocation: id, hasRun });
+    const hasRun = allocations.some((one) => one.id === id && lastTaskExit(one)?.exitCode !== undefined);
+    this.#batchRuns.set(job, { allocation: id, hasRun });
     return hasRun;
   }
 
@@ -140,10 +141,10 @@ export class JobChecks {
    * Returns true if the node has a new Nomad client, for example after it lost its data. A job is pinned to a client
    * ID, so Nomad cannot restart the job there by itself.
    */
-  async #isReplaced(node: string, nodeId: string): Promise<boolean> {
+  async #hasNewClient(node: string, nodeId: string): Promise<boolean> {
     const { clock, selection } = this.deps;
-    if (clock.monoMs() - this.#clients.atMs > CLIENTS_MS)
-      this.#clients = { atMs: clock.monoMs(), byNode: await selection.clients() };
-    return (this.#clients.byNode.get(node) ?? nodeId) !== nodeId;
+    if (clock.monoMs() - this.#clientIds.atMs > CLIENT_IDS_TTL_MS)
+      this.#clientIds = { atMs: clock.monoMs(), byNode: await selection.nomadClientIds() };
+    return (this.#clientIds.byNode.get(node) ?? nodeId) !== nodeId;
   }
 }

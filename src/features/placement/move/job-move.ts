@@ -11,15 +11,15 @@ import { movedJob } from "../job/job.js";
 import { readReference } from "../job/reference.js";
 import { PlacementError } from "../placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
-import { lastEnd, newestVersion } from "../workload-status.js";
-import { type JobChecks, type LeaderDeps, type PlacedJob, placedJob } from "./job-check.js";
-import { needsOwnStop } from "./move-rules.js";
+import { lastTaskExit, allocationsOfNewestVersion } from "../workload-status.js";
+import { type JobChecks, type LeaderDeps, type PlacedJob, toPlacedJob } from "./job-check.js";
+import { needsNewStopTimeout } from "./move-rules.js";
 import type { MoveOutcomes } from "./placement-outcomes.js";
 
 type RegisteredJob = NonNullable<Awaited<ReturnType<NomadJobs["document"]>>>;
 
-const MAX_NODES = 10;
-const ENDED = "its program ended with exit code 0, and a service must continue to run";
+const MAX_NODES_TRIED = 10;
+const SERVICE_EXITED_REASON = "its program ended with exit code 0, and a service must continue to run";
 
 export class JobMoves {
   constructor(
@@ -32,38 +32,39 @@ export class JobMoves {
    * Moves the job if a fresh read confirms that it must move. Resolves with the reason if no node was found, otherwise
    * with undefined. The reason is logged only if `isFirstAttempt` is true.
    */
-  async move(id: string, isNew: boolean, budget: Budget, signal: AbortSignal): Promise<string | undefined> {
+  async move(id: string, isFirstAttempt: boolean, budget: Budget, signal: AbortSignal): Promise<string | undefined> {
     const { nomad, placement, policies, lock, clock, logger, metrics } = this.deps;
     const current = await nomad.document(id, budget);
-    const job = current === null ? undefined : placedJob(current.job, (await nomad.jobAllocations(id, budget)).value);
+    const job = current === null ? undefined : toPlacedJob(current.job, (await nomad.jobAllocations(id, budget)).value);
     if (current === null || job === undefined) return undefined;
     const allocations =
       job.meta.placed.again === undefined
         ? job.allocations.filter(({ jobVersion }) => jobVersion === current.version)
-        : newestVersion(job.allocations);
+        : allocationsOfNewestVersion(job.allocations);
     const leaving = await this.checks.check({ ...job, allocations }, budget);
     if (leaving === undefined) return undefined;
-    const { meta, verdict, isReplaced } = leaving;
+    const { meta, moveDecision, isReplaced } = leaving;
     const { placed, source, policy: file } = meta;
     const [newest] = allocations;
-    if (needsOwnStop(verdict)) await this.#giveOwnStop(current, meta, newest?.nodeId ?? "", budget, signal);
-    if (verdict.state !== "move") return undefined;
-    const { cause, atOnce, moves, tried } = verdict;
+    if (needsNewStopTimeout(moveDecision))
+      await this.#assignNewStopTimeout(current, meta, newest?.nodeId ?? "", budget, signal);
+    if (moveDecision.state !== "move") return undefined;
+    const { cause, atOnce, moves, tried } = moveDecision;
     // The job has no allocation only because Nomad's scheduler is busy, so it stays.
     if (cause === "unplaced" && (await nomad.isQueued(id, budget))) return undefined;
-    if (cause === "failed" && newest !== undefined && lastEnd(newest)?.exitCode === 0) {
-      if (isNew)
+    if (cause === "failed" && newest !== undefined && lastTaskExit(newest)?.exitCode === 0) {
+      if (isFirstAttempt)
         logger.error(
           { job: id, node: placed.node },
-          `workload is stuck: ${ENDED}. Use \`hypercore cluster run\` for a program that ends`,
+          `workload is stuck: ${SERVICE_EXITED_REASON}. Use \`hypercore cluster run\` for a program that ends`,
         );
-      return ENDED;
+      return SERVICE_EXITED_REASON;
     }
 
-    const { breaks, gains } = policies.of(file) ?? {};
-    const steady = cause === "policy" ? breaks : undefined;
-    const better = cause === "rebalance" ? gains?.of(placed.node)?.to : undefined;
-    const move = { from: placed.node, cause, broken: [], ...steady?.of(placed.node) };
+    const { violations, targets } = policies.resultsFor(file) ?? {};
+    const steady = cause === "policy" ? violations : undefined;
+    const better = cause === "rebalance" ? targets?.targetFor(placed.node)?.to : undefined;
+    const move = { from: placed.node, cause, broken: [], ...steady?.violationOf(placed.node) };
     const generation = source.generation + 1;
     const rejected: PassedOver[] = [];
     let noMatch: string | undefined;
@@ -74,9 +75,9 @@ export class JobMoves {
         // A workload that is down must run again anywhere. A running one can wait for a node that satisfies its policy.
         limits: cause === "policy" || cause === "rebalance" ? ("hard" as const) : ("rank" as const),
         driver: readReference(source.imageRef).driver,
-        policy: placement.open(file, true).policy,
+        policy: placement.openRequestPolicy(file, true).policy,
         allowOverlap: source.allowOverlap,
-        maxNodes: MAX_NODES,
+        maxNodes: MAX_NODES_TRIED,
         dryRun: false,
         cpuMhz: meta.cpuMhz ?? source.cores * MHZ_PER_CORE,
         memoryMb: source.memoryMb,
@@ -85,7 +86,7 @@ export class JobMoves {
         mayTake: (node: string) =>
           !tried.includes(node) &&
           (isReplaced || node !== placed.node) &&
-          (steady?.isSteady(node) ?? true) &&
+          (steady?.isStableTarget(node) ?? true) &&
           (better === undefined || better === node),
       };
       for await (const choice of placement.choices(wanted, budget)) {
@@ -110,7 +111,7 @@ export class JobMoves {
         const index = await placement.register(choice, document, current.job.modifyIndex, budget);
         if (index === undefined) return undefined; // Somebody else has changed the job. The next check sees the result.
         metrics.workloadMoved(cause);
-        this.outcomes.moved(id, cause, placed.node, node);
+        this.outcomes.recordMove(id, cause, placed.node, node);
         logger.warn({ job: id, ...move, to: node, generation, decision: decisionId }, "workload moved");
         return undefined;
       }
@@ -120,9 +121,9 @@ export class JobMoves {
     }
 
     const hasFailedOnAll = noMatch === undefined && rejected.length === 0 && tried.length > 0;
-    if (isNew && hasFailedOnAll && cause === "failed")
+    if (isFirstAttempt && hasFailedOnAll && cause === "failed")
       logger.error({ job: id, nodes: tried }, "workload is stuck: it failed on every node that can run it");
-    else if (isNew && cause !== "rebalance")
+    else if (isFirstAttempt && cause !== "rebalance")
       logger.warn(
         { job: id, from: placed.node, cause, reason: noMatch, rejected },
         "found no node to move a workload to",
@@ -137,7 +138,7 @@ export class JobMoves {
    * Registers the job on the same node with a new stop timeout. If the node comes back and Nomad restarts the job
    * there, the new allocation's timeout does not collide with the old one's (see client-stops.ts).
    */
-  async #giveOwnStop(
+  async #assignNewStopTimeout(
     { document, job, version }: RegisteredJob,
     meta: PlacedJob["meta"],
     nodeId: string,
@@ -146,7 +147,7 @@ export class JobMoves {
   ): Promise<void> {
     const { nomad, lock } = this.deps;
     const [{ attributes }, servers] = await Promise.all([nomad.node(nodeId, budget), nomad.serverVersions(budget)]);
-    const stopAfterMs = this.checks.disconnects.nextStopMs(nodeId, meta.placed.stopAfterMs);
+    const stopAfterMs = this.checks.disconnects.claimStopTimeoutMs(nodeId, meta.placed.stopAfterMs);
     const clause = stopClause([attributes.get("nomad.version") ?? "", ...servers], stopAfterMs);
     if (clause === undefined || !(await lock.stillHeld(signal))) return;
     const placed = { ...meta.placed, again: { version: version + 1, stopAfterMs } };

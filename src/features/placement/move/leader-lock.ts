@@ -8,16 +8,16 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Parts } from "../parts.js";
 
 /** Consul allows no shorter session TTL. */
-const SESSION_MS = 10_000;
+const SESSION_TTL_MS = 10_000;
 const LOCK_DELAY_MS = 1_000;
-const RENEW_MS = 3_000;
+const RENEW_INTERVAL_MS = 3_000;
 /** A follower's blocking query waits at most this long for the lock to change. */
-const WAIT_MS = 60_000;
+const BLOCKING_QUERY_WAIT_MS = 60_000;
 
-const MAX_NOTED = 200;
-const MAX_REASON = 1_000;
+const MAX_BLOCKED_JOBS = 200;
+const MAX_REASON_LENGTH = 1_000;
 
-function keyOf(datacenter: string): string {
+function leaderLockKey(datacenter: string): string {
   return `${placementPrefix(datacenter)}mover`;
 }
 
@@ -25,12 +25,12 @@ function keyOf(datacenter: string): string {
  * Reads from the leader lock why workloads cannot move, by job ID. The map is empty if there is no leader, or if this
  * sidecar may not read the lock.
  */
-export async function readWithoutNode(
+export async function readBlockedMoves(
   { consul, self }: Pick<Parts, "consul" | "self">,
   options: { signal: AbortSignal },
 ): Promise<ReadonlyMap<string, string>> {
   try {
-    const { value } = await consul.kvGet(keyOf(self.nodeRef?.datacenter ?? ""), options);
+    const { value } = await consul.kvGet(leaderLockKey(self.nodeRef?.datacenter ?? ""), options);
     const { withoutNode = [] } = JSON.parse(Buffer.from(value?.value ?? "{}").toString("utf8")) as {
       withoutNode?: [string, string][];
     };
@@ -58,12 +58,12 @@ export class LeaderLock {
    */
   async hold(signal: AbortSignal): Promise<boolean> {
     const { consul, clock, self } = this.deps;
-    const who = self.nodeRef;
-    if (who === undefined) return false;
-    const key = keyOf(who.datacenter);
+    const nodeRef = self.nodeRef;
+    if (nodeRef === undefined) return false;
+    const key = leaderLockKey(nodeRef.datacenter);
     if (!this.#held) {
       // The key is read first, because each attempt to acquire a lock is a Raft write and a blocking query is not.
-      const after = this.#index === undefined ? {} : { index: this.#index, waitMs: WAIT_MS };
+      const after = this.#index === undefined ? {} : { index: this.#index, waitMs: BLOCKING_QUERY_WAIT_MS };
       this.#index = undefined;
       const { value, index } = await consul.kvGet(key, { signal, ...after });
       // A key without a session is not locked: it was written by hand, or restored from a backup.
@@ -72,9 +72,10 @@ export class LeaderLock {
         return false;
       }
     }
-    if (this.#session === undefined || clock.monoMs() - this.#renewedAtMs > RENEW_MS) await this.stillHeld(signal);
+    if (this.#session === undefined || clock.monoMs() - this.#renewedAtMs > RENEW_INTERVAL_MS)
+      await this.stillHeld(signal);
     if (!this.#held && this.#session !== undefined) {
-      this.#value = JSON.stringify({ node: who.node, withoutNode: [] });
+      this.#value = JSON.stringify({ node: nodeRef.node, withoutNode: [] });
       this.#held = await consul.acquireLock(key, this.#session, this.#value, { signal });
     }
     return this.#held;
@@ -84,16 +85,18 @@ export class LeaderLock {
    * Publishes in the lock's value why workloads cannot move, by job ID, so that every sidecar can report it. It writes
    * only if the value has changed. Rejects with ConsulError.
    */
-  async note(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
-    const who = this.deps.self.nodeRef;
-    if (!this.#held || this.#session === undefined || who === undefined) return;
+  async publishBlockedMoves(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
+    const nodeRef = this.deps.self.nodeRef;
+    if (!this.#held || this.#session === undefined || nodeRef === undefined) return;
     const value = JSON.stringify({
-      node: who.node,
-      withoutNode: [...withoutNode].slice(0, MAX_NOTED).map(([job, reason]) => [job, reason.slice(0, MAX_REASON)]),
+      node: nodeRef.node,
+      withoutNode: [...withoutNode]
+        .slice(0, MAX_BLOCKED_JOBS)
+        .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),
     });
     if (
       value !== this.#value &&
-      (await this.deps.consul.acquireLock(keyOf(who.datacenter), this.#session, value, { signal }))
+      (await this.deps.consul.acquireLock(leaderLockKey(nodeRef.datacenter), this.#session, value, { signal }))
     )
       this.#value = value;
   }
@@ -101,15 +104,15 @@ export class LeaderLock {
   /** Renews the session and asks Consul whether it still holds the lock. Rejects with ConsulError. */
   async stillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#renew(signal);
-    const who = this.deps.self.nodeRef;
-    if (!this.#held || who === undefined) return false;
+    const nodeRef = this.deps.self.nodeRef;
+    if (!this.#held || nodeRef === undefined) return false;
     // KV may have been deleted or restored in the meantime, and another sidecar may hold the lock.
-    const { value } = await this.deps.consul.kvGet(keyOf(who.datacenter), { signal });
+    const { value } = await this.deps.consul.kvGet(leaderLockKey(nodeRef.datacenter), { signal });
     this.#held = value?.session === this.#session;
     return this.#held;
   }
 
-  async leave(signal: AbortSignal): Promise<void> {
+  async release(signal: AbortSignal): Promise<void> {
     const session = this.#session;
     this.#session = undefined;
     this.#held = false;
@@ -129,7 +132,7 @@ export class LeaderLock {
     }
     this.#held = false;
     this.#session = await consul.createSession(
-      { name: "ibrl placement leader", ttlMs: SESSION_MS, lockDelayMs: LOCK_DELAY_MS },
+      { name: "ibrl placement leader", ttlMs: SESSION_TTL_MS, lockDelayMs: LOCK_DELAY_MS },
       { signal },
     );
     this.#renewedAtMs = nowMs;

@@ -18,16 +18,16 @@ import { isPast } from "../../../beacon/records/record.js";
 import type { Placed } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../agents/nomad/api.js";
 import type { MoveCause } from "../../../runtime/metrics.js";
-import { endsAll, stopsWithinMs } from "../job/client-stops.js";
+import { hasSimultaneousStopFix, maxStopDelayMs } from "../job/client-stops.js";
 import type { Disconnect } from "./client-disconnects.js";
 
 /**
  * `left` means that the node has been missing from Consul's catalog for so long that Nomad would have noticed a
  * failure.
  */
-export type NodeLife = "alive" | "failed" | "left";
+export type NodeLiveness = "alive" | "failed" | "left";
 
-export interface Situation {
+export interface MoveInput {
   placed: Placed;
   allowOverlap: boolean;
   /** The field is undefined for a service. `hasRun` is true if the batch program has exited, with any exit code. */
@@ -35,19 +35,19 @@ export interface Situation {
   /** The list has the allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
   /** Consul reports this status for the workload's node. */
-  consul: NodeLife;
+  consul: NodeLiveness;
   /** The flag is true if the node is alive, but has a different Nomad client than the one that lost the allocation. */
   isReplaced: boolean;
   /**
    * The flag is true if the node has violated the workload's policy for longer than the grace period
    * (policy-breaks.ts).
    */
-  breaksPolicy: boolean;
+  violatesPolicy: boolean;
   /**
    * The field has the policy's cool-down if another node has been better for long enough (policy-gains.ts). Otherwise
    * it is undefined.
    */
-  betterAfterMs: number | undefined;
+  rebalanceCooldownMs: number | undefined;
   /** The field is undefined if the node's Nomad client is connected to the servers. */
   disconnect: Disconnect | undefined;
   nowMs: number;
@@ -58,104 +58,106 @@ export interface Situation {
  * must investigate (`stuck`).
  *
  * `forMs` is the remaining wait if it is known, and Infinity if the client may never stop the old allocation.
- * `needsOwnStop` asks for a new stop timeout in the job: if the node comes back during the wait, Nomad restarts the job
+ * `needsNewStopTimeout` asks for a new stop timeout in the job: if the node comes back during the wait, Nomad restarts the job
  * there, and a client before 1.10.2 stops neither of two allocations with the same timeout. `atOnce` means that Nomad
  * must not wait for the old allocation to end. `moves` and `tried` go into the job's meta.
  */
 export type MoveDecision =
   | { state: "fine" }
   | { state: "stuck"; cause: MoveCause }
-  | { state: "wait"; cause: MoveCause; forMs?: number; needsOwnStop?: true }
+  | { state: "wait"; cause: MoveCause; forMs?: number; needsNewStopTimeout?: true }
   | ({ state: "move"; cause: MoveCause; atOnce: boolean } & Pick<Placed, "moves" | "tried">);
 
-export function needsOwnStop(verdict: MoveDecision): boolean {
-  return verdict.state === "wait" && verdict.needsOwnStop === true;
+export function needsNewStopTimeout(decision: MoveDecision): boolean {
+  return decision.state === "wait" && decision.needsNewStopTimeout === true;
 }
 
 /** Returns true if the workload cannot move because its Nomad client may never stop the old allocation. */
-export function mayStillRun(verdict: MoveDecision): boolean {
-  return verdict.state === "wait" && verdict.forMs === Infinity;
+export function mayStillRun(decision: MoveDecision): boolean {
+  return decision.state === "wait" && decision.forMs === Infinity;
 }
 
 /**
  * A workload is stuck after this many consecutive moves that its own failures caused. The count restarts once an
  * allocation has run for STABLE_RUN_MS. Moves off failed or drained nodes are not limited.
  */
-export const MAX_MOVES = 5;
+export const MAX_CONSECUTIVE_MOVES = 5;
 /** An allocation that has run for this long counts as a success. */
-export const LASTING_MS = 300_000;
+export const STABLE_RUN_MS = 300_000;
 /**
  * A job is left alone for this long after its registration, while the sidecar that placed it still watches the start.
  */
-const SETTLE_MS = 3_000;
+const SETTLE_DELAY_MS = 3_000;
 /** A job that has no allocation after this time is moved to another node. */
-const UNPLACED_MS = 10_000;
+const SCHEDULING_TIMEOUT_MS = 10_000;
 /** A move that takes longer than this stops blocking the moves of other workloads. */
-const UNDER_WAY_MS = 60_000;
+const MOVE_IN_PROGRESS_TIMEOUT_MS = 60_000;
 const FIRST_BACKOFF_MS = 1_000;
 /**
  * This margin covers a heartbeat or allocation that was still in flight, and the interval of the client's timer check.
  */
-const SLACK_MS = 2_000;
+const STOP_MARGIN_MS = 2_000;
 
-export function decideMove(situation: Situation): MoveDecision {
+export function decideMove(situation: MoveInput): MoveDecision {
   const { placed, allowOverlap, disconnect, nowMs } = situation;
-  const cause = causeOf(situation);
+  const cause = moveCause(situation);
   if (cause === undefined) return { state: "fine" };
   if (cause === "policy" || cause === "rebalance") {
-    const restMs = Math.max(
-      placed.moves > 0 ? LASTING_MS : SETTLE_MS,
-      cause === "rebalance" ? (situation.betterAfterMs ?? 0) : 0,
+    const minStayMs = Math.max(
+      placed.moves > 0 ? STABLE_RUN_MS : SETTLE_DELAY_MS,
+      cause === "rebalance" ? (situation.rebalanceCooldownMs ?? 0) : 0,
     );
-    return placedForMs(placed, nowMs) < restMs
+    return timeSincePlacedMs(placed, nowMs) < minStayMs
       ? { state: "wait", cause }
       : { state: "move", cause, atOnce: allowOverlap, moves: 1, tried: [] };
   }
-  const before = lastedMs(situation) >= LASTING_MS ? { moves: 0, tried: [] } : placed;
-  const hasFailed = isOwnFailure(cause, situation);
-  if (hasFailed && before.moves >= MAX_MOVES) return { state: "stuck", cause };
-  const row = hasFailed
+  const before = allocationLifetimeMs(situation) >= STABLE_RUN_MS ? { moves: 0, tried: [] } : placed;
+  const hasFailed = isWorkloadAtFault(cause, situation);
+  if (hasFailed && before.moves >= MAX_CONSECUTIVE_MOVES) return { state: "stuck", cause };
+  const streak = hasFailed
     ? { moves: before.moves + 1, tried: [...before.tried, placed.node] }
     : { moves: Math.max(1, before.moves), tried: before.tried };
-  const move = { state: "move", cause, ...row } as const;
-  if (placedForMs(placed, nowMs) < (before.moves === 0 ? SETTLE_MS : FIRST_BACKOFF_MS * 2 ** before.moves))
+  const move = { state: "move", cause, ...streak } as const;
+  if (timeSincePlacedMs(placed, nowMs) < (before.moves === 0 ? SETTLE_DELAY_MS : FIRST_BACKOFF_MS * 2 ** before.moves))
     return { state: "wait", cause };
   if (cause === "failed" || cause === "stopped" || cause === "unplaced" || allowOverlap)
     return { ...move, atOnce: allowOverlap };
   if (disconnect === undefined) return cause === "node-left" ? { ...move, atOnce: false } : { state: "wait", cause };
   const [newest] = situation.allocations;
-  const leftMs = stoppedAfterMs(placed, newest, disconnect) - disconnect.forMs;
+  const leftMs = certainlyStoppedAfterMs(placed, newest, disconnect) - disconnect.forMs;
   if (leftMs <= 0) return { ...move, atOnce: true };
-  const needsOwnStop =
+  const needsNewStopTimeout =
     newest?.clientStatus === "lost" &&
-    !endsAll(disconnect.version) &&
-    (placed.again === undefined || isAgain(placed, newest));
-  return { state: "wait", cause, forMs: leftMs, ...(needsOwnStop ? { needsOwnStop } : {}) };
+    !hasSimultaneousStopFix(disconnect.version) &&
+    (placed.again === undefined || isRestartedInPlace(placed, newest));
+  return { state: "wait", cause, forMs: leftMs, ...(needsNewStopTimeout ? { needsNewStopTimeout } : {}) };
 }
 
 /** Consul reports a failed node within 7 s, and the placement leader notices that within 1 s. */
-const OVERLAP_MS = 8_000;
+const OVERLAP_FAILOVER_MS = 8_000;
 /**
  * Nomad marks a client as down up to 30 s after its last heartbeat, but only 20 s of that are certain and count toward
  * the stop timeout. This is the difference.
  */
-const UNSEEN_MS = 10_000;
+const MAX_EXTRA_DETECTION_MS = 10_000;
 
 /**
  * Returns the longest time from a node's failure until its workload runs elsewhere, with Nomad's default timing.
- * `stopsWithinMs` comes from ClientStop, and is undefined if overlap is allowed.
+ * `stopWithinMs` is `ClientStop.withinMs`, and is undefined if overlap is allowed.
  */
-export function failoverMs(stopsMs: number | undefined, killMs: number): number {
-  return stopsMs === undefined ? OVERLAP_MS : stopsMs + killMs + SLACK_MS + UNSEEN_MS;
+export function maxFailoverMs(stopWithinMs: number | undefined, killMs: number): number {
+  return stopWithinMs === undefined
+    ? OVERLAP_FAILOVER_MS
+    : stopWithinMs + killMs + STOP_MARGIN_MS + MAX_EXTRA_DETECTION_MS;
 }
 
 /** Returns the time since the job was placed, or Infinity if the placing sidecar's clock was ahead of this one. */
-function placedForMs({ atMs }: Placed, nowMs: number): number {
+function timeSincePlacedMs({ atMs }: Placed, nowMs: number): number {
   return isPast(atMs, nowMs) ? nowMs - atMs : Infinity;
 }
 
 /** Returns true if the workload itself caused the move, and not its node or an operator. */
-function isOwnFailure(cause: MoveCause, { allocations: [newest], isReplaced }: Situation): boolean {
+function isWorkloadAtFault(cause: MoveCause, { allocations: [newest], isReplaced }: MoveInput): boolean {
   return (
     cause === "failed" ||
     cause === "unplaced" ||
@@ -163,13 +165,17 @@ function isOwnFailure(cause: MoveCause, { allocations: [newest], isReplaced }: S
   );
 }
 
-function stoppedAfterMs(placed: Placed, newest: JobAllocation | undefined, { version, timesMs }: Disconnect): number {
-  const stopAfterMs = isAgain(placed, newest) ? placed.again.stopAfterMs : placed.stopAfterMs;
-  return stopsWithinMs(version, stopAfterMs, timesMs) + placed.killMs + SLACK_MS;
+function certainlyStoppedAfterMs(
+  placed: Placed,
+  newest: JobAllocation | undefined,
+  { version, stopTimeoutsMs }: Disconnect,
+): number {
+  const stopAfterMs = isRestartedInPlace(placed, newest) ? placed.again.stopAfterMs : placed.stopAfterMs;
+  return maxStopDelayMs(version, stopAfterMs, stopTimeoutsMs) + placed.killMs + STOP_MARGIN_MS;
 }
 
 /** Returns true if Nomad has restarted the job on the same node, in the version that has the new stop timeout. */
-function isAgain(
+function isRestartedInPlace(
   placed: Placed,
   newest: JobAllocation | undefined,
 ): placed is Placed & Required<Pick<Placed, "again">> {
@@ -177,38 +183,43 @@ function isAgain(
 }
 
 /** Returns how long the newest allocation has existed, or how long it existed if it has ended. */
-function lastedMs({ allocations: [newest], nowMs }: Situation): number {
+function allocationLifetimeMs({ allocations: [newest], nowMs }: MoveInput): number {
   if (newest === undefined) return 0;
   const isOver = newest.clientStatus !== "running" && newest.clientStatus !== "pending";
   return (isOver ? newest.modifiedAtMs : nowMs) - newest.createdAtMs;
 }
 
 /** Returns true if the workload was moved a moment ago and its new allocation is not running yet. */
-export function isUnderWay({
+export function isMoveInProgress({
   placed,
   allocations: [newest],
   nowMs,
-}: Pick<Situation, "placed" | "allocations" | "nowMs">): boolean {
-  return placed.moves > 0 && placedForMs(placed, nowMs) < UNDER_WAY_MS && newest?.clientStatus !== "running";
+}: Pick<MoveInput, "placed" | "allocations" | "nowMs">): boolean {
+  return (
+    placed.moves > 0 &&
+    timeSincePlacedMs(placed, nowMs) < MOVE_IN_PROGRESS_TIMEOUT_MS &&
+    newest?.clientStatus !== "running"
+  );
 }
 
-function causeOf({
+function moveCause({
   placed,
   batch,
   allocations,
   consul,
   isReplaced,
-  breaksPolicy,
-  betterAfterMs,
+  violatesPolicy,
+  rebalanceCooldownMs,
   nowMs,
-}: Situation): MoveCause | undefined {
+}: MoveInput): MoveCause | undefined {
   const [newest] = allocations;
-  if (newest === undefined) return placedForMs(placed, nowMs) > UNPLACED_MS ? "unplaced" : undefined;
+  if (newest === undefined) return timeSincePlacedMs(placed, nowMs) > SCHEDULING_TIMEOUT_MS ? "unplaced" : undefined;
   if (batch?.hasRun === true) return undefined;
   if (newest.clientStatus === "failed") return "failed";
   if (newest.clientStatus === "complete" || isReplaced) return "stopped";
   if (consul === "alive" && newest.clientStatus !== "running") return undefined;
   if (consul === "alive" && batch !== undefined) return undefined; // A move would restart the batch program.
-  if (consul === "alive") return breaksPolicy ? "policy" : betterAfterMs === undefined ? undefined : "rebalance";
+  if (consul === "alive")
+    return violatesPolicy ? "policy" : rebalanceCooldownMs === undefined ? undefined : "rebalance";
   return consul === "left" ? "node-left" : "node-failed";
 }

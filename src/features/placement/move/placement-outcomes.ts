@@ -7,13 +7,13 @@ import { MAX_WORK_OUTCOMES, type WorkOutcome } from "../../../beacon/records/rec
 import type { Clock } from "../../../runtime/clock.js";
 import type { MoveCause } from "../../../runtime/metrics.js";
 import type { PlacedJob } from "./job-check.js";
-import { LASTING_MS } from "./move-rules.js";
+import { STABLE_RUN_MS } from "./move-rules.js";
 
 /** Only a node's newest outcomes are kept, so that a repaired node soon counts as good again. */
-const KEPT_OF_A_NODE = 64;
-const KEPT_FOR_MS = 86_400_000;
+const MAX_OUTCOMES_PER_NODE = 64;
+const OUTCOME_TTL_MS = 86_400_000;
 
-interface Seen {
+interface TimedOutcome {
   monoMs: number;
   ran: boolean;
 }
@@ -22,7 +22,7 @@ export class PlacementOutcomes {
   /**
    * The map is keyed by the node's public key in hex. The newest outcome and the most recently updated node come last.
    */
-  readonly #seen = new Map<string, readonly Seen[]>();
+  readonly #outcomes = new Map<string, readonly TimedOutcome[]>();
 
   /** `keyOf` returns a node's trusted public key in hex, or undefined if it has none. */
   constructor(
@@ -35,17 +35,17 @@ export class PlacementOutcomes {
    * Records a success for `node` and a failure for each node in `insteadOf`. A workload that runs nowhere is never
    * recorded, because the workload itself may be broken.
    */
-  ran(node: string, insteadOf: readonly string[]): void {
+  recordRun(node: string, insteadOf: readonly string[]): void {
     this.#add(node, true);
     for (const failed of new Set(insteadOf)) this.#add(failed, false);
   }
 
   list(): WorkOutcome[] {
-    const sinceMs = this.clock.monoMs() - KEPT_FOR_MS;
-    return [...this.#seen]
+    const sinceMs = this.clock.monoMs() - OUTCOME_TTL_MS;
+    return [...this.#outcomes]
       .flatMap(([peerKey, all]) => {
         const recent = all.filter(({ monoMs }) => monoMs >= sinceMs);
-        const ran = recent.filter((seen) => seen.ran).length;
+        const ran = recent.filter((outcome) => outcome.ran).length;
         return recent.length === 0 || peerKey === this.ownKey() ? [] : [{ peerKey, ran, failed: recent.length - ran }];
       })
       .sort((a, b) => (a.peerKey < b.peerKey ? -1 : 1));
@@ -54,16 +54,16 @@ export class PlacementOutcomes {
   #add(node: string, ran: boolean): void {
     const key = this.keyOf(node);
     if (key === undefined) return;
-    const before = this.#seen.get(key) ?? [];
-    this.#seen.delete(key);
-    this.#seen.set(key, [...before, { monoMs: this.clock.monoMs(), ran }].slice(-KEPT_OF_A_NODE));
-    const [oldest] = this.#seen.keys();
-    if (this.#seen.size > MAX_WORK_OUTCOMES && oldest !== undefined) this.#seen.delete(oldest);
+    const before = this.#outcomes.get(key) ?? [];
+    this.#outcomes.delete(key);
+    this.#outcomes.set(key, [...before, { monoMs: this.clock.monoMs(), ran }].slice(-MAX_OUTCOMES_PER_NODE));
+    const [oldest] = this.#outcomes.keys();
+    if (this.#outcomes.size > MAX_WORK_OUTCOMES && oldest !== undefined) this.#outcomes.delete(oldest);
   }
 }
 
 /** Only moves with these causes count against the node that the workload left. */
-const NODES_FAULT: ReadonlySet<MoveCause> = new Set(["failed", "unplaced", "node-failed"]);
+const NODE_FAULT_CAUSES: ReadonlySet<MoveCause> = new Set(["failed", "unplaced", "node-failed"]);
 
 /**
  * Records the outcome of a move once the workload has run stably on its new node. If it runs stably nowhere, the
@@ -72,11 +72,11 @@ const NODES_FAULT: ReadonlySet<MoveCause> = new Set(["failed", "unplaced", "node
 export class MoveOutcomes {
   readonly #moves = new Map<string, { to: string; failedOn: readonly string[] }>();
 
-  constructor(private readonly outcomes: Pick<PlacementOutcomes, "ran">) {}
+  constructor(private readonly outcomes: Pick<PlacementOutcomes, "recordRun">) {}
 
-  moved(job: string, cause: MoveCause, from: string, to: string): void {
+  recordMove(job: string, cause: MoveCause, from: string, to: string): void {
     const before = this.#moves.get(job)?.failedOn ?? [];
-    if (NODES_FAULT.has(cause)) this.#moves.set(job, { to, failedOn: [...before, from] });
+    if (NODE_FAULT_CAUSES.has(cause)) this.#moves.set(job, { to, failedOn: [...before, from] });
     else this.#moves.delete(job);
   }
 
@@ -89,8 +89,8 @@ export class MoveOutcomes {
         continue;
       }
       const [newest] = now.allocations;
-      if (newest?.clientStatus !== "running" || nowMs - newest.createdAtMs < LASTING_MS) continue;
-      this.outcomes.ran(to, failedOn);
+      if (newest?.clientStatus !== "running" || nowMs - newest.createdAtMs < STABLE_RUN_MS) continue;
+      this.outcomes.recordRun(to, failedOn);
       this.#moves.delete(job);
     }
   }

@@ -11,7 +11,7 @@ import { DEFAULT_GRACE_MS } from "../../../policy/file/policy.js";
 import { kindOf, ONLY_FOR_NEW, type RuleKind } from "../../../policy/evaluate/rules.js";
 import { failureText } from "../../../policy/wording.js";
 
-export interface PolicyBreak {
+export interface PolicyViolation {
   /** Each sentence describes one rule that the node violates. */
   broken: readonly string[];
   brokenForMs: number;
@@ -20,8 +20,8 @@ export interface PolicyBreak {
 const TRUST_RULES: ReadonlySet<RuleKind> = new Set<RuleKind>(["verified_only", "not_rejected"]);
 
 /** Tracks the violations of one pair of policies: the cluster's and a request's. */
-export class PolicyBreaks {
-  readonly #breaks = new Map<string, { sinceMs: number; graceMs: number; broken: readonly string[] }>();
+export class PolicyViolations {
+  readonly #violations = new Map<string, { sinceMs: number; graceMs: number; broken: readonly string[] }>();
   /** The map holds, by node name, the monotonic time at which a policy last excluded the node. */
   readonly #excludedAtMs = new Map<string, number>();
   #updatedAtMs = -Infinity;
@@ -32,25 +32,25 @@ export class PolicyBreaks {
    * is known about the time in between.
    */
   update(decision: Decision, { monoMs, maxGapMs }: { monoMs: number; maxGapMs: number }): void {
-    if (monoMs - this.#updatedAtMs > maxGapMs) this.#breaks.clear();
+    if (monoMs - this.#updatedAtMs > maxGapMs) this.#violations.clear();
     this.#updatedAtMs = monoMs;
-    this.#longestGraceMs = Math.max(...decision.applied.map(graceOf));
+    this.#longestGraceMs = Math.max(...decision.applied.map(gracePeriodMs));
     const seen = new Set<string>();
     for (const [index, { node }] of decision.table.candidates.entries()) {
       if (decision.ranking.statuses[index] === STATUS.excluded) this.#excludedAtMs.set(node, monoMs);
-      for (const { role, broken, graceMs } of brokenAt(decision, index)) {
+      for (const { role, broken, graceMs } of violationsAt(decision, index)) {
         const key = `${role} ${node}`;
         seen.add(key);
-        this.#breaks.set(key, { sinceMs: this.#breaks.get(key)?.sinceMs ?? monoMs, graceMs, broken });
+        this.#violations.set(key, { sinceMs: this.#violations.get(key)?.sinceMs ?? monoMs, graceMs, broken });
       }
     }
-    for (const key of this.#breaks.keys()) if (!seen.has(key)) this.#breaks.delete(key);
+    for (const key of this.#violations.keys()) if (!seen.has(key)) this.#violations.delete(key);
   }
 
   /** Returns the node's violation, or undefined if it has none that has outlasted the grace period. */
-  of(node: string): PolicyBreak | undefined {
+  violationOf(node: string): PolicyViolation | undefined {
     for (const role of ROLES) {
-      const found = this.#breaks.get(`${role} ${node}`);
+      const found = this.#violations.get(`${role} ${node}`);
       if (found === undefined) continue;
       const brokenForMs = this.#updatedAtMs - found.sinceMs;
       if (brokenForMs > found.graceMs) return { broken: found.broken, brokenForMs };
@@ -61,16 +61,16 @@ export class PolicyBreaks {
   /**
    * Returns true if no policy has excluded the node for a whole grace period. Workloads do not move to a flapping node.
    */
-  isSteady(node: string): boolean {
+  isStableTarget(node: string): boolean {
     return this.#updatedAtMs - (this.#excludedAtMs.get(node) ?? -Infinity) > this.#longestGraceMs;
   }
 }
 
-function graceOf({ evaluator }: Decision["applied"][number]): number {
+function gracePeriodMs({ evaluator }: Decision["applied"][number]): number {
   return evaluator.policy?.graceMs ?? DEFAULT_GRACE_MS;
 }
 
-function brokenAt(decision: Decision, index: number): { role: Role; graceMs: number; broken: string[] }[] {
+function violationsAt(decision: Decision, index: number): { role: Role; graceMs: number; broken: string[] }[] {
   const candidate = decision.table.candidates[index] as Candidate;
   const isKnown = isVerifiedAndUp(candidate); // An unresponsive sidecar must not cause a move.
   const hasRejectedKey = isRejected(candidate.trust) && candidate.trust !== "unverified";
@@ -78,16 +78,16 @@ function brokenAt(decision: Decision, index: number): { role: Role; graceMs: num
   return decision.applied.flatMap((applied) => {
     const { role, evaluator, evaluation } = applied;
     if (evaluator.identity.mode !== "enforce" || evaluation.statuses[index] !== STATUS.excluded) return [];
-    const results = evaluation.resultsFor(index).filter((result) => counts(result, isKnown));
+    const results = evaluation.resultsFor(index).filter((result) => isReasonToMove(result, isKnown));
     const broken = results.map(failureText);
-    return broken.length === 0 ? [] : [{ role, graceMs: graceOf(applied), broken }];
+    return broken.length === 0 ? [] : [{ role, graceMs: gracePeriodMs(applied), broken }];
   });
 }
 
 /**
  * Returns true if this failed rule is a reason to move. For a node with a rejected key, only the trust rules are known.
  */
-function counts({ rule, verdict }: RuleResult, isKnown: boolean): boolean {
+function isReasonToMove({ rule, verdict }: RuleResult, isKnown: boolean): boolean {
   const kind = kindOf(rule.name);
   return verdict === "fail" && !ONLY_FOR_NEW.has(kind) && (isKnown || TRUST_RULES.has(kind));
 }

@@ -9,7 +9,7 @@ import type { Decision } from "../../../policy/decide.js";
 import { STATUS } from "../../../policy/evaluate/evaluator.js";
 import type { Rebalance } from "../../../policy/file/policy.js";
 
-export interface PolicyGain {
+export interface RebalanceTarget {
   to: string;
   /** The gain is the difference between the two nodes' scores, from 0 to 1. */
   gain: number;
@@ -22,11 +22,11 @@ export interface PolicyGain {
   rebalance: Rebalance;
 }
 
-type Better = Pick<PolicyGain, "gain" | "savingUsd">;
+type Improvement = Pick<RebalanceTarget, "gain" | "savingUsd">;
 
 /** Tracks better nodes for one pair of policies. The policy that scores the nodes supplies the `rebalance` settings. */
-export class PolicyGains {
-  readonly #held = new Map<string, PolicyGain & { sinceMs: number }>();
+export class RebalanceTargets {
+  readonly #targets = new Map<string, RebalanceTarget & { sinceMs: number }>();
   #updatedAtMs = -Infinity;
 
   /**
@@ -37,7 +37,7 @@ export class PolicyGains {
     decision: Decision,
     { monoMs, maxGapMs, warned }: { monoMs: number; maxGapMs: number; warned?: ReadonlyMap<string, string> },
   ): void {
-    if (monoMs - this.#updatedAtMs > maxGapMs) this.#held.clear();
+    if (monoMs - this.#updatedAtMs > maxGapMs) this.#targets.clear();
     this.#updatedAtMs = monoMs;
     const rebalance = decision.applied.at(-1)?.evaluator.policy?.rebalance;
     if (rebalance === undefined) return;
@@ -45,15 +45,15 @@ export class PolicyGains {
     const isGood = (index: number) => warned?.has((candidates[index] as Candidate).node) !== true;
     const first = decision.ranking.best(1 + (warned?.size ?? 0)).find(isGood);
     for (const [from, { node }] of candidates.entries()) {
-      const held = this.#held.get(node);
+      const held = this.#targets.get(node);
       const still = held === undefined ? undefined : decision.indexOf(held.to);
-      const kept = still === undefined || !isGood(still) ? undefined : better(decision, rebalance, from, still);
+      const kept = still === undefined || !isGood(still) ? undefined : improvementOf(decision, rebalance, from, still);
       const to = kept === undefined ? first : still;
-      const found = kept ?? (first === undefined ? undefined : better(decision, rebalance, from, first));
-      if (found === undefined || to === undefined) this.#held.delete(node);
+      const found = kept ?? (first === undefined ? undefined : improvementOf(decision, rebalance, from, first));
+      if (found === undefined || to === undefined) this.#targets.delete(node);
       else {
         const sinceMs = kept === undefined ? monoMs : (held?.sinceMs ?? monoMs);
-        this.#held.set(node, {
+        this.#targets.set(node, {
           ...found,
           to: (candidates[to] as Candidate).node,
           sinceMs,
@@ -65,18 +65,18 @@ export class PolicyGains {
   }
 
   /** Returns the node to move to, or undefined if none has been better for the policy's `hold_s`. */
-  of(node: string): PolicyGain | undefined {
-    const held = this.#held.get(node);
+  targetFor(node: string): RebalanceTarget | undefined {
+    const held = this.#targets.get(node);
     return held === undefined || held.heldForMs < held.rebalance.holdMs ? undefined : held;
   }
 }
 
-function better(
+function improvementOf(
   { table, ranking, applied }: Decision,
   { minGainPpm, minSaving }: Rebalance,
   from: number,
   to: number,
-): Better | undefined {
+): Improvement | undefined {
   const [a, b] = [table.candidates[from] as Candidate, table.candidates[to] as Candidate];
   const statuses = [ranking.statuses[from] as number, ranking.statuses[to] as number] as const;
   if (from === to || statuses[0] === STATUS.excluded || statuses[1] > statuses[0]) return undefined;

@@ -7,24 +7,24 @@ import { openPolicy } from "../../../policy/open-policy.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { warnedHosts } from "../../../policy/warned.js";
 import { serviceNodes, servicesIn } from "../choose/service-nodes.js";
-import { PolicyBreaks } from "./policy-breaks.js";
-import { PolicyGains } from "./policy-gains.js";
+import { PolicyViolations } from "./policy-breaks.js";
+import { RebalanceTargets } from "./policy-gains.js";
 import type { Parts } from "../parts.js";
 
 /** If two checks are further apart than this, nothing is known about the time between them, and durations restart. */
-const MAX_GAP_MS = 20_000;
+const MAX_CHECK_GAP_MS = 20_000;
 
-interface Watched {
+interface WatchedPolicies {
   /**
    * `policies.spawn` is undefined if the request had no policy, or if somebody has made the one in the job unreadable.
    */
   policies: Policies;
-  breaks: PolicyBreaks;
-  gains: PolicyGains;
+  violations: PolicyViolations;
+  targets: RebalanceTargets;
 }
 
 export class PolicyWatch {
-  readonly #watched = new Map<string, Watched>();
+  readonly #watched = new Map<string, WatchedPolicies>();
 
   constructor(private readonly deps: Pick<Parts, "consul" | "nodes" | "clusterPolicy" | "wasm" | "clock" | "logger">) {}
 
@@ -35,48 +35,48 @@ export class PolicyWatch {
   async check(inUse: readonly (Uint8Array | undefined)[], signal: AbortSignal): Promise<void> {
     const { consul, nodes, clock, logger } = this.deps;
     const monoMs = clock.monoMs();
-    const byKey = new Map(inUse.map((policy) => [keyOf(policy), policy]));
-    for (const key of this.#watched.keys()) if (!byKey.has(key)) this.#drop(key);
-    for (const [key, policy] of byKey) if (!this.#watched.has(key)) this.#watched.set(key, this.#opened(policy));
+    const byKey = new Map(inUse.map((policy) => [policyKey(policy), policy]));
+    for (const key of this.#watched.keys()) if (!byKey.has(key)) this.#stopWatching(key);
+    for (const [key, policy] of byKey) if (!this.#watched.has(key)) this.#watched.set(key, this.#startWatching(policy));
     const watched = [...this.#watched.values()].filter(
       ({ policies }) => policies.cluster !== undefined || policies.spawn !== undefined,
     );
     if (watched.length === 0) return;
     const views = await nodes();
     const warned = warnedHosts(views, clock.nowMs());
-    for (const { policies, breaks, gains } of watched) {
+    for (const { policies, violations, targets } of watched) {
       try {
         const services = await serviceNodes(consul, servicesIn(policies), { signal });
         const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
-        breaks.update(decision, { monoMs, maxGapMs: MAX_GAP_MS });
-        gains.update(decision, { monoMs, maxGapMs: MAX_GAP_MS, warned });
+        violations.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS });
+        targets.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS, warned });
       } catch (error) {
         logger.debug({ err: error }, "could not check the nodes against a policy");
       }
     }
   }
 
-  of(policy: Uint8Array | undefined): Pick<Watched, "breaks" | "gains"> | undefined {
-    return this.#watched.get(keyOf(policy));
+  resultsFor(policy: Uint8Array | undefined): Pick<WatchedPolicies, "violations" | "targets"> | undefined {
+    return this.#watched.get(policyKey(policy));
   }
 
   /** Forgets all results, and ends the worker threads of WebAssembly policies. */
   forget(): void {
-    for (const key of this.#watched.keys()) this.#drop(key);
+    for (const key of this.#watched.keys()) this.#stopWatching(key);
   }
 
-  #opened(policy: Uint8Array | undefined): Watched {
+  #startWatching(policy: Uint8Array | undefined): WatchedPolicies {
     const { clusterPolicy, wasm } = this.deps;
     const opened = policy === undefined ? undefined : openPolicy(policy, "spawn", wasm, true);
     const spawn = opened?.ok === true ? opened.evaluator : undefined;
     return {
       policies: { cluster: clusterPolicy?.evaluator, spawn },
-      breaks: new PolicyBreaks(),
-      gains: new PolicyGains(),
+      violations: new PolicyViolations(),
+      targets: new RebalanceTargets(),
     };
   }
 
-  #drop(key: string): void {
+  #stopWatching(key: string): void {
     const { spawn } = this.#watched.get(key)?.policies ?? {};
     this.#watched.delete(key);
     void spawn
@@ -85,6 +85,6 @@ export class PolicyWatch {
   }
 }
 
-function keyOf(policy: Uint8Array | undefined): string {
+function policyKey(policy: Uint8Array | undefined): string {
   return policy === undefined ? "" : policyHash(policy);
 }

@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import { type JobDocument, NomadError, type NomadJob, type NomadJobs } from "../../../../src/agents/nomad/api.js";
 import type { PassedOver } from "../../../../src/agents/nomad/job-meta.js";
-import type { Choice } from "../../../../src/features/placement/choose/node-selection.js";
+import type { NodeChoice } from "../../../../src/features/placement/choose/node-selection.js";
 import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
 import { JobPlacement, type JobToPlace } from "../../../../src/features/placement/job-placement.js";
 import { someParts } from "../../../harness/selection.js";
@@ -27,7 +27,7 @@ const placement = new JobPlacement(
     selection: {
       select: async ({ mayTake }) => {
         const name = ["a", "b", "c", "d", "e"].find((one) => mayTake?.(one));
-        return name === undefined ? undefined : ({ node: { name } } as Choice);
+        return name === undefined ? undefined : ({ node: { name } } as NodeChoice);
       },
     },
     nomad: {
@@ -38,7 +38,7 @@ const placement = new JobPlacement(
       job: async () => ({ modifyIndex: index }) as NomadJob,
       register: async ({ ID }: JobDocument) => (done.push(`register ${ID}`), register()),
     } as unknown as NomadJobs,
-    decisions: { keep: async () => void done.push("keep") },
+    decisions: { store: async () => void done.push("keep") },
     locks: { hold: (_: string, at: unknown, act: (at: unknown) => unknown) => act(at) } as unknown as JobLocks,
     wasm: {},
     reservations: { release: async (name) => void done.push(`release ${name}`) },
@@ -62,11 +62,11 @@ const job: Omit<JobToPlace, "rejected"> = {
   maxNodes: 5,
   allowOverlap: false,
 };
-const documentFor = ({ node }: Choice): JobDocument => ({ ID: `on ${node.name}` });
-const put = (choice: Choice) => placement.register(choice, documentFor(choice), 7, budget);
+const documentFor = ({ node }: NodeChoice): JobDocument => ({ ID: `on ${node.name}` });
+const put = (choice: NodeChoice) => placement.register(choice, documentFor(choice), 7, budget);
 
 /** `start`: undefined if the job runs on the node, or why not. */
-async function place(start: (choice: Choice) => Promise<string | undefined>, more: Partial<JobToPlace> = {}) {
+async function place(start: (choice: NodeChoice) => Promise<string | undefined>, more: Partial<JobToPlace> = {}) {
   const wanted = { ...job, rejected, ...more };
   for await (const choice of placement.choices(wanted, budget)) {
     if ((await placement.plan(wanted, choice, documentFor(choice), budget)) === undefined) continue;
@@ -79,7 +79,7 @@ async function place(start: (choice: Choice) => Promise<string | undefined>, mor
 
 test("the first node that passes every check and starts the job has it; the others are named with their reason", async () => {
   const indexes: (number | undefined)[] = [];
-  const start = async (choice: Choice) => {
+  const start = async (choice: NodeChoice) => {
     indexes.push(await put(choice));
     return choice.node.name === "d" ? "it failed there" : undefined;
   };
@@ -123,7 +123,7 @@ test("no node is left, or enough were tried: nothing stays reserved", async () =
   expect(done.filter((what) => what.startsWith("release"))).toHaveLength(1);
 });
 
-test.each<[string, (choice: Choice) => Promise<undefined>, string | undefined]>([
+test.each<[string, (choice: NodeChoice) => Promise<undefined>, string | undefined]>([
   ["the caller went away before it was registered", () => Promise.reject(new Error("aborted")), "release web"],
   [
     "Nomad did not take it",

@@ -7,7 +7,7 @@ import {
   type NomadJobs,
   type TaskEvent,
 } from "../../../../src/agents/nomad/api.js";
-import { notRunning, statusOf } from "../../../../src/features/placement/workload-status.js";
+import { listNotRunning, workloadStatusOf } from "../../../../src/features/placement/workload-status.js";
 
 const DECISION = "3f".repeat(16);
 const source = {
@@ -95,7 +95,7 @@ test.each([
   ],
 ])("a workload that is %s", (_, newest, expected) => {
   const older = allocation("running", [], { id: "a0", jobVersion: -1 });
-  expect(statusOf(job(), [newest, older])).toMatchObject({
+  expect(workloadStatusOf(job(), [newest, older])).toMatchObject({
     id: "ibrl-1",
     allocationId: "a1",
     node: "node-2",
@@ -111,16 +111,20 @@ test("if one of several tasks failed, it is the reason, also if another one ende
     ["web", task(true, ended(3, 1))],
     ["logs", task(false, ended(0, 2))],
   ]);
-  expect(statusOf(job(), [allocation("failed", [], { tasks })])).toMatchObject({
+  expect(workloadStatusOf(job(), [allocation("failed", [], { tasks })])).toMatchObject({
     reason: "task web: ended with exit code 3",
     exitCode: 3,
   });
 });
 
 test("without an allocation it waits; stopped, it is stopped; a job of others has no status", () => {
-  expect(statusOf(job(), [])).toMatchObject({ status: "waiting", reason: "Nomad has not started it yet", sinceMs: 5 });
-  expect(statusOf(job({ stopped: true }), [allocation("complete")])).toMatchObject({ status: "stopped" });
-  expect(statusOf(job({ meta: new Map() }), [])).toBeUndefined();
+  expect(workloadStatusOf(job(), [])).toMatchObject({
+    status: "waiting",
+    reason: "Nomad has not started it yet",
+    sinceMs: 5,
+  });
+  expect(workloadStatusOf(job({ stopped: true }), [allocation("complete")])).toMatchObject({ status: "stopped" });
+  expect(workloadStatusOf(job({ meta: new Map() }), [])).toBeUndefined();
 });
 
 test("only jobs that should run and do not are read and listed, also if one cannot be read", async () => {
@@ -155,7 +159,7 @@ test("only jobs that should run and do not are read and listed, also if one cann
   const named: string[] = [];
   const leftOut = { add: (_: string, item: string) => void named.push(item) };
   expect(
-    (await notRunning({ nomad, leftOut }, { signal: new AbortController().signal })).map(({ id, status }) => [
+    (await listNotRunning({ nomad, leftOut }, { signal: new AbortController().signal })).map(({ id, status }) => [
       id,
       status,
     ]),

@@ -1,13 +1,13 @@
 /** Where a workload's traffic went, for its next node. */
 import { usageDocument } from "../../../../../src/beacon/proofs/usage-record.js";
-import { countedTraffic } from "../../../../../src/features/placement/choose/counted-traffic.js";
+import { readMeasuredTraffic } from "../../../../../src/features/placement/choose/counted-traffic.js";
 import { identity } from "../../../../harness/records.js";
 import { keyOf, row, START_MS, statement } from "../../../../harness/usage.js";
 
 const own = { node: "node-1", publicKey: keyOf(identity(1)) };
 const peer = { key: keyOf(identity(2)), node: "node-2", bytesIn: 1_000_000, bytesOut: 9_000_000 };
 const counted = (documents: string[], job = "web") =>
-  countedTraffic(
+  readMeasuredTraffic(
     { usage: async () => documents.map((text, i) => ({ name: String(i), value: Buffer.from(text) })) },
     START_MS,
     job,
@@ -31,5 +31,7 @@ test("nothing is known: of another job, of little traffic, of reports by another
   expect(await counted([usageDocument(statement())], "other")).toBeUndefined();
   expect(await counted([usageDocument(statement({ rows: [row({ bytesIn: 0, bytesOut: 100 })] }))])).toBeUndefined();
   expect(await counted([usageDocument(statement({}, identity(3))), "{}"])).toBeUndefined();
-  expect(await countedTraffic({ usage: () => Promise.reject(new Error("no Consul")) }, 0, "web", own)).toBeUndefined();
+  expect(
+    await readMeasuredTraffic({ usage: () => Promise.reject(new Error("no Consul")) }, 0, "web", own),
+  ).toBeUndefined();
 });

@@ -6,7 +6,7 @@ import { verifyDecision } from "../../../../../src/policy/decision/decision-docu
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
 import { createMetrics } from "../../../../../src/runtime/metrics.js";
 import { createPolicies } from "../../../../../src/features/placement/choose/create.js";
-import { Decisions, KEPT_DECISIONS } from "../../../../../src/features/placement/choose/decisions.js";
+import { Decisions, MAX_RECENT_DECISIONS } from "../../../../../src/features/placement/choose/decisions.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { readDecisionList, writeDecisionList } from "../../../../../src/features/placement/choose/decision-list.js";
 import { evaluator } from "../../../../harness/candidates.js";
@@ -80,7 +80,7 @@ test("a decision that was made is signed, and is nowhere until it is kept: then 
   const { id, decision, sealed } = await make(0);
   expect(decision.best(1)).toMatchObject([{ candidate: { node: "node-1" } }]);
   expect(store.size).toBe(0);
-  await decisions.keep(sealed);
+  await decisions.store(sealed);
   const document = store.get(`ibrl/v1/decisions/${id}`) ?? "";
   expect(verifyDecision(id, Buffer.from(document))).toMatchObject({
     ok: true,
@@ -121,14 +121,14 @@ test("without any policy, every trusted node can be chosen", async () => {
 test("the last ones stay, and those before a restart count", async () => {
   const first = someDecisions();
   const { sealed: oldest } = await first.make(0);
-  await first.decisions.keep(oldest);
+  await first.decisions.store(oldest);
   const again = someDecisions(); // the same folder
   again.store.set(oldest.key, oldest.document);
   const made = [];
-  for (let i = 1; i <= KEPT_DECISIONS; i++) made.push(await again.make(i));
-  for (const { sealed } of made.slice(0, -1)) await again.decisions.keep(sealed);
-  expect(again.store.size).toBe(KEPT_DECISIONS);
-  await again.decisions.keep(made.at(-1)?.sealed ?? oldest);
+  for (let i = 1; i <= MAX_RECENT_DECISIONS; i++) made.push(await again.make(i));
+  for (const { sealed } of made.slice(0, -1)) await again.decisions.store(sealed);
+  expect(again.store.size).toBe(MAX_RECENT_DECISIONS);
+  await again.decisions.store(made.at(-1)?.sealed ?? oldest);
   expect([...again.store.keys()]).toEqual(made.map(({ sealed }) => sealed.key));
   expect(readDecisionList(folder)).toEqual(made.map(({ id }) => ({ id })));
 });
@@ -138,46 +138,46 @@ test("one that a job names stays however many are newer, until the job names ano
   const placed: Awaited<ReturnType<typeof make>>[] = [];
   for (const job of ["web", "db", "moved", "gone"]) {
     const made = await make(placed.length, job);
-    await decisions.keep(made.sealed);
+    await decisions.store(made.sealed);
     named.set(job, made.id);
     placed.push(made);
   }
   const isThere = () => placed.map(({ sealed }) => store.has(sealed.key));
   named.set("moved", "f".repeat(32));
   named.delete("gone");
-  const newer = Array.from({ length: KEPT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") }));
+  const newer = Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") }));
   writeDecisionList(folder, [...readDecisionList(folder), ...newer]);
   let second = placed.length;
   const more = async (count: number) => {
-    for (let i = 0; i < count; i++) await decisions.keep((await make(second++)).sealed);
+    for (let i = 0; i < count; i++) await decisions.store((await make(second++)).sealed);
   };
   await more(4);
   expect(isThere()).toEqual([true, true, false, false]);
-  expect(readDecisionList(folder).length).toBeLessThanOrEqual(KEPT_DECISIONS + 4);
+  expect(readDecisionList(folder).length).toBeLessThanOrEqual(MAX_RECENT_DECISIONS + 4);
   named.clear();
   await more(4);
   expect(isThere()).toEqual([false, false, false, false]);
-  expect(readDecisionList(folder)).toHaveLength(KEPT_DECISIONS);
+  expect(readDecisionList(folder)).toHaveLength(MAX_RECENT_DECISIONS);
 });
 
 test("one whose job cannot be read stays, and holds up none of the others", async () => {
   const { decisions, make, store, state, stale } = someDecisions();
   state.unreadable = "web";
   const [web, old] = [await make(0, "web"), await make(1)];
-  for (const { sealed } of [web, old]) await decisions.keep(sealed);
+  for (const { sealed } of [web, old]) await decisions.store(sealed);
   writeDecisionList(folder, [
     ...readDecisionList(folder),
-    ...Array.from({ length: KEPT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
+    ...Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
   ]);
-  await decisions.keep((await make(2)).sealed);
+  await decisions.store((await make(2)).sealed);
   expect([store.has(web.sealed.key), store.has(old.sealed.key), stale]).toEqual([true, false, []]);
 });
 
 test("one kept twice counts once", async () => {
   const { decisions, make } = someDecisions();
   const { id, sealed } = await make(0);
-  await decisions.keep(sealed);
-  await decisions.keep(sealed);
+  await decisions.store(sealed);
+  await decisions.store(sealed);
   expect(readDecisionList(folder)).toEqual([{ id }]);
 });
 
@@ -185,18 +185,18 @@ test("where an old one cannot be taken away the new one stands, it is told, and 
   const { decisions, make, store, stale, state } = someDecisions();
   writeDecisionList(
     folder,
-    Array.from({ length: KEPT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
+    Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
   );
   store.set(`ibrl/v1/decisions/${"0".repeat(32)}`, "old");
   state.refuses = true;
   const { sealed } = await make(0);
-  await decisions.keep(sealed);
+  await decisions.store(sealed);
   expect(store.has(sealed.key)).toBe(true);
   expect(stale).toEqual([expect.objectContaining({ code: "permission" })]);
   state.refuses = false;
-  await decisions.keep((await make(1)).sealed);
+  await decisions.store((await make(1)).sealed);
   expect(store.has(`ibrl/v1/decisions/${"0".repeat(32)}`)).toBe(false);
-  expect(readDecisionList(folder)).toHaveLength(KEPT_DECISIONS);
+  expect(readDecisionList(folder)).toHaveLength(MAX_RECENT_DECISIONS);
 });
 
 test("a sidecar that has joined no cluster decides nothing", async () => {

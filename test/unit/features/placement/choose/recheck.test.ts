@@ -44,7 +44,7 @@ async function problem(
     kvGet: (key: string, options?: ReadOptions) => read(key === stateKey("node-1") ? entry : null, options),
   };
   const recheck = new Recheck(someParts({ consul, clock: { nowMs: () => nowMs } }), answers);
-  const found = await recheck.problem(view, new AbortController().signal);
+  const found = await recheck.findNodeProblem(view, new AbortController().signal);
   expect(asked).toMatchObject([{ consistency: "consistent" }, { consistency: "consistent" }]);
   return found;
 }

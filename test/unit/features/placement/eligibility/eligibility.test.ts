@@ -1,7 +1,7 @@
 /** --nomad-eligibility in virtual time. */
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
-import { limitOf } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
+import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
 import { conditionsOf } from "../../../../../src/features/placement/eligibility/host-conditions.js";
 import { ledgerKey } from "../../../../../src/features/placement/eligibility/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
@@ -83,7 +83,7 @@ describe("eligibility: times", () => {
 
 describe("eligibility: the tenth", () => {
   test("limitOf is a tenth, and one from three hosts on", () => {
-    expect([1, 2, 3, 19, 20, 29, 30, 100].map(limitOf)).toEqual([0, 0, 1, 1, 2, 2, 3, 10]);
+    expect([1, 2, 3, 19, 20, 29, 30, 100].map(maxIneligibleNodes)).toEqual([0, 0, 1, 1, 2, 2, 3, 10]);
   });
 
   test.each([
@@ -119,7 +119,7 @@ describe("eligibility: the tenth", () => {
 
   test("the host is released if the cluster shrinks to two, but not for a sidecar's restart", async () => {
     const model = await withIneligibleHost(3);
-    model.set(1, "silent");
+    model.set(1, "unresponsive");
     await model.pass(25);
     expect(model.ineligible).toEqual([3]);
     await model.pass(15);
@@ -130,7 +130,7 @@ describe("eligibility: the tenth", () => {
 
 describe("eligibility: which client", () => {
   test.each([
-    ["falls silent", (model: EligibilityModel) => model.set(3, "silent")],
+    ["falls silent", (model: EligibilityModel) => model.set(3, "unresponsive")],
     ["leaves the cluster", (model: EligibilityModel) => model.hosts.delete("node-3")],
   ])("a host is released 30 s after its sidecar %s", async (_, end) => {
     const model = await withIneligibleHost();
@@ -199,7 +199,7 @@ describe("eligibility: operators", () => {
     await model.pass(600);
     await model.stop();
     model.startLeader();
-    for (const condition of ["silent", "bad", "good", "bad"] as const) {
+    for (const condition of ["unresponsive", "bad", "good", "bad"] as const) {
       model.set(3, condition);
       await model.pass(200);
     }
@@ -436,7 +436,7 @@ describe("eligibility: moving allocations", () => {
       "has an unhealthy copy",
       (m) => Object.assign(m.addJob("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
     ],
-    ["has a copy on a silent host", (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "silent")]],
+    ["has a copy on a silent host", (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")]],
   ])("nothing moves if the job %s", async (_, prepare) => {
     const model = await withIneligibleHost(5, prepare);
     await model.pass(600);
@@ -484,10 +484,10 @@ describe("conditionsOf", () => {
   });
 
   test.each<[string, Partial<NodeView>, string]>([
-    ["is down", { alive: false, fault: { what: "node-down" } }, "silent"],
-    ["has no running sidecar", { fault: { what: "sidecar-down" } }, "silent"],
-    ["has lost its Consul agent", { fault: { what: "agent-down" } }, "silent"],
-    ["has an expired record", { trust: "expired" }, "silent"],
+    ["is down", { alive: false, fault: { what: "node-down" } }, "unresponsive"],
+    ["has no running sidecar", { fault: { what: "sidecar-down" } }, "unresponsive"],
+    ["has lost its Consul agent", { fault: { what: "agent-down" } }, "unresponsive"],
+    ["has an expired record", { trust: "expired" }, "unresponsive"],
     ["is in maintenance", { fault: { what: "unhealthy", isMaintenance: true } }, "unclear"],
     ["has a known fault", { knownUntilMs: Number.MAX_SAFE_INTEGER }, "unclear"],
   ])("a lossy host that %s is not bad and not good", (_, change, expected) => {

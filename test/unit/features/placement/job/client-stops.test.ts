@@ -5,10 +5,10 @@
 import { decodeServerVersions } from "../../../../../src/agents/nomad/decode.js";
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import {
-  type CopyStop,
-  copyStopOn,
+  type ClientStop,
+  planClientStop,
   stopClause,
-  stopsWithinMs,
+  maxStopDelayMs,
 } from "../../../../../src/features/placement/job/client-stops.js";
 
 const OLD = { StopAfterClientDisconnect: 30e9 };
@@ -59,7 +59,7 @@ test("the servers that count are those of the region, the failed included, which
 
 function stopOn(client: string | undefined, servers: string[], given: number[] | NomadError = []) {
   const attributes = new Map(client === undefined ? [] : [["nomad.version", client]]);
-  return copyStopOn(
+  return planClientStop(
     {
       serverVersions: async () => servers,
       stopsOnClient: async () => {
@@ -88,7 +88,7 @@ test("a client or a server that would not end it is a reason to pass the node ov
 
 test("before 1.10.2 each copy on a client has a time of its own, more than a look apart, since two that are due at once live on", async () => {
   const afterMs = async (version: string, given: number[]) =>
-    ((await stopOn(version, [version], given)) as CopyStop).afterMs;
+    ((await stopOn(version, [version], given)) as ClientStop).afterMs;
   const given: number[] = [];
   for (let i = 0; i < 4; i += 1) given.push(await afterMs("1.6.1", given));
   expect(given).toEqual([30_000, 36_000, 42_000, 48_000]);
@@ -97,16 +97,16 @@ test("before 1.10.2 each copy on a client has a time of its own, more than a loo
 });
 
 test("so it ends its copy by the next look, if no two came due before; one that may never end it is not waited out", () => {
-  expect(stopsWithinMs("1.6.1", 36_000, [48_000, 36_000, 30_000, 50_000])).toBe(41_000);
-  expect(stopsWithinMs("1.6.1", 36_000, [36_000, 36_000])).toBe(Infinity);
-  expect(stopsWithinMs("1.6.1", 36_000, [36_000, 30_000, 31_000])).toBe(Infinity);
-  expect(stopsWithinMs("1.6.1", 36_000, [36_000, 41_000])).toBe(Infinity);
-  expect(stopsWithinMs("", 36_000, [0, 0])).toBe(Infinity);
+  expect(maxStopDelayMs("1.6.1", 36_000, [48_000, 36_000, 30_000, 50_000])).toBe(41_000);
+  expect(maxStopDelayMs("1.6.1", 36_000, [36_000, 36_000])).toBe(Infinity);
+  expect(maxStopDelayMs("1.6.1", 36_000, [36_000, 30_000, 31_000])).toBe(Infinity);
+  expect(maxStopDelayMs("1.6.1", 36_000, [36_000, 41_000])).toBe(Infinity);
+  expect(maxStopDelayMs("", 36_000, [0, 0])).toBe(Infinity);
 });
 
 test("from 1.10.2 on others' shorter times make it late, and equal ones do not", () => {
   expect([
-    stopsWithinMs("1.10.5", 30_000, [30_000, 30_000, 40_000]),
-    stopsWithinMs("1.10.5", 30_000, [29_000, 30_000]),
+    maxStopDelayMs("1.10.5", 30_000, [30_000, 30_000, 40_000]),
+    maxStopDelayMs("1.10.5", 30_000, [29_000, 30_000]),
   ]).toEqual([30_000, 60_000]);
 });

@@ -5,8 +5,8 @@
 import type { JobAllocation, NomadJobs } from "../../../../../src/agents/nomad/api.js";
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
-import { followLogs, merged } from "../../../../../src/features/placement/log-reading.js";
-import { startOf, waitForStart } from "../../../../../src/features/placement/job/job-start.js";
+import { followLogs, mergeStreams } from "../../../../../src/features/placement/log-reading.js";
+import { startStateOf, waitForStart } from "../../../../../src/features/placement/job/job-start.js";
 
 type Event = [type: string, message?: string, exitCode?: number];
 const allocation = (clientStatus: string, events: Event[], desiredStatus = "run"): JobAllocation => ({
@@ -68,11 +68,14 @@ test.each([
   ["pending", [["Started"], ["Terminated", "", 1], ["Restarting"]], { state: "pending" }],
   ["lost", [], { state: "failed", reason: "the allocation is lost" }],
 ] as [string, Event[], object][])("%s with %j", (status, events, expected) => {
-  expect(startOf(allocation(status, events))).toEqual(expected);
+  expect(startStateOf(allocation(status, events))).toEqual(expected);
 });
 
 test("pending and told to stop is not on its way", () => {
-  expect(startOf(allocation("pending", [], "stop"))).toEqual({ state: "failed", reason: "the allocation is pending" });
+  expect(startStateOf(allocation("pending", [], "stop"))).toEqual({
+    state: "failed",
+    reason: "the allocation is pending",
+  });
 });
 
 test("without an allocation after 5 s it has failed there, unless Nomad's scheduler has not looked at it yet", async () => {
@@ -106,12 +109,12 @@ test("merged sources: everything arrives, at most one item of each waits, and le
     }
   }
   const all: string[] = [];
-  for await (const item of merged([source("a", 3), source("b", 2)])) all.push(item);
+  for await (const item of mergeStreams([source("a", 3), source("b", 2)])) all.push(item);
   expect(all.sort()).toEqual(["a0", "a1", "a2", "b0", "b1"]);
 
   Object.assign(made, { a: 0, b: 0 });
   ended.length = 0;
-  for await (const item of merged([source("a", 1_000_000), source("b", 1_000_000)])) if (item === "a2") break;
+  for await (const item of mergeStreams([source("a", 1_000_000), source("b", 1_000_000)])) if (item === "a2") break;
   await new Promise(setImmediate);
   expect(made.a).toBeLessThanOrEqual(5);
   expect(made.b).toBeLessThanOrEqual(5);
@@ -130,7 +133,7 @@ test("a source that fails ends them all, with its error", async () => {
     }
   }
   const read = async () => {
-    for await (const _ of merged([failing(), endless()]));
+    for await (const _ of mergeStreams([failing(), endless()]));
   };
   await expect(read()).rejects.toThrow("gone");
 });

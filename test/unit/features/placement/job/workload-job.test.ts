@@ -10,12 +10,12 @@ import { decodeState, encodeState } from "../../../../../src/beacon/records/stat
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { type JobMeta, metaOf, type Placed, promisedKbit, readMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import {
-  fill,
+  fillTemplate,
   type JsonObject,
   loadTemplates,
-  type Values,
+  type TemplateValues,
 } from "../../../../../src/features/placement/job/job-template.js";
-import { jobIdOf, jobOf, killMsOf, movedJob } from "../../../../../src/features/placement/job/job.js";
+import { jobIdOf, jobOf, shutdownTimeoutMs, movedJob } from "../../../../../src/features/placement/job/job.js";
 import { DRIVERS, readReference } from "../../../../../src/features/placement/job/reference.js";
 import { SettingsError } from "../../../../../src/runtime/setting-values.js";
 import { readSpawn } from "../../../../../src/features/placement/spawn-order.js";
@@ -167,15 +167,17 @@ test("a moved job differs in its node, its meta, and where nobody has to wait fo
 });
 
 test("what the tasks get to end is the template's: the longest kill timeout with its delays, Nomad's 5 s where it has none", () => {
-  for (const template of loadTemplates(PACKAGED).values()) expect(killMsOf(template)).toBe(2_000);
+  for (const template of loadTemplates(PACKAGED).values()) expect(shutdownTimeoutMs(template)).toBe(2_000);
   expect(
-    killMsOf({ TaskGroups: [{ ShutdownDelay: 1e9, Tasks: [{ KillTimeout: 20e9 }, { ShutdownDelay: 17e9 }] }] }),
+    shutdownTimeoutMs({
+      TaskGroups: [{ ShutdownDelay: 1e9, Tasks: [{ KillTimeout: 20e9 }, { ShutdownDelay: 17e9 }] }],
+    }),
   ).toBe(23_000);
 });
 
 test("what a request says never becomes a part of the job's structure", () => {
-  const values = { args: ["{{path}}", '"},{"'], path: "{{env}}" } as unknown as Values;
-  expect(fill({ a: "{{args}}", b: ["{{path}}"], c: { d: "{{path}} " } }, values)).toEqual({
+  const values = { args: ["{{path}}", '"},{"'], path: "{{env}}" } as unknown as TemplateValues;
+  expect(fillTemplate({ a: "{{args}}", b: ["{{path}}"], c: { d: "{{path}} " } }, values)).toEqual({
     a: ["{{path}}", '"},{"'],
     b: ["{{env}}"],
     c: { d: "{{path}} " },

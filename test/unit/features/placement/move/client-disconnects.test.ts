@@ -38,7 +38,7 @@ function watching(stops: Partial<ReturnType<typeof decodeStopsOnClient>> | Nomad
   const disconnects = new ClientDisconnects(
     someParts({ nomad: { node, stopsOnClient }, clock, settings: { nomadDownAfterMs: 20_000 } }),
   );
-  return { now, asked, slept, disconnects, disconnect: () => disconnects.of("n", budget) };
+  return { now, asked, slept, disconnects, disconnect: () => disconnects.read("n", budget) };
 }
 
 test("as long as Nomad says nothing there is none; then 20 s at its word, and what passes since it was seen", async () => {
@@ -46,7 +46,7 @@ test("as long as Nomad says nothing there is none; then 20 s at its word, and wh
   now.status = "ready";
   expect(await disconnect()).toBeUndefined();
   now.status = "down";
-  expect(await disconnect()).toEqual({ forMs: 20_000, version: "1.10.5", timesMs: [] });
+  expect(await disconnect()).toEqual({ forMs: 20_000, version: "1.10.5", stopTimeoutsMs: [] });
   now.monoMs += 1_500;
   expect((await disconnect())?.forMs).toBe(21_500);
   now.status = "ready";
@@ -59,9 +59,9 @@ test("what may start again there gets times apart from all others', and from eac
   const { disconnects, disconnect } = watching();
   await disconnect();
   expect([
-    disconnects.nextStopMs("n", 30_000),
-    disconnects.nextStopMs("n", 30_000),
-    disconnects.nextStopMs("n", 34_000),
+    disconnects.claimStopTimeoutMs("n", 30_000),
+    disconnects.claimStopTimeoutMs("n", 30_000),
+    disconnects.claimStopTimeoutMs("n", 34_000),
   ]).toEqual([30_000, 36_000, 42_000]);
 });
 
@@ -85,7 +85,7 @@ test("the time until the next look ends at Nomad's new word on a node that it he
   const { now, asked, slept, disconnects, disconnect } = watching();
   const waits = async () => {
     let over = false;
-    const change = disconnects.change(999.5, new AbortController().signal).then(() => (over = true));
+    const change = disconnects.waitForChange(999.5, new AbortController().signal).then(() => (over = true));
     return { change, isOver: async () => (await new Promise(setImmediate), over) };
   };
   now.status = "ready";
@@ -120,7 +120,7 @@ test("where there are too many to be read the worst is believed; any other failu
   expect(await watching(new NomadError("too-large", "node allocations", "over 16 MiB")).disconnect()).toEqual({
     forMs: 0,
     version: "1.10.5",
-    timesMs: [0, 0],
+    stopTimeoutsMs: [0, 0],
   });
   await expect(watching(new NomadError("timeout", "node allocations", "late")).disconnect()).rejects.toMatchObject({
     code: "timeout",

@@ -4,10 +4,10 @@
 import type { Placed } from "../../../../../src/agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../../../src/agents/nomad/api.js";
 import {
-  isUnderWay,
-  LASTING_MS,
-  MAX_MOVES,
-  type Situation,
+  isMoveInProgress,
+  STABLE_RUN_MS,
+  MAX_CONSECUTIVE_MOVES,
+  type MoveInput,
   decideMove,
 } from "../../../../../src/features/placement/move/move-rules.js";
 
@@ -34,7 +34,7 @@ const allocation = (clientStatus: string): JobAllocation => ({
   modifiedAtMs: NOW_MS - 1_000,
   tasks: new Map(),
 });
-const verdict = (more: Partial<Situation> = {}) =>
+const verdict = (more: Partial<MoveInput> = {}) =>
   decideMove({
     placed,
     allowOverlap: false,
@@ -42,15 +42,17 @@ const verdict = (more: Partial<Situation> = {}) =>
     allocations: [allocation("running")],
     consul: "alive",
     isReplaced: false,
-    breaksPolicy: false,
-    betterAfterMs: undefined,
+    violatesPolicy: false,
+    rebalanceCooldownMs: undefined,
     disconnect: undefined,
     nowMs: NOW_MS,
     ...more,
   });
-const silent = (forMs: number, ...timesMs: number[]) => ({ disconnect: { forMs, version: "1.10.5", timesMs } });
+const silent = (forMs: number, ...stopTimeoutsMs: number[]) => ({
+  disconnect: { forMs, version: "1.10.5", stopTimeoutsMs },
+});
 
-test.each<[string, Partial<Situation>]>([
+test.each<[string, Partial<MoveInput>]>([
   ["it runs", {}],
   ["it is on its way", { allocations: [allocation("pending")] }],
   ["Nomad has made no allocation yet", { allocations: [], placed: { ...placed, atMs: NOW_MS - 2_000 } }],
@@ -64,7 +66,7 @@ test.each<[string, Partial<Situation>]>([
   expect(verdict({ ...more, allowOverlap: true })).toEqual({ state: "fine" });
 });
 
-test.each<[string, Partial<Situation>, string, string[]]>([
+test.each<[string, Partial<MoveInput>, string, string[]]>([
   [
     "its client says that it failed",
     { allocations: [allocation("failed"), allocation("running")] },
@@ -85,7 +87,7 @@ test.each<[string, Partial<Situation>, string, string[]]>([
     [],
   ],
   ["Nomad makes no allocation", { allocations: [] }, "unplaced", ["node-1"]],
-  ["its node breaks its policy", { breaksPolicy: true }, "policy", []],
+  ["its node breaks its policy", { violatesPolicy: true }, "policy", []],
   ["its node left Consul, and Nomad can end the old copy", { consul: "left" }, "node-left", []],
 ])("now, and after the old copy, if there is one: %s", (_, more, cause, tried) => {
   expect(verdict(more)).toEqual({ state: "move", cause, atOnce: false, moves: 1, tried });
@@ -98,7 +100,7 @@ test("a batch program has run once it ended, and does not leave a node that is a
       state: "fine",
     });
   const batch = { hasRun: false };
-  expect(verdict({ batch, breaksPolicy: true })).toEqual({ state: "fine" });
+  expect(verdict({ batch, violatesPolicy: true })).toEqual({ state: "fine" });
   expect(verdict({ batch, allocations: [{ ...allocation("complete"), desiredStatus: "stop" }] })).toMatchObject({
     state: "move",
     cause: "stopped",
@@ -111,7 +113,7 @@ test("a batch program has run once it ended, and does not leave a node that is a
 });
 
 test("a failed node: overlap moves at Consul's word, exclusive when its client must have ended the old copy", () => {
-  const failed = (more: Partial<Situation>) => verdict({ consul: "failed", ...more });
+  const failed = (more: Partial<MoveInput>) => verdict({ consul: "failed", ...more });
   expect(failed({ allowOverlap: true })).toEqual({
     state: "move",
     cause: "node-failed",
@@ -135,7 +137,7 @@ test("a failed node: overlap moves at Consul's word, exclusive when its client m
   expect(failed(silent(67_000, 29_000))).toEqual(move);
   expect(verdict({ consul: "left", ...silent(36_999) })).toEqual({ state: "wait", cause: "node-left", forMs: 1 });
   // Before Nomad 1.10.2 a client looks every 5 s, and may never end two that are due at once.
-  const old = (...timesMs: number[]) => ({ disconnect: { forMs: 37_000, version: "1.6.1", timesMs } });
+  const old = (...stopTimeoutsMs: number[]) => ({ disconnect: { forMs: 37_000, version: "1.6.1", stopTimeoutsMs } });
   expect(failed(old(30_000, 36_000))).toEqual(wait(5_000));
   expect(failed(old(30_000, 30_000))).toEqual(wait(Infinity));
 });
@@ -146,14 +148,16 @@ test("before Nomad 1.10.2, a copy that Nomad may start again on its node gets a 
       consul: "failed",
       allocations: [{ ...allocation("lost"), jobVersion }],
       placed: { ...placed, ...(again && { again }) },
-      disconnect: { forMs: 20_000, version, timesMs: [30_000] },
+      disconnect: { forMs: 20_000, version, stopTimeoutsMs: [30_000] },
     });
   const wait = { state: "wait", cause: "node-failed" };
-  expect(lost(0)).toEqual({ ...wait, forMs: 22_000, needsOwnStop: true });
+  expect(lost(0)).toEqual({ ...wait, forMs: 22_000, needsNewStopTimeout: true });
   expect(lost(0, { version: 1, stopAfterMs: 36_000 })).toEqual({ ...wait, forMs: 22_000 });
-  expect(lost(1, { version: 1, stopAfterMs: 36_000 })).toEqual({ ...wait, forMs: 28_000, needsOwnStop: true });
+  expect(lost(1, { version: 1, stopAfterMs: 36_000 })).toEqual({ ...wait, forMs: 28_000, needsNewStopTimeout: true });
   expect(lost(0, undefined, "1.10.2")).toEqual({ ...wait, forMs: 17_000 });
-  expect(verdict({ consul: "failed", disconnect: { forMs: 20_000, version: "1.6.1", timesMs: [30_000] } })).toEqual({
+  expect(
+    verdict({ consul: "failed", disconnect: { forMs: 20_000, version: "1.6.1", stopTimeoutsMs: [30_000] } }),
+  ).toEqual({
     ...wait,
     forMs: 22_000,
   });
@@ -170,21 +174,21 @@ test("moves are further and further apart, and end after a few, for good; a copy
   };
   expect(after(0, 2_999).state).toBe("wait"); // who spawned it is at it
   expect(after(0, 3_000).state).toBe("move");
-  for (let moves = 1; moves < MAX_MOVES; moves += 1) {
+  for (let moves = 1; moves < MAX_CONSECUTIVE_MOVES; moves += 1) {
     expect([after(moves, 1_000 * 2 ** moves - 1).state, after(moves, 1_000 * 2 ** moves)]).toEqual([
       "wait",
       { state: "move", cause: "failed", atOnce: false, moves: moves + 1, tried: ["node-1"] },
     ]);
   }
-  expect(after(MAX_MOVES, 365 * 24 * 3_600_000)).toEqual({ state: "stuck", cause: "failed" });
-  expect(after(MAX_MOVES, 3_600_000, LASTING_MS)).toMatchObject({ state: "move", moves: 1 });
+  expect(after(MAX_CONSECUTIVE_MOVES, 365 * 24 * 3_600_000)).toEqual({ state: "stuck", cause: "failed" });
+  expect(after(MAX_CONSECUTIVE_MOVES, 3_600_000, STABLE_RUN_MS)).toMatchObject({ state: "move", moves: 1 });
 });
 
 test("if its nodes fail or are drained one after the other, it moves as often as they do, also back; where it failed by itself, it does not", () => {
-  const row = { ...placed, moves: MAX_MOVES, tried: ["node-2"] };
+  const row = { ...placed, moves: MAX_CONSECUTIVE_MOVES, tried: ["node-2"] };
   expect(verdict({ consul: "failed", allowOverlap: true, placed: row })).toMatchObject({
     state: "move",
-    moves: MAX_MOVES,
+    moves: MAX_CONSECUTIVE_MOVES,
     tried: ["node-2"],
   });
   expect(verdict({ allocations: [{ ...allocation("complete"), desiredStatus: "stop" }], placed: row })).toMatchObject({
@@ -194,7 +198,7 @@ test("if its nodes fail or are drained one after the other, it moves as often as
 });
 
 test("for a policy's sake only what runs is moved, on a node that is alive, and once in five minutes", () => {
-  const broken = (more: Partial<Situation>) => verdict({ breaksPolicy: true, ...more });
+  const broken = (more: Partial<MoveInput>) => verdict({ violatesPolicy: true, ...more });
   expect(broken({ allocations: [allocation("pending")] })).toEqual({ state: "fine" });
   expect(broken({ allocations: [allocation("failed")] })).toMatchObject({ cause: "failed" });
   expect(broken({ consul: "failed" })).toEqual({ state: "wait", cause: "node-failed" });
@@ -203,26 +207,32 @@ test("for a policy's sake only what runs is moved, on a node that is alive, and 
       allocations: [{ ...allocation("running"), createdAtMs: NOW_MS - msAgo }],
       placed: { ...placed, moves: 1, atMs: NOW_MS - msAgo },
     });
-  expect(moved(LASTING_MS - 1)).toEqual({ state: "wait", cause: "policy" });
-  expect(moved(LASTING_MS)).toEqual({ state: "move", cause: "policy", atOnce: false, moves: 1, tried: [] });
+  expect(moved(STABLE_RUN_MS - 1)).toEqual({ state: "wait", cause: "policy" });
+  expect(moved(STABLE_RUN_MS)).toEqual({ state: "move", cause: "policy", atOnce: false, moves: 1, tried: [] });
 });
 
 test("for a better node: what runs, on a node that keeps the policy, after the cool-down, and once in five minutes; it is never stuck for it", () => {
-  const at = (msAgo: number, more: Partial<Situation> = {}, moves = 0) =>
-    verdict({ betterAfterMs: 600_000, placed: { ...placed, moves, atMs: NOW_MS - msAgo }, ...more });
+  const at = (msAgo: number, more: Partial<MoveInput> = {}, moves = 0) =>
+    verdict({ rebalanceCooldownMs: 600_000, placed: { ...placed, moves, atMs: NOW_MS - msAgo }, ...more });
   expect(at(600_000)).toEqual({ state: "move", cause: "rebalance", atOnce: false, moves: 1, tried: [] });
   expect(at(600_000, { allowOverlap: true })).toMatchObject({ atOnce: true });
   expect(at(599_999)).toEqual({ state: "wait", cause: "rebalance" });
-  expect(at(LASTING_MS - 1, { betterAfterMs: 0 }, MAX_MOVES)).toEqual({ state: "wait", cause: "rebalance" });
-  expect(at(LASTING_MS, { betterAfterMs: 0 }, MAX_MOVES)).toMatchObject({ state: "move", moves: 1 });
-  expect(at(600_000, { breaksPolicy: true })).toMatchObject({ cause: "policy" });
+  expect(at(STABLE_RUN_MS - 1, { rebalanceCooldownMs: 0 }, MAX_CONSECUTIVE_MOVES)).toEqual({
+    state: "wait",
+    cause: "rebalance",
+  });
+  expect(at(STABLE_RUN_MS, { rebalanceCooldownMs: 0 }, MAX_CONSECUTIVE_MOVES)).toMatchObject({
+    state: "move",
+    moves: 1,
+  });
+  expect(at(600_000, { violatesPolicy: true })).toMatchObject({ cause: "policy" });
   expect(at(600_000, { allocations: [allocation("pending")] })).toEqual({ state: "fine" });
 });
 
 test("a move is under way until the new copy runs, or for a minute", () => {
   const moved = { ...placed, moves: 1, atMs: NOW_MS - 59_999 };
-  const underWay = (more: Partial<Situation>) =>
-    isUnderWay({ placed: moved, allocations: [allocation("pending")], nowMs: NOW_MS, ...more });
+  const underWay = (more: Partial<MoveInput>) =>
+    isMoveInProgress({ placed: moved, allocations: [allocation("pending")], nowMs: NOW_MS, ...more });
   expect([underWay({}), underWay({ allocations: [] })]).toEqual([true, true]);
   expect([
     underWay({ allocations: [allocation("running")] }),

@@ -14,7 +14,7 @@ import {
   type NomadNode,
   type TaskEvent,
 } from "../../../../../src/agents/nomad/api.js";
-import type { Choice, SelectionRequest } from "../../../../../src/features/placement/choose/node-selection.js";
+import type { NodeChoice, SelectionRequest } from "../../../../../src/features/placement/choose/node-selection.js";
 import { JobPlacement } from "../../../../../src/features/placement/job-placement.js";
 import { createMetrics } from "../../../../../src/runtime/metrics.js";
 import type { JobLocks } from "../../../../../src/features/placement/job/job-locks.js";
@@ -249,13 +249,13 @@ function begin(more: Some<LeaderDeps> = {}): void {
     nodes: (options) => read(listed.map(node), options),
     failedNodes: async (options) => ({ ...(await read(failed, options)), filteredByAcl: true }),
   }; // as Consul 1.20 says if another service's check was withheld
-  const select = async ({ job, limits: asked, mayTake }: SelectionRequest): Promise<Choice | undefined> => {
+  const select = async ({ job, limits: asked, mayTake }: SelectionRequest): Promise<NodeChoice | undefined> => {
     limits.set(job, asked);
     const name = ["node-1", "node-2"].find((one) => mayTake?.(one));
     const nomadNodeId = clients.get(name ?? "") ?? `client-of-${name ?? ""}`;
     return name === undefined
       ? undefined
-      : ({ node: { name }, nomadNodeId, decision: {}, sealed: { id: "1".repeat(32) } } as Choice);
+      : ({ node: { name }, nomadNodeId, decision: {}, sealed: { id: "1".repeat(32) } } as NodeChoice);
   };
   const locks = {
     hold: (_: string, budget: unknown, act: (at: unknown) => unknown) => act(budget),
@@ -266,7 +266,7 @@ function begin(more: Some<LeaderDeps> = {}): void {
     clock,
     logger,
     random: () => 0,
-    selection: { clients: async () => clients },
+    selection: { nomadClientIds: async () => clients },
     placement: new JobPlacement(
       someParts({
         nomad: nomad.api as unknown as NomadJobs,
@@ -275,22 +275,22 @@ function begin(more: Some<LeaderDeps> = {}): void {
         logger,
         reservations: { release: async () => {} },
         wasm: {},
-        decisions: { keep: async () => {} },
+        decisions: { store: async () => {} },
       }),
       {
         check: async (choice) => void (choice.stop = { afterMs: 30_000, withinMs: 30_000, clause: {} }),
       },
     ),
-    policies: { check: async () => {}, of: () => undefined, forget: () => {} } as unknown as PolicyWatch,
+    policies: { check: async () => {}, resultsFor: () => undefined, forget: () => {} } as unknown as PolicyWatch,
     lock: {
       hold: async () => true,
       stillHeld: async () => true,
-      leave: async () => {},
-      note: async (all: ReadonlyMap<string, string>) => void (noted = all),
+      release: async () => {},
+      publishBlockedMoves: async (all: ReadonlyMap<string, string>) => void (noted = all),
     } as unknown as LeaderLock,
     health: new HealthLog({ dependency: "placement", logger, clock }),
     metrics: createMetrics({ defaults: false }),
-    outcomes: { ran: () => {} },
+    outcomes: { recordRun: () => {} },
     leftOut: { add: () => {} },
     settings: { nomadDownAfterMs: 20_000 },
     ...more,
@@ -411,15 +411,16 @@ test("a job without an allocation is moved if Nomad has refused it, and not whil
 test("the limits of the policy give way for work that runs nowhere, and not for work that runs on a node that breaks them", async () => {
   nomad.add("ibrl-failed", "failed");
   nomad.add("ibrl-running", "running");
-  const breaks = {
-    of: (node: string) => (node === "node-1" ? { broken: ["max_latency_ms"], brokenForMs: 61_000 } : undefined),
-    isSteady: () => true,
+  const violations = {
+    violationOf: (node: string) =>
+      node === "node-1" ? { broken: ["max_latency_ms"], brokenForMs: 61_000 } : undefined,
+    isStableTarget: () => true,
   };
   const check = () => clock.sleep(1_000);
   begin({
     policies: {
       check,
-      of: () => ({ breaks, gains: { of: () => undefined } }),
+      resultsFor: () => ({ violations, targets: { targetFor: () => undefined } }),
       forget: () => {},
     } as unknown as PolicyWatch,
   });
@@ -435,8 +436,8 @@ test("a leader that has lost the lock meanwhile moves nothing", async () => {
   const lock = {
     hold: async () => true,
     stillHeld: async () => (asked++, false),
-    leave: async () => {},
-    note: async () => {},
+    release: async () => {},
+    publishBlockedMoves: async () => {},
   };
   begin({ lock: lock as unknown as LeaderLock });
   await eventually(() => expect(asked).toBeGreaterThan(1), { everyMs: 10 });
@@ -506,7 +507,12 @@ test("thousands of checks leave nothing in memory", async () => {
           nowMs += ms;
         },
       },
-      lock: { hold, stillHeld: async () => true, leave: async () => {}, note: async () => {} } as unknown as LeaderLock,
+      lock: {
+        hold,
+        stillHeld: async () => true,
+        release: async () => {},
+        publishBlockedMoves: async () => {},
+      } as unknown as LeaderLock,
     });
   });
   expect(await over).toBeLessThan(800_000); // 0.1 MB. If the leader makes its signals with AbortSignal.any, 2.6 MB

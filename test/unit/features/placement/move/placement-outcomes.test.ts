@@ -2,7 +2,7 @@
 import { decodeState, encodeState } from "../../../../../src/beacon/records/state-codec.js";
 import type { JobAllocation } from "../../../../../src/agents/nomad/api.js";
 import type { PlacedJob } from "../../../../../src/features/placement/move/job-check.js";
-import { LASTING_MS } from "../../../../../src/features/placement/move/move-rules.js";
+import { STABLE_RUN_MS } from "../../../../../src/features/placement/move/move-rules.js";
 import type { MoveCause } from "../../../../../src/runtime/metrics.js";
 import { MoveOutcomes, PlacementOutcomes } from "../../../../../src/features/placement/move/placement-outcomes.js";
 import { keyOf } from "../../../../harness/links.js";
@@ -26,8 +26,8 @@ describe("a sidecar that places", () => {
   const of = (seed: number) => outcomes.list().find(({ peerKey }) => peerKey === keyOf(seed));
 
   test("counts what ran, and what failed before it ran elsewhere, each node once", () => {
-    outcomes.ran("node-2", ["node-1", "node-1"]);
-    outcomes.ran("node-2", []);
+    outcomes.recordRun("node-2", ["node-1", "node-1"]);
+    outcomes.recordRun("node-2", []);
     expect(outcomes.list().map(({ peerKey }) => peerKey)).toEqual(sorted(1, 2));
     expect([of(1), of(2)]).toEqual([
       { peerKey: keyOf(1), ran: 0, failed: 1 },
@@ -36,14 +36,14 @@ describe("a sidecar that places", () => {
   });
 
   test("says nothing of itself, nor of nodes that it does not believe", () => {
-    outcomes.ran("node-3", ["node-9"]);
+    outcomes.recordRun("node-3", ["node-9"]);
     expect(outcomes.list()).toEqual([]);
   });
 
   test("forgets after a day, and after 64 of one node", () => {
-    outcomes.ran("node-2", ["node-1"]);
+    outcomes.recordRun("node-2", ["node-1"]);
     monoMs += DAY_MS;
-    for (let i = 0; i < 64; i += 1) outcomes.ran("node-1", []);
+    for (let i = 0; i < 64; i += 1) outcomes.recordRun("node-1", []);
     expect(of(1)).toEqual({ peerKey: keyOf(1), ran: 64, failed: 0 });
     expect(of(2)).toBeDefined();
     monoMs += 1;
@@ -56,7 +56,7 @@ describe("the placement leader", () => {
   let moves: MoveOutcomes;
   beforeEach(() => {
     told = [];
-    moves = new MoveOutcomes({ ran: (node, insteadOf) => void told.push([node, insteadOf]) });
+    moves = new MoveOutcomes({ recordRun: (node, insteadOf) => void told.push([node, insteadOf]) });
   });
   const copy = (clientStatus: string): JobAllocation => ({ clientStatus, createdAtMs: 0 }) as JobAllocation;
   const at = (node: string | undefined, clientStatus = "running") => [
@@ -66,36 +66,36 @@ describe("the placement leader", () => {
   test.each<MoveCause>(["failed", "unplaced", "node-failed"])(
     "%s counts once the copy has lasted elsewhere",
     (cause) => {
-      moves.moved("web", cause, "a", "b");
-      moves.check(at("b"), LASTING_MS - 1);
-      moves.check(at("b", "pending"), LASTING_MS);
+      moves.recordMove("web", cause, "a", "b");
+      moves.check(at("b"), STABLE_RUN_MS - 1);
+      moves.check(at("b", "pending"), STABLE_RUN_MS);
       expect(told).toEqual([]);
-      moves.check(at("b"), LASTING_MS);
-      moves.check(at("b"), LASTING_MS);
+      moves.check(at("b"), STABLE_RUN_MS);
+      moves.check(at("b"), STABLE_RUN_MS);
       expect(told).toEqual([["b", ["a"]]]);
     },
   );
 
   test("a workload that lasts nowhere is held against nobody; where it lasts in the end, against all before", () => {
-    moves.moved("web", "failed", "a", "b");
+    moves.recordMove("web", "failed", "a", "b");
     moves.check(at("b"), 1_000);
-    moves.moved("web", "failed", "b", "c");
+    moves.recordMove("web", "failed", "b", "c");
     expect(told).toEqual([]);
-    moves.check(at("c"), LASTING_MS);
+    moves.check(at("c"), STABLE_RUN_MS);
     expect(told).toEqual([["c", ["a", "b"]]]);
   });
 
   test.each<MoveCause>(["stopped", "node-left", "policy", "rebalance"])("%s says nothing against a node", (cause) => {
-    moves.moved("web", cause, "a", "b");
-    moves.check(at("b"), LASTING_MS);
+    moves.recordMove("web", cause, "a", "b");
+    moves.check(at("b"), STABLE_RUN_MS);
     expect(told).toEqual([]);
   });
 
   test("what was stopped, or moved by another sidecar, is no longer this one's to tell", () => {
     for (const node of [undefined, "c"]) {
-      moves.moved("web", "failed", "a", "b");
-      moves.check(at(node), LASTING_MS);
-      moves.check(at("b"), LASTING_MS);
+      moves.recordMove("web", "failed", "a", "b");
+      moves.check(at(node), STABLE_RUN_MS);
+      moves.check(at("b"), STABLE_RUN_MS);
     }
     expect(told).toEqual([]);
   });

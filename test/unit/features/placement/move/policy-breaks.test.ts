@@ -5,7 +5,7 @@
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../../../src/policy/decide.js";
 import { whatMoves } from "../../../../../src/policy/why.js";
-import { PolicyBreaks } from "../../../../../src/features/placement/move/policy-breaks.js";
+import { PolicyViolations } from "../../../../../src/features/placement/move/policy-breaks.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -19,7 +19,7 @@ const at = (dollars: number, more: ViewSpec = {}): NodeView =>
 
 /** One look after another, five seconds apart unless a step says more. */
 function looks(policies: Policies) {
-  const breaks = new PolicyBreaks();
+  const breaks = new PolicyViolations();
   let monoMs = 0;
   return async (view: NodeView, afterMs = STEP_MS) => {
     monoMs += afterMs;
@@ -34,7 +34,7 @@ function looks(policies: Policies) {
 async function seen(policies: Policies, views: readonly NodeView[]): Promise<(number | undefined)[]> {
   const look = looks(policies);
   const found = [];
-  for (const view of views) found.push((await look(view)).of("node-1")?.brokenForMs);
+  for (const view of views) found.push((await look(view)).violationOf("node-1")?.brokenForMs);
   return found;
 }
 const times = (count: number, view: NodeView): NodeView[] => Array.from({ length: count }, () => view);
@@ -42,12 +42,15 @@ const nothing = (count: number): undefined[] => Array.from({ length: count }, ()
 
 test("longer than the grace: then it is broken, by name, value and limit, until it is kept again", async () => {
   const look = looks(cheap());
-  for (let i = 0; i < 5; i += 1) expect((await look(at(0.9))).of("node-1")).toBeUndefined();
+  for (let i = 0; i < 5; i += 1) expect((await look(at(0.9))).violationOf("node-1")).toBeUndefined();
   const breaks = await look(at(0.9));
-  expect(breaks.of("node-1")).toEqual({ broken: ["max_price_per_gb: $0.9/GB > $0.02/GB"], brokenForMs: 25_000 });
-  expect(breaks.of("node-9")).toBeUndefined(); // it may not be chosen, and that is another thing
-  expect((await look(at(0.01))).of("node-1")).toBeUndefined();
-  expect((await look(at(0.9))).of("node-1")).toBeUndefined();
+  expect(breaks.violationOf("node-1")).toEqual({
+    broken: ["max_price_per_gb: $0.9/GB > $0.02/GB"],
+    brokenForMs: 25_000,
+  });
+  expect(breaks.violationOf("node-9")).toBeUndefined(); // it may not be chosen, and that is another thing
+  expect((await look(at(0.01))).violationOf("node-1")).toBeUndefined();
+  expect((await look(at(0.9))).violationOf("node-1")).toBeUndefined();
 });
 
 test("what is said to move a workload is what moves it: a budget too, and no rule about further copies", async () => {
@@ -74,14 +77,14 @@ test("what comes and goes within the grace never breaks it, and is no place to m
   const look = looks(cheap());
   for (let i = 0; i < 40; i += 1) {
     const breaks = await look(at(i % 4 === 3 ? 0.01 : 0.9));
-    expect([breaks.of("node-1"), breaks.isSteady("node-1")]).toEqual([undefined, false]);
+    expect([breaks.violationOf("node-1"), breaks.isStableTarget("node-1")]).toEqual([undefined, false]);
   }
-  for (let i = 0; i < 3; i += 1) expect((await look(at(0.01))).isSteady("node-1")).toBe(false);
-  expect((await look(at(0.01))).isSteady("node-1")).toBe(true);
+  for (let i = 0; i < 3; i += 1) expect((await look(at(0.01))).isStableTarget("node-1")).toBe(false);
+  expect((await look(at(0.01))).isStableTarget("node-1")).toBe(true);
 });
 
 test("a node that may not be chosen for want of knowledge is no place to move to either", async () => {
-  expect((await looks(cheap())(at(0.01))).isSteady("node-9")).toBe(false);
+  expect((await looks(cheap())(at(0.01))).isStableTarget("node-9")).toBe(false);
 });
 
 const gone = (trust: NodeView["trust"]): NodeView => {
@@ -100,16 +103,16 @@ const unknown: [string, NodeView, object][] = [
 test.each(unknown)("%s breaks nothing for what runs there", async (_, view, policy) => {
   expect(await seen(cheap(policy), times(8, view))).toEqual(nothing(8));
   const isPermissive = "mode" in policy;
-  expect((await looks(cheap(policy))(view)).isSteady("node-1")).toBe(isPermissive); // though it may not be chosen
+  expect((await looks(cheap(policy))(view)).isStableTarget("node-1")).toBe(isPermissive); // though it may not be chosen
 });
 
 test("a look at which nothing is known, or too long without one, begins the grace anew", async () => {
   expect(await seen(cheap(), [...times(4, at(0.9)), gone("expired"), ...times(5, at(0.9))])).toEqual(nothing(10));
   const look = looks(cheap());
   await look(at(0.9));
-  expect((await look(at(0.9), 20_001)).of("node-1")).toBeUndefined();
-  expect((await look(at(0.9), 20_000)).of("node-1")).toBeUndefined();
-  expect((await look(at(0.9), 1)).of("node-1")).toMatchObject({ brokenForMs: 20_001 });
+  expect((await look(at(0.9), 20_001)).violationOf("node-1")).toBeUndefined();
+  expect((await look(at(0.9), 20_000)).violationOf("node-1")).toBeUndefined();
+  expect((await look(at(0.9), 1)).violationOf("node-1")).toMatchObject({ brokenForMs: 20_001 });
 });
 
 test.each(["pin-conflict", "id-collision", "equivocation", "unlisted"] as const)(
@@ -117,7 +120,7 @@ test.each(["pin-conflict", "id-collision", "equivocation", "unlisted"] as const)
   async (trust) => {
     const look = looks(cheap());
     for (let i = 0; i < 5; i += 1) await look(gone(trust));
-    expect((await look(gone(trust))).of("node-1")).toEqual({
+    expect((await look(gone(trust))).violationOf("node-1")).toEqual({
       broken: [`verified_only: ${trust}`],
       brokenForMs: 25_000,
     });

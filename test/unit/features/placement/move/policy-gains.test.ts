@@ -1,7 +1,7 @@
 /** When another node counts as better for what runs: by score and cost, held without a break, by what is known. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide } from "../../../../../src/policy/decide.js";
-import { PolicyGains } from "../../../../../src/features/placement/move/policy-gains.js";
+import { RebalanceTargets } from "../../../../../src/features/placement/move/policy-gains.js";
 import { evaluator, policyFile } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -15,12 +15,12 @@ const node = (n: number, dollars: number, more: ViewSpec = {}): NodeView =>
   fullView({ name: `node-${String(n)}`, key: n, ...more, beacon: { priceMicroUsdPerGb: dollars * 1_000_000 } });
 
 function looks(policy = spawn({})) {
-  const gains = new PolicyGains();
+  const gains = new RebalanceTargets();
   let monoMs = 0;
   return async (nodes: NodeView[], afterMs = STEP_MS) => {
     monoMs += afterMs;
     gains.update(await decide({ nodes, policies: { spawn: policy }, nowMs: NOW_MS }), { monoMs, maxGapMs: 20_000 });
-    return gains.of("node-1");
+    return gains.targetFor("node-1");
   };
 }
 
