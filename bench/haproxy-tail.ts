@@ -1,6 +1,6 @@
 /**
  * How long callers wait behind HAProxy if one of a service's three hosts loses packets: with all instances, and with the
- * recipe of docs/how-to/keep-work-off-bad-hosts.md. Needs root, iptables, haproxy and jq.
+ * recipe of docs/how-to/route-requests.md. Needs root, iptables, haproxy and jq.
  */
 import { readFileSync } from "node:fs";
 import { eventually } from "../test/harness/cluster.js";

@@ -2,7 +2,7 @@
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 #
-# sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them. docs/how-to/install.md has the steps.
+# sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them. docs/how-to/install-as-nomad-job.md has the steps.
 # If you give it a tarball, each host needs only one volume. It has the host's key, and the host's files, such as its Consul token:
 #
 #   host_volume "hypercore-ibrl-state" { path = "/var/lib/hypercore-ibrl" }
@@ -313,7 +313,7 @@ job "hypercore-ibrl" {
         }
 
         # The socket always needs a NOMAD_TOKEN. Without ACLs the task's identity is enough. With ACLs, Nomad before
-        # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install.md).
+        # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install-as-nomad-job.md).
         identity {
           env = true
         }

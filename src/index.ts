@@ -30,7 +30,7 @@ export interface ClusterNode {
   /**
    * `pinned` means that the signature is valid and the key is the one pinned for this node. `first-use` means that the
    * signature is valid, but the Consul token may not read the pins. In every other state the node is not trusted and
-   * has no values (docs/explain/trust.md).
+   * has no values (docs/reference/trust-states.md).
    */
   trust:
     | "pinned"

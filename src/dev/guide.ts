@@ -68,7 +68,7 @@ export async function nomadNotice(cluster: LocalCluster): Promise<string> {
 /** For --try-job. `file` has the variables for the user's shell. */
 export function jobNotice({ name }: LocalNode, file: string): string {
   return [
-    `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/install.md), begin in another terminal with:`,
+    `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/install-as-nomad-job.md), begin in another terminal with:`,
     `  . ${file}`,
   ].join("\n");
 }

@@ -605,7 +605,7 @@ function keysOf<K extends string>(all: Record<K, 0>): K[] {
   return Object.keys(all) as K[];
 }
 
-/** Why a workload moves: docs/how-to/place-jobs.md has each cause. */
+/** Why a workload moves: docs/explain/failover.md has each cause. */
 export const MOVE_CAUSES = [
   "failed",
   "stopped",

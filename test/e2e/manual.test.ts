@@ -15,9 +15,11 @@ import { eventually } from "../harness/cluster.js";
 const PAGES = [
   "README.md",
   "docs/how-to/install.md",
+  "docs/how-to/uninstall.md",
   "docs/how-to/place-jobs.md",
   "docs/how-to/write-a-policy.md",
   "docs/explain/trust.md",
+  "docs/how-to/manage-keys.md",
   "docs/start/try-it.md",
 ];
 /** Installed packages and services have tests of their own: e2e/package, integration/deployment. */

@@ -23,7 +23,7 @@ export interface Trouble {
 const REST_MS = { from: 1_000, to: 10_000 };
 const TROUBLE_MS = { from: 3_000, to: 40_000 };
 /**
- * If Nomad's agent stands still for longer, nothing stops exclusive copies (docs/how-to/place-jobs.md).
+ * If Nomad's agent stands still for longer, nothing stops exclusive copies (docs/explain/failover.md).
  */
 const STILL_MS = 8_000;
 

@@ -1,4 +1,4 @@
-/** "Try the job on one machine" of docs/how-to/install.md, typed as it is written, with the tarball of `npm run package`. */
+/** "Try the job on one machine" of docs/how-to/install-as-nomad-job.md, typed as it is written, with the tarball of `npm run package`. */
 import { type ChildProcess, execFile } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -24,7 +24,7 @@ testUnless(notRoot ?? missing("/usr/bin/python3") ?? (process.arch === "x64" ? n
     dev = startCli(["dev", "--try-job"]);
     for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (said += data.toString()));
     await eventually(() => expect(said).toMatch(/^(?=[^]*job\.env\n)[^]*Ctrl-C stops/), { timeoutMs: 600_000 });
-    const manual = readFileSync(join(project, "docs/how-to/install.md"), "utf8");
+    const manual = readFileSync(join(project, "docs/how-to/install-as-nomad-job.md"), "utf8");
     const [, lines = ""] = /^# \. \S+job\.env\n([^]*?)```/m.exec(manual) ?? [];
     const script = [
       "trap 'kill %1' EXIT",

@@ -2,7 +2,7 @@
  * Defines run records, which a node signs for each allocation that it runs. The code calls one record a segment: it
  * covers a continuous period. An allocation's segments form a hash chain, and a file of chains is a proof
  * (proof-file.ts). src/features/run-records creates them. A record proves only what the node's key stated at the time;
- * docs/how-to/report-traffic.md lists the limits. Times are Unix milliseconds.
+ * docs/reference/run-records.md lists the limits. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";
 import { omitUndefined } from "../omit-undefined.js";

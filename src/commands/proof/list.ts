@@ -5,7 +5,7 @@ import { proofListDocument, proofListText } from "../../cli/views/work/proofs.js
 export default class ProofList extends StateCommand {
   static override summary = "List the run records of this node: signed entries about what ran here.";
   static override description =
-    "Reads the state directory of this host's sidecar, which can be running or stopped. docs/how-to/report-traffic.md explains what is recorded and for how long.";
+    "Reads the state directory of this host's sidecar, which can be running or stopped. docs/reference/run-records.md explains what is recorded and for how long.";
   static override examples = this.usedWith("", "--json");
 
   async run() {

@@ -29,7 +29,7 @@ export default class TrustAllow extends TrustCommand {
     "The first call creates the operator's key.\n\n" +
     "Without KEY, NODE is added with the key that Consul KV has for it. " +
     "Compare the printed key ID with `hypercore identity show` on the node.\n\n" +
-    "The signed list is also saved next to the operator's key, as FILE.list. New sidecars can start with it (--allow-list). Steps: docs/explain/trust.md.";
+    "The signed list is also saved next to the operator's key, as FILE.list. New sidecars can start with it (--allow-list). Steps: docs/how-to/manage-keys.md.";
   static override examples = this.usedWith(
     "node-3=817f01133a197f3304801662e6f3ac0d22e77de3ed008f792568a5a96d7476cc",
     "--new-key --key-file operator.pem",

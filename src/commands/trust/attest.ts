@@ -17,7 +17,7 @@ const verificationError = (code: string, detail: string) =>
 export default class TrustAttest extends PlainCommand {
   static override summary = "Get a fresh signed answer from a sidecar, and verify it.";
   static override description =
-    "The sidecar signs a random number, so that an old answer cannot be replayed. The answer proves that the sidecar has the node's key now, and which workloads it reports. docs/explain/trust.md explains how to use it.";
+    "The sidecar signs a random number, so that an old answer cannot be replayed. The answer proves that the sidecar has the node's key now, and which workloads it reports. docs/how-to/verify.md explains how to use it.";
   static override examples = this.usedWith("", "--type STATE_HASH --json", "ibrl-82f3e9c695dc6b8d1b11");
   static override args = {
     workload: Args.string({ description: "Nomad job ID or allocation ID of a workload on the node." }),

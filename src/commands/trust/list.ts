@@ -6,7 +6,7 @@ import { trustTable, trustListDocument } from "../../cli/views/trust/trust-list.
 export default class TrustList extends ReadingCommand {
   static override summary = "Show the trust state of each node, and why.";
   static override description =
-    "By default, shows how the sidecar judges the nodes. With --consul, this command judges them itself and does not know earlier keys. docs/explain/trust.md explains the states.\n\n" +
+    "By default, shows how the sidecar judges the nodes. With --consul, this command judges them itself and does not know earlier keys. docs/reference/trust-states.md explains the states.\n\n" +
     FILTER_HELP;
   static override examples = this.usedWith(
     "",

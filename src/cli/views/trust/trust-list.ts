@@ -8,7 +8,7 @@ import { figuresOf } from "../../terminal/figures.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
 import type { TrustState } from "../../../beacon/trust/registry.js";
 
-/** Explains each trust state and what to do about it. The table in docs/explain/trust.md is generated from this. */
+/** Explains each trust state and what to do about it. The table in docs/reference/trust-states.md is generated from this. */
 export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: string }>> = {
   pinned: { means: "verified; the key is the expected one", todo: "nothing" },
   "first-use": {
