@@ -72,7 +72,7 @@ export const beaconFields = {
   priceMicroUsdPerGb: { ...optional(int(MAX_PRICE)), wire: "price_microusd_per_gb", copy: "ibrl-price-microusd" },
   /**
    * The field is true if the operator set no price. Policies and JSON use the default price, but tables do not show it.
-   * Releases 0.1 and 0.2 never set the field.
+   * Release 0.1 never sets the field.
    */
   isDefaultPrice: { ...mark, wire: "default_price" },
   /** The node reports this reputation itself. It is between 0 and 1. */
