@@ -27,7 +27,7 @@ import {
 import { recordable } from "../../beacon/records/fields.js";
 import { decodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
-import { TRUST_STATES, type TrustState } from "../../beacon/trust/registry.js";
+import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
 import { withBatches } from "../../beacon/records/consul-documents.js";

@@ -1,5 +1,5 @@
 /** Defines the kinds and levels of findings, and maps each signed fault code to them. Pure. */
-import type { FaultCode, LINK_FAULTS } from "../records/record.js";
+import type { FaultCode } from "../records/record.js";
 
 /**
  * If a link has several faults of one level, the first kind in this list is reported, because it explains the later
@@ -26,9 +26,6 @@ export type FindingKind = (typeof FINDING_KINDS)[number];
 export const LEVELS = ["bad", "degraded"] as const;
 export type Level = (typeof LEVELS)[number];
 
-/** Programs written for release 0.2 know only these kinds. */
-export type CoarseKind = (typeof LINK_FAULTS)[number] | "disputed";
-
 export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Level }>> = {
   "no-answer": { kind: "no-answer", level: "bad" },
   loss: { kind: "loss", level: "bad" },
@@ -46,22 +43,6 @@ export const MEANINGS: Readonly<Record<FaultCode, { kind: FindingKind; level: Le
   // An interruption has already ended when it is signed, so it appears only in the list of past faults.
   interruption: { kind: "no-answer", level: "degraded" },
 };
-
-export function coarseKindOf(kind: FindingKind): CoarseKind {
-  switch (kind) {
-    case "probe-port":
-    case "no-answer":
-      return "no-answer";
-    case "slow":
-    case "late-tail":
-    case "host-stalled":
-      return "slow";
-    case "disputed":
-      return kind;
-    default:
-      return "loss";
-  }
-}
 
 /** Sorts the worst first: by level, and then by kind. */
 export function compareKinds(a: { kind: FindingKind; level: Level }, b: { kind: FindingKind; level: Level }): number {

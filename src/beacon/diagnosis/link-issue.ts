@@ -5,7 +5,8 @@
 import { isAccusation } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
-import { type CoarseKind, coarseKindOf, compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
+import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
+import { type CoarseKind, coarseKindOf } from "../earlier-releases.js";
 
 export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
@@ -121,6 +122,7 @@ function worstClaim(
   return claims.sort(compareKinds)[0];
 }
 
+/** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */
 function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undefined): Claim | undefined {
   if (rtt === undefined && lossRatio === 1) return MEANINGS["no-answer"];
   if (isLossy(lossRatio)) return MEANINGS.loss;

@@ -5,7 +5,7 @@
  */
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
-import type { TrustState } from "../trust/registry.js";
+import type { TrustState } from "../trust/trust-state.js";
 import { isSettled, joinedLinks, settlesInMs } from "../quality/judged.js";
 import type { LinkView } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";

@@ -17,6 +17,7 @@ import { type DisputeReason, isAccusation, type JoinedLink, type JoinedLoss, joi
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
+import { derivePresent } from "../earlier-releases.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;
 export type LinkState = (typeof LINK_STATES)[number];
@@ -272,24 +273,10 @@ function divided(lossRatio: number, aToB: number, bToA: number): LinkValues {
   return { aToBLossRatio: way(aToB), bToALossRatio: way(bToA) };
 }
 
-/**
- * Returns an end's current values. Release 0.2 signs none, so they are derived from its active faults or its
- * five-minute window.
- */
+/** Returns an end's current values, or undefined if it sends no probes. */
 function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
   if (end?.loss === undefined) return undefined;
-  const { present, faults = [], startMs, rtt, jitterUs } = end.half;
-  if (present !== undefined) return present;
-  const lasting = faults.filter(({ untilMs }) => untilMs === undefined);
-  const isOutdated = lasting.length === 0 && faults.some(({ untilMs = 0 }) => untilMs > startMs);
-  if (isOutdated && other?.half.present !== undefined) return undefined;
-  if (lasting.some(({ what }) => what === "no-answer")) return { lossRatio: 1 };
-  const slowUs = lasting.find(({ what }) => what === "slow")?.rttUs;
-  return omitUndefined({
-    lossRatio: lasting.find(({ what }) => what === "loss")?.lossRatio ?? end.loss.ratio,
-    rtt: slowUs === undefined ? rtt : { p50Us: slowUs, p95Us: Math.max(slowUs, rtt?.p95Us ?? 0) },
-    jitterUs,
-  });
+  return end.half.present ?? derivePresent(end.half, end.loss.ratio, other?.half);
 }
 
 /**

@@ -17,6 +17,7 @@ import { compareOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkHalf } fr
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
 import { lineageOf } from "../trust/rotation-chain.js";
+import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 
 const PPM = 1_000_000;
 /** An observer votes on a link only after it has sent this many probes. */
@@ -40,8 +41,9 @@ export interface ReputationOptions {
 
 /** This is the version of the current scoring rules. */
 export const RULES = 2;
+/** Only version 1 of the rules counts differing round-trip times as a dispute. */
 const APART: Partial<Record<number, typeof rttsApart>> = {
-  1: (a, b) => rttsApart(a, b, { toleranceUs: 1_000, leastAnswers: 0 }),
+  1: (a, b) => rttsApart(a, b, RELEASE_0_1_RTT_COMPARISON),
 };
 
 export interface ScoredNode {

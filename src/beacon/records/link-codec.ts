@@ -20,7 +20,7 @@ import {
   together,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
-import { FAULT_CODES, type FaultCode } from "./record.js";
+import { FAULT_CODES, type FaultCode } from "./fault-codes.js";
 
 /** Serf uses 8 dimensions. */
 const MAX_DIMENSIONS = 16;

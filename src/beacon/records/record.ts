@@ -14,15 +14,18 @@ export type {
   ScanCoverage,
   SignedLinkHalf,
 } from "./link-codec.js";
+export type { BandwidthTest, NodeState, Observation, PolicyContext, WorkOutcome } from "./state-codec.js";
 export type {
-  BandwidthTest,
-  NodeState,
-  Observation,
-  PolicyContext,
+  Endpoint,
+  ProofReference,
+  ProofTotals,
+  Traffic,
+  Workload,
   WorkloadBatches,
-  WorkOutcome,
-} from "./state-codec.js";
-export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, WorkloadSource } from "./workload-codec.js";
+  WorkloadSource,
+} from "./workload-codec.js";
+export { FAULT_CODES, type FaultCode } from "./fault-codes.js";
+export { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
 export { NAME_RULE } from "./fields.js";
 
 /**
@@ -56,32 +59,6 @@ export function freeBandwidthKbit(record: Partial<Beacon>): number | undefined {
   const kbit = bandwidthKbit(record);
   return kbit === undefined || used === undefined ? undefined : Math.max(0, kbit - used - promised);
 }
-
-/** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
-export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
-/** The order gives each fault code its number on the wire. diagnosis/kinds.ts says what the codes mean. */
-export const FAULT_CODES = [
-  ...LINK_FAULTS,
-  "flapping",
-  "late-tail",
-  "large-packets",
-  "dead-paths",
-  "lossy-paths",
-  "new-flows",
-  "tcp",
-  "host-stalled",
-  "slight-loss",
-  "slight-delay",
-  "interruption",
-] as const;
-export type FaultCode = (typeof FAULT_CODES)[number];
-
-/** A state has at most this many work outcomes. */
-export const MAX_WORK_OUTCOMES = 512;
-/** Readers reject a state with more link reports, or more observations, than this. */
-export const MAX_LINKS = 512;
-/** This is about five times the number of tests that a node takes part in during a week. */
-export const MAX_BANDWIDTH_TESTS = 256;
 
 /** Compares records by (epoch, sequence). The result is negative if `a` is older than `b`. */
 export function compareOrder(a: RecordHeader, b: RecordHeader): number {

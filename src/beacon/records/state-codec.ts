@@ -3,7 +3,6 @@ import { ibrl } from "../../proto/messages.js";
 import { header, MAX_PRICE } from "./beacon-codec.js";
 import {
   as,
-  type Field,
   filled,
   flag,
   hex,
@@ -20,18 +19,14 @@ import {
   RecordError,
   text,
   time,
-  together,
   word,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
 import { coordinate, linkHalf, otherFaults, packetBytes, probe } from "./link-codec.js";
-import { HASH_BYTES } from "../merkle.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
-import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./record.js";
-import { BATCH_SIZE, batchesOf, batchNames, workload } from "./workload-codec.js";
+import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
+import { batchesOf, batchNames, MAX_WORKLOADS, workload, workloadBatches } from "./workload-codec.js";
 
-/** The limit bounds the time to decode a state. It is far more than Nomad runs on one client. */
-const MAX_WORKLOADS = 10_000;
 const MAX_TAGS = 16;
 const count = int(MAX_U32);
 
@@ -44,23 +39,6 @@ const workloads = as(
   (counted) => (counted.workloadCount === undefined ? undefined : counted.workloads),
   (listed) => ({ workloadCount: listed.length, workloads: listed }),
 );
-
-const batchFields = {
-  /** This is the total number of workloads in all batches. */
-  count: { ...int(MAX_WORKLOADS, BATCH_SIZE + 1), wire: "batched_workloads" },
-  /** The list has the SHA-256 of each batch in lower-case hex, in the batches' order. */
-  hashes: { ...list(hex(HASH_BYTES), MAX_WORKLOADS / BATCH_SIZE), wire: "workload_batches" },
-};
-/** If a node has more than ten workloads, they are stored outside the state in batches of ten. */
-export interface WorkloadBatches extends Of<typeof batchFields> {
-  /** These are the encoded batches. The field is absent until they were fetched and added to the state. */
-  bytes?: readonly Uint8Array[];
-}
-const batches: Field<WorkloadBatches | undefined> = together(batchFields, "", (named) => {
-  const { size } = new Set(named.hashes);
-  if (size !== named.hashes.length || size !== Math.ceil(named.count / BATCH_SIZE))
-    throw new RecordError("workload_batches", `${size} different ones for ${named.count} workloads`);
-});
 
 const policyFields = {
   /** The ID is `name@` and the first 16 hex digits of the policy's SHA-256, so equal IDs mean equal policies. */
@@ -127,7 +105,7 @@ const fields = {
   /** The list is absent if Nomad does not respond, or if the batches were not added yet (consul-documents.ts). */
   workloads: { ...workloads, wire: "" },
   /** The field is present only if the node has more than ten workloads. */
-  batches,
+  batches: workloadBatches,
   /** Peers send their probes to this address. It is absent if the node does not reply to probes. */
   probe,
   links: filled(list(linkHalf, MAX_LINKS)),

@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import {
+  type Field,
   filled,
   flag,
   hex,
@@ -21,10 +22,11 @@ import {
   together,
 } from "./fields.js";
 import { HASH_BYTES } from "../merkle.js";
-import type { WorkloadBatches } from "./record.js";
 
 /** A batch has this many workloads. A state without batches has at most this many. */
 export const BATCH_SIZE = 10;
+/** The limit bounds the time to decode a state. It is far more than Nomad runs on one client. */
+export const MAX_WORKLOADS = 10_000;
 const MAX_PORTS = 64;
 const count = int(MAX_U32);
 const port = int(65_535);
@@ -102,6 +104,23 @@ const fields = {
 /** A workload is one Nomad allocation on the node. */
 export interface Workload extends Of<typeof fields> {}
 export const workload = message(fields);
+const batchFields = {
+  /** This is the total number of workloads in all batches. */
+  count: { ...int(MAX_WORKLOADS, BATCH_SIZE + 1), wire: "batched_workloads" },
+  /** The list has the SHA-256 of each batch in lower-case hex, in the batches' order. */
+  hashes: { ...list(hex(HASH_BYTES), MAX_WORKLOADS / BATCH_SIZE), wire: "workload_batches" },
+};
+/** If a node has more than ten workloads, they are stored outside the state in batches of ten. */
+export interface WorkloadBatches extends Of<typeof batchFields> {
+  /** These are the encoded batches. The field is absent until they were fetched and added to the state. */
+  bytes?: readonly Uint8Array[];
+}
+export const workloadBatches: Field<WorkloadBatches | undefined> = together(batchFields, "", (named) => {
+  const { size } = new Set(named.hashes);
+  if (size !== named.hashes.length || size !== Math.ceil(named.count / BATCH_SIZE))
+    throw new RecordError("workload_batches", `${size} different ones for ${named.count} workloads`);
+});
+
 const batch = payload(() => ibrl.v1.WorkloadBatch, message({ workloads: list(workload, BATCH_SIZE) }));
 
 /**

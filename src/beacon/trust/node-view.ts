@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import type { Verified } from "../records/envelope.js";
 import type { Beacon, NodeState } from "../records/record.js";
-import type { TrustState } from "./registry.js";
+import type { TrustState } from "./trust-state.js";
 import type { Rotation } from "../records/rotation.js";
 import { omitUndefined } from "../omit-undefined.js";
 

@@ -12,7 +12,7 @@ import { hasFields, int, matching, name } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
-import { type Standing, trustAfter } from "./registry.js";
+import { type Standing, trustAfter } from "./trust-state.js";
 import { byPlace, chainFrom, forkAt, keysBefore } from "./rotation-chain.js";
 
 /** A `cluster` pin was read from KV. A `first-use` pin was taken from the first verified record of the node. */

@@ -12,32 +12,10 @@
 import { orderFault, type Signed, type Verified } from "../records/envelope.js";
 import { type Contradiction, equivocation, idCollision } from "./evidence.js";
 import { isShown, type NodeFault } from "./node-view.js";
-import type { KeyStanding } from "./pins.js";
-import type { TrustPolicy } from "./trust-policy.js";
+import type { Claim, KeyStanding } from "./pins.js";
 import { type Beacon, isPast, type NodeState } from "../records/record.js";
-import { type RejectReason, reject, type Rejection } from "../records/rejection.js";
-
-/** Only `pinned` and `first-use` count as trusted. */
-export const TRUST_STATES = [
-  "pinned", // The record is signed by the pinned key, or by the key on the allow-list.
-  "first-use", // The record is signed by a new key that has no pin in the cluster.
-  "expired", // The record was valid, but is older than its validity.
-  "pin-conflict", // The key is not the pinned one, or the pin in KV was changed or deleted.
-  "id-collision", // Another key has the same 8-byte ID.
-  "equivocation", // The node signed two different records with the same sequence.
-  "unlisted", // The trust mode is allow-list, and the node is not on the list.
-  "unverified", // None of the sidecar's records was accepted, or the trust mode is open.
-  "no-sidecar",
-  "federated", // The node is in another cluster, and the federation confirms its key.
-] as const; // Only append, because placement decisions store the index.
-export type TrustState = (typeof TRUST_STATES)[number];
-
-/**
- * Returns the trust state of a node whose record was rejected: the state with the reason's name, or else `unverified`.
- */
-export function trustAfter(reason: RejectReason): TrustState {
-  return TRUST_STATES.find((trust) => trust === reason) ?? "unverified";
-}
+import { reject, type Rejection } from "../records/rejection.js";
+import { type Standing, trustAfter } from "./trust-state.js";
 
 /** A beacon comes from service metadata, KV, a user event, or the local sidecar itself. */
 export type Carrier = "meta" | "kv" | "event" | "self";
@@ -51,12 +29,6 @@ export interface Entry {
   evidence: Signed<Beacon | NodeState> | undefined;
 }
 
-export interface Standing {
-  trust: TrustState;
-  /** This message says why the node is not trusted, or what is wrong with a trusted node's records. */
-  detail?: string;
-}
-
 /**
  * The map has each node that runs a sidecar, with the fault that Consul reports for it, or undefined if it is healthy.
  */
@@ -66,6 +38,15 @@ export type Admission = { ok: true; change: "new" | "newer" | "duplicate"; entry
 
 /** A record by the old key is still accepted for this long after a rotation. By then the new key has signed one. */
 const HANDOVER_MS = 60_000;
+
+/** The registry asks this source whether to trust a key. TrustPolicy implements it, and PinStore does for pins alone. */
+export interface KeyTrustSource {
+  trustOf(claim: Claim): KeyStanding;
+  firstUse(claim: Claim): void;
+  claimId(node: string, publicKeyHex: string): void;
+  /** The version changes whenever a result of `trustOf` can change. */
+  readonly version: string;
+}
 
 export class Registry {
   /** The map is keyed by node name. */
@@ -83,7 +64,7 @@ export class Registry {
   #standings = { version: "", of: new WeakMap<Verified<Beacon>, KeyStanding>() };
 
   constructor(
-    private readonly trust: Pick<TrustPolicy, "trustOf" | "firstUse" | "claimId" | "version">,
+    private readonly trust: KeyTrustSource,
     /** This callback receives contradicting records, so that the caller can store them as evidence. */
     private readonly onContradiction: (found: Contradiction) => void = () => {},
   ) {}

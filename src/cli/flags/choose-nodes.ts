@@ -5,7 +5,7 @@
  * unknown values last, and breaks ties by name.
  */
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { TRUST_STATES } from "../../beacon/trust/registry.js";
+import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
 import { parseDuration } from "../../runtime/setting-values.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";

@@ -21,7 +21,7 @@ import {
   optional,
   text,
 } from "../../beacon/records/fields.js";
-import { TRUST_STATES } from "../../beacon/trust/registry.js";
+import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 
 /**

@@ -2,7 +2,8 @@
 import { join } from "node:path";
 import { hasFields, int, name, type Of, PPM, RecordError } from "../../beacon/records/fields.js";
 import { MAX_FAULTS, peerFault } from "../../beacon/records/link-codec.js";
-import { LINK_FAULTS, type PeerFault } from "../../beacon/records/record.js";
+import type { PeerFault } from "../../beacon/records/record.js";
+import { LINK_FAULTS } from "../../beacon/earlier-releases.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
 
 export const OBSERVATION_FILE = "observations.json";

@@ -17,7 +17,7 @@ import {
   type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
 import type { ContradictionKind, Evidence } from "../../beacon/trust/evidence.js";
-import type { TrustState } from "../../beacon/trust/registry.js";
+import type { TrustState } from "../../beacon/trust/trust-state.js";
 import { bandwidthKbit, type Coordinate, freeBandwidthKbit } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";

@@ -11,7 +11,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { DIGEST_FOLDER, digestsIn, peerId, type RecordDigest } from "../../beacon/records/record-digest.js";
 import { isShown } from "../../beacon/trust/node-view.js";
-import { trustAfter, type TrustState } from "../../beacon/trust/registry.js";
+import { trustAfter, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";

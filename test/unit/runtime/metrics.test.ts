@@ -1,7 +1,7 @@
 /** The metrics: unknown has no sample, and counters show their zeros. */
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { REJECT_REASONS } from "../../../src/beacon/records/rejection.js";
-import { TRUST_STATES } from "../../../src/beacon/trust/registry.js";
+import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
 import { createMetrics, KnownGauge, WRITE_TARGETS } from "../../../src/runtime/metrics.js";
 import { SystemProbeClock } from "../../../src/sidecar/probe/stamp/probe-clock.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../../src/sidecar/probe/probe-settings.js";

@@ -3,7 +3,7 @@
  * that lists nodes. The JSON follows the conventions of documents.ts.
  */
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { coarseKindOf } from "../../../beacon/diagnosis/kinds.js";
+import { coarseKindOf } from "../../../beacon/earlier-releases.js";
 import type { Tested } from "../../../beacon/diagnosis/tested.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PastFault, Verdict } from "../../../beacon/diagnosis/verdict.js";

@@ -2,7 +2,8 @@
  * Formats the result of `hypercore probe --scan` as a checklist, with advice for each failure. A test that could not
  * run never counts as passed. schemas/probe.schema.json describes the JSON.
  */
-import { coarseKindOf, type FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
+import { coarseKindOf } from "../../../beacon/earlier-releases.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { adviceText, bytesText, percentText, timeText } from "../../../beacon/diagnosis/wording.js";
 import type { ProbedHost } from "../../../api/messages/tables.js";

@@ -1,7 +1,7 @@
 /** Formats the output of `trust attest` (schemas/trust-attest.schema.json). */
 import type { Attestation } from "../../../beacon/trust/attestation.js";
 import type { Verified } from "../../../beacon/records/envelope.js";
-import type { TrustState } from "../../../beacon/trust/registry.js";
+import type { TrustState } from "../../../beacon/trust/trust-state.js";
 import { labelledLines, joinLines, pick } from "../../terminal/printable.js";
 import { iso } from "../../terminal/wording.js";
 

@@ -6,7 +6,7 @@ import { type Columns, keyIdLabel, layOutTable, type TableOptions } from "../../
 import { nodeIdentityJson as nodeJson } from "../nodes/documents.js";
 import { figuresOf } from "../../terminal/figures.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
-import type { TrustState } from "../../../beacon/trust/registry.js";
+import type { TrustState } from "../../../beacon/trust/trust-state.js";
 
 /** Explains each trust state and what to do about it. The table in docs/reference/trust-states.md is generated from this. */
 export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: string }>> = {

@@ -2,7 +2,7 @@
  * NodeView to the ancestor's message and back: what each field carries, and that a client believes sealed bytes only.
  */
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { TRUST_STATES, type TrustState } from "../../../../src/beacon/trust/registry.js";
+import { TRUST_STATES, type TrustState } from "../../../../src/beacon/trust/trust-state.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { legacyJson } from "../../../../src/api/messages/legacy-json.js";
 import {

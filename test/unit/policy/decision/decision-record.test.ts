@@ -4,7 +4,7 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
-import { TRUST_STATES } from "../../../../src/beacon/trust/registry.js";
+import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
 import { type Candidate, LINK_FACT_STATES } from "../../../../src/policy/evaluate/candidate.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { DECISION, fitRecord } from "../../../../src/policy/decision/decision-codec.js";

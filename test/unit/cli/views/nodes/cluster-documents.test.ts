@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { TRUST_STATES } from "../../../../../src/beacon/trust/registry.js";
+import { TRUST_STATES } from "../../../../../src/beacon/trust/trust-state.js";
 import { listDocument, metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";

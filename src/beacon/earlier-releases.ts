@@ -1,0 +1,55 @@
+/** Holds what is needed only to work with sidecars, files and programs of releases 0.1 and 0.2. Pure. */
+import type { FindingKind } from "./diagnosis/kinds.js";
+import { omitUndefined } from "./omit-undefined.js";
+import type { LinkPresent, SignedLinkHalf } from "./records/record.js";
+
+/**
+ * Release 0.1 scored a link as 0 if its ends' round-trip times differed by more than 1 ms and 20 %. Its exports are
+ * recomputed with these options.
+ */
+export const RELEASE_0_1_RTT_COMPARISON = { toleranceUs: 1_000, leastAnswers: 0 };
+
+/** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
+export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
+
+/** Programs written for release 0.2 know only these kinds of findings. */
+export type CoarseKind = (typeof LINK_FAULTS)[number] | "disputed";
+
+/** Maps a kind of finding to the closest one that release 0.2 has. */
+export function coarseKindOf(kind: FindingKind): CoarseKind {
+  switch (kind) {
+    case "probe-port":
+    case "no-answer":
+      return "no-answer";
+    case "slow":
+    case "late-tail":
+    case "host-stalled":
+      return "slow";
+    case "disputed":
+      return kind;
+    default:
+      return "loss";
+  }
+}
+
+/**
+ * Derives a link's current values from a report of release 0.1 or 0.2, which signs none. Its active faults are used, or
+ * else its five-minute window with the loss `windowLossRatio`. Returns undefined if that window includes a fault that
+ * has ended and the other end signs current values.
+ */
+export function derivePresent(
+  { faults = [], startMs, rtt, jitterUs }: SignedLinkHalf,
+  windowLossRatio: number,
+  otherEnd: SignedLinkHalf | undefined,
+): LinkPresent | undefined {
+  const active = faults.filter(({ untilMs }) => untilMs === undefined);
+  const isOutdated = active.length === 0 && faults.some(({ untilMs = 0 }) => untilMs > startMs);
+  if (isOutdated && otherEnd?.present !== undefined) return undefined;
+  if (active.some(({ what }) => what === "no-answer")) return { lossRatio: 1 };
+  const slowUs = active.find(({ what }) => what === "slow")?.rttUs;
+  return omitUndefined({
+    lossRatio: active.find(({ what }) => what === "loss")?.lossRatio ?? windowLossRatio,
+    rtt: slowUs === undefined ? rtt : { p50Us: slowUs, p95Us: Math.max(slowUs, rtt?.p95Us ?? 0) },
+    jitterUs,
+  });
+}

@@ -1,0 +1,18 @@
+/** A node can sign these faults, which are numbered on the wire in this order. diagnosis/kinds.ts interprets them. */
+export const FAULT_CODES = [
+  "no-answer",
+  "loss",
+  "slow",
+  "flapping",
+  "late-tail",
+  "large-packets",
+  "dead-paths",
+  "lossy-paths",
+  "new-flows",
+  "tcp",
+  "host-stalled",
+  "slight-loss",
+  "slight-delay",
+  "interruption",
+] as const;
+export type FaultCode = (typeof FAULT_CODES)[number];
