@@ -1,12 +1,22 @@
 /** `hypercore dev`: the local cluster of `npm start`, until Ctrl-C. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { ENDING_SIGNALS, untilEnded } from "../cli/command/daemon.js";
 import { DevError } from "../dev/dev-error.js";
-import { deathNotice, guide, jobNotice, nomadNotice, noNomadNotice, startedLine } from "../dev/guide.js";
+import {
+  deathNotice,
+  jobNotice,
+  moreCommands,
+  moreCommandsFile,
+  nextSteps,
+  nomadNotice,
+  noNomadNotice,
+  startedLine,
+} from "../dev/guide.js";
 import { type Disturbance, disturbNode, killNode } from "../dev/disturb-node.js";
 import {
   DEV_FOLDER_PREFIX,
@@ -148,9 +158,11 @@ export default class Dev extends BaseCommand {
         void this.#addNomad(running, progress, jobNode).then((hasNomad) => (canRunWorkloads = hasNomad));
       await waitForValues(cluster, progress, ending.signal);
       this.logToStderr(startedLine(cluster, performance.now() - startedAt));
-      await printListing(cluster, ending.signal);
+      // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
+      await printNodes(cluster, flags.once ? [] : ["--format=table"], ending.signal);
       if (!flags.once) {
-        this.log(guide(cluster, this.#program(), canRunWorkloads));
+        writeFileSync(moreCommandsFile(cluster), moreCommands(cluster, this.#program(), canRunWorkloads));
+        this.log(nextSteps(cluster, this.#program()));
         await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), ending.signal);
       }
     } catch (error) {
@@ -257,10 +269,10 @@ async function listedBeacons(cluster: LocalCluster, signal: AbortSignal): Promis
 }
 
 /** With the program itself, so that users see its real output. */
-async function printListing(cluster: LocalCluster, signal: AbortSignal): Promise<void> {
+async function printNodes(cluster: LocalCluster, flags: readonly string[], signal: AbortSignal): Promise<void> {
   const { IBRL_GRPC_ADDR } = cluster.environment();
   const args = [join(projectRoot(), "bin", "run.js"), "cluster", "metrics", `--grpc-addr=${IBRL_GRPC_ADDR}`];
-  const child = spawn(process.execPath, args, {
+  const child = spawn(process.execPath, [...args, ...flags], {
     env: withoutClusterVariables(process.env),
     stdio: ["ignore", "inherit", "inherit"],
     signal,

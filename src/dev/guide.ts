@@ -1,4 +1,5 @@
-/** What `hypercore dev` prints next to the node list. The commands in it can be pasted. */
+/** The texts that `hypercore dev` prints around the node table. Every command in them can be pasted into a shell. */
+import { join } from "node:path";
 import { isAtLeast } from "./binaries/program.js";
 import { type Death, isDead, isWhole } from "./deaths.js";
 import { DevError, reasonOf } from "./dev-error.js";
@@ -7,47 +8,74 @@ import type { LocalCluster, LocalNode } from "./local-cluster.js";
 import type { ProcessExit } from "./agents/managed-process.js";
 
 /**
- * Printed below the node list: what to try, and which variables to export if the cluster uses other ports. `program`:
- * how to call this program. `workloads`: if Nomad is there, or will be.
+ * Returns the lines below the node table. With three nodes and the default ports, the table and these lines fit on a
+ * screen of 24 lines and 80 columns. `program` is the command that starts this program.
  */
-export function guide(cluster: LocalCluster, program: string, workloads: boolean): string {
-  const first = cluster.nodes[0] as LocalNode;
-  const last = cluster.nodes.findLast(({ sidecar }) => sidecar !== null) ?? first;
-  const port = first.ports.sidecarHttp;
-  const page = `${first.address}:${port}`;
-  const lines = [
-    `Open this page:     http://${page}`,
-    `From another computer, run \`ssh -L ${port}:${page} THIS-HOST\` there first, and open http://localhost:${port}`,
+export function nextSteps(cluster: LocalCluster, program: string): string {
+  const target = faultTarget(cluster);
+  return joinLines([
     "",
-    `To see something happen on it, run one of these in another terminal:`,
-    cluster.nodes.length > 1 && `  ${program} dev --slow ${last.name}     until Ctrl-C. Or --lossy`,
-    cluster.nodes.length > 1 &&
-      `  ${program} dev --fault large-packets ${last.name}     until Ctrl-C. Or some-paths, host-stalled`,
-    `  ${program} dev --kill ${last.name}`,
-    workloads &&
-      "  Its workloads restart on another node. The answer to `spawn` says how soon: with --allow-overlap in about 8 s.",
-    serversOf(cluster).length > 1 &&
-      "  You can kill any one node, also the leader. This terminal then shows how to ask another node.",
-    `  ${program} dev --start ${last.name}     starts it again`,
+    `Web UI:          http://${webUiAddress(cluster)}`,
+    `Logs and state:  ${cluster.folder}`,
     "",
-    "Also in another terminal:",
-    ...exportLines(cluster),
+    ...(cluster.shift === 0
+      ? []
+      : [
+          `This cluster uses other ports, because ${cluster.taken.join(", ")} is in use.`,
+          "Run this in each new terminal first:",
+          ...exportLines(cluster, 0),
+        ]),
+    "In a second terminal, print the table again:",
     `  ${program} cluster metrics`,
+    // Packet loss is named without a baseline. A delay that begins this early would become the link's usual latency.
+    target && `Make ${target} lose packets. The web UI names it after about 30 s:`,
+    target && `  ${program} dev --lossy ${target}`,
+    "List more commands to try:",
+    `  cat ${moreCommandsFile(cluster)}`,
+    "",
+    "Ctrl-C stops the cluster and deletes all its data.",
+  ]);
+}
+
+/** The commands that do not fit on the screen go into a file, because they contain this cluster's ports and paths. */
+export function moreCommandsFile(cluster: LocalCluster): string {
+  return join(cluster.folder, "commands.txt");
+}
+
+/** Returns the content of `moreCommandsFile()`. `withNomad` is true if Nomad runs or is still starting. */
+export function moreCommands(cluster: LocalCluster, program: string, withNomad: boolean): string {
+  const first = cluster.nodes[0] as LocalNode;
+  const port = first.ports.sidecarHttp;
+  const target = faultTarget(cluster);
+  const victim = target ?? first.name;
+  return joinLines([
+    "Watch the network in the terminal, and list the faults of the last day:",
     `  ${program} cluster top`,
+    `  ${program} cluster faults`,
+    "",
+    ...(target === undefined ? [] : faultLines(program, target)),
+    `Kill ${victim}, and start it again:`,
+    `  ${program} dev --kill ${victim}`,
+    `  ${program} dev --start ${victim}`,
+    serversOf(cluster).length > 1 && "You can kill any one node, even the leader.",
+    withNomad && "Its workloads restart on another node. `cluster spawn` prints how soon.",
+    "",
+    ...(withNomad ? workloadLines(cluster, program) : []),
+    "Find the sidecars in Consul:",
     cluster.consulBinary.source === "path" && "  consul catalog nodes -service=ibrl-beacon",
     `  curl '${first.consul.httpUrl}/v1/catalog/service/ibrl-beacon'`,
     `  dig @${first.address} -p ${first.consul.dnsPort} ibrl-beacon.service.consul`,
-    `Consul's web page:  ${consulPageUrl(cluster)}`,
-    `Sidecar's metrics:  http://${page}/metrics`,
-    `Logs and state:     ${cluster.folder}`,
     "",
-    ...(workloads ? workLines(cluster, program) : []),
-    "Ctrl-C stops the cluster and deletes all its data.",
-  ];
-  return lines.filter((line) => line !== false).join("\n");
+    `Consul's web UI:     ${consulPageUrl(cluster)}`,
+    `Prometheus metrics:  http://${webUiAddress(cluster)}/metrics`,
+    "",
+    `To open the web UI on another computer, run this there and open http://localhost:${port}`,
+    `  ssh -L ${port}:${webUiAddress(cluster)} THIS-HOST`,
+    "",
+  ]);
 }
 
-/** The sidecars' service in Consul's web page. Its tab `instances` has no address of its own in Consul 1.7. */
+/** Returns the URL of the sidecars' service in Consul's web UI. In Consul 1.7, the tab `instances` has no URL. */
 export function consulPageUrl({ nodes, consulBinary }: LocalCluster): string {
   const tab = isAtLeast(consulBinary.version, "1.8") ? "/instances" : "";
   return `${(nodes[0] as LocalNode).consul.httpUrl}/ui/dc1/services/ibrl-beacon${tab}`;
@@ -58,14 +86,14 @@ export function startedLine(cluster: LocalCluster, elapsedMs: number): string {
   return `✓ ${cluster.nodes.length} nodes with Consul ${cluster.consulBinary.version}${nomad}, up in ${formatElapsed(elapsedMs)}`;
 }
 
-/** When Nomad has joined. One that was built from source has no web page. */
+/** Announces that Nomad is ready. A Nomad that was built from source has no web UI, so the URL is optional. */
 export async function nomadNotice(cluster: LocalCluster): Promise<string> {
   const nomad = cluster.nodes.find((node) => node.nomad !== null)?.nomad;
-  const page = (await nomad?.hasWebPage()) === true ? ` Nomad's web page: ${nomad?.httpUrl}/ui/jobs` : "";
-  return `✓ Nomad ${cluster.nomadBinary?.version} is ready: you can run workloads now.${page}`;
+  const webUi = (await nomad?.hasWebPage()) === true ? `. Nomad's web UI: ${nomad?.httpUrl}/ui/jobs` : "";
+  return `✓ Nomad ${cluster.nomadBinary?.version} is ready${webUi}`;
 }
 
-/** For --try-job. `file` has the variables for the user's shell. */
+/** Tells the user of --try-job how to begin. `file` contains the environment variables for the user's shell. */
 export function jobNotice({ name }: LocalNode, file: string): string {
   return [
     `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/install-as-nomad-job.md), begin in another terminal with:`,
@@ -81,11 +109,13 @@ export function noNomadNotice(error: unknown): string {
   return `✗ This cluster has no Nomad. To run workloads, ${why}`;
 }
 
-/** What to know and to type after programs ended unexpectedly. */
+/** Reports which processes of a node exited unexpectedly, and tells the user how to reach a node that still runs. */
 export function deathNotice(cluster: LocalCluster, { node, ended }: Death): string {
   const lines = isDead(node)
     ? [`${node.name} is dead: all its programs have ended.`]
-    : ended.map(({ service, exit }) => `${service.name} ended unexpectedly ${howEnded(exit)}. Log: ${service.logFile}`);
+    : ended.map(
+        ({ service, exit }) => `${service.name} ended unexpectedly ${describeExit(exit)}. Log: ${service.logFile}`,
+      );
   const servers = serversOf(cluster);
   const left = servers.filter(({ consul, nomad }) => consul.running && nomad?.running !== false);
   if (node.consul.isServer && left.length * 2 <= servers.length) {
@@ -95,11 +125,11 @@ export function deathNotice(cluster: LocalCluster, { node, ended }: Death): stri
     ].join("\n");
   }
   const next = cluster.nodes.find(isWhole);
-  // The printed commands ask the first node whose programs all run.
+  // The printed commands must switch to the first node whose processes all still run.
   if (next !== undefined && next.index > node.index) {
     lines.push(
       `The commands above ask ${node.name}. To ask ${next.name} instead, run this in the other terminal:`,
-      ...exports(cluster, next.index),
+      ...exportLines(cluster, next.index),
     );
     if (next.address !== node.address)
       lines.push(`In the addresses above, replace ${node.address} with ${next.address}.`);
@@ -107,7 +137,7 @@ export function deathNotice(cluster: LocalCluster, { node, ended }: Death): stri
   return lines.join("\n");
 }
 
-function howEnded({ code, signal }: ProcessExit): string {
+function describeExit({ code, signal }: ProcessExit): string {
   return signal === null ? `with exit code ${code}` : `by ${signal}`;
 }
 
@@ -115,24 +145,45 @@ function serversOf(cluster: LocalCluster): LocalNode[] {
   return cluster.nodes.filter(({ consul }) => consul.isServer);
 }
 
-/** Changes need the token of the sidecar that is asked. */
-function workLines(cluster: LocalCluster, program: string): string[] {
-  const token =
-    cluster.shift === 0 ? [`  export IBRL_API_TOKEN_FILE=${cluster.environment()["IBRL_API_TOKEN_FILE"] ?? ""}`] : [];
+function webUiAddress(cluster: LocalCluster): string {
+  const { address, ports } = cluster.nodes[0] as LocalNode;
+  return `${address}:${ports.sidecarHttp}`;
+}
+
+/** Returns the name of the last node with a sidecar, or undefined if there is no link that a fault could affect. */
+function faultTarget(cluster: LocalCluster): string | undefined {
+  const withSidecar = cluster.nodes.filter(({ sidecar }) => sidecar !== null);
+  return withSidecar.length > 1 ? withSidecar.at(-1)?.name : undefined;
+}
+
+function faultLines(program: string, node: string): string[] {
   return [
-    `To run a workload${cluster.nomadBinary === null ? ", when Nomad is ready" : ""}:`,
-    ...token,
-    `  ${program} cluster spawn --image-ref 'raw_exec:///bin/sh?arg=-c&arg=while+date;+do+sleep+1;+done' --cpu 1 --mem 32`,
-    `  ${program} cluster list; ${program} cluster logs -f ID`,
+    `Give ${node} a fault until you press Ctrl-C:`,
+    `  ${program} dev --fault large-packets ${node}`,
+    `  ${program} dev --fault some-paths ${node}`,
+    `  ${program} dev --fault host-stalled ${node}`,
+    `  ${program} dev --slow ${node}`,
+    "Wait a minute before --slow: the sidecars must first learn the usual latency.",
     "",
   ];
 }
 
-function exportLines(cluster: LocalCluster): string[] {
-  if (cluster.shift === 0) return [];
-  return [`  (this cluster uses other ports, because ${cluster.taken.join(", ")} is in use)`, ...exports(cluster, 0)];
+function workloadLines(cluster: LocalCluster, program: string): string[] {
+  return [
+    "When Nomad is ready, run a workload on the best node:",
+    // A cluster on other ports has printed the token with its other variables.
+    ...(cluster.shift === 0 ? exportLines(cluster, 0).filter((line) => line.includes("IBRL_API_TOKEN_FILE")) : []),
+    `  ${program} cluster spawn --image-ref 'raw_exec:///bin/sh?arg=-c&arg=while+date;+do+sleep+1;+done' --cpu 1 --mem 32`,
+    `  ${program} cluster list`,
+    `  ${program} cluster logs -f ID`,
+    "",
+  ];
 }
 
-function exports(cluster: LocalCluster, index: number): string[] {
-  return Object.entries(cluster.environment(index)).map(([name, value]) => `  export ${name}=${value}`);
+function exportLines(cluster: LocalCluster, nodeIndex: number): string[] {
+  return Object.entries(cluster.environment(nodeIndex)).map(([name, value]) => `  export ${name}=${value}`);
+}
+
+function joinLines(lines: readonly (string | false | undefined)[]): string {
+  return lines.filter((line) => typeof line === "string").join("\n");
 }

@@ -31,7 +31,7 @@ async function pasted(line: string): Promise<Finished> {
 /** What it said to type that begins so, by its own name for the program. */
 function suggested(command: string): string {
   const line = said.split("\n").find((text) => text.startsWith("  ") && text.includes(` ${command}`));
-  return line?.trim().split("; ")[0] ?? `nothing with ${command}`;
+  return line?.trim() ?? `nothing with ${command}`;
 }
 
 async function ask<T>(address: string, path: string, body?: object): Promise<T> {
@@ -55,6 +55,9 @@ test(
       },
       { timeoutMs: TEST_MS },
     );
+    expect(said).toMatch(/^NODE +LATENCY .*\nnode-1 .*\nnode-2 .*\nnode-3 /m);
+    const { stdout: moreCommands } = await pasted(suggested("cat"));
+    said += moreCommands;
     expect((await pasted(suggested("cluster metrics"))).stdout).toMatch(/Capabilities:.* tried/); // the user's own setting
     const folder = /Logs and state: +(.+)/.exec(said)?.[1] ?? "";
     const settings = <T>(node: string, agent: string) =>
@@ -73,7 +76,7 @@ test(
     });
     const { consul = "", nomad = "" } = nodes[0] ?? {};
     const page = await (await fetch(`http://${nomad}/ui/`)).text();
-    expect(said.includes("Nomad's web page")).toBe(!page.includes("not available in this binary"));
+    expect(said.includes("Nomad's web UI")).toBe(!page.includes("not available in this binary"));
 
     // Consul's leader goes to where Nomad's is, and so does the work.
     const nomadLeader = await ask<string>(nomad, "/v1/status/leader");

@@ -46,6 +46,7 @@ beforeAll(async () => {
     },
     { timeoutMs: START_MS },
   );
+  said += readFileSync(/^ {2}cat (.+)/m.exec(said)?.[1] ?? "", "utf8");
 }, START_MS);
 
 afterAll(async () => {
@@ -81,7 +82,7 @@ const ids = new Map<string, string>();
 /** With what the reader puts there, and without Docker. */
 function typed(command: string): string {
   const cluster = /Logs and state: +(.+)/.exec(said)?.[1] ?? "";
-  const page = /Open this page: +http:\/\/(\S+)/.exec(said)?.[1] ?? "";
+  const page = /^Web UI: +http:\/\/(\S+)/m.exec(said)?.[1] ?? "";
   return command
     .replace(/ibrl-[\da-f]{20}/g, (id) => ids.get(id) ?? id)
     .replace("=KEY", `=${key.toString("hex")}`)

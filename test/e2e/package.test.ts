@@ -145,6 +145,7 @@ test(
       const isUp = () =>
         expect([dev.exitCode, said]).toEqual([null, expect.stringContaining("Ctrl-C stops the cluster")]);
       await eventually(isUp, { timeoutMs: START_MS });
+      said += readFileSync(/^ {2}cat (.+)/m.exec(said)?.[1] ?? "", "utf8");
       const env = Object.fromEntries(
         [...said.matchAll(/^ {2}export (\w+)=(\S+)$/gm)].map(([, name = "", value = ""]) => [name, value]),
       );
