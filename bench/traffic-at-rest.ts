@@ -1,0 +1,84 @@
+/**
+ * Measures how much traffic the sidecars add to a healthy cluster: their own probes, and the gossip that their Consul
+ * user events cause. Each node is a network namespace, in which nftables counts the bytes that the node sends.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
+import { PROBE_PORT } from "../test/harness/lab-faults.js";
+import { missing } from "../test/harness/needs.js";
+import { median, type Report, runBench } from "./report.js";
+
+const PORTS = { probes: PROBE_PORT, gossip: 8301 };
+type Counter = keyof typeof PORTS;
+
+/** Gossip grows until the agents' buffers hold 512 events. Nine nodes send that many in five minutes. */
+const DEFAULTS = { nodes: 9, "warm-up": 420, seconds: 240 };
+
+async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
+  const why = whyNoLab ?? missing("nft");
+  if (why !== null) throw new Error(why);
+  if (nodes < 2 || seconds < 1) throw new RangeError("--nodes must be at least 2, and --seconds at least 1.");
+  const lab = await Lab.start(0, { spare: nodes });
+  const onEachNode = <T>(run: (host: Host) => Promise<T>): Promise<T[]> => Promise.all(lab.hosts.map(run));
+  const medianRate = async (counter: Counter): Promise<number> =>
+    median(await onEachNode((host) => bytesPerSecond(host, counter, seconds, signal)));
+  try {
+    await onEachNode(async ({ space, agent }) => {
+      await space.exec("nft", countingRules());
+      await agent.start();
+      await agent.waitReady();
+    });
+    const gossipAlone = await medianRate("gossip");
+    await onEachNode(async ({ sidecar }) => {
+      await sidecar.start();
+      await sidecar.waitReady();
+    });
+    await sleep(warmUpS * 1_000, undefined, { signal });
+    const [probes, gossip] = await Promise.all([medianRate("probes"), medianRate("gossip")]);
+    const row = (what: string, bytes: number) => ({ what, bytesPerS: bytes, mbPerDay: (bytes * 86_400) / 1e6 });
+    return {
+      title: `Traffic that one node sends at rest, ${String(nodes)} nodes`,
+      method:
+        `Method: the Consul agents run alone for ${String(seconds)} s. Then the sidecars start, warm up for ${String(warmUpS)} s, and are measured\n` +
+        `for ${String(seconds)} s. Bytes are those of IP packets, and each figure is the median of the nodes.`,
+      columns: [
+        { key: "what", heading: "What" },
+        { key: "bytesPerS", heading: "Bytes per second" },
+        { key: "mbPerDay", heading: "MB per day" },
+      ],
+      rows: [
+        row("UDP probes, scans and replies", probes),
+        row("gossip without sidecars", gossipAlone),
+        row("gossip that the sidecars add", gossip - gossipAlone),
+      ],
+    };
+  } finally {
+    await lab.end();
+  }
+}
+
+function countingRules(): string {
+  const counters = Object.entries(PORTS).flatMap(([name, port]) => [
+    `add counter ip sent ${name}`,
+    ...["sport", "dport"].map(
+      (side) =>
+        `add rule ip sent out oif eth0 meta l4proto { tcp, udp } th ${side} ${String(port)} counter name ${name} accept`,
+    ),
+  ]);
+  return ["add table ip sent", "add chain ip sent out { type filter hook output priority 0; }", ...counters].join("; ");
+}
+
+async function bytesPerSecond(
+  { space }: Host,
+  counter: Counter,
+  seconds: number,
+  signal: AbortSignal,
+): Promise<number> {
+  await space.exec("nft", `reset counter ip sent ${counter}`);
+  const startMs = performance.now();
+  await sleep(seconds * 1_000, undefined, { signal });
+  const bytes = /bytes (\d+)/.exec(await space.exec("nft", `list counter ip sent ${counter}`))?.[1];
+  return Number(bytes) / ((performance.now() - startMs) / 1_000);
+}
+
+await runBench(DEFAULTS, measure);
