@@ -1,6 +1,6 @@
 /**
- * Every kind of JSON file, in the forms in which people and programs save it, by what the commands do with it: the same
- * result, or a message that names the file, the line and the cause. The forms are made here (harness/saved-forms.ts).
+ * Feeds each kind of JSON file to its command in the forms in which editors and programs save it. Every form must give
+ * the same result, or an error that names the file, the line and the cause. harness/saved-forms.ts makes the forms.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -41,7 +41,7 @@ const config = await Config.load(root);
 const key = Buffer.from(identity(1).publicKey).toString("hex");
 const pretty = (value: unknown) => `${JSON.stringify(value, undefined, 2)}\n`;
 
-/** What a command would print with --json. Throws what it would report. */
+/** Runs a command and returns its --json output with its exit code. Rejects with the command's error. */
 async function run(Command: new (argv: string[], config: Config) => PlainCommand, ...argv: string[]): Promise<unknown> {
   const command = new Command([...argv, "--json"], config);
   const result: unknown = await command.run();
@@ -50,9 +50,9 @@ async function run(Command: new (argv: string[], config: Config) => PlainCommand
   return { exitCode, ...(result as object) };
 }
 
-interface Kind {
+interface FileKind {
   text: string;
-  /** What the file says, as the command understood it. */
+  /** Returns the file's content as the command understood it. */
   read: (path: string) => unknown;
 }
 
@@ -76,7 +76,7 @@ const policyOf = async (path: string) => {
   return { ...said, policy: (await checkPolicy(path)).evaluator.policy };
 };
 
-const KINDS: Record<string, Kind> = {
+const FILE_KINDS: Record<string, FileKind> = {
   policy: { text: readFileSync(join(root, "nomad/policies/low-latency.json"), "utf8"), read: policyOf },
   "policy of Vistara Hypercore": {
     text: pretty({ name: "near", mode: "enforce", rules: { max_latency_ms: 30, max_packet_loss: 0.5 } }),
@@ -127,80 +127,86 @@ const KINDS: Record<string, Kind> = {
   },
 };
 
-/** What is said instead of the line and the cause. */
-const otherwise = (kind: string, mistake: string): RegExp | undefined => {
-  // Go reads it, so that it is a warning.
+/** Returns the expected outcome for the mistakes that are tolerated in this kind of file. */
+const toleratedOutcome = (kind: string, mistake: string): RegExp | undefined => {
+  // Go's JSON parser accepts a duplicate key, so it is only a warning.
   if (kind === "policy of Vistara Hypercore" && mistake === "a name twice") return /^read: .*is there twice \(line 3\)/;
-  // Read as a list in Consul, which nobody types. What it says is signed, however often.
+  // An allow-list is machine-written and its content is signed, so a duplicate key does no harm.
   return kind === "allow-list" && mistake === "a name twice" ? /^read: .*"serial":3,/ : undefined;
 };
 
-describe.each(Object.entries(KINDS))("%s", (kind, { text, read }) => {
-  const path = join(folder, `${kind.replaceAll(" ", "-")}.json`);
-  const readAs = async (form: string | Buffer) => {
-    writeFileSync(path, form);
-    return read(path);
-  };
-  const refusal = async (form: string | Buffer): Promise<string> => {
-    try {
-      return `read: ${JSON.stringify(await readAs(form))}`;
-    } catch (error) {
-      return failureOf(error, { flags: {}, baseFlags: {} }).message;
-    }
-  };
+describe.each(Object.entries(FILE_KINDS))(
+  "readJsonFile and its callers, with a file of the kind: %s",
+  (kind, { text, read }) => {
+    const path = join(folder, `${kind.replaceAll(" ", "-")}.json`);
+    const readAs = async (form: string | Buffer) => {
+      writeFileSync(path, form);
+      return read(path);
+    };
+    const refusal = async (form: string | Buffer): Promise<string> => {
+      try {
+        return `read: ${JSON.stringify(await readAs(form))}`;
+      } catch (error) {
+        return failureOf(error, { flags: {}, baseFlags: {} }).message;
+      }
+    };
 
-  test("means the same in each of its spellings", async () => {
-    const expected = await readAs(text);
-    for (const [name, of] of Object.entries(SAME)) {
-      const form = of(text);
-      if (form !== undefined) expect({ name, result: await readAs(form) }).toEqual({ name, result: expected });
-    }
-  });
+    test("gives the same result for every equivalent encoding and formatting", async () => {
+      const expected = await readAs(text);
+      for (const [name, of] of Object.entries(SAME)) {
+        const form = of(text);
+        if (form !== undefined) expect({ name, result: await readAs(form) }).toEqual({ name, result: expected });
+      }
+    });
 
-  test("is refused with a usual mistake, by file, line and cause", async () => {
-    const found: string[] = [];
-    for (const [name, [of, said]] of Object.entries(MISTAKES)) {
-      const form = of(text);
-      if (form === undefined) continue;
-      const message = await refusal(form);
-      const isNamed = message.includes(".json") || message.startsWith("read: ");
-      if (!(otherwise(kind, name) ?? said).test(message) || !isNamed) found.push(`${name}: ${message.slice(0, 300)}`);
-    }
-    expect(found).toEqual([]);
-  });
+    test("rejects common mistakes and names the file, line and cause", async () => {
+      const found: string[] = [];
+      for (const [name, [of, said]] of Object.entries(MISTAKES)) {
+        const form = of(text);
+        if (form === undefined) continue;
+        const message = await refusal(form);
+        const isNamed = message.includes(".json") || message.startsWith("read: ");
+        if (!(toleratedOutcome(kind, name) ?? said).test(message) || !isNamed)
+          found.push(`${name}: ${message.slice(0, 300)}`);
+      }
+      expect(found).toEqual([]);
+    });
 
-  test("is named if it is not there, or a folder", async () => {
-    rmSync(path, { force: true });
-    expect(() => readJsonFile(path)).toThrow(`${path}: does not exist`);
-    mkdirSync(path);
-    expect(() => readJsonFile(path)).toThrow(`${path}: is a folder`);
-  });
-});
+    test("names the path if it is missing or is a directory", async () => {
+      rmSync(path, { force: true });
+      expect(() => readJsonFile(path)).toThrow(`${path}: does not exist`);
+      mkdirSync(path);
+      expect(() => readJsonFile(path)).toThrow(`${path}: is a folder`);
+    });
+  },
+);
 
-test("a policy reads the same in every spelling that means the same", () => {
-  const number = fc.oneof(
-    fc.nat(1_000),
-    fc.integer({ min: 1, max: 999 }).map((n) => n / 1_000),
-  );
-  const policy = fc.record({
-    version: fc.constant(2),
-    name: fc.stringMatching(/^[a-z]{1,9}$/),
-    description: fc.string(),
-    mode: fc.constantFrom("enforce", "permissive"),
-    rules: fc.record(
-      { max_latency_ms: number, max_jitter_ms: number, max_packet_loss: fc.nat(100) },
-      { requiredKeys: [] },
-    ),
-    scoring: fc.record({ latency_weight: number, price_weight: number }, { requiredKeys: [] }),
+describe("readPolicy", () => {
+  test("returns the same policy for every combination of equivalent formattings", () => {
+    const number = fc.oneof(
+      fc.nat(1_000),
+      fc.integer({ min: 1, max: 999 }).map((n) => n / 1_000),
+    );
+    const policy = fc.record({
+      version: fc.constant(2),
+      name: fc.stringMatching(/^[a-z]{1,9}$/),
+      description: fc.string(),
+      mode: fc.constantFrom("enforce", "permissive"),
+      rules: fc.record(
+        { max_latency_ms: number, max_jitter_ms: number, max_packet_loss: fc.nat(100) },
+        { requiredKeys: [] },
+      ),
+      scoring: fc.record({ latency_weight: number, price_weight: number }, { requiredKeys: [] }),
+    });
+    const spellings = fc.subarray(Object.values(SAME).slice(5), { maxLength: 4 });
+    const encoding = fc.constantFrom(...Object.values(SAME).slice(0, 5), (text: string) => text);
+    fc.assert(
+      fc.property(policy, spellings, encoding, (content, forms, encode) => {
+        const spelled = forms.reduce((text, form) => String(form(text) ?? text).replace("\ufeff", ""), pretty(content));
+        const [one, other] = [pretty(content), encode(spelled) ?? ""].map((text) => readPolicy(Buffer.from(text)));
+        expect(other?.ok === true && other.file.policy).toEqual(one?.ok === true && one.file.policy);
+        expect(one?.ok).toBe(true);
+      }),
+    );
   });
-  const spellings = fc.subarray(Object.values(SAME).slice(5), { maxLength: 4 });
-  const encoding = fc.constantFrom(...Object.values(SAME).slice(0, 5), (text: string) => text);
-  fc.assert(
-    fc.property(policy, spellings, encoding, (content, forms, encode) => {
-      const spelled = forms.reduce((text, form) => String(form(text) ?? text).replace("\ufeff", ""), pretty(content));
-      const [one, other] = [pretty(content), encode(spelled) ?? ""].map((text) => readPolicy(Buffer.from(text)));
-      expect(other?.ok === true && other.file.policy).toEqual(one?.ok === true && one.file.policy);
-      expect(one?.ok).toBe(true);
-    }),
-  );
 });

@@ -1,6 +1,6 @@
 /**
- * The commands and flags that users and scripts rely on. A change here is a change for them: say it in CHANGELOG.md,
- * then accept it with UPDATE_COMMANDS=1. Read from oclif.manifest.json, which `npm run check` holds to the code.
+ * Guards the commands and flags that users and scripts rely on. Describe any change in CHANGELOG.md, then accept it
+ * with UPDATE_COMMANDS=1. The test reads oclif.manifest.json, which `npm run check` compares with the code.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ interface CommandEntry {
 
 const committed = join(projectRoot(), "test/unit/commands/command-snapshot.txt");
 
-function surface(): string {
+function snapshotText(): string {
   const manifest = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
     commands: Record<string, CommandEntry>;
   };
@@ -55,7 +55,9 @@ function flagLine(flag: FlagEntry): string {
   return names + value + (more.length === 0 ? "" : `  (${more.join(", ")})`);
 }
 
-test("commands and flags are the committed ones", () => {
-  if (process.env["UPDATE_COMMANDS"] === "1") writeFileSync(committed, surface());
-  expect(surface().split("\n")).toEqual(readFileSync(committed, "utf8").split("\n"));
+describe("oclif.manifest.json", () => {
+  test("has the commands and flags of the committed snapshot", () => {
+    if (process.env["UPDATE_COMMANDS"] === "1") writeFileSync(committed, snapshotText());
+    expect(snapshotText().split("\n")).toEqual(readFileSync(committed, "utf8").split("\n"));
+  });
 });

@@ -10,7 +10,7 @@ import {
 import { type NodeFigures, figuresOf } from "../../../../src/cli/terminal/figures.js";
 import { bareView, fullView, type Known, unobserved } from "../../../harness/node-views.js";
 
-/** Sealing is slow, so properties draw from a pool: extremes, ties, each value unknown, and nodes without a beacon. */
+/** Signing is slow, so the property tests sample from a fixed pool with extremes, ties and these unknown values. */
 const UNKNOWN: readonly Known[] = ["latency", "jitterUs", "lossRatio", "queueDepth", "priceMicroUsdPerGb"];
 const pool: readonly NodeView[] = [
   ...Array.from({ length: 12 }, (_, i) =>
@@ -46,8 +46,8 @@ const RANK: Record<Exclude<SortKey, "name">, (f: NodeFigures) => number | undefi
   bandwidth: ({ bandwidth: { freeMbit } }) => (freeMbit === undefined ? undefined : -freeMbit),
 };
 
-describe("sort", () => {
-  test("keeps every node, and gives one order however they came", () => {
+describe("sortNodes", () => {
+  test("keeps every node and gives the same order for any input order", () => {
     fc.assert(
       fc.property(someNodes, fc.constantFrom(...SORT_KEYS), (nodes, by) => {
         const sorted = sortNodes(nodes, by);
@@ -57,31 +57,34 @@ describe("sort", () => {
     );
   });
 
-  test.each(SORT_KEYS.filter((key) => key !== "name"))("%s: best first, unknown last, ties by name", (by) => {
-    fc.assert(
-      fc.property(someNodes, (nodes) => {
-        const sorted = sortNodes(nodes, by).map((view) => ({ rank: RANK[by](figuresOf(view)), name: view.name }));
-        const byName = sortNodes(nodes, "name").map(({ name }) => name);
-        for (const [i, next] of sorted.slice(1).entries()) {
-          const before = sorted[i];
-          if (next.rank !== undefined) expect(before?.rank).toBeLessThanOrEqual(next.rank);
-          if (before?.rank === next.rank)
-            expect(byName.indexOf(before?.name ?? "")).toBeLessThan(byName.indexOf(next.name));
-        }
-      }),
-    );
-  });
+  test.each(SORT_KEYS.filter((key) => key !== "name"))(
+    "by %s puts the best first and unknown last, and breaks ties by name",
+    (by) => {
+      fc.assert(
+        fc.property(someNodes, (nodes) => {
+          const sorted = sortNodes(nodes, by).map((view) => ({ rank: RANK[by](figuresOf(view)), name: view.name }));
+          const byName = sortNodes(nodes, "name").map(({ name }) => name);
+          for (const [i, next] of sorted.slice(1).entries()) {
+            const before = sorted[i];
+            if (next.rank !== undefined) expect(before?.rank).toBeLessThanOrEqual(next.rank);
+            if (before?.rank === next.rank)
+              expect(byName.indexOf(before?.name ?? "")).toBeLessThan(byName.indexOf(next.name));
+          }
+        }),
+      );
+    },
+  );
 
-  test("name: numbers count as numbers", () => {
+  test("by name compares numbers in names numerically", () => {
     const names = ["node-10", "node-2", "Node-2", "a"].map((name) => bareView(name));
     expect(sortNodes(names, "name").map(({ name }) => name)).toEqual(["a", "node-2", "Node-2", "node-10"]);
   });
 });
 
-describe("filter", () => {
+describe("parseFilters", () => {
   const names = (...expressions: string[]): string[] => pool.filter(parseFilters(expressions)).map(({ name }) => name);
 
-  test("no number passes for a node of which it is unknown", () => {
+  test("fails every numeric comparison for a node whose value is unknown", () => {
     const fields = ["latency", "jitter", "queue", "price", "reputation", "workloads", "age"] as const;
     const comparison = fc.tuple(
       fc.constantFrom(...fields),
@@ -97,7 +100,7 @@ describe("filter", () => {
     );
   });
 
-  test("a comparison and its opposite divide the known ones", () => {
+  test("splits the nodes with a known value between a comparison and its opposite", () => {
     const opposites = fc.constantFrom(["<=", ">"], ["<", ">="], ["=", "!="]);
     fc.assert(
       fc.property(
@@ -115,13 +118,13 @@ describe("filter", () => {
     );
   });
 
-  test("all must hold", () => {
+  test("requires all expressions to match", () => {
     const both = names("latency<=10", "capability=vm");
     expect(both).toEqual(names("latency<=10").filter((name) => names("capability=vm").includes(name)));
     expect(both).toContain("node-0");
   });
 
-  test("units are the listing's, and others by name", () => {
+  test("uses the listing's units by default and accepts explicit units", () => {
     expect(names("latency<=20")).toEqual(names("latency <= 20ms"));
     expect(names("latency<=0.02s")).toEqual(names("latency<=20000us"));
     expect(names("price<0.02")).toEqual(names("price<$0.02"));
@@ -130,7 +133,7 @@ describe("filter", () => {
     );
   });
 
-  test("text fields", () => {
+  test("filters by node, trust, alive, verified and capability", () => {
     expect(names("node=node-3")).toEqual(["node-3"]);
     expect(names("trust=unverified")).toEqual(["bare-2"]);
     expect(names("alive=false")).toEqual([]);
@@ -140,7 +143,7 @@ describe("filter", () => {
     expect(names("loss <= 1 %")).toEqual(names("loss<=1%"));
   });
 
-  test("if no node has a value, the hint says which there are", () => {
+  test("hints at the existing values if no node has the requested one", () => {
     const hints = (expression: string) => parseFilters([expression]).hints?.(pool);
     expect(hints("capability=gpu")).toEqual([
       expect.stringMatching(/^--filter "capability=gpu": no node has this value. There are: .*\bvm\b/),
@@ -161,22 +164,22 @@ describe("filter", () => {
     ["capability<vm", /capability=vm or capability!=vm/],
     ["__proto__=1", /unknown field __proto__/],
     ["constructor=1", /unknown field constructor/],
-  ])("%s is refused with what would be right", (expression, message) => {
+  ])("rejects %s with exit code 2 and says what is valid", (expression, message) => {
     expect(() => parseFilters([expression])).toThrow(message);
     expect(() => parseFilters([expression])).toThrow(
       expect.objectContaining({ oclif: expect.objectContaining({ exit: 2 }) as unknown }),
     );
   });
 
-  test("every bad one is named at once", () => {
+  test("reports all invalid expressions in one error", () => {
     expect(() => parseFilters(["a=1", "latency<=5", "b=2"])).toThrow(/a=1.*\n.*b=2/);
   });
 });
 
-describe("--node", () => {
+describe("selectNodes", () => {
   const names = (...wanted: string[]): string[] => selectNodes(pool, wanted).map(({ name }) => name);
 
-  test("takes names, node IDs and key IDs, whole or shortened, and keeps the order of the nodes", () => {
+  test("accepts names and full or shortened node IDs and key IDs, and keeps the node order", () => {
     const three = pool[3] as NodeView;
     expect(names("node-3", "node-1")).toEqual(["node-1", "node-3"]);
     expect(names(three.id.toUpperCase())).toEqual(["node-3"]);
@@ -184,13 +187,13 @@ describe("--node", () => {
     expect(names()).toHaveLength(pool.length);
   });
 
-  test("an unknown name fails with the nearest known ones", () => {
+  test("rejects an unknown name and suggests the closest known ones", () => {
     expect(() => names("bare-3")).toThrow(/no node "bare-3"\. Known: bare-1, bare-2, .* and 9 more\./);
     expect(() => names("node-1", "x", "y")).toThrow(/"x".*\n.*"y"/);
     expect(() => selectNodes([], ["x"])).toThrow(/The cluster has no nodes/);
   });
 
-  test("a short ID of several nodes is refused", () => {
+  test("rejects an ID prefix that matches several nodes", () => {
     expect(() => names("aaaa0000")).toThrow(/matches bare-1, bare-2/);
   });
 });

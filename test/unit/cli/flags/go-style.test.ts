@@ -1,4 +1,4 @@
-/** Flags and commands as users of `consul` and `nomad` type them. */
+/** Tests that flags and commands are understood as users of `consul` and `nomad` type them. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { BaseCommand } from "../../../../src/cli/command/base-command.js";
@@ -16,15 +16,17 @@ function read(line: string) {
   return standardArgv(argv, { flags: new Map(Object.entries(flags)), hasArgs: Object.keys(args).length > 0 });
 }
 
-test("every command extends the base class that reads flags", async () => {
-  const own = Object.keys(commands).filter((id) => !/^(help|autocomplete)/.test(id));
-  for (const id of own) {
-    const loaded = (await import(`../../src/commands/${id.replace(":", "/")}.js`)) as { default: typeof BaseCommand };
-    expect([id, loaded.default.prototype instanceof BaseCommand]).toEqual([id, true]);
-  }
-}, 60_000);
+describe("BaseCommand", () => {
+  test("is the base class of every command, so all accept Go-style flags", async () => {
+    const own = Object.keys(commands).filter((id) => !/^(help|autocomplete)/.test(id));
+    for (const id of own) {
+      const loaded = (await import(`../../src/commands/${id.replace(":", "/")}.js`)) as { default: typeof BaseCommand };
+      expect([id, loaded.default.prototype instanceof BaseCommand]).toEqual([id, true]);
+    }
+  }, 60_000);
+});
 
-describe("standardArgv", () => {
+describe("normalizeArgv", () => {
   test.each([
     ["cluster:metrics -json", "--json"],
     ["cluster:metrics -format=json node-1", "--json node-1"],
@@ -39,7 +41,7 @@ describe("standardArgv", () => {
     ["probe -4c3 -i 1s -W=2s -count=2 host", "-4c3 -i 1s -W=2s --count=2 host"],
     ["cluster:usage -oout.csv -- -json", "-oout.csv -- -json"],
     ["policy:check -", "-"],
-  ])("%s is %s", (line, argv) => expect(read(line)).toEqual({ argv: argv.split(" ") }));
+  ])("rewrites %s to %s", (line, argv) => expect(read(line)).toEqual({ argv: argv.split(" ") }));
 
   test.each([
     ["cluster:metrics --jsno", "Nonexistent flag: --jsno. Did you mean --json?"],
@@ -54,17 +56,17 @@ describe("standardArgv", () => {
     ["cluster:stop -token:hunter2", "or use --api-token-file."],
     ["sidecar --consul-http-auth=ann:hunter2", "Set CONSUL_HTTP_AUTH"],
     ["sidecar --enable-placement=hunter2", "--enable-placement takes no value other than true or false."],
-  ])("%s is refused with advice, and without the value", (line, advice) => {
+  ])("rejects %s with advice and without repeating the value", (line, advice) => {
     const message = read(line).problem?.message;
     expect(message).toContain(advice);
     expect(message).not.toContain("hunter2");
   });
 
-  test("-json after a wrong flag still counts", () => {
+  test("still recognizes -json after an unknown flag", () => {
     expect(read("cluster:list --wrong -json").argv).toEqual(["--json"]);
   });
 
-  test("every flag of every command works with one dash and with two", () => {
+  test("accepts every flag of every command with one dash and with two", () => {
     for (const [id, { flags }] of Object.entries(commands)) {
       for (const [name, { type }] of Object.entries(flags)) {
         const flag = type === "boolean" ? name : `${name}=x`;
@@ -74,19 +76,21 @@ describe("standardArgv", () => {
   });
 });
 
-test.each([
-  ["status", ["cluster:metrics"]],
-  ["members", ["cluster:metrics"]],
-  ["agent", ["sidecar"]],
-  ["job:stop:web", ["cluster:stop"]],
-  ["alloc:logs", ["cluster:logs"]],
-  ["cluster:probe", ["probe"]],
-  ["cluster:lnks", ["cluster:links"]],
-  ["policy:validate", ["policy:check"]],
-  ["proof:ex", []],
-  ["proof:exp", ["proof:export"]],
-  ["cluster:restart", []],
-])("suggestions: %s gives %j", (id, meant) => {
-  const topics = ["cluster", "policy", "proof", "trust"];
-  expect(suggestions(id, Object.keys(commands), topics)).toEqual(meant);
+describe("suggestions", () => {
+  test.each([
+    ["status", ["cluster:metrics"]],
+    ["members", ["cluster:metrics"]],
+    ["agent", ["sidecar"]],
+    ["job:stop:web", ["cluster:stop"]],
+    ["alloc:logs", ["cluster:logs"]],
+    ["cluster:probe", ["probe"]],
+    ["cluster:lnks", ["cluster:links"]],
+    ["policy:validate", ["policy:check"]],
+    ["proof:ex", []],
+    ["proof:exp", ["proof:export"]],
+    ["cluster:restart", []],
+  ])("for the unknown command %s are %j", (id, meant) => {
+    const topics = ["cluster", "policy", "proof", "trust"];
+    expect(suggestions(id, Object.keys(commands), topics)).toEqual(meant);
+  });
 });

@@ -1,4 +1,4 @@
-/** Where to probe, and with which key: what is taken, and what is refused. */
+/** Tests how `hypercore probe` reads its target address and its key file. */
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,60 +6,64 @@ import { readKeyFile } from "../../../../src/runtime/key-files.js";
 import { CommandError } from "../../../../src/cli/command/command-error.js";
 import { parseProbeAddress, resolveProbeAddress } from "../../../../src/cli/flags/probe-address.js";
 
-test.each<[string, string, number]>([
-  ["reflector.example", "reflector.example", 8862],
-  ["reflector.example:862", "reflector.example", 862],
-  ["192.0.2.9", "192.0.2.9", 8862],
-  ["192.0.2.9:65535", "192.0.2.9", 65_535],
-  ["'192.0.2.9' ", "192.0.2.9", 8862],
-  ["::1", "::1", 8862],
-  ["[::1]", "::1", 8862],
-  ["[2001:db8::1]:862", "2001:db8::1", 862],
-  ["fe80::1%eth0", "fe80::1%eth0", 8862],
-  ["[fe80::1%eth0]:862", "fe80::1%eth0", 862],
-])("%s", (text, host, port) => {
-  expect(parseProbeAddress(text, 8862)).toEqual({ host, port });
-});
-
-test.each([
-  "",
-  ":862",
-  "host:",
-  "host:0",
-  "host:65536",
-  "host:8e2",
-  "8862:8862",
-  "host:862:1",
-  "[192.0.2.9]:862",
-  "[name]:1",
-  "[::1",
-  "a b",
-  "http://x",
-  "host/x",
-])("%j is refused", (text) => {
-  expect(parseProbeAddress(text, 8862)).toBeUndefined();
-});
-
-test("numeric addresses are taken as they are, and refused in the other family", async () => {
-  expect(await resolveProbeAddress("192.0.2.9")).toBe("192.0.2.9");
-  expect(await resolveProbeAddress("::1", 6)).toBe("::1");
-  await expect(resolveProbeAddress("192.0.2.9", 6)).rejects.toMatchObject({
-    code: "wrong-family",
-    message: "192.0.2.9 is an IPv4 address",
+describe("parseProbeAddress", () => {
+  test.each<[string, string, number]>([
+    ["reflector.example", "reflector.example", 8862],
+    ["reflector.example:862", "reflector.example", 862],
+    ["192.0.2.9", "192.0.2.9", 8862],
+    ["192.0.2.9:65535", "192.0.2.9", 65_535],
+    ["'192.0.2.9' ", "192.0.2.9", 8862],
+    ["::1", "::1", 8862],
+    ["[::1]", "::1", 8862],
+    ["[2001:db8::1]:862", "2001:db8::1", 862],
+    ["fe80::1%eth0", "fe80::1%eth0", 8862],
+    ["[fe80::1%eth0]:862", "fe80::1%eth0", 862],
+  ])("parses %s into host and port", (text, host, port) => {
+    expect(parseProbeAddress(text, 8862)).toEqual({ host, port });
   });
-  await expect(resolveProbeAddress("::1", 4)).rejects.toBeInstanceOf(CommandError);
+
+  test.each([
+    "",
+    ":862",
+    "host:",
+    "host:0",
+    "host:65536",
+    "host:8e2",
+    "8862:8862",
+    "host:862:1",
+    "[192.0.2.9]:862",
+    "[name]:1",
+    "[::1",
+    "a b",
+    "http://x",
+    "host/x",
+  ])("rejects %j", (text) => {
+    expect(parseProbeAddress(text, 8862)).toBeUndefined();
+  });
 });
 
-test("a number can be the name of a node, and is never looked up", async () => {
-  expect(parseProbeAddress("17", 8862)).toEqual({ host: "17", port: 8862 });
-  await expect(resolveProbeAddress("17")).rejects.toMatchObject({ code: "unresolvable" });
+describe("resolveProbeAddress", () => {
+  test("returns an IP address unchanged and rejects one of the other family", async () => {
+    expect(await resolveProbeAddress("192.0.2.9")).toBe("192.0.2.9");
+    expect(await resolveProbeAddress("::1", 6)).toBe("::1");
+    await expect(resolveProbeAddress("192.0.2.9", 6)).rejects.toMatchObject({
+      code: "wrong-family",
+      message: "192.0.2.9 is an IPv4 address",
+    });
+    await expect(resolveProbeAddress("::1", 4)).rejects.toBeInstanceOf(CommandError);
+  });
+
+  test("never resolves a bare number, which can be a node name", async () => {
+    expect(parseProbeAddress("17", 8862)).toEqual({ host: "17", port: 8862 });
+    await expect(resolveProbeAddress("17")).rejects.toMatchObject({ code: "unresolvable" });
+  });
+
+  test("resolves a name in the requested address family", async () => {
+    expect(await resolveProbeAddress("localhost", 4)).toBe("127.0.0.1");
+  });
 });
 
-test("names are resolved, in the family that was asked for", async () => {
-  expect(await resolveProbeAddress("localhost", 4)).toBe("127.0.0.1");
-});
-
-describe("the key file", () => {
+describe("readKeyFile", () => {
   const folder = mkdtempSync(join(tmpdir(), "key-"));
   afterAll(() => rmSync(folder, { recursive: true }));
   const keyOf = (content: string | Buffer, mode = 0o600) => {
@@ -77,14 +81,14 @@ describe("the key file", () => {
     ["secret\n\n", "7365637265740a"],
     ["hex:00fF\n", "00ff"],
     ["hex:00 fF\r\n\n", "00ff"],
-    // Such files are on hosts already: other bytes would part them from those that are updated later.
+    // Existing files like this must keep their meaning, or updated and older sidecars would use different keys.
     ["HEX:00ff\n", "4845583a30306666"],
     [Buffer.from([0, 10, 255]), "000aff"],
-  ])("%j", (content, key) => {
+  ])("decodes the key in %j", (content, key) => {
     expect(keyOf(content)).toMatchObject({ key, exposed: false });
   });
 
-  test.each(["/dev/urandom", "/dev/zero"])("%s is refused, not read without end", (path) => {
+  test.each(["/dev/urandom", "/dev/zero"])("rejects %s instead of reading forever", (path) => {
     expect(() => readKeyFile(path)).toThrow("is longer than 1024 bytes");
   });
 
@@ -96,18 +100,15 @@ describe("the key file", () => {
     ["HEX:00ff\n", true],
     ['"hex:00ff"\n', true],
     ["# of all hosts\nhex:00ff\n", true],
-  ])("%j: that it only looks like hex digits is %p", (content, isNearlyHex) => {
+  ])("for %j sets isNearlyHex to %p", (content, isNearlyHex) => {
     expect(keyOf(content).isNearlyHex).toBe(isNearlyHex);
   });
 
-  test.each(["", "\n", "hex:", "hex:0", "hex:xy", "x".repeat(1_025), "y".repeat(100_000)])(
-    "%j is refused",
-    (content) => {
-      expect(() => keyOf(content)).toThrow(RangeError);
-    },
-  );
+  test.each(["", "\n", "hex:", "hex:0", "hex:xy", "x".repeat(1_025), "y".repeat(100_000)])("rejects %j", (content) => {
+    expect(() => keyOf(content)).toThrow(RangeError);
+  });
 
-  test("a key that others can read is told", () => {
+  test("reports a key file that other users can read", () => {
     expect(keyOf("secret", 0o640).exposed).toBe(process.platform !== "win32");
   });
 });

@@ -1,5 +1,5 @@
 /**
- * The move of a sidecar's state to the service: what arrives, what is refused, and what a second call does after a cut.
+ * Tests moving a sidecar's state to the service: what is moved, what is refused, and how an interrupted move resumes.
  */
 import { createPublicKey } from "node:crypto";
 import {
@@ -29,9 +29,9 @@ import { IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "../../../../s
 import { PIN_FILE, readPins, writePins } from "../../../../src/sidecar/disk/pin-file.js";
 
 const isRoot = process.geteuid?.() === 0;
-/** The trial's user and the service's: of no name, which files do not need. */
-const [TRIAL, SERVICE] = isRoot ? [54_320, 54_321] : [process.geteuid?.() ?? 0, process.geteuid?.() ?? 0];
-const owner = { uid: SERVICE, gid: isRoot ? SERVICE : (process.getegid?.() ?? 0) };
+/** These are the user IDs of the manual run and of the service. They need no account to own files. */
+const [MANUAL_RUN_UID, SERVICE_UID] = isRoot ? [54_320, 54_321] : [process.geteuid?.() ?? 0, process.geteuid?.() ?? 0];
+const owner = { uid: SERVICE_UID, gid: isRoot ? SERVICE_UID : (process.getegid?.() ?? 0) };
 const pins = [{ node: "n2", datacenter: "dc1", publicKey: "ab".repeat(32), origin: "first-use" as const }];
 const RUN_RECORD = "proofs/11111111-0000-4000-8000-112233445566.json";
 let dir: string;
@@ -39,17 +39,17 @@ let from: string;
 let to: string;
 
 const namesIn = (folder: string): string[] => readdirSync(folder, { recursive: true }) as string[];
-function give(folder: string, uid: number): void {
+function chownTree(folder: string, uid: number): void {
   for (const name of ["", ...namesIn(folder)]) chownSync(join(folder, name), uid, isRoot ? uid : owner.gid);
 }
-/** A sidecar's directory after `starts` starts. */
+/** Creates the state directory of a sidecar that was started `starts` times, and returns its key ID. */
 function makeState(folder: string, starts = 1): string {
   mkdirSync(folder, { mode: 0o700 });
   const { beaconId } = loadOrCreateIdentity(folder);
   for (let i = 0; i < starts; i++) new EpochCounter(folder, () => {});
   return beaconId;
 }
-/** By path, all files of a directory. */
+/** Returns the content of every file in a directory, keyed by relative path. */
 const filesOf = (folder: string): Record<string, string> =>
   Object.fromEntries(
     namesIn(folder)
@@ -67,53 +67,55 @@ beforeEach(() => {
   mkdirSync(join(from, "proofs"), { mode: 0o700 });
   writeFileSync(join(from, RUN_RECORD), "a run record", { mode: 0o600 });
   utimesSync(join(from, RUN_RECORD), 1_000, 2_000);
-  give(from, TRIAL);
+  chownTree(from, MANUAL_RUN_UID);
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-test("everything that a sidecar keeps arrives as the service's, with the age of run records, and nothing stays behind", () => {
-  const files = filesOf(from);
-  expect(Object.keys(files).sort()).toEqual([EPOCH_FILE, IDENTITY_FILE, PIN_FILE, RUN_RECORD].sort());
-  expect(move()).toBeUndefined();
-  expect(filesOf(to)).toEqual(files);
-  expect(existsSync(from)).toBe(false);
-  for (const name of ["", "proofs", ...Object.keys(files)]) {
-    const { uid, gid, mode } = statSync(join(to, name));
-    expect([name, uid, gid, mode & 0o077]).toEqual([name, owner.uid, owner.gid, 0]);
-  }
-  expect(statSync(join(to, RUN_RECORD)).mtimeMs).toBe(2_000_000);
+describe("moveState", () => {
+  test("moves all state files, gives them to the service's user and keeps their modification times", () => {
+    const files = filesOf(from);
+    expect(Object.keys(files).sort()).toEqual([EPOCH_FILE, IDENTITY_FILE, PIN_FILE, RUN_RECORD].sort());
+    expect(move()).toBeUndefined();
+    expect(filesOf(to)).toEqual(files);
+    expect(existsSync(from)).toBe(false);
+    for (const name of ["", "proofs", ...Object.keys(files)]) {
+      const { uid, gid, mode } = statSync(join(to, name));
+      expect([name, uid, gid, mode & 0o077]).toEqual([name, owner.uid, owner.gid, 0]);
+    }
+    expect(statSync(join(to, RUN_RECORD)).mtimeMs).toBe(2_000_000);
+  });
+
+  test("leaves unrelated files in the source directory", () => {
+    writeFileSync(join(from, "notes.txt"), "mine");
+    move();
+    expect(readdirSync(from)).toEqual(["notes.txt"]);
+  });
 });
 
-test("other files of the directory are not a sidecar's, and stay", () => {
-  writeFileSync(join(from, "notes.txt"), "mine");
-  move();
-  expect(readdirSync(from)).toEqual(["notes.txt"]);
-});
-
-describe("another key that the service has", () => {
+describe("moveState, if the target has a different key", () => {
   let other: string;
   beforeEach(() => {
     other = makeState(to);
-    give(to, SERVICE);
+    chownTree(to, SERVICE_UID);
   });
 
-  test("is refused, and nothing changes", () => {
+  test("refuses the move and changes nothing", () => {
     const [trial, service] = [filesOf(from), filesOf(to)];
     expect(() => move()).toThrow(`another key already (key ID ${other})`);
     expect([filesOf(from), filesOf(to)]).toEqual([trial, service]);
   });
 
-  test("stays if the trial knows it as this host's, and its own key was never accepted", () => {
+  test("refuses to replace a pinned target key with a source key that was never pinned", () => {
     const [known, accepted] = [to, from].map((folder) => ({ ...pins[0]!, node: "n1", publicKey: keyOf(folder) }));
     writePins(from, [known!]);
-    give(from, TRIAL);
+    chownTree(from, MANUAL_RUN_UID);
     expect(() => move(true)).toThrow(`The other hosts expect the key of ${to}`);
     writePins(from, [known!, accepted!]);
-    give(from, TRIAL);
+    chownTree(from, MANUAL_RUN_UID);
     expect(move(true)).toBe(join(to, `replaced-${other}`));
   });
 
-  test("is kept with its files if it is to be replaced, and can be taken back", () => {
+  test("keeps the replaced key and its files in a subdirectory, from which they can be restored", () => {
     const [trial, service] = [filesOf(from), filesOf(to)];
     const aside = move(true);
     expect(aside).toBe(join(to, `replaced-${other}`));
@@ -123,32 +125,32 @@ describe("another key that the service has", () => {
     expect(filesOf(to)).toMatchObject(service);
   });
 
-  test("is put aside as a whole by the second call, if the first was cut in between", () => {
+  test("finishes moving the old state aside after an interruption", () => {
     const [trial, service] = [filesOf(from), filesOf(to)];
     const aside = join(to, `replaced-${other}`);
     mkdirSync(aside, { mode: 0o700 });
     cpSync(join(to, EPOCH_FILE), join(aside, EPOCH_FILE));
     rmSync(join(to, EPOCH_FILE));
-    give(to, SERVICE);
+    chownTree(to, SERVICE_UID);
     expect(move(true)).toBe(aside);
     expect(filesOf(aside)).toEqual(service);
     expect(filesOf(to)).toMatchObject(trial);
   });
 });
 
-describe("a move that was cut", () => {
-  test("before the key arrived is done again", () => {
+describe("moveState, after an interrupted move", () => {
+  test("copies everything again if the key had not arrived", () => {
     const files = filesOf(from);
     mkdirSync(to, { mode: 0o700 });
     writePins(to, []);
-    give(to, SERVICE);
+    chownTree(to, SERVICE_UID);
     move();
     expect(filesOf(to)).toEqual(files);
   });
 
-  test("after it arrived is finished: there is one key again, and what the service learned since stays", () => {
+  test("only removes the source if the key had arrived, and keeps the service's newer state", () => {
     cpSync(from, to, { recursive: true });
-    give(to, SERVICE);
+    chownTree(to, SERVICE_UID);
     rmSync(join(from, EPOCH_FILE));
     rmSync(join(to, PIN_FILE));
     move();
@@ -156,37 +158,39 @@ describe("a move that was cut", () => {
   });
 });
 
-test("of two copies of one key, the state that was used last is taken", () => {
-  cpSync(from, to, { recursive: true });
-  writeFileSync(join(to, EPOCH_FILE), '{"v":1,"epoch":2}');
-  rmSync(join(to, PIN_FILE));
-  give(to, SERVICE);
-  move();
-  expect([existsSync(from), readEpochOf(to), existsSync(join(to, PIN_FILE))]).toEqual([false, 3, true]);
+describe("moveState, with a copied key or a symbolic link", () => {
+  test("keeps the state with the higher epoch if both directories have the same key", () => {
+    cpSync(from, to, { recursive: true });
+    writeFileSync(join(to, EPOCH_FILE), '{"v":1,"epoch":2}');
+    rmSync(join(to, PIN_FILE));
+    chownTree(to, SERVICE_UID);
+    move();
+    expect([existsSync(from), readEpochOf(to), existsSync(join(to, PIN_FILE))]).toEqual([false, 3, true]);
+  });
+
+  test("refuses a symbolic link in the source and leaves the key in place", () => {
+    symlinkSync("/etc/hostname", join(from, "api.token"));
+    expect(() => move()).toThrow("is a symbolic link");
+    expect(existsSync(join(from, IDENTITY_FILE))).toBe(true);
+    expect(existsSync(join(to, IDENTITY_FILE))).toBe(false);
+  });
 });
 
-test("a link in the trial's directory is not followed, and the key stays where it is", () => {
-  symlinkSync("/etc/hostname", join(from, "api.token"));
-  expect(() => move()).toThrow("is a symbolic link");
-  expect(existsSync(join(from, IDENTITY_FILE))).toBe(true);
-  expect(existsSync(join(to, IDENTITY_FILE))).toBe(false);
-});
-
-describe("a sidecar with a new state directory", () => {
+describe("copyFormerKey", () => {
   const copy = (key: string, places = [join(dir, "none"), from]) => copyFormerKey(key, to, {}, places);
   beforeEach(() => {
     makeState(to);
-    if (isRoot) give(from, 0);
+    if (isRoot) chownTree(from, 0);
   });
 
-  test("gets the key that the others expect, and the directory that has it stays as it was", async () => {
+  test("copies the expected key and leaves its source directory unchanged", async () => {
     const files = filesOf(from);
     expect(await copy(keyOf(from))).toEqual({ from, epoch: 3 });
     expect(filesOf(to)[IDENTITY_FILE]).toBe(files[IDENTITY_FILE]);
     expect(filesOf(from)).toEqual(files);
   });
 
-  test("does not get a key that is another's, or in use", async () => {
+  test("copies nothing if the directory has a different key or is locked", async () => {
     const own = filesOf(to);
     expect(await copy("ab".repeat(32))).toBeUndefined();
     const lock = new FolderLock(from);
@@ -198,10 +202,10 @@ describe("a sidecar with a new state directory", () => {
   });
 });
 
-describe("a sidecar in a job", () => {
+describe("handOver and runWithHandover", () => {
   beforeEach(() => makeState(to));
 
-  test("is handed only the key that it waits for, and none after it stopped waiting", () => {
+  test("hand over nothing unless the sidecar is currently waiting for that key", () => {
     const [files, names] = [filesOf(from), namesIn(to)];
     awaitKey(to, "ab".repeat(32));
     expect(handOver(from, to)).toBeUndefined();
@@ -211,15 +215,15 @@ describe("a sidecar in a job", () => {
     expect([filesOf(from), namesIn(to)]).toEqual([files, names]);
   });
 
-  test("is not handed a key that its start would refuse", () => {
+  test("refuse a key if the cluster has pinned the sidecar's own key", () => {
     writePins(from, [{ ...pins[0]!, publicKey: keyOf(to) }]);
-    give(from, TRIAL);
+    chownTree(from, MANUAL_RUN_UID);
     awaitKey(to, keyOf(from));
     expect(() => handOver(from, to)).toThrow("The other hosts expect the key of");
     expect(existsSync(join(from, IDENTITY_FILE))).toBe(true);
   });
 
-  test("starts again with all of the trial's state, and its own key is put aside", async () => {
+  test("restart the sidecar with the handed-over state and move its own key aside", async () => {
     const [files, own, stop] = [filesOf(from), keyOf(to), new AbortController()];
     const keys: string[] = [];
     const tried = keyOf(from);
@@ -235,24 +239,26 @@ describe("a sidecar in a job", () => {
 });
 
 const asRoot = isRoot ? test : test.skip;
-asRoot("a directory in place, with files of root or of a trial, is given to the service's user as a whole", () => {
-  const files = filesOf(from);
-  chownSync(join(from, PIN_FILE), 0, 0);
-  chownSync(from, SERVICE, SERVICE);
-  chownState(from, owner);
-  expect(filesOf(from)).toEqual(files);
-  for (const name of ["proofs", ...Object.keys(files)]) expect(statSync(join(from, name))).toMatchObject(owner);
+describe("chownState", () => {
+  asRoot("gives all state files to the service's user, whoever owned them", () => {
+    const files = filesOf(from);
+    chownSync(join(from, PIN_FILE), 0, 0);
+    chownSync(from, SERVICE_UID, SERVICE_UID);
+    chownState(from, owner);
+    expect(filesOf(from)).toEqual(files);
+    for (const name of ["proofs", ...Object.keys(files)]) expect(statSync(join(from, name))).toMatchObject(owner);
+  });
 });
 
-/** In hex. */
+/** Returns the directory's public key in hex. */
 function keyOf(folder: string): string {
   const { x = "" } = createPublicKey(readFileSync(join(folder, IDENTITY_FILE))).export({ format: "jwk" });
   return Buffer.from(x, "base64url").toString("hex");
 }
 
-/** As its owner would read it. */
+/** Reads the epoch with the permissions of the service's user. */
 function readEpochOf(folder: string): number {
-  if (isRoot) process.seteuid?.(SERVICE);
+  if (isRoot) process.seteuid?.(SERVICE_UID);
   try {
     expect([readIdentity(folder)?.created, readPins(folder).length < 2]).toEqual([false, true]);
     return readEpoch(folder);

@@ -1,4 +1,4 @@
-/** Which state directory commands take for this host's, and what root does in one that is another user's. */
+/** Tests which state directory the commands choose, and how root accesses one that belongs to another user. */
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { NEXT_KEY_FILE } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";
 
-/** Of no user: a number is enough for the owner of a file. */
+/** This user ID needs no account to own files. */
 const SERVICE = 54_321;
 const NO_FILE = { IBRL_CONFIG: "/no/such/file" };
 const asRoot = process.geteuid?.() === 0 ? test : test.skip;
@@ -24,40 +24,40 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-describe("the state directory of this host", () => {
-  test("is this user's if there is one, else the service's; a choice between two is told", () => {
-    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({ path: own, isThere: false });
+describe("findStateDir", () => {
+  test("prefers this user's directory to the service's, and adds a note if both have state", () => {
+    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({ path: own, hasState: false });
     loadOrCreateIdentity(service);
-    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({ path: service, isThere: true });
+    expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({ path: service, hasState: true });
     loadOrCreateIdentity(own);
     expect(hostFolder(undefined, NO_FILE, [own, service])).toEqual({
       path: own,
-      isThere: true,
+      hasState: true,
       note: `Using ${own}, not ${service}. To choose, add --state-dir.`,
     });
   });
 
-  test("is the one with the API token only if the usual places have none", () => {
+  test("uses the API token file's directory only if no default directory has state", () => {
     const env = { ...NO_FILE, IBRL_API_TOKEN_FILE: join(dir, "api.token") };
-    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: own, isThere: false });
+    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: own, hasState: false });
     loadOrCreateIdentity(dir);
-    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: dir, isThere: true });
+    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: dir, hasState: true });
     loadOrCreateIdentity(service);
-    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: service, isThere: true });
+    expect(hostFolder(undefined, env, [own, service])).toEqual({ path: service, hasState: true });
   });
 
-  test("is the one of the settings file before that, and a given one before all", () => {
+  test("prefers the flag to the settings file, and the settings file to the defaults", () => {
     loadOrCreateIdentity(own);
     const file = join(dir, "settings.json");
     writeFileSync(file, JSON.stringify({ "state-dir": service, "log-level": "warn" }));
-    expect(hostFolder(undefined, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: service, isThere: false });
-    expect(hostFolder(dir, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: dir, isThere: false });
+    expect(hostFolder(undefined, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: service, hasState: false });
+    expect(hostFolder(dir, { IBRL_CONFIG: file }, [own, service])).toEqual({ path: dir, hasState: false });
     writeFileSync(file, "{");
     expect(() => hostFolder(undefined, { IBRL_CONFIG: file }, [own, service])).toThrow(`${file}: line 1: `);
   });
 });
 
-describe("a directory of another user", () => {
+describe("asOwnerOf", () => {
   beforeEach(() => {
     loadOrCreateIdentity(service);
     if (process.geteuid?.() !== 0) return;
@@ -65,8 +65,9 @@ describe("a directory of another user", () => {
     for (const path of [service, join(service, IDENTITY_FILE)]) chownSync(path, SERVICE, SERVICE);
   });
 
-  asRoot("is read by root, and what root writes belongs to that user", () => {
-    expect(() => readOwnIdentity(service)).toThrow(`belongs to uid ${String(SERVICE)}, not to uid 0`); // as for the sidecar itself
+  asRoot("lets root read another user's directory and gives new files to that user", () => {
+    // The sidecar applies the same ownership check.
+    expect(() => readOwnIdentity(service)).toThrow(`belongs to uid ${String(SERVICE)}, not to uid 0`);
     const { publicKey } = asOwnerOf(service, () => readOwnIdentity(service));
     asOwnerOf(service, () => prepareRotation(service));
     const pin = {
@@ -81,27 +82,29 @@ describe("a directory of another user", () => {
     expect([process.geteuid?.(), process.getegid?.()]).toEqual([0, 0]);
   });
 
-  asRoot("below one that its owner may not pass is not read, and root is told so", () => {
+  asRoot("tells root if the owner cannot traverse a parent directory", () => {
     chmodSync(dir, 0o700);
     expect(() => asOwnerOf(service, () => readOwnIdentity(service))).toThrow(
       "belongs to uid 54321, who cannot get there. Let that user pass the directories above it",
     );
   });
 
-  asRoot("is closed to other users, who are told to use sudo and not to change the owner", () => {
+  asRoot("tells other users to use sudo", () => {
     process.seteuid?.(SERVICE + 1);
     try {
       expect(() => asOwnerOf(service, () => readOwnIdentity(service))).toThrow(/belongs to uid 54321\. Use sudo\.$/);
-      expect(hostFolder(undefined, NO_FILE, [own, service])).toMatchObject({ path: own, isThere: true });
+      expect(hostFolder(undefined, NO_FILE, [own, service])).toMatchObject({ path: own, hasState: true });
     } finally {
       process.seteuid?.(0);
     }
   });
 });
 
-test("--only-here needs a sidecar's directory, since nothing else is changed", () => {
-  expect(() => pinFolder(own, true)).toThrow(`${own} has no ${IDENTITY_FILE}`);
-  expect(pinFolder(own)).toEqual({ path: own, isThere: false });
-  loadOrCreateIdentity(own);
-  expect(pinFolder(own, true)).toMatchObject({ isThere: true });
+describe("stateDirForPins", () => {
+  test("requires a directory with state for --only-here, since nothing else would change", () => {
+    expect(() => pinFolder(own, true)).toThrow(`${own} has no ${IDENTITY_FILE}`);
+    expect(pinFolder(own)).toEqual({ path: own, hasState: false });
+    loadOrCreateIdentity(own);
+    expect(pinFolder(own, true)).toMatchObject({ hasState: true });
+  });
 });

@@ -1,7 +1,4 @@
-/**
- * What the trust commands decide and say: the next list, pins in KV, views. The commands as processes:
- * test/integration/trust.test.ts.
- */
+/** Tests the logic and output of the trust commands. test/integration/trust.test.ts runs them as processes. */
 import { chmodSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -55,16 +52,16 @@ const add = (...nodes: [string, number][]) => ({
 });
 const bytes = (document: string | null) => Buffer.from(document ?? "");
 
-describe("the next allow-list", () => {
+describe("signAllowList", () => {
   const first = sign({ edit: add(["n2", 2], ["n10", 10], ["n1", 1]) });
 
-  test("is in the order of the names, from serial 1, and a reader takes it", () => {
+  test("signs a first list with serial 1 and sorted names, which a reader accepts", () => {
     expect(first.list).toMatchObject({ serial: 1, nodes: [{ node: "n1" }, { node: "n10" }, { node: "n2" }] });
     const reader = new AllowListStore(new Set([hex(operator.publicKey)]));
     expect(reader.offer(bytes(first.document), "dc1")).toMatchObject({ ok: true, taken: true });
   });
 
-  test("says what is added, replaced and taken off", () => {
+  test("reports the added, replaced and removed nodes", () => {
     const next = sign({ inCluster: bytes(first.document), edit: { ...add(["n1", 9], ["n3", 3]), remove: ["n2"] } });
     expect(next.list.serial).toBe(2);
     expect(next.changes).toEqual([
@@ -84,7 +81,7 @@ describe("the next allow-list", () => {
     );
   });
 
-  test("is not signed where nothing differs; another end is a difference, and stays until another is given", () => {
+  test("signs nothing if nothing changed, and keeps the expiry until a new one is given", () => {
     const same = sign({ inCluster: bytes(first.document), edit: add(["n1", 1]) });
     expect(same).toMatchObject({ document: null, list: { serial: 1 }, changes: [] });
     const ending = sign({ inCluster: bytes(first.document), edit: { add: [], remove: [], expiresAtMs: NOW_MS + 1 } });
@@ -95,7 +92,7 @@ describe("the next allow-list", () => {
     ).not.toHaveProperty("expiresAtMs");
   });
 
-  test("is not made of an older list that was replayed in KV: the newer one is edited, and written back", () => {
+  test("edits the newer local copy if an older list was replayed in KV", () => {
     const second = sign({ inCluster: bytes(first.document), edit: { add: [], remove: ["n1"] } });
     const third = sign({ last: bytes(second.document), inCluster: bytes(first.document) });
     expect(third.list).toMatchObject({ serial: 3, nodes: [{ node: "n10" }, { node: "n2" }] });
@@ -104,7 +101,7 @@ describe("the next allow-list", () => {
     expect(sign({ last: bytes(second.document) }).warnings).toEqual([expect.stringMatching(/^Consul KV has no list/)]);
   });
 
-  test("does not write over another operator's list unasked, and passes its serial when asked", () => {
+  test("refuses another operator's list unless it is trusted or replaced, and then raises its serial", () => {
     const theirs = sign({ operator: identity(201), edit: add(["n1", 1]) });
     const theirsLater = sign({ operator: identity(201), inCluster: bytes(theirs.document), edit: add(["n2", 2]) });
     expect(() => sign({ inCluster: bytes(theirsLater.document) })).toThrow(CommandError);
@@ -121,7 +118,7 @@ describe("the next allow-list", () => {
     });
   });
 
-  test("what is no list in KV does not stop the operator", () => {
+  test("replaces a KV value that is not a list, with a warning", () => {
     expect(sign({ inCluster: Buffer.from("rubbish"), edit: add(["n1", 1]) })).toMatchObject({
       list: { serial: 1 },
       warnings: [expect.stringMatching(/is replaced/)],
@@ -129,10 +126,10 @@ describe("the next allow-list", () => {
   });
 });
 
-describe("nodes to allow", () => {
+describe("nodesToAllow", () => {
   const pins = [pin("n1", 1), pin("n2", 2)];
 
-  test("take the pinned key, or the one given", () => {
+  test("uses the pinned key unless a key is given", () => {
     expect(nodesToAllow(["n1", `n3=${keyOf(3).toUpperCase()}`], false, pins)).toEqual([
       { node: "n1", publicKey: keyOf(1) },
       { node: "n3", publicKey: keyOf(3) },
@@ -143,7 +140,7 @@ describe("nodes to allow", () => {
     ]);
   });
 
-  test("a node that signs with another key now is refused with both ways out, unless the key is given", () => {
+  test("refuses a node that signs with a key other than its pin, unless the key is given", () => {
     const present = new Map([["n1", keyOf(7)]]);
     expect(() => nodesToAllow(["n1"], false, pins, present)).toThrow(`If you reinstalled it, write n1=${keyOf(7)}.`);
     expect(nodesToAllow([`n1=${keyOf(7)}`], false, pins, present)).toEqual([{ node: "n1", publicKey: keyOf(7) }]);
@@ -155,12 +152,12 @@ describe("nodes to allow", () => {
     [["n1=abcd"], /Write all 64 hex digits/],
     [[`n1=01${"00".repeat(31)}`], /small-order/],
     [["../n1"], /not a valid Consul node name/],
-  ])("%j is refused", (given, message) => {
+  ])("rejects %j", (given, message) => {
     expect(() => nodesToAllow(given, false, pins)).toThrow(message);
   });
 });
 
-describe("pins in KV", () => {
+describe("putPin, deletePin and putAllowListDocument", () => {
   function kv(entries: Record<string, string>) {
     const store = new Map(Object.entries(entries));
     const entry = (key: string): KvEntry | null =>
@@ -178,7 +175,7 @@ describe("pins in KV", () => {
   }
   const KEY = pinKey("dc1", "n1");
 
-  test("a pin is added, left alone where it is the same, and replaced only when asked", async () => {
+  test("add a pin, leave an identical one unchanged, and replace another only on request", async () => {
     const { api, store } = kv({});
     expect(await putPin(api, pin("n1", 1), false)).toEqual({ change: "added" });
     expect(await putPin(api, pin("n1", 1), false)).toEqual({ change: "unchanged" });
@@ -192,23 +189,23 @@ describe("pins in KV", () => {
     expect(await deletePin(api, "dc1", "n1")).toBeNull();
   });
 
-  test("what is no pin is replaced only when asked, too", async () => {
+  test("replace a KV value that is not a pin only on request", async () => {
     const { api } = kv({ [KEY]: "rubbish" });
     await expect(putPin(api, pin("n1", 1), false)).rejects.toMatchObject({ code: "pinned-otherwise" });
     expect(await putPin(api, pin("n1", 1), true)).toEqual({ change: "replaced", before: null });
   });
 
-  test("a write that somebody else's crossed is refused, not repeated", async () => {
+  test("reject a write after a concurrent change instead of retrying", async () => {
     const { api } = kv({});
     await putAllowListDocument(api, "dc1", "{}", null);
     await expect(putAllowListDocument(api, "dc1", "{}", null)).rejects.toMatchObject({ code: "changed-meanwhile" });
   });
 });
 
-describe("views", () => {
+describe("the output of the trust commands", () => {
   const conflict = bareView("node-3", { trust: "pin-conflict", detail: "its pin is gone\u001b[2J" });
 
-  test("trust list names state, ID and reason, safe for a terminal", () => {
+  test("trustTable shows state, key ID and reason with control characters escaped", () => {
     expect(trustTable([fullView(), conflict], { columns: Infinity, color: false })).toBe(
       [
         "NODE    TRUST         BEACON ID         WHY",
@@ -222,7 +219,7 @@ describe("views", () => {
     ]);
   });
 
-  test("trust show says what to do, and what is unknown", () => {
+  test("trustShowText gives advice and marks what could not be read", () => {
     const records = { pin: { publicKey: keyOf(1) }, list: { serial: 4, signedBy: keyOf(200), publicKey: null } };
     const text = trustShowText(conflict, records);
     expect(text).toContain(
@@ -241,7 +238,7 @@ describe("views", () => {
     });
   });
 
-  test("pin and unpin say what is left to do elsewhere", () => {
+  test("pinChangeText says what remains to be done on other hosts", () => {
     const change = {
       schemaVersion: 1 as const,
       node: "n1",
@@ -262,11 +259,11 @@ describe("views", () => {
     expect(pinChange(gone, { path: "/var/lib/x", hasState: true })).not.toContain("KV:");
   });
 
-  test("a disk that refuses the pin is told beside what was done in KV, and is the error where nothing was", () => {
+  test("changeLocalPin reports a disk error if KV was changed, and throws it otherwise", () => {
     const path = mkdtempSync(join(tmpdir(), "ibrl-pins-"));
     try {
       writePins(path, []);
-      chmodSync(join(path, PIN_FILE), 0o644); // refused, as a full disk is, by whoever runs this
+      chmodSync(join(path, PIN_FILE), 0o644); // The wrong mode makes the change fail for any user, root included.
       const folder = pinFolder(path);
       const added = pin("n1", 1);
       expect(() => changeLocalPin(folder, added, added, false)).toThrow("has mode 0644");

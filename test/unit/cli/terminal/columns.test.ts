@@ -1,4 +1,3 @@
-/** How a table fits a terminal: which columns go, and which come back. */
 import fc from "fast-check";
 import { type Columns, layOutTable } from "../../../../src/cli/terminal/columns.js";
 
@@ -15,29 +14,34 @@ const cells = (widths: readonly number[]) => {
 const laidOut = (widths: readonly number[], columns: number, hidden: readonly "wide"[] = []) =>
   layOutTable(columnsOf, [cells(widths)], { columns, color: false }, hidden);
 
-test("a narrow column that went before a wide one comes back", () => {
-  expect(laidOut([4, 20, 3, 3], 31)).toMatchObject({ dropped: ["narrow"] });
-  expect(laidOut([4, 20, 3, 3], 20)).toMatchObject({ dropped: ["wide"], lines: ["N       A    L", "nnnn  aaa  lll"] });
-});
-
-test("a hidden column takes no room, and is not named as gone", () => {
-  expect(laidOut([4, 20, 3, 3], 14, ["wide"])).toMatchObject({
-    dropped: [],
-    lines: ["N       A    L", "nnnn  aaa  lll"],
+describe("layOutTable", () => {
+  test("restores a narrow column once a wider one has been dropped", () => {
+    expect(laidOut([4, 20, 3, 3], 31)).toMatchObject({ dropped: ["narrow"] });
+    expect(laidOut([4, 20, 3, 3], 20)).toMatchObject({
+      dropped: ["wide"],
+      lines: ["N       A    L", "nnnn  aaa  lll"],
+    });
   });
-});
 
-test("no column is gone that would fit, and no line is too wide", () => {
-  const width = fc.integer({ min: 1, max: 30 });
-  fc.assert(
-    fc.property(fc.tuple(width, width, width, width), fc.integer({ min: 8, max: 120 }), (widths, columns) => {
-      const { lines, dropped } = laidOut(widths, columns);
-      const [, row = ""] = lines;
-      expect(row.length).toBeLessThanOrEqual(columns);
-      for (const column of dropped)
-        expect(row.length + 2 + cells(widths)[column as keyof ReturnType<typeof cells>].length).toBeGreaterThan(
-          columns,
-        );
-    }),
-  );
+  test("gives a hidden column no space and does not report it as dropped", () => {
+    expect(laidOut([4, 20, 3, 3], 14, ["wide"])).toMatchObject({
+      dropped: [],
+      lines: ["N       A    L", "nnnn  aaa  lll"],
+    });
+  });
+
+  test("drops no column that would fit and never exceeds the width", () => {
+    const width = fc.integer({ min: 1, max: 30 });
+    fc.assert(
+      fc.property(fc.tuple(width, width, width, width), fc.integer({ min: 8, max: 120 }), (widths, columns) => {
+        const { lines, dropped } = laidOut(widths, columns);
+        const [, row = ""] = lines;
+        expect(row.length).toBeLessThanOrEqual(columns);
+        for (const column of dropped)
+          expect(row.length + 2 + cells(widths)[column as keyof ReturnType<typeof cells>].length).toBeGreaterThan(
+            columns,
+          );
+      }),
+    );
+  });
 });

@@ -28,156 +28,159 @@ const nodes = [
   bareView("node-4", { trust: "pin-conflict" }),
 ];
 const pipe = { columns: Infinity, color: false };
-/** The first is the first to go. */
+/** Lists the column names in the order in which they are dropped. */
 const DROP_ORDER = Object.entries(NODE_COLUMNS)
-  .filter(([, { dropOrder: drop }]) => drop !== undefined)
+  .filter(([, { dropOrder }]) => dropOrder !== undefined)
   .sort(([, a], [, b]) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0))
   .map(([name]) => name);
 
-test("in a pipe everything is shown, aligned by display width", () => {
-  expect(table(nodes, pipe)).toBe(
-    [
-      "NODE        LATENCY   JITTER   LOSS  QUEUE               BANDWIDTH  PRICE/GB  REPUTATION  CAPABILITIES  WORKLOADS  TRUST         AGE",
-      "node-1     12.35 ms  1.00 ms  0.00%      3  free 740 of 940 Mbit/s   $0.0100         1.0  container vm          2  pinned        0 s",
-      "node-10  (~0.42 ms)        -      -    (3)         uses 4.3 Mbit/s   $0.0100           -  container vm        (2)  pinned, down  0 s",
-      "集群-九           -        -      -      -                       -         -           -  -                     -  no-sidecar      -",
-      "node-4            -        -      -      -                       -         -           -  -                     -  pin-conflict    -",
-      "~ estimated from Consul's coordinates",
-      "( ) last value, not the present one",
-    ].join("\n"),
-  );
-});
-
-test("a price that nobody set is not shown", () => {
-  const set = fullView({ name: "node-2", key: 2, beacon: { priceMicroUsdPerGb: 20_000 } });
-  const rows = table([fullView({ beacon: { isDefaultPrice: true } }), set], pipe).split("\n");
-  const at = rows[0]?.indexOf("PRICE/GB") ?? 0;
-  expect(rows.map((row) => row.slice(at, at + 8))).toEqual(["PRICE/GB", "       -", " $0.0200"]);
-});
-
-test("bandwidth: what was measured, what is at least there, and what is only declared", () => {
-  const shown = (beacon: Partial<Beacon>, capacity?: NodeView["capacity"]) =>
-    table(
+describe("metricsTable", () => {
+  test("shows all columns in a pipe, aligned by display width", () => {
+    expect(table(nodes, pipe)).toBe(
       [
-        fullView({
-          beacon: { bandwidthUsedKbit: 60_000, ...beacon },
-          view: capacity === undefined ? {} : { capacity },
-        }),
-      ],
-      pipe,
+        "NODE        LATENCY   JITTER   LOSS  QUEUE               BANDWIDTH  PRICE/GB  REPUTATION  CAPABILITIES  WORKLOADS  TRUST         AGE",
+        "node-1     12.35 ms  1.00 ms  0.00%      3  free 740 of 940 Mbit/s   $0.0100         1.0  container vm          2  pinned        0 s",
+        "node-10  (~0.42 ms)        -      -    (3)         uses 4.3 Mbit/s   $0.0100           -  container vm        (2)  pinned, down  0 s",
+        "集群-九           -        -      -      -                       -         -           -  -                     -  no-sidecar      -",
+        "node-4            -        -      -      -                       -         -           -  -                     -  pin-conflict    -",
+        "~ estimated from Consul's coordinates",
+        "( ) last value, not the present one",
+      ].join("\n"),
     );
-  const capacity = { kbit: 310_000, isAtLeast: true, testers: 3 };
-  expect(shown({}, capacity)).toContain("  free 250 of at least 310 Mbit/s  ");
-  expect(shown({ bandwidthLimitKbit: 200_000 }, capacity)).toContain("  free 140 of 200 Mbit/s  ");
-  expect(shown({ bandwidthLimitKbit: 1_000_000 })).toMatch(
-    / {2}free 940 of 1000 Mbit\/s\* {2}.*\n\* declared, not measured$/,
+  });
+
+  test("shows a default price as unknown", () => {
+    const set = fullView({ name: "node-2", key: 2, beacon: { priceMicroUsdPerGb: 20_000 } });
+    const rows = table([fullView({ beacon: { isDefaultPrice: true } }), set], pipe).split("\n");
+    const at = rows[0]?.indexOf("PRICE/GB") ?? 0;
+    expect(rows.map((row) => row.slice(at, at + 8))).toEqual(["PRICE/GB", "       -", " $0.0200"]);
+  });
+
+  test("distinguishes measured bandwidth, a lower bound and a declared limit", () => {
+    const shown = (beacon: Partial<Beacon>, capacity?: NodeView["capacity"]) =>
+      table(
+        [
+          fullView({
+            beacon: { bandwidthUsedKbit: 60_000, ...beacon },
+            view: capacity === undefined ? {} : { capacity },
+          }),
+        ],
+        pipe,
+      );
+    const capacity = { kbit: 310_000, isAtLeast: true, testers: 3 };
+    expect(shown({}, capacity)).toContain("  free 250 of at least 310 Mbit/s  ");
+    expect(shown({ bandwidthLimitKbit: 200_000 }, capacity)).toContain("  free 140 of 200 Mbit/s  ");
+    expect(shown({ bandwidthLimitKbit: 1_000_000 })).toMatch(
+      / {2}free 940 of 1000 Mbit\/s\* {2}.*\n\* declared, not measured$/,
+    );
+    // A self-reported measurement is not shown as the limit.
+    expect(shown({ bandwidthMeasuredKbit: 9_000_000 })).toContain("  uses 60 Mbit/s  ");
+  });
+
+  test('marks high loss with "!" and colours it on a terminal', () => {
+    const lossy = [
+      fullView({ beacon: { lossRatio: 0.12 } }),
+      fullView({ name: "node-2", key: 2, beacon: { lossRatio: 0.01 } }),
+    ];
+    expect(table(lossy, pipe)).toMatch(/ !12\.00% .*\n.* 1\.00% .*\n! too much loss/);
+    expect(table(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
+  });
+
+  const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => halfAbout(peer)));
+  /** These three nodes have measured each other. */
+  const measured = withNetworks(
+    links.map((halves, i) => linkedView(i + 1, halves, { version: "0.2.0" })),
+    NOW_MS,
   );
-  expect(shown({ bandwidthMeasuredKbit: 9_000_000 })).toContain("  uses 60 Mbit/s  "); // its own word alone
-});
+  const at = (columns: number) => ({ columns, color: false });
 
-test("too much loss has a sign, and a colour on a terminal", () => {
-  const lossy = [
-    fullView({ beacon: { lossRatio: 0.12 } }),
-    fullView({ name: "node-2", key: 2, beacon: { lossRatio: 0.01 } }),
-  ];
-  expect(table(lossy, pipe)).toMatch(/ !12\.00% .*\n.* 1\.00% .*\n! too much loss/);
-  expect(table(lossy, { columns: Infinity, color: true })).toContain("\u001b[31m!12.00%\u001b[39m");
-});
+  test("on a terminal shows name and state first, then as many columns as fit", () => {
+    expect(table(measured, at(80), NOW_MS)).toBe(
+      [
+        "NODE    STATE   LATENCY   JITTER   LOSS  QUEUE  REPUTATION  WORKLOADS  AGE",
+        "node-1  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
+        "node-2  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
+        "node-3  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
+        "too narrow for: capabilities, bandwidth, trust, price (see --format wide)",
+      ].join("\n"),
+    );
+  });
 
-const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => halfAbout(peer)));
-/** They measure each other. */
-const measured = withNetworks(
-  links.map((halves, i) => linkedView(i + 1, halves, { version: "0.2.0" })),
-  NOW_MS,
-);
-const at = (columns: number) => ({ columns, color: false });
+  test("drops the trust column first if all nodes are pinned", () => {
+    const width = (table(measured, at(240), NOW_MS).split("\n")[1] ?? "").length;
+    expect(table(measured, at(width - 1), NOW_MS)).toMatch(/ CAPABILITIES .*\ntoo narrow for: trust \(/s);
+  });
 
-test("on a terminal the name is first and the state second, and as much as fits follows", () => {
-  expect(table(measured, at(80), NOW_MS)).toBe(
-    [
-      "NODE    STATE   LATENCY   JITTER   LOSS  QUEUE  REPUTATION  WORKLOADS  AGE",
-      "node-1  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
-      "node-2  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
-      "node-3  good   10.00 ms  0.50 ms  0.00%      3         1.0          0  0 s",
-      "too narrow for: capabilities, bandwidth, trust, price (see --format wide)",
-    ].join("\n"),
-  );
-});
+  test("marks self-reported values on a terminal until other nodes have measured them", () => {
+    const alone = [fullView()];
+    const lines = table(alone, at(100)).split("\n");
+    expect(lines[1]).toMatch(/^node-1 {2}not measured {2}12\.35 ms\* {2}1\.00 ms\* {2}0\.00%\* /);
+    expect(lines[2]).toBe("* declared, not measured by others");
+    expect(table(alone, pipe)).not.toContain("*");
+    expect(table(measured, at(240), NOW_MS)).not.toContain("*");
+  });
 
-test("table: a trust that all nodes share gives way to other columns", () => {
-  const width = (table(measured, at(240), NOW_MS).split("\n")[1] ?? "").length;
-  expect(table(measured, at(width - 1), NOW_MS)).toMatch(/ CAPABILITIES .*\ntoo narrow for: trust \(/s);
-});
+  test("shows the version column only if versions differ or the format is wide", () => {
+    const [first, ...others] = measured as [NodeView, ...NodeView[]];
+    const earlier = linkedView(4, []);
+    expect(table([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
+    expect(table([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
+    expect(table([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
+    expect(table([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
+  });
 
-test("until others have measured a node, its values are declared, and marked on a terminal", () => {
-  const alone = [fullView()];
-  const lines = table(alone, at(100)).split("\n");
-  expect(lines[1]).toMatch(/^node-1 {2}not measured {2}12\.35 ms\* {2}1\.00 ms\* {2}0\.00%\* /);
-  expect(lines[2]).toBe("* declared, not measured by others");
-  expect(table(alone, pipe)).not.toContain("*");
-  expect(table(measured, at(240), NOW_MS)).not.toContain("*");
-});
+  describe.each([60, 80, 100, 160, 240])("at %i columns", (columns) => {
+    test.each([
+      ["one letter", "a"],
+      ["30 letters", "web-frontend-eu-central-1-0042"],
+      ["wide characters", "集群的第九个节点"],
+    ])("with names of %s fits the width, keeps name and state, and drops columns in order", (_, name) => {
+      const all = [...nodes, fullView({ key: 3, view: { name, fault: { what: "sidecar-down", sinceMs: 0 } } })];
+      const lines = table(all, at(columns), 720_000).split("\n");
+      const rows = lines.slice(0, all.length + 1);
+      for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
+      expect(rows[0]).toMatch(/^NODE +STATE /);
+      expect(rows.at(-1)).toContain("  sidecar down 12 min");
+      expect(rows.at(-1)?.startsWith(`${name} `)).toBe(true);
 
-test("versions have a column if they differ, or if every column is asked for", () => {
-  const [first, ...others] = measured as [NodeView, ...NodeView[]];
-  const earlier = linkedView(4, []);
-  expect(table([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
-  expect(table([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n/);
-  expect(table([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
-  expect(table([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
-});
+      const gone = /^too narrow for: (.*) \(see --format wide\)$/.exec(lines.at(-1) ?? "")?.[1]?.split(", ") ?? [];
+      expect(gone).toEqual(DROP_ORDER.filter((column) => gone.includes(column)));
+    });
+  });
 
-describe.each([60, 80, 100, 160, 240])("at %i columns", (columns) => {
-  test.each([
-    ["one letter", "a"],
-    ["30 letters", "web-frontend-eu-central-1-0042"],
-    ["wide characters", "集群的第九个节点"],
-  ])("with names of %s no row is too wide, name and state stay, and columns go in their order", (_, name) => {
-    const all = [...nodes, fullView({ key: 3, view: { name, fault: { what: "sidecar-down", sinceMs: 0 } } })];
-    const lines = table(all, at(columns), 720_000).split("\n");
-    const rows = lines.slice(0, all.length + 1);
-    for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
-    expect(rows[0]).toMatch(/^NODE +STATE /);
-    expect(rows.at(-1)).toContain("  sidecar down 12 min");
-    expect(rows.at(-1)?.startsWith(`${name} `)).toBe(true);
+  test("never exceeds a terminal width of 36 columns or more", () => {
+    fc.assert(
+      fc.property(
+        fc.integer({ min: 36, max: 140 }),
+        fc.array(fc.string({ unit: "grapheme", minLength: 1, maxLength: 40 }), { maxLength: 4 }),
+        (columns, names) => {
+          const shown = [...nodes, ...names.map((name) => bareView(name))];
+          const rows = table(shown, at(columns))
+            .split("\n")
+            .slice(0, shown.length + 1);
+          for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
+        },
+      ),
+    );
+  });
 
-    const gone = /^too narrow for: (.*) \(see --format wide\)$/.exec(lines.at(-1) ?? "")?.[1]?.split(", ") ?? [];
-    expect(gone).toEqual(DROP_ORDER.filter((column) => gone.includes(column)));
+  test("prints the same text with and without colour", () => {
+    const colored = table(nodes, { columns: 80, color: true });
+    // oxlint-disable-next-line no-control-regex -- escape sequences are what is looked for
+    expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(table(nodes, at(80)));
+    expect(colored).toContain("\u001b[31mpin-conflict");
+    expect(table(nodes, pipe)).not.toContain("\u001b");
   });
 });
 
-test("no row is wider than the terminal, down to 36 columns", () => {
-  fc.assert(
-    fc.property(
-      fc.integer({ min: 36, max: 140 }),
-      fc.array(fc.string({ unit: "grapheme", minLength: 1, maxLength: 40 }), { maxLength: 4 }),
-      (columns, names) => {
-        const shown = [...nodes, ...names.map((name) => bareView(name))];
-        const rows = table(shown, at(columns))
-          .split("\n")
-          .slice(0, shown.length + 1);
-        for (const row of rows) expect(stringWidth(row)).toBeLessThanOrEqual(columns);
-      },
-    ),
-  );
-});
-
-test("colour adds nothing but colour", () => {
-  const colored = table(nodes, { columns: 80, color: true });
-  // oxlint-disable-next-line no-control-regex -- escape sequences are what is looked for
-  expect(colored.replace(/\u001b\[\d+m/g, "")).toBe(table(nodes, at(80)));
-  expect(colored).toContain("\u001b[31mpin-conflict");
-  expect(table(nodes, pipe)).not.toContain("\u001b");
-});
-
-describe("width", () => {
+describe("displayWidth, truncate and padTo", () => {
   const text = fc.string({ unit: "grapheme", maxLength: 30 });
 
-  test("our own signs are as wide as string-width says", () => {
+  test("agree with string-width on the symbols of the fast path", () => {
     for (const sign of "µ·…←→") expect([sign, displayWidth(sign)]).toEqual([sign, stringWidth(sign)]);
   });
 
-  test("a truncated text fits and is a beginning of the whole", () => {
+  test("truncate any text to a prefix that fits", () => {
     fc.assert(
       fc.property(text, fc.integer({ min: 0, max: 40 }), (whole, columns) => {
         const cut = truncate(whole, columns);
@@ -187,7 +190,7 @@ describe("width", () => {
     );
   });
 
-  test("wide characters are padded by what they cover", () => {
+  test("count wide characters as two columns", () => {
     expect(padTo("日本", 6)).toBe("日本  ");
     expect(padTo("日本", 6, "right")).toBe("  日本");
     expect(truncate("日本語", 4)).toBe("日…");

@@ -1,4 +1,4 @@
-/** The shipped Consul policies against the names that the code uses, and what may be put into them. */
+/** Checks the shipped Consul ACL policies against the KV keys and names that the code uses. */
 import {
   allowListKey,
   EVENT_NAME,
@@ -27,74 +27,76 @@ const rulesIn = (hcl: string): Rule[] =>
   }));
 const sidecar = rulesIn(policyOf("sidecar", "node-1", "dc7"));
 
-test.each([
-  ["its own state", "key_prefix", "write", (label: string) => stateKey("node-1").startsWith(label)],
-  ["its own pin", "key", "write", (label: string) => label === pinKey("dc7", "node-1")],
-  ["all states", "key_prefix", "list", (label: string) => NODES_PREFIX.startsWith(label)],
-  ["all pins", "key_prefix", "list", (label: string) => pinsPrefix("dc7").startsWith(label)],
-  ["the service", "service", "write", (label: string) => label === SERVICE_NAME],
-  ["the event", "event", "write", (label: string) => label === EVENT_NAME],
-])("the sidecar's policy has %s as the code names it", (_, resource, policy, covers) => {
-  expect(
-    sidecar.filter((rule) => rule.resource === resource && rule.policy === policy && covers(rule.label)),
-  ).toHaveLength(1);
-});
+describe("aclPolicy", () => {
+  test.each([
+    ["its own state", "key_prefix", "write", (label: string) => stateKey("node-1").startsWith(label)],
+    ["its own pin", "key", "write", (label: string) => label === pinKey("dc7", "node-1")],
+    ["all states", "key_prefix", "list", (label: string) => NODES_PREFIX.startsWith(label)],
+    ["all pins", "key_prefix", "list", (label: string) => pinsPrefix("dc7").startsWith(label)],
+    ["the service", "service", "write", (label: string) => label === SERVICE_NAME],
+    ["the event", "event", "write", (label: string) => label === EVENT_NAME],
+  ])("for a sidecar has a rule that covers %s", (_, resource, policy, covers) => {
+    expect(
+      sidecar.filter((rule) => rule.resource === resource && rule.policy === policy && covers(rule.label)),
+    ).toHaveLength(1);
+  });
 
-test("an operator may write allow-list and pins, a reader may not", () => {
-  for (const key of [allowListKey("dc7"), pinKey("dc7", "node-1")]) {
+  test("lets an operator, but not a reader, write the allow-list and pins", () => {
+    for (const key of [allowListKey("dc7"), pinKey("dc7", "node-1")]) {
+      const writes = (rules: Rule[]) =>
+        rules.filter(
+          ({ resource, policy, label }) => resource === "key_prefix" && policy === "write" && key.startsWith(label),
+        );
+      expect([
+        writes(rulesIn(policyOf("operator", undefined, "dc7"))).length,
+        writes(rulesIn(policyOf("reader"))).length,
+      ]).toEqual([1, 0]);
+    }
+  });
+
+  /** Matches the prefixes that an operator may write. */
+  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:trust|pins)\/dc7\/$/;
+  /** Matches what a placer may write: its own node's keys and the shared lock, decisions and policies. */
+  const PLACER_PREFIXES = /\/node-1\b|^ibrl\/v1\/(?:placement\/dc7|decisions|policies)\/$/;
+
+  test.each([
+    ["decisions", decisionKey("0".repeat(32))],
+    ["policies by name", policyNameKey("near")],
+    ["policies' bytes", policyBytesKey("0".repeat(64))],
+  ])("lets a placer, but not a plain sidecar, write %s", (_, key) => {
     const writes = (rules: Rule[]) =>
       rules.filter(
         ({ resource, policy, label }) => resource === "key_prefix" && policy === "write" && key.startsWith(label),
       );
-    expect([
-      writes(rulesIn(policyOf("operator", undefined, "dc7"))).length,
-      writes(rulesIn(policyOf("reader"))).length,
-    ]).toEqual([1, 0]);
-  }
-});
+    expect(writes(rulesIn(policyOf("placer", "node-1", "dc7")))).toHaveLength(1);
+    expect(writes(sidecar)).toEqual([]);
+  });
 
-/** What an operator writes. */
-const OPERATORS = /^ibrl\/v1\/(?:trust|pins)\/dc7\/$/;
-/** What placers of a cluster write together: the lock, decisions under their own hashes, policies that are signed. */
-const SHARED = /\/node-1\b|^ibrl\/v1\/(?:placement\/dc7|decisions|policies)\/$/;
+  test.each(ACL_ROLES)(
+    "for the role %s has only rules and comments, ends prefixes in a slash, and grants writes only to the role's keys",
+    (role) => {
+      const hcl = policyOf(role, "node-1", "dc7");
+      for (const { resource, label, policy } of rulesIn(hcl)) {
+        if (resource === "key_prefix") expect(label).toMatch(/\/$/);
+        if (policy === "write" && resource.startsWith("key"))
+          expect(label).toMatch(
+            role === "placer"
+              ? PLACER_PREFIXES
+              : role === "operator"
+                ? OPERATOR_PREFIXES
+                : role === "network"
+                  ? /^ibrl\/v1\/network\/$/
+                  : /\/node-1\b/,
+          );
+      }
+      expect(hcl.split("\n").filter((line) => line !== "" && !line.startsWith("#"))).toHaveLength(rulesIn(hcl).length);
+    },
+  );
 
-test.each([
-  ["decisions", decisionKey("0".repeat(32))],
-  ["policies by name", policyNameKey("near")],
-  ["policies' bytes", policyBytesKey("0".repeat(64))],
-])("a placer may write %s, and a sidecar that is none may not", (_, key) => {
-  const writes = (rules: Rule[]) =>
-    rules.filter(
-      ({ resource, policy, label }) => resource === "key_prefix" && policy === "write" && key.startsWith(label),
-    );
-  expect(writes(rulesIn(policyOf("placer", "node-1", "dc7")))).toHaveLength(1);
-  expect(writes(sidecar)).toEqual([]);
-});
-
-test.each(ACL_ROLES)(
-  "%s: a key prefix ends in /, writing takes the node's own name, or a prefix of placers, operators or networks, and every line is a rule or a comment",
-  (role) => {
-    const hcl = policyOf(role, "node-1", "dc7");
-    for (const { resource, label, policy } of rulesIn(hcl)) {
-      if (resource === "key_prefix") expect(label).toMatch(/\/$/);
-      if (policy === "write" && resource.startsWith("key"))
-        expect(label).toMatch(
-          role === "placer"
-            ? SHARED
-            : role === "operator"
-              ? OPERATORS
-              : role === "network"
-                ? /^ibrl\/v1\/network\/$/
-                : /\/node-1\b/,
-        );
+  test("rejects a missing node name and one that could inject HCL", () => {
+    for (const node of ['x" { policy = "write" } key_prefix "', "a/b", "", "{{node}}", "a\nb"]) {
+      expect(() => aclPolicy("sidecar", { node, datacenter: "dc1" })).toThrow(RangeError);
     }
-    expect(hcl.split("\n").filter((line) => line !== "" && !line.startsWith("#"))).toHaveLength(rulesIn(hcl).length);
-  },
-);
-
-test("nothing but a name gets between the quotes", () => {
-  for (const node of ['x" { policy = "write" } key_prefix "', "a/b", "", "{{node}}", "a\nb"]) {
-    expect(() => aclPolicy("sidecar", { node, datacenter: "dc1" })).toThrow(RangeError);
-  }
-  expect(() => aclPolicy("sidecar", { datacenter: "dc1" })).toThrow("Missing flag --node");
+    expect(() => aclPolicy("sidecar", { datacenter: "dc1" })).toThrow("Missing flag --node");
+  });
 });

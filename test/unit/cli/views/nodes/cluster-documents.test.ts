@@ -15,7 +15,7 @@ interface Schema {
   properties: { nodes: { items: { properties: Properties } } };
 }
 
-const ALL: readonly Known[] = [
+const OPTIONAL_FIELDS: readonly Known[] = [
   "latency",
   "jitterUs",
   "lossRatio",
@@ -25,7 +25,7 @@ const ALL: readonly Known[] = [
 ];
 const views = [
   fullView({ beacon: { bandwidthLimitKbit: 940_000, bandwidthUsedKbit: 500 } }),
-  unobserved(fullView({ name: "node-2", key: 2, without: ALL, workloads: null })),
+  unobserved(fullView({ name: "node-2", key: 2, without: OPTIONAL_FIELDS, workloads: null })),
   bareView("node-9"),
   ...TRUST_STATES.map((trust) => fullView({ view: { trust, detail: "why\u009b" } })),
 ];
@@ -33,23 +33,23 @@ const views = [
 describe.each([
   ["cluster-metrics", metricsDocument],
   ["cluster-list", listDocument],
-] as const)("%s", (name, documentOf) => {
+] as const)("metricsDocument and listDocument against the schema %s", (name, documentOf) => {
   const schema = JSON.parse(readFileSync(join(projectRoot(), "schemas", `${name}.schema.json`), "utf8")) as Schema;
   const validate = new Ajv2020({ strict: true, allowUnionTypes: true, allErrors: true }).compile(schema);
   const parsed = (): { nodes: Record<string, unknown>[] } => JSON.parse(safeJson(documentOf(views), 2)) as never;
 
-  test("what is printed is as the schema says", () => {
+  test("produce JSON that the schema accepts", () => {
     validate(parsed());
     expect(validate.errors).toBeNull();
   });
 
-  test("every field stands in the schema and every field of the schema is printed", () => {
+  test("produce exactly the fields of the schema", () => {
     for (const node of parsed().nodes)
       expect(Object.keys(node).sort()).toEqual(Object.keys(schema.properties.nodes.items.properties).sort());
     expect(schema.properties.nodes.items.properties["trust"]?.enum).toEqual(TRUST_STATES);
   });
 
-  test("the schema refuses a missing field, a wrong trust and a wrong version", () => {
+  test("have a schema that rejects a missing field, an invalid trust state and a wrong version", () => {
     const [first] = parsed().nodes;
     const { trust: _, ...missing } = first ?? {};
     expect(validate({ schemaVersion: 1, nodes: [missing] })).toBe(false);
@@ -58,83 +58,89 @@ describe.each([
   });
 });
 
-test("metrics have the units of design.md, and null for what is unknown", () => {
-  const [full, unknown, bare] = metricsDocument(views).nodes;
-  expect(full).toMatchObject({
-    node: "node-1",
-    verified: true,
-    trust: "pinned",
-    ageMs: 0,
-    latency: { ms: 12.35, source: "measured" },
-    jitter: { ms: 1 },
-    loss: { ratio: 0 },
-    queueDepth: 3,
-    pricePerGb: 0.01,
-    reputation: { score: 1, observers: 3 },
-    declaredReputation: 1,
-    bandwidth: { limitMbit: 940, usedMbit: 0.5, promisedMbit: null, freeMbit: 939.5 },
-    capabilities: ["container", "vm"],
-    workloads: 2,
-    signed: { latency: { us: 12_350, source: "measured" }, jitterUs: 1_000, queueDepth: 3, bandwidthUsedKbit: 500 },
+describe("metricsDocument", () => {
+  test("uses milliseconds, ratios and dollars, and null for unknown values", () => {
+    const [full, unknown, bare] = metricsDocument(views).nodes;
+    expect(full).toMatchObject({
+      node: "node-1",
+      verified: true,
+      trust: "pinned",
+      ageMs: 0,
+      latency: { ms: 12.35, source: "measured" },
+      jitter: { ms: 1 },
+      loss: { ratio: 0 },
+      queueDepth: 3,
+      pricePerGb: 0.01,
+      reputation: { score: 1, observers: 3 },
+      declaredReputation: 1,
+      bandwidth: { limitMbit: 940, usedMbit: 0.5, promisedMbit: null, freeMbit: 939.5 },
+      capabilities: ["container", "vm"],
+      workloads: 2,
+      signed: { latency: { us: 12_350, source: "measured" }, jitterUs: 1_000, queueDepth: 3, bandwidthUsedKbit: 500 },
+    });
+    expect(full?.signed).not.toHaveProperty("sequence"); // Fields that every record has are omitted.
+    const nothing = {
+      latency: null,
+      jitter: null,
+      loss: null,
+      queueDepth: null,
+      pricePerGb: null,
+      reputation: null,
+      declaredReputation: null,
+      bandwidth: null,
+      workloads: null,
+    };
+    expect(unknown).toMatchObject({ ...nothing, verified: true, capabilities: ["container", "vm"] });
+    expect(bare).toMatchObject({
+      ...nothing,
+      verified: false,
+      beaconId: null,
+      publicKey: null,
+      capabilities: null,
+      alive: null,
+      signed: null,
+    });
   });
-  expect(full?.signed).not.toHaveProperty("sequence"); // every record has one
-  const nothing = {
-    latency: null,
-    jitter: null,
-    loss: null,
-    queueDepth: null,
-    pricePerGb: null,
-    reputation: null,
-    declaredReputation: null,
-    bandwidth: null,
-    workloads: null,
-  };
-  expect(unknown).toMatchObject({ ...nothing, verified: true, capabilities: ["container", "vm"] });
-  expect(bare).toMatchObject({
-    ...nothing,
-    verified: false,
-    beaconId: null,
-    publicKey: null,
-    capabilities: null,
-    alive: null,
-    signed: null,
+
+  test("reports who measured the values, whether the price is the default, and the version", () => {
+    const linked = [1, 2].map((seed) => linkedView(seed, [halfAbout(3 - seed)], { version: "0.2.0" }));
+    const [measured] = metricsDocument(withNetworks(linked, NOW_MS)).nodes;
+    expect(measured).toMatchObject({
+      latency: { ms: 10 },
+      measuredBy: "others",
+      priceIsDefault: false,
+      version: "0.2.0",
+    });
+    const alone = fullView({ beacon: { isDefaultPrice: true } });
+    expect(metricsDocument([alone]).nodes).toMatchObject([
+      { latency: { ms: 12.35 }, measuredBy: "itself", pricePerGb: 0.01, priceIsDefault: true, version: "earlier" },
+    ]);
+    const nothing = { measuredBy: null, priceIsDefault: false, version: null };
+    expect(metricsDocument([bareView("node-9")]).nodes).toMatchObject([nothing]);
   });
 });
 
-test("JSON says which values are only a node's own word, which price nobody set, and which version it has", () => {
-  const linked = [1, 2].map((seed) => linkedView(seed, [halfAbout(3 - seed)], { version: "0.2.0" }));
-  const [measured] = metricsDocument(withNetworks(linked, NOW_MS)).nodes;
-  expect(measured).toMatchObject({
-    latency: { ms: 10 },
-    measuredBy: "others",
-    priceIsDefault: false,
-    version: "0.2.0",
+describe("listDocument", () => {
+  test("gives each workload its display name", () => {
+    const placed = linkedView(1, [], { workloads: [...placedWorkloads(1, 1), workload(2)] });
+    const [node] = listDocument([placed]).nodes;
+    expect(node?.workloads?.map(({ name, job }) => [name, job])).toEqual([
+      ["app:1.27", "ibrl-00000000000000000001"],
+      ["web-2", "web-2"],
+    ]);
   });
-  const alone = fullView({ beacon: { isDefaultPrice: true } });
-  expect(metricsDocument([alone]).nodes).toMatchObject([
-    { latency: { ms: 12.35 }, measuredBy: "itself", pricePerGb: 0.01, priceIsDefault: true, version: "earlier" },
-  ]);
-  const nothing = { measuredBy: null, priceIsDefault: false, version: null };
-  expect(metricsDocument([bareView("node-9")]).nodes).toMatchObject([nothing]);
 });
 
-test("each workload has the name that lists show", () => {
-  const placed = linkedView(1, [], { workloads: [...placedWorkloads(1, 1), workload(2)] });
-  const [node] = listDocument([placed]).nodes;
-  expect(node?.workloads?.map(({ name, job }) => [name, job])).toEqual([
-    ["app:1.27", "ibrl-00000000000000000001"],
-    ["web-2", "web-2"],
-  ]);
-});
-
-test("a rejected node gives no number and no key away as verified", () => {
-  const [node] = metricsDocument([fullView({ view: { trust: "equivocation", detail: "two records" } })]).nodes;
-  expect(node).toMatchObject({
-    verified: false,
-    beaconId: null,
-    publicKey: null,
-    latency: null,
-    workloads: null,
-    detail: "two records",
+describe("metricsDocument, for a rejected node", () => {
+  test("reports it as unverified, without key or measurements", () => {
+    const [node] = metricsDocument([fullView({ view: { trust: "equivocation", detail: "two records" } })]).nodes;
+    expect(node).toMatchObject({
+      verified: false,
+      beaconId: null,
+      publicKey: null,
+      latency: null,
+      workloads: null,
+      detail: "two records",
+    });
   });
 });

@@ -8,8 +8,8 @@ import { beaconId } from "../../../../../src/beacon/records/keys.js";
 
 const BEACON_ID = beaconId(identity(1).publicKey);
 
-/** The ancestor's sample (reference: its `cluster metrics`), with this node's IDs. */
-const ANCESTOR = `IBRL Cluster Metrics:
+/** This is the `cluster metrics` output of Vistara Hypercore, with the test node's IDs. */
+const VISTARA_LISTING = `IBRL Cluster Metrics:
 ====================
 
 Node: 5f3a2b1c-0000-4000-8000-000000000001
@@ -25,30 +25,31 @@ Node: 5f3a2b1c-0000-4000-8000-000000000001
 
 `;
 
-/** As it arrives on stdout, where the command ends it with a newline, but without the lines that IBRL adds. */
+/** Returns the listing as it appears on stdout, without the State lines that IBRL adds. */
 function printed(...nodes: NodeView[]): string {
   return `${metricsListing(nodes)}\n`.replaceAll(/^ {2}State: .*\n/gm, "");
 }
 
-test("in a pipe, each block ends with the node's name and state", () => {
-  const down = fullView({ name: "node-2", key: 2, view: { alive: false } });
-  const blocks = metricsListing([fullView(), down, bareView("node-9")])
-    .trimEnd()
-    .split("\n\n")
-    .slice(1);
-  expect(blocks.map((block) => block.split("\n").at(-1))).toEqual([
-    "  State:           node-1: not measured",
-    "  State:           node-2: down",
-    "  State:           node-9: no-sidecar",
-  ]);
-});
+describe("metricsListing", () => {
+  test("ends each block with the node's name and state in a pipe", () => {
+    const down = fullView({ name: "node-2", key: 2, view: { alive: false } });
+    const blocks = metricsListing([fullView(), down, bareView("node-9")])
+      .trimEnd()
+      .split("\n\n")
+      .slice(1);
+    expect(blocks.map((block) => block.split("\n").at(-1))).toEqual([
+      "  State:           node-1: not measured",
+      "  State:           node-2: down",
+      "  State:           node-9: no-sidecar",
+    ]);
+  });
 
-test("a fully measured node is printed exactly as the ancestor did", () => {
-  expect(printed(fullView())).toBe(ANCESTOR);
-});
+  test("prints a fully measured node exactly as Vistara Hypercore does", () => {
+    expect(printed(fullView())).toBe(VISTARA_LISTING);
+  });
 
-test("a node without a sidecar has one line in place of the beacon's", () => {
-  expect(printed(bareView("node-9"))).toBe(`IBRL Cluster Metrics:
+  test("prints one line instead of the beacon's values for a node without a sidecar", () => {
+    expect(printed(bareView("node-9"))).toBe(`IBRL Cluster Metrics:
 ====================
 
 Node: 9e8d7c6b-0000-4000-8000-000000000000
@@ -56,15 +57,16 @@ Node: 9e8d7c6b-0000-4000-8000-000000000000
   Workloads:       unknown
 
 `);
+  });
+
+  test("prints one block per node, and only the header if there are no nodes", () => {
+    const block = VISTARA_LISTING.split("\n\n").slice(1).join("\n\n");
+    expect(printed(fullView(), fullView())).toBe(VISTARA_LISTING + block);
+    expect(printed()).toBe("IBRL Cluster Metrics:\n====================\n\n");
+  });
 });
 
-test("every node has its block, and no node the header alone", () => {
-  const block = ANCESTOR.split("\n\n").slice(1).join("\n\n");
-  expect(printed(fullView(), fullView())).toBe(ANCESTOR + block);
-  expect(printed()).toBe("IBRL Cluster Metrics:\n====================\n\n");
-});
-
-describe("what is not known differs in its value only", () => {
+describe("metricsListing, with unknown values", () => {
   const estimated = fullView({ beacon: { latency: { us: 420, source: "estimated" } } });
   const without = (field: Known): NodeView => fullView({ without: [field] });
   const cases: [what: string, view: NodeView, line: string][] = [
@@ -79,15 +81,15 @@ describe("what is not known differs in its value only", () => {
     ["no capability", fullView({ beacon: { capabilities: [] } }), "  Capabilities:    []"],
     ["no Nomad", fullView({ workloads: null }), "  Workloads:       unknown"],
   ];
-  test.each(cases)("%s", (_, view, line) => {
+  test.each(cases)("changes only the affected line for a node with %s", (_, view, line) => {
     const lines = printed(view).split("\n");
     const label = line.slice(0, 19);
     expect(lines.filter((l) => l.startsWith(label))).toEqual([line]);
     const others = (text: string): string[] => text.split("\n").filter((l) => !l.startsWith(label));
-    expect(others(printed(view))).toEqual(others(ANCESTOR));
+    expect(others(printed(view))).toEqual(others(VISTARA_LISTING));
   });
 
-  test("a known zero is a zero", () => {
+  test("prints a known zero as 0, not as unknown", () => {
     const zero = fullView({
       workloads: 0,
       beacon: {
@@ -112,60 +114,68 @@ describe("what is not known differs in its value only", () => {
   });
 });
 
-test("a price and a reputation that nobody set: programs get them, people do not", () => {
-  const view = unobserved(fullView({ beacon: { isDefaultPrice: true } }));
-  const told = (columns: number) =>
-    metricsListing([view], { columns })
-      .split("\n")
-      .filter((line) => /Price|Reputation/.test(line));
-  expect(told(Infinity)).toEqual(["  Price/GB:        $0.0100", "  Reputation:      unknown (declared 1.0)"]);
-  expect(told(80)).toEqual(["  Price/GB:        unknown", "  Reputation:      unknown"]);
-  const set = metricsListing([unobserved(fullView({ beacon: { declaredReputation: 0.8 } }))], { columns: 80 });
-  expect(set).toContain("  Price/GB:        $0.0100\n  Reputation:      unknown (declared 0.8)\n");
-});
+describe("metricsListing, with defaults and untrusted input", () => {
+  test("prints a default price and reputation in a pipe, but shows them as unknown on a terminal", () => {
+    const view = unobserved(fullView({ beacon: { isDefaultPrice: true } }));
+    const priceAndReputationLines = (columns: number) =>
+      metricsListing([view], { columns })
+        .split("\n")
+        .filter((line) => /Price|Reputation/.test(line));
+    expect(priceAndReputationLines(Infinity)).toEqual([
+      "  Price/GB:        $0.0100",
+      "  Reputation:      unknown (declared 1.0)",
+    ]);
+    expect(priceAndReputationLines(80)).toEqual(["  Price/GB:        unknown", "  Reputation:      unknown"]);
+    const set = metricsListing([unobserved(fullView({ beacon: { declaredReputation: 0.8 } }))], { columns: 80 });
+    expect(set).toContain("  Price/GB:        $0.0100\n  Reputation:      unknown (declared 0.8)\n");
+  });
 
-test("on a terminal a node has its name and version, and declared values are marked", () => {
-  const [block] = metricsListing([fullView()], { columns: 80 }).split("\n\n").slice(1);
-  expect(block).toMatch(/^Node: node-1 \(5f3a2b1c-/);
-  expect(block).toContain(
-    "  Latency:         12.35 ms (declared)\n  Jitter:          1.00 ms (declared)\n  Packet Loss:     0.00% (declared)\n  Queue Depth:     3\n",
+  test("on a terminal adds the node's name and version and marks self-reported values", () => {
+    const [block] = metricsListing([fullView()], { columns: 80 }).split("\n\n").slice(1);
+    expect(block).toMatch(/^Node: node-1 \(5f3a2b1c-/);
+    expect(block).toContain(
+      "  Latency:         12.35 ms (declared)\n  Jitter:          1.00 ms (declared)\n  Packet Loss:     0.00% (declared)\n  Queue Depth:     3\n",
+    );
+    expect(block).toMatch(/\n {2}Version: {9}earlier\n$/);
+  });
+
+  test("prints the reputation's second decimal if it is not 0", () => {
+    expect(printed(fullView({ view: { reputation: { score: 0.874, observers: 5 } } }))).toContain(
+      "  Reputation:      0.87\n",
+    );
+  });
+
+  const REJECTED = ["expired", "pin-conflict", "id-collision", "equivocation", "unlisted"] as const;
+  test.each(REJECTED)(
+    "hides the beacon and workloads of a node in the state %s, even if its records are present",
+    (trust) => {
+      const text = printed(fullView({ view: { trust, detail: "because" } }));
+      expect(text).toContain("  Beacon: Not available\n  Workloads:       unknown\n");
+      expect(text).not.toContain(BEACON_ID);
+    },
   );
-  expect(block).toMatch(/\n {2}Version: {9}earlier\n$/);
+
+  test("shows a node in open mode and marks its key ID as unverified", () => {
+    const open = fullView({ view: { trust: "unverified", detail: "open mode" } });
+    expect(printed(open)).toBe(VISTARA_LISTING.replace(BEACON_ID, `${BEACON_ID} (unverified)`));
+    expect(warnings([open])).toEqual(["warning: node-1: unverified: open mode"]);
+    expect(metricsDocument([open]).nodes).toMatchObject([
+      { verified: false, trust: "unverified", latency: { ms: 12.35 } },
+    ]);
+  });
+
+  test("uses the name of a node that has no ID", () => {
+    expect(printed(bareView("by-hand", { id: "" }))).toContain("Node: by-hand\n");
+  });
+
+  test("escapes control and bidi characters in remote names", () => {
+    const text = printed(bareView("x", { id: "a\u001b[2Jb\u009bc\u202ed\ne" }));
+    expect(text).toContain("Node: a\\u001b[2Jb\\u009bc\\u202ed\\u000ae\n");
+  });
 });
 
-test("a second decimal of the reputation is shown where it says something", () => {
-  expect(printed(fullView({ view: { reputation: { score: 0.874, observers: 5 } } }))).toContain(
-    "  Reputation:      0.87\n",
-  );
-});
-
-const REJECTED = ["expired", "pin-conflict", "id-collision", "equivocation", "unlisted"] as const;
-test.each(REJECTED)("%s: no beacon and no workloads, even where the view still holds records", (trust) => {
-  const text = printed(fullView({ view: { trust, detail: "because" } }));
-  expect(text).toContain("  Beacon: Not available\n  Workloads:       unknown\n");
-  expect(text).not.toContain(BEACON_ID);
-});
-
-test("a node of open mode is shown, and its key ID says that nothing of it is verified", () => {
-  const open = fullView({ view: { trust: "unverified", detail: "open mode" } });
-  expect(printed(open)).toBe(ANCESTOR.replace(BEACON_ID, `${BEACON_ID} (unverified)`));
-  expect(warnings([open])).toEqual(["warning: node-1: unverified: open mode"]);
-  expect(metricsDocument([open]).nodes).toMatchObject([
-    { verified: false, trust: "unverified", latency: { ms: 12.35 } },
-  ]);
-});
-
-test("a node without an ID goes by its name", () => {
-  expect(printed(bareView("by-hand", { id: "" }))).toContain("Node: by-hand\n");
-});
-
-test("control and direction characters of remote names arrive escaped", () => {
-  const text = printed(bareView("x", { id: "a\u001b[2Jb\u009bc\u202ed\ne" }));
-  expect(text).toContain("Node: a\\u001b[2Jb\\u009bc\\u202ed\\u000ae\n");
-});
-
-describe("warnings", () => {
-  test("name the reason of every node that is not believed", () => {
+describe("nodeWarnings", () => {
+  test("gives the reason for every untrusted node and for a rejected record", () => {
     const nodes = [
       fullView(),
       bareView("node-9"),

@@ -1,4 +1,3 @@
-/** The word for a node in a column, which agrees with the verdict on the whole cluster. */
 import { withNetworks } from "../../../../../src/beacon/quality/judged.js";
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, SignedLinkHalf } from "../../../../../src/beacon/records/record.js";
@@ -12,7 +11,7 @@ import { NOW_MS } from "../../../../harness/records.js";
 const SEEDS = [1, 2, 3, 4, 5];
 const SINCE = { sinceMs: NOW_MS - 60_000 };
 
-/** Five nodes that measure each other. `bad`: pairs such as "1-3". */
+/** Returns five nodes that measure each other. `bad` names the faulty links, such as "1-3". */
 function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedLinkHalf> = {}): NodeView[] {
   const isBad = (a: number, b: number) => bad.includes(`${String(Math.min(a, b))}-${String(Math.max(a, b))}`);
   const halves = (seed: number) =>
@@ -26,74 +25,76 @@ function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedL
 }
 const texts = (nodes: readonly NodeView[]) => nodeStates(nodes, NOW_MS).map(({ text }) => text);
 
-test("a host that most bad links have at one end is bad, and its neighbours are good", () => {
-  const all = ["1-3", "2-3", "3-4", "3-5"];
-  const lossy = cluster(all, { what: "loss", lossRatio: 0.1, ...SINCE });
-  expect(texts(lossy)).toEqual(["good", "good", "loses packets 1 min", "good", "good"]);
-  expect(texts(cluster(all, { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE }))[2]).toBe("slow 1 min");
-  expect(texts(cluster(all, { what: "no-answer", ...SINCE }))[2]).toBe("no answer 1 min");
-});
+describe("nodeStates", () => {
+  test("blames the node that the bad links have in common and shows its peers as good", () => {
+    const all = ["1-3", "2-3", "3-4", "3-5"];
+    const lossy = cluster(all, { what: "loss", lossRatio: 0.1, ...SINCE });
+    expect(texts(lossy)).toEqual(["good", "good", "loses packets 1 min", "good", "good"]);
+    expect(texts(cluster(all, { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE }))[2]).toBe("slow 1 min");
+    expect(texts(cluster(all, { what: "no-answer", ...SINCE }))[2]).toBe("no answer 1 min");
+  });
 
-test("one bad link is counted at both ends, and blames neither", () => {
-  const nodes = cluster(["1-4"], { what: "loss", lossRatio: 0.1, ...SINCE });
-  expect(texts(nodes)).toEqual(["1 bad link", "good", "good", "1 bad link", "good"]);
-});
+  test("counts a single bad link at both ends and blames neither", () => {
+    const nodes = cluster(["1-4"], { what: "loss", lossRatio: 0.1, ...SINCE });
+    expect(texts(nodes)).toEqual(["1 bad link", "good", "good", "1 bad link", "good"]);
+  });
 
-test("a part of the nodes is judged by the whole cluster", () => {
-  const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE });
-  const verdict = verdictOf({ nodes, silent: [], nowMs: NOW_MS });
-  expect(nodeStates(nodes.slice(2, 3), NOW_MS, verdict)).toEqual([{ text: "slow 1 min", look: "bad" }]);
-});
+  test("uses the whole cluster's verdict for a subset of the nodes", () => {
+    const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE });
+    const verdict = verdictOf({ nodes, silent: [], nowMs: NOW_MS });
+    expect(nodeStates(nodes.slice(2, 3), NOW_MS, verdict)).toEqual([{ text: "slow 1 min", look: "bad" }]);
+  });
 
-test("what an operator knows already is named, and is no alarm", () => {
-  const until = { knownUntilMs: NOW_MS + 3_600_000 };
-  const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "loss", lossRatio: 0.1, ...SINCE });
-  const [first, second, third, ...others] = nodes as [NodeView, NodeView, NodeView, ...NodeView[]];
-  const down = { ...second, ...until, alive: false, fault: { what: "node-down", ...SINCE } } as const;
-  expect(nodeStates([first, down, { ...third, ...until }, ...others], NOW_MS).slice(0, 3)).toEqual([
-    { text: "good", look: "good" },
-    { text: "down 1 min, known", look: "wait" },
-    { text: "loses packets, known", look: "wait" },
-  ]);
-});
+  test("labels a fault that the operator marked as known and does not show it as bad", () => {
+    const until = { knownUntilMs: NOW_MS + 3_600_000 };
+    const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "loss", lossRatio: 0.1, ...SINCE });
+    const [first, second, third, ...others] = nodes as [NodeView, NodeView, NodeView, ...NodeView[]];
+    const down = { ...second, ...until, alive: false, fault: { what: "node-down", ...SINCE } } as const;
+    expect(nodeStates([first, down, { ...third, ...until }, ...others], NOW_MS).slice(0, 3)).toEqual([
+      { text: "good", look: "good" },
+      { text: "down 1 min, known", look: "wait" },
+      { text: "loses packets, known", look: "wait" },
+    ]);
+  });
 
-test("Consul misses a sidecar: in the first minute only together with those that probe it", () => {
-  const seen = (silent: readonly string[], forMs: number) => {
-    const nodes = cluster(silent, { what: "no-answer", ...SINCE });
-    const fault = { what: "sidecar-down", sinceMs: NOW_MS - forMs } as const;
-    const [, , ...others] = nodes as [NodeView, NodeView];
-    const shown = [nodes[0] as NodeView, { ...(nodes[1] as NodeView), fault }, ...others];
-    believeAnswers(shown, NOW_MS);
-    return [verdictOf({ nodes: shown, silent: [], nowMs: NOW_MS }).missed.map(({ node }) => node), texts(shown)[1]];
-  };
-  expect(seen([], 13_000)).toEqual([[], "unhealthy 13 s"]);
-  expect(seen(["2-4"], 13_000)).toEqual([["node-2"], "sidecar down 13 s"]);
-  expect(seen([], 61_000)).toEqual([["node-2"], "sidecar down 1 min"]);
-});
+  test("shows a sidecar as down in the first minute only if probes confirm Consul's failing check", () => {
+    const seen = (silent: readonly string[], forMs: number) => {
+      const nodes = cluster(silent, { what: "no-answer", ...SINCE });
+      const fault = { what: "sidecar-down", sinceMs: NOW_MS - forMs } as const;
+      const [, , ...others] = nodes as [NodeView, NodeView];
+      const shown = [nodes[0] as NodeView, { ...(nodes[1] as NodeView), fault }, ...others];
+      believeAnswers(shown, NOW_MS);
+      return [verdictOf({ nodes: shown, silent: [], nowMs: NOW_MS }).missed.map(({ node }) => node), texts(shown)[1]];
+    };
+    expect(seen([], 13_000)).toEqual([[], "unhealthy 13 s"]);
+    expect(seen(["2-4"], 13_000)).toEqual([["node-2"], "sidecar down 13 s"]);
+    expect(seen([], 61_000)).toEqual([["node-2"], "sidecar down 1 min"]);
+  });
 
-test("a new node is still being measured, and one alone is not measured", () => {
-  expect(texts(cluster([], { what: "slow", ...SINCE }, { sent: 5 }))).toEqual(SEEDS.map(() => "measuring"));
-  expect(texts([fullView()])).toEqual(["not measured"]);
-});
+  test('shows new nodes as "measuring" and a lone node as "not measured"', () => {
+    expect(texts(cluster([], { what: "slow", ...SINCE }, { sent: 5 }))).toEqual(SEEDS.map(() => "measuring"));
+    expect(texts([fullView()])).toEqual(["not measured"]);
+  });
 
-test("what Consul and the trust rules say comes first", () => {
-  const fault = { what: "sidecar-down", ...SINCE } as const;
-  expect(
-    nodeStates(
-      [
-        fullView({ view: { fault } }),
-        fullView({ view: { fault: { ...fault, what: "unhealthy" } } }),
-        fullView({ view: { fault: { ...fault, what: "unhealthy", isMaintenance: true } } }),
-        bareView("node-9"),
-        bareView("node-8", { trust: "pin-conflict", fault }),
-      ],
-      NOW_MS,
-    ),
-  ).toEqual([
-    { text: "sidecar down 1 min", look: "bad" },
-    { text: "unhealthy 1 min", look: "wait" },
-    { text: "maintenance", look: "wait" },
-    { text: "no-sidecar", look: "wait" },
-    { text: "pin-conflict, sidecar down 1 min", look: "bad" },
-  ]);
+  test("gives Consul's health status and the trust state precedence over measurements", () => {
+    const fault = { what: "sidecar-down", ...SINCE } as const;
+    expect(
+      nodeStates(
+        [
+          fullView({ view: { fault } }),
+          fullView({ view: { fault: { ...fault, what: "unhealthy" } } }),
+          fullView({ view: { fault: { ...fault, what: "unhealthy", isMaintenance: true } } }),
+          bareView("node-9"),
+          bareView("node-8", { trust: "pin-conflict", fault }),
+        ],
+        NOW_MS,
+      ),
+    ).toEqual([
+      { text: "sidecar down 1 min", look: "bad" },
+      { text: "unhealthy 1 min", look: "wait" },
+      { text: "maintenance", look: "wait" },
+      { text: "no-sidecar", look: "wait" },
+      { text: "pin-conflict, sidecar down 1 min", look: "bad" },
+    ]);
+  });
 });

@@ -1,4 +1,4 @@
-/** How silence is worded, and that no number of a silent node passes for a present one. */
+/** Tests the wording of outages, and that stale values of an unresponsive node are never shown as current. */
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { metricsListing } from "../../../../../src/cli/views/nodes/listing.js";
 import { aliveText, awayLines, silenceLines } from "../../../../../src/cli/views/nodes/silence.js";
@@ -21,78 +21,86 @@ const silent = (
   ...(detail === undefined ? {} : { detail }),
 });
 
-test.each([
-  [silent("consul-servers", "no-leader"), "No Consul leader has been reachable since 09:12:40 UTC (2 min ago)."],
-  [silent("consul-agent", "no-answer"), "The Consul agent has not answered since 09:12:40 UTC (2 min ago)."],
-  [silent("consul-servers", "no-answer"), "Consul's servers have not answered since 09:12:40 UTC (2 min ago)."],
-])("the first line names the source and since when, and fits 80 columns", (source, line) => {
-  const lines = silenceLines([source], NOW_MS);
-  expect(lines).toEqual([line, "Consul cannot say which nodes are alive. Values below are up to 2 min old.", ""]);
-  for (const each of lines) expect(each.length).toBeLessThanOrEqual(80);
-});
+describe("outageLines", () => {
+  test.each([
+    [silent("consul-servers", "no-leader"), "No Consul leader has been reachable since 09:12:40 UTC (2 min ago)."],
+    [silent("consul-agent", "no-answer"), "The Consul agent has not answered since 09:12:40 UTC (2 min ago)."],
+    [silent("consul-servers", "no-answer"), "Consul's servers have not answered since 09:12:40 UTC (2 min ago)."],
+  ])("names the unavailable dependency and the start time within 80 columns", (source, line) => {
+    const lines = silenceLines([source], NOW_MS);
+    expect(lines).toEqual([line, "Consul cannot say which nodes are alive. Values below are up to 2 min old.", ""]);
+    for (const each of lines) expect(each.length).toBeLessThanOrEqual(80);
+  });
 
-test("a refusal says which right is missing; one that takes nothing from the nodes says nothing of them", () => {
-  const refused = silent("consul-agent", "refused", "agent.self: the ACL token lacks agent:read");
-  expect(silenceLines([refused], NOW_MS)).toEqual([
-    "Consul has refused the sidecar since 09:12:40 UTC (2 min ago): the ACL token lacks agent:read.",
-    "",
-  ]);
-  expect(silenceLines([], NOW_MS)).toEqual([]);
+  test("names a missing ACL permission, and calls no values stale if the nodes are still readable", () => {
+    const refused = silent("consul-agent", "refused", "agent.self: the ACL token lacks agent:read");
+    expect(silenceLines([refused], NOW_MS)).toEqual([
+      "Consul has refused the sidecar since 09:12:40 UTC (2 min ago): the ACL token lacks agent:read.",
+      "",
+    ]);
+    expect(silenceLines([], NOW_MS)).toEqual([]);
+  });
 });
 
 const dead = fullView({ view: { alive: false, fault: { what: "node-down", sinceMs } } });
-const unheard = (): NodeView => {
+const unresponsive = (): NodeView => {
   const { alive: _, ...view } = fullView({ view: { fault: { what: "no-answer", sinceMs } } });
   return view;
 };
 
-test("a listing begins with the nodes and sidecars that are away, since when, and that their values are the last", () => {
-  const stopped = fullView({ view: { name: "node-2", fault: { what: "sidecar-down", sinceMs } } });
-  const ailing = fullView({ view: { name: "node-3", fault: { what: "unhealthy", sinceMs } } });
-  expect(
-    awayLines([fullView(), stopped, bareView("node-4", { trust: "unverified", alive: false }), ailing], NOW_MS),
-  ).toEqual([
-    "node-2: sidecar down since 09:12:40 UTC (2 min ago). Its values are its last.",
-    "node-4: down.",
-    "node-3: unhealthy in Consul since 09:12:40 UTC (2 min ago).",
-    "",
-  ]);
-  expect(awayLines([fullView()], NOW_MS)).toEqual([]);
-  expect(
-    awayLines(
-      Array.from({ length: 8 }, () => dead),
-      NOW_MS,
-    ).slice(5),
-  ).toEqual(["3 more nodes are marked below.", ""]);
+describe("nodeFaultLines", () => {
+  test("names up to five faulty nodes with the start time, and says if their values are stale", () => {
+    const stopped = fullView({ view: { name: "node-2", fault: { what: "sidecar-down", sinceMs } } });
+    const ailing = fullView({ view: { name: "node-3", fault: { what: "unhealthy", sinceMs } } });
+    expect(
+      awayLines([fullView(), stopped, bareView("node-4", { trust: "unverified", alive: false }), ailing], NOW_MS),
+    ).toEqual([
+      "node-2: sidecar down since 09:12:40 UTC (2 min ago). Its values are its last.",
+      "node-4: down.",
+      "node-3: unhealthy in Consul since 09:12:40 UTC (2 min ago).",
+      "",
+    ]);
+    expect(awayLines([fullView()], NOW_MS)).toEqual([]);
+    expect(
+      awayLines(
+        Array.from({ length: 8 }, () => dead),
+        NOW_MS,
+      ).slice(5),
+    ).toEqual(["3 more nodes are marked below.", ""]);
+  });
 });
 
-test("alive: yes, no or unknown, and why", () => {
-  expect(aliveText(dead, NOW_MS)).toBe("no, down since 09:12:40 UTC (2 min ago)");
-  expect(aliveText(unheard(), NOW_MS)).toBe("unknown, no answer to probes since 09:12:40 UTC (2 min ago)");
-  expect(aliveText(fullView({ view: { fault: { what: "sidecar-down", sinceMs } } }), NOW_MS)).toBe(
-    "yes, but sidecar down since 09:12:40 UTC (2 min ago)",
-  );
-  expect(aliveText(fullView(), NOW_MS)).toBe("yes");
+describe("aliveText", () => {
+  test("returns yes, no or unknown, followed by the fault", () => {
+    expect(aliveText(dead, NOW_MS)).toBe("no, down since 09:12:40 UTC (2 min ago)");
+    expect(aliveText(unresponsive(), NOW_MS)).toBe("unknown, no answer to probes since 09:12:40 UTC (2 min ago)");
+    expect(aliveText(fullView({ view: { fault: { what: "sidecar-down", sinceMs } } }), NOW_MS)).toBe(
+      "yes, but sidecar down since 09:12:40 UTC (2 min ago)",
+    );
+    expect(aliveText(fullView(), NOW_MS)).toBe("yes");
+  });
 });
 
-test("a node that goes on signing while probes do not reach it has present values", () => {
-  const { beacon } = fullView();
-  const at = (atMs: number) => fullView({ view: { fault: { what: "no-answer", sinceMs: atMs } } });
-  expect(
-    metricsDocument([at((beacon?.record.issuedAtMs ?? 0) - 1), at(beacon?.record.issuedAtMs ?? 0)]).nodes.map(
-      ({ current }) => current,
-    ),
-  ).toEqual([true, false]);
-});
+describe("metricsDocument and the node listings, for an unresponsive node", () => {
+  test("treat its values as current if it still signs records while probes fail", () => {
+    const { beacon } = fullView();
+    const at = (atMs: number) => fullView({ view: { fault: { what: "no-answer", sinceMs: atMs } } });
+    expect(
+      metricsDocument([at((beacon?.record.issuedAtMs ?? 0) - 1), at(beacon?.record.issuedAtMs ?? 0)]).nodes.map(
+        ({ current }) => current,
+      ),
+    ).toEqual([true, false]);
+  });
 
-test.each([
-  ["dead", dead],
-  ["unheard", unheard()],
-])("the last numbers of a node that is %s are marked in every form", (_, view) => {
-  expect(metricsListing([view])).toContain("  Packet Loss:     0.00% (last, 0 s ago)\n");
-  expect(workloadListing([view], NOW_MS)).toContain("  Workloads:       2 (last, 0 s ago)");
-  const [, row] = table([view], { columns: 80, color: false }, NOW_MS).split("\n");
-  expect(row).toMatch(/^node-1 {2}(down|no answer) 2 min {2}\(12\.35 ms\) /);
-  expect(table([view], { columns: Infinity, color: false }, NOW_MS)).toMatch(/pinned, (down|no answer) 2 min /);
-  expect(metricsDocument([view]).nodes).toMatchObject([{ current: false, fault: { sinceMs } }]);
+  test.each([
+    ["dead", dead],
+    ["unresponsive", unresponsive()],
+  ])("mark the stale values of a node that is %s in every format", (_, view) => {
+    expect(metricsListing([view])).toContain("  Packet Loss:     0.00% (last, 0 s ago)\n");
+    expect(workloadListing([view], NOW_MS)).toContain("  Workloads:       2 (last, 0 s ago)");
+    const [, row] = table([view], { columns: 80, color: false }, NOW_MS).split("\n");
+    expect(row).toMatch(/^node-1 {2}(down|no answer) 2 min {2}\(12\.35 ms\) /);
+    expect(table([view], { columns: Infinity, color: false }, NOW_MS)).toMatch(/pinned, (down|no answer) 2 min /);
+    expect(metricsDocument([view]).nodes).toMatchObject([{ current: false, fault: { sinceMs } }]);
+  });
 });

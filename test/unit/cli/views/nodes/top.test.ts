@@ -1,4 +1,4 @@
-/** `cluster top` without a terminal: keys in, lines out. test/e2e/top.test.ts runs it in tmux. */
+/** Tests `cluster top` without a terminal. test/e2e/top.test.ts runs it in tmux. */
 import stringWidth from "string-width";
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
@@ -29,41 +29,43 @@ const after = (...keys: string[]): TopState =>
   keys.reduce((top, key) => handleKey(top, key, cluster), INITIAL_TOP_STATE);
 const frame = (...keys: string[]): string[] => topFrame(after(...keys), cluster, size).split("\n");
 
-test("the first line answers the question; all fits into 80 columns and 24 lines", () => {
-  expect(frame()[0]).toMatch(/^node-1 → node-3 loses packets\. 22 % loss\. The other link is good\.$/);
-  for (const keys of [[], ["l"], ["w"], ["\r"], ["l", "\r"]]) {
-    const lines = frame(...keys);
-    expect(lines.length).toBeLessThanOrEqual(24);
-    for (const line of lines) expect(stringWidth(line)).toBeLessThanOrEqual(80);
-  }
-});
+describe("topFrame and handleKey", () => {
+  test("show the status line first and fit every view into 80 columns and 24 lines", () => {
+    expect(frame()[0]).toMatch(/^node-1 → node-3 loses packets\. 22 % loss\. The other link is good\.$/);
+    for (const keys of [[], ["l"], ["w"], ["\r"], ["l", "\r"]]) {
+      const lines = frame(...keys);
+      expect(lines.length).toBeLessThanOrEqual(24);
+      for (const line of lines) expect(stringWidth(line)).toBeLessThanOrEqual(80);
+    }
+  });
 
-test("keys: select, sort, filter, tabs, detail and back", () => {
-  expect(after("j", "j", "j", "j").selected).toBe(2);
-  expect(after("j", "k", "k").selected).toBe(0);
-  expect(after("s").sort).toBe("latency");
-  expect(after("\t").tab).toBe("links");
-  expect(after("l", "\t").tab).toBe("workloads");
-  const filtered = frame("/", "node-2", "\r").join("\n");
-  expect(filtered).toMatch(/^node-2 /m);
-  expect(filtered).not.toMatch(/^node-1  /m);
-  expect(frame("/", "node-2", "\u007f", "3").join("\n")).toMatch(/^node-3 /m);
-  expect(after("/", "q", "\u001b").filter).toBe("");
-  expect(after("j", "\r").detail).toEqual({ of: "node-2" });
-  expect(frame("j", "\r").join("\n")).toContain("IBRL Cluster Metrics:");
-  expect(after("\r", "\u001b").detail).toBeUndefined();
-});
+  test("select, sort, filter, switch tabs, and open and close the detail view", () => {
+    expect(after("j", "j", "j", "j").selected).toBe(2);
+    expect(after("j", "k", "k").selected).toBe(0);
+    expect(after("s").sort).toBe("latency");
+    expect(after("\t").tab).toBe("links");
+    expect(after("l", "\t").tab).toBe("workloads");
+    const filtered = frame("/", "node-2", "\r").join("\n");
+    expect(filtered).toMatch(/^node-2 /m);
+    expect(filtered).not.toMatch(/^node-1  /m);
+    expect(frame("/", "node-2", "\u007f", "3").join("\n")).toMatch(/^node-3 /m);
+    expect(after("/", "q", "\u001b").filter).toBe("");
+    expect(after("j", "\r").detail).toEqual({ of: "node-2" });
+    expect(frame("j", "\r").join("\n")).toContain("IBRL Cluster Metrics:");
+    expect(after("\r", "\u001b").detail).toBeUndefined();
+  });
 
-test("the bad link comes first, and the selected row stays on the screen", () => {
-  expect(frame("l").find((line) => /^node-1 +node-/.test(line))).toMatch(/^node-1 +node-3/);
-  const many = clusterOf(Array.from({ length: 60 }, (_, i) => linkedView(i + 1, [])));
-  const top = { ...INITIAL_TOP_STATE, selected: 59 };
-  expect(topFrame(top, many, size)).toMatch(/^node-60 /m);
-  expect(topFrame(top, many, size)).not.toMatch(/^node-1 /m);
-});
+  test("list the bad link first and keep the selected row visible", () => {
+    expect(frame("l").find((line) => /^node-1 +node-/.test(line))).toMatch(/^node-1 +node-3/);
+    const many = clusterOf(Array.from({ length: 60 }, (_, i) => linkedView(i + 1, [])));
+    const top = { ...INITIAL_TOP_STATE, selected: 59 };
+    expect(topFrame(top, many, size)).toMatch(/^node-60 /m);
+    expect(topFrame(top, many, size)).not.toMatch(/^node-1 /m);
+  });
 
-test("nothing to show, and a node that is gone", () => {
-  const empty = clusterOf([]);
-  expect(topFrame(handleKey(INITIAL_TOP_STATE, "\r", empty), empty, size)).toContain("Nothing to show.");
-  expect(topFrame({ ...INITIAL_TOP_STATE, detail: { of: "node-9" } }, cluster, size)).toContain("Asking why …");
+  test("handle an empty cluster and the detail view of a node that is gone", () => {
+    const empty = clusterOf([]);
+    expect(topFrame(handleKey(INITIAL_TOP_STATE, "\r", empty), empty, size)).toContain("Nothing to show.");
+    expect(topFrame({ ...INITIAL_TOP_STATE, detail: { of: "node-9" } }, cluster, size)).toContain("Asking why …");
+  });
 });

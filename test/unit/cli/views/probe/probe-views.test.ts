@@ -1,4 +1,4 @@
-/** What `hypercore probe` prints: values, unknowns, and what to do where nothing answers. */
+/** Tests the text and JSON output of `hypercore probe`. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
@@ -53,176 +53,202 @@ function findings(samples: ProbeSample[], more: Partial<ProbeFindings> = {}): Pr
   };
 }
 
-test("a line for each outcome", () => {
-  expect(probeHeaderLine(target)).toBe(
-    "PROBE far.example (192.0.2.9) port 8862 (UDP, STAMP, unauthenticated), 44 bytes",
-  );
-  expect(probeHeaderLine({ ...target, host: "::1", address: "::1", authenticated: true, sizeBytes: 112 })).toBe(
-    "PROBE ::1 port 8862 (UDP, STAMP, authenticated), 112 bytes",
-  );
-  expect(
-    [received(0, 52.4), lost(1), note("late", 1), note("duplicate", 0), note("discarded", 2)].map(probeLine),
-  ).toEqual([
-    "seq=0  0.052 ms",
-    "seq=1  no answer",
-    "seq=1  answered too late, out of order",
-    "seq=0  duplicate answer",
-    "seq=2  answered, but not measured: this computer was too busy",
-  ]);
+describe("probeHeaderLine and probeLine", () => {
+  test("describe the target and each kind of outcome", () => {
+    expect(probeHeaderLine(target)).toBe(
+      "PROBE far.example (192.0.2.9) port 8862 (UDP, STAMP, unauthenticated), 44 bytes",
+    );
+    expect(probeHeaderLine({ ...target, host: "::1", address: "::1", authenticated: true, sizeBytes: 112 })).toBe(
+      "PROBE ::1 port 8862 (UDP, STAMP, authenticated), 112 bytes",
+    );
+    expect(
+      [received(0, 52.4), lost(1), note("late", 1), note("duplicate", 0), note("discarded", 2)].map(probeLine),
+    ).toEqual([
+      "seq=0  0.052 ms",
+      "seq=1  no answer",
+      "seq=1  answered too late, out of order",
+      "seq=0  duplicate answer",
+      "seq=2  answered, but not measured: this computer was too busy",
+    ]);
+  });
 });
 
-test("the summary: counts, direction of loss, round trips, jitter, delay variation", () => {
-  // The reflector's third answer carries 2 for the sender's 3: of two lost probes it answered one.
-  const samples = [received(0, 100), lost(1), lost(2), received(3, 300, 2), note("duplicate", 3)];
-  expect(probeSummary(target, findings(samples)).split("\n")).toEqual([
-    "",
-    "--- far.example (192.0.2.9) port 8862 ---",
-    "probes  4 sent, 2 received, 50.00% lost, 1 duplicates",
-    "lost    1 forward, 1 backward, 0 not known, longest burst 2",
-    "rtt     min 0.100  p50 0.100  p95 0.300  p99 0.300  max 0.300 ms",
-    "jitter  0.013 ms (RFC 3550)",
-    "pdv     p95 0.200  p99 0.200 ms over the minimum (RFC 5481)",
-  ]);
+describe("probeSummary", () => {
+  test("prints counts, loss by direction, round-trip times, jitter and delay variation", () => {
+    // The reply to probe 3 has the reflector's sequence number 2, so one of the two lost probes reached the reflector.
+    const samples = [received(0, 100), lost(1), lost(2), received(3, 300, 2), note("duplicate", 3)];
+    expect(probeSummary(target, findings(samples)).split("\n")).toEqual([
+      "",
+      "--- far.example (192.0.2.9) port 8862 ---",
+      "probes  4 sent, 2 received, 50.00% lost, 1 duplicates",
+      "lost    1 forward, 1 backward, 0 not known, longest burst 2",
+      "rtt     min 0.100  p50 0.100  p95 0.300  p99 0.300  max 0.300 ms",
+      "jitter  0.013 ms (RFC 3550)",
+      "pdv     p95 0.200  p99 0.200 ms over the minimum (RFC 5481)",
+    ]);
+  });
+
+  test("omits unknown values and gives no loss direction for a stateless reflector", () => {
+    expect(probeSummary(target, findings([received(0, 100), lost(1), received(2, 90)]))).toContain("direction unknown");
+    const one = probeSummary(target, findings([received(0, 100)], { leftOut: 7 }));
+    expect(one).not.toMatch(/jitter|NaN|undefined/);
+    expect(one).toContain("7 samples before them are left out");
+    expect(probeSummary(target, findings([lost(0), note("late", 0)]))).toContain(
+      "All answers were too late. Set a longer time with -W.",
+    );
+  });
 });
 
-test("what is not known is not printed, and a stateless reflector gives no direction", () => {
-  expect(probeSummary(target, findings([received(0, 100), lost(1), received(2, 90)]))).toContain("direction unknown");
-  const one = probeSummary(target, findings([received(0, 100)], { leftOut: 7 }));
-  expect(one).not.toMatch(/jitter|NaN|undefined/);
-  expect(one).toContain("7 samples before them are left out");
-  expect(probeSummary(target, findings([lost(0), note("late", 0)]))).toContain(
-    "All answers were too late. Set a longer time with -W.",
-  );
+describe("probeProblem", () => {
+  test.each<[string, Partial<ProbeFindings>, Partial<ProbedTarget>, string, string]>([
+    ["no reply", {}, {}, "no-answer", "the host is down, or a firewall blocks UDP port 8862"],
+    ["no reply to an unauthenticated probe", {}, {}, "no-answer", "answers only if you use its key"],
+    [
+      "no reply to an authenticated probe",
+      {},
+      { authenticated: true },
+      "no-answer",
+      "another key, or without a key, does not answer",
+    ],
+    ["ICMP port unreachable", { unreachable: "ECONNREFUSED" }, {}, "port-unreachable", "No program uses UDP port 8862"],
+    ["no route", { unreachable: "ENETUNREACH" }, {}, "unreachable", "Cannot reach 192.0.2.9 (ENETUNREACH)"],
+    ["a local firewall", { unreachable: "EPERM" }, {}, "not-permitted", "does not allow sending the probes"],
+    [
+      "another key",
+      { refused: { "bad-hmac": 2 } },
+      { authenticated: true },
+      "bad-hmac",
+      "2 answers had no HMAC or one of another key",
+    ],
+    ["another program on the port", { refused: { short: 1, unmatched: 2 } }, {}, "no-stamp", "short 1, unmatched 2"],
+  ])("diagnoses %s and gives advice", (_, more, of, code, message) => {
+    const problem = probeProblem({ ...target, ...of }, findings([lost(0)], more));
+    expect(problem).toEqual({ code, message: expect.stringContaining(message) });
+    expect(probeSummary({ ...target, ...of }, findings([lost(0)], more))).toContain(message);
+  });
+
+  const REPORT = { at: "127.0.0.1:8000", node: "web-17", address: "192.0.2.9", port: 8862, consulStatus: "alive" };
+  const { at: SIDECAR_ADDRESS } = REPORT;
+  const CLOSED = { unreachable: "ECONNREFUSED" };
+  test.each<[string, SidecarReport, Partial<ProbeFindings>, string, string]>([
+    [
+      "a host that is down for Consul",
+      { ...REPORT, consulStatus: "failed" },
+      {},
+      "no-answer",
+      "Consul reports web-17 as failed.",
+    ],
+    [
+      "a closed port of a host that is up",
+      REPORT,
+      CLOSED,
+      "port-unreachable",
+      "No program uses UDP port 8862 on web-17",
+    ],
+    ["an unresponsive host that is up", REPORT, {}, "no-answer", "a firewall blocks UDP port 8862"],
+    [
+      "an unresponsive host that never answered",
+      { ...REPORT, isKnown: false, isGuest: true },
+      {},
+      "no-answer",
+      "a sidecar of an older release answers only some",
+    ],
+    [
+      "an unresponsive host of a small cluster",
+      { ...REPORT, isKnown: false },
+      {},
+      "no-answer",
+      "UDP port 8862.\nA stateless firewall must also allow the replies",
+    ],
+    ["large probes where small ones pass", REPORT, { smallProbesPass: true }, "no-answer", "Look at the MTU"],
+    ["no route, as the system says", REPORT, { unreachable: "ENETUNREACH" }, "unreachable", "Cannot reach 192.0.2.9"],
+    [
+      "a host without a sidecar",
+      { ...REPORT, refusal: "no-sidecar" },
+      CLOSED,
+      "port-unreachable",
+      "No sidecar runs on web-17.",
+    ],
+    [
+      "a host that left",
+      { ...REPORT, refusal: "no-sidecar", consulStatus: "left" },
+      {},
+      "no-answer",
+      "Consul reports web-17 as left.",
+    ],
+    [
+      "a record that cannot be used",
+      { ...REPORT, refusal: "not-trusted" },
+      {},
+      "no-answer",
+      "cluster list --node web-17",
+    ],
+    ["the host itself", { ...REPORT, refusal: "itself" }, {}, "no-answer", "web-17 is the host that sends the probes."],
+    ["another user's run", { ...REPORT, refusal: "busy" }, {}, "no-answer", "for another user now"],
+    [
+      "another port than the sidecar's",
+      { ...REPORT, refusal: "other-port", port: 9862 },
+      {},
+      "no-answer",
+      "answers probes at port 9862.",
+    ],
+    [
+      "a sidecar that does not probe",
+      { at: SIDECAR_ADDRESS, refusal: "not-ready" },
+      {},
+      "no-answer",
+      "has not joined the cluster yet",
+    ],
+    [
+      "a host outside of the cluster",
+      { at: SIDECAR_ADDRESS, refusal: "unknown-host" },
+      {},
+      "no-answer",
+      "far.example is not a host of this cluster.",
+    ],
+    [
+      "a reason of a later release",
+      { at: SIDECAR_ADDRESS, refusal: "tired" },
+      {},
+      "no-answer",
+      "did not send the probes: tired.",
+    ],
+    [
+      "no sidecar here",
+      { at: SIDECAR_ADDRESS, failure: "no sidecar answers" },
+      {},
+      "no-answer",
+      "hosts of its cluster: no sidecar answers",
+    ],
+    [
+      "an older sidecar here",
+      { at: SIDECAR_ADDRESS, failure: olderSidecarText(SIDECAR_ADDRESS) },
+      {},
+      "no-answer",
+      "is of an older release. Update it.",
+    ],
+  ])("uses the sidecar's report to explain %s", (_, sidecarReport, more, code, message) => {
+    const found = findings([lost(0), lost(1)], { ...more, sidecarReport });
+    expect(probeProblem(target, found)).toEqual({ code, message: expect.stringContaining(message) });
+    const text = probeSummary(target, found);
+    expect(text).toContain(`not measured: 2 probes sent, none answered\n`);
+    expect(text).not.toMatch(/%|undefined/);
+  });
+
+  test("reports no loss if no probe finished, and no problem if one got a reply", () => {
+    expect(probeProblem(target, findings([]))?.code).toBe("none-finished");
+    expect(probeSummary(target, findings([]))).toContain("not measured: 0 probes sent, none answered\n");
+    expect(probeProblem(target, findings([lost(0), received(1, 5)], { unreachable: "ECONNREFUSED" }))).toBeUndefined();
+  });
 });
 
-test.each<[string, Partial<ProbeFindings>, Partial<ProbedTarget>, string, string]>([
-  ["silence", {}, {}, "no-answer", "the host is down, or a firewall blocks UDP port 8862"],
-  ["silence to an unauthenticated probe", {}, {}, "no-answer", "answers only if you use its key"],
-  [
-    "silence to an authenticated probe",
-    {},
-    { authenticated: true },
-    "no-answer",
-    "another key, or without a key, does not answer",
-  ],
-  ["ICMP port unreachable", { unreachable: "ECONNREFUSED" }, {}, "port-unreachable", "No program uses UDP port 8862"],
-  ["no route", { unreachable: "ENETUNREACH" }, {}, "unreachable", "Cannot reach 192.0.2.9 (ENETUNREACH)"],
-  ["an own firewall", { unreachable: "EPERM" }, {}, "not-permitted", "does not allow sending the probes"],
-  [
-    "another key",
-    { refused: { "bad-hmac": 2 } },
-    { authenticated: true },
-    "bad-hmac",
-    "2 answers had no HMAC or one of another key",
-  ],
-  ["something else there", { refused: { short: 1, unmatched: 2 } }, {}, "no-stamp", "short 1, unmatched 2"],
-])("%s is named with what to do", (_, more, of, code, message) => {
-  const problem = probeProblem({ ...target, ...of }, findings([lost(0)], more));
-  expect(problem).toEqual({ code, message: expect.stringContaining(message) });
-  expect(probeSummary({ ...target, ...of }, findings([lost(0)], more))).toContain(message);
+describe("probeHeaderLine", () => {
+  test("escapes control characters in the host name", () => {
+    expect(probeHeaderLine({ ...target, host: "a\u001b[2J" })).toContain("a\\u001b[2J");
+  });
 });
 
-const WORD = { at: "127.0.0.1:8000", node: "web-17", address: "192.0.2.9", port: 8862, consulStatus: "alive" };
-const { at: AT } = WORD;
-const CLOSED = { unreachable: "ECONNREFUSED" };
-test.each<[string, SidecarReport, Partial<ProbeFindings>, string, string]>([
-  [
-    "a host that is down for Consul",
-    { ...WORD, consulStatus: "failed" },
-    {},
-    "no-answer",
-    "Consul reports web-17 as failed.",
-  ],
-  ["a closed port of a host that is up", WORD, CLOSED, "port-unreachable", "No program uses UDP port 8862 on web-17"],
-  ["a silent host that is up", WORD, {}, "no-answer", "a firewall blocks UDP port 8862"],
-  [
-    "a silent host that never answered",
-    { ...WORD, isKnown: false, isGuest: true },
-    {},
-    "no-answer",
-    "a sidecar of an older release answers only some",
-  ],
-  [
-    "a silent host of a small cluster",
-    { ...WORD, isKnown: false },
-    {},
-    "no-answer",
-    "UDP port 8862.\nA stateless firewall must also allow the replies",
-  ],
-  ["large probes where small ones pass", WORD, { smallProbesPass: true }, "no-answer", "Look at the MTU"],
-  ["no route, as the system says", WORD, { unreachable: "ENETUNREACH" }, "unreachable", "Cannot reach 192.0.2.9"],
-  [
-    "a host without a sidecar",
-    { ...WORD, refusal: "no-sidecar" },
-    CLOSED,
-    "port-unreachable",
-    "No sidecar runs on web-17.",
-  ],
-  [
-    "a host that left",
-    { ...WORD, refusal: "no-sidecar", consulStatus: "left" },
-    {},
-    "no-answer",
-    "Consul reports web-17 as left.",
-  ],
-  ["a record that cannot be used", { ...WORD, refusal: "not-trusted" }, {}, "no-answer", "cluster list --node web-17"],
-  ["the host itself", { ...WORD, refusal: "itself" }, {}, "no-answer", "web-17 is the host that sends the probes."],
-  ["another user's run", { ...WORD, refusal: "busy" }, {}, "no-answer", "for another user now"],
-  [
-    "another port than the sidecar's",
-    { ...WORD, refusal: "other-port", port: 9862 },
-    {},
-    "no-answer",
-    "answers probes at port 9862.",
-  ],
-  [
-    "a sidecar that does not probe",
-    { at: AT, refusal: "not-ready" },
-    {},
-    "no-answer",
-    "has not joined the cluster yet",
-  ],
-  [
-    "a host outside of the cluster",
-    { at: AT, refusal: "unknown-host" },
-    {},
-    "no-answer",
-    "far.example is not a host of this cluster.",
-  ],
-  ["a reason of a later release", { at: AT, refusal: "tired" }, {}, "no-answer", "did not send the probes: tired."],
-  [
-    "no sidecar here",
-    { at: AT, failure: "no sidecar answers" },
-    {},
-    "no-answer",
-    "hosts of its cluster: no sidecar answers",
-  ],
-  [
-    "an older sidecar here",
-    { at: AT, failure: olderSidecarText(AT) },
-    {},
-    "no-answer",
-    "is of an older release. Update it.",
-  ],
-])("%s: not measured, and why", (_, word, more, code, message) => {
-  const found = findings([lost(0), lost(1)], { ...more, sidecarReport: word });
-  expect(probeProblem(target, found)).toEqual({ code, message: expect.stringContaining(message) });
-  const text = probeSummary(target, found);
-  expect(text).toContain(`not measured: 2 probes sent, none answered\n`);
-  expect(text).not.toMatch(/%|undefined/);
-});
-
-test("nothing finished is no loss; one answer is no problem", () => {
-  expect(probeProblem(target, findings([]))?.code).toBe("none-finished");
-  expect(probeSummary(target, findings([]))).toContain("not measured: 0 probes sent, none answered\n");
-  expect(probeProblem(target, findings([lost(0), received(1, 5)], { unreachable: "ECONNREFUSED" }))).toBeUndefined();
-});
-
-test("a name from the command line cannot write on the terminal", () => {
-  expect(probeHeaderLine({ ...target, host: "a\u001b[2J" })).toContain("a\\u001b[2J");
-});
-
-describe("--json", () => {
+describe("probeDocument and summaryDocument", () => {
   const schema = JSON.parse(readFileSync(join(projectRoot(), "schemas/probe.schema.json"), "utf8")) as {
     $defs: Record<string, { properties: object }>;
   };
@@ -235,21 +261,21 @@ describe("--json", () => {
     { schemaVersion: 1, error: { code: "unresolvable", message: "no", exitCode: 1 } },
   ];
 
-  test.each(cases)("%j is as the schema says, with every field of it", (document) => {
+  test.each(cases)("produce %j with exactly the fields of the schema", (document) => {
     validate(JSON.parse(JSON.stringify(document)));
     expect(validate.errors).toBeNull();
     const kind = "type" in document ? document.type : "error";
     expect(Object.keys(document).sort()).toEqual(Object.keys(schema.$defs[kind]?.properties ?? {}).sort());
   });
 
-  test("the schema refuses a missing field and a wrong outcome", () => {
+  test("have a schema that rejects a missing field and an invalid outcome", () => {
     const [first] = cases;
     expect(validate({ ...first, outcome: "maybe" })).toBe(false);
     const { rttMs: _, ...missing } = first as ReturnType<typeof probeDocument>;
     expect(validate(missing)).toBe(false);
   });
 
-  test("unknown is null, milliseconds and ratios are the units", () => {
+  test("use milliseconds and ratios, and null for unknown values", () => {
     const unanswered = summaryDocument(target, findings([lost(0)]));
     expect(unanswered).toMatchObject({
       answered: false,

@@ -1,4 +1,3 @@
-/** `policy rank`: places between which only chance decides are equal, and the order follows the score that is shown. */
 import { rankingTable } from "../../../../../src/cli/views/work/ranking.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
 
@@ -10,30 +9,32 @@ const rowsOf = (text: string) =>
     .slice(3)
     .map((line) => line.trim().split(/ {2,}/).slice(0, 4));
 
-test("a difference that does not count is not shown, and what is free decides", async () => {
-  const decision = await decideOver(
-    [
-      candidate(1, { latencyUs: 300, freeCpuPpm: 400_000, freeMemoryPpm: 900_000, workloadCount: 3 }),
-      candidate(2, { latencyUs: 500, freeCpuPpm: 900_000, freeMemoryPpm: 900_000, workloadCount: 1 }),
-      candidate(3, { latencyUs: 400, freeCpuPpm: 900_000, freeMemoryPpm: 900_000, workloadCount: 1 }),
-      candidate(4, { latencyUs: 50_000, freeCpuPpm: 1_000_000, freeMemoryPpm: 1_000_000, workloadCount: 0 }),
-    ],
-    { spawn: evaluator({ scoring }) },
-    { leftOut: [{ node: "node-5", reason: "loses packets" }] },
-  );
-  const text = rankingTable(decision, options);
-  const [first, second, ...others] = rowsOf(text);
-  expect([first, second]).toEqual(
-    expect.arrayContaining([
-      ["=1", "node-2", "eligible", "0.997"],
-      ["=1", "node-3", "eligible", "0.997"],
-    ]),
-  );
-  expect(others).toEqual([
-    ["3", "node-1", "eligible", "0.997"],
-    ["4", "node-4", "eligible", "0.517"],
-    ["-", "node-5", "left out", "-"],
-  ]);
-  expect(text).toContain("free: 40% CPU, 90% memory; 3 workloads");
-  expect(text).toContain("4 eligible, 0 violating, 0 excluded, 1 left out\n");
+describe("rankingTable", () => {
+  test("shows equal scores for negligible differences and ranks those nodes by free capacity", async () => {
+    const decision = await decideOver(
+      [
+        candidate(1, { latencyUs: 300, freeCpuPpm: 400_000, freeMemoryPpm: 900_000, workloadCount: 3 }),
+        candidate(2, { latencyUs: 500, freeCpuPpm: 900_000, freeMemoryPpm: 900_000, workloadCount: 1 }),
+        candidate(3, { latencyUs: 400, freeCpuPpm: 900_000, freeMemoryPpm: 900_000, workloadCount: 1 }),
+        candidate(4, { latencyUs: 50_000, freeCpuPpm: 1_000_000, freeMemoryPpm: 1_000_000, workloadCount: 0 }),
+      ],
+      { spawn: evaluator({ scoring }) },
+      { leftOut: [{ node: "node-5", reason: "loses packets" }] },
+    );
+    const text = rankingTable(decision, options);
+    const [first, second, ...others] = rowsOf(text);
+    expect([first, second]).toEqual(
+      expect.arrayContaining([
+        ["=1", "node-2", "eligible", "0.997"],
+        ["=1", "node-3", "eligible", "0.997"],
+      ]),
+    );
+    expect(others).toEqual([
+      ["3", "node-1", "eligible", "0.997"],
+      ["4", "node-4", "eligible", "0.517"],
+      ["-", "node-5", "left out", "-"],
+    ]);
+    expect(text).toContain("free: 40% CPU, 90% memory; 3 workloads");
+    expect(text).toContain("4 eligible, 0 violating, 0 excluded, 1 left out\n");
+  });
 });

@@ -1,8 +1,10 @@
 import { spawnDocument, spawnLines } from "../../../../../src/cli/views/work/spawn-view.js";
 import { ONLY_NODE } from "../../../../../src/policy/why.js";
 
-test("spawnLines: a failover time is given only if another node can run the workload", () => {
-  const printed = (why: string) => spawnLines(spawnDocument({ node: "host-1", failover_s: 49 }, why));
-  expect(printed("the best of 2 nodes by policy near")).toContain("it runs on another node after about 49 s");
-  expect(printed(`${ONLY_NODE} by policy near`)).toContain("if host-1 fails, it waits until another node can run it");
+describe("spawnLines", () => {
+  test("gives a failover time only if another node can run the workload", () => {
+    const printed = (why: string) => spawnLines(spawnDocument({ node: "host-1", failover_s: 49 }, why));
+    expect(printed("the best of 2 nodes by policy near")).toContain("it runs on another node after about 49 s");
+    expect(printed(`${ONLY_NODE} by policy near`)).toContain("if host-1 fails, it waits until another node can run it");
+  });
 });

@@ -1,4 +1,4 @@
-/** What was carried, from statements of both ends: sums, amounts, and whether the two counts agree. */
+/** Tests how the traffic reports of both ends are summed, priced, compared and printed. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ const [own, peer] = [identity(1), identity(2)];
 const MB = 1_000_000;
 const withPeer = (bytesIn: number, bytesOut: number, more: Partial<UsageRow> = {}): UsageRow =>
   row({ peers: [{ key: keyOf(peer), node: "node-2", bytesIn, bytesOut }], ...more });
-const told = (
+const peerReport = (
   bytesIn: number,
   bytesOut: number,
   more: object = {},
@@ -28,223 +28,243 @@ const told = (
   statement({ node: "node-2", rows: [], seen: [seenOf(own, { bytesIn, bytesOut, ...more })], ...of }, peer);
 const verdict = (statements: readonly Signed<UsageStatement>[]) => usageOf(statements)[0]?.peers[0]?.verdict;
 
-test.each([
-  ["the same", 40 * MB, PERIOD_MS, "agreed"],
-  ["what headers may make of it", 41.5 * MB, PERIOD_MS, "agreed"],
-  ["much less", 20 * MB, PERIOD_MS, "differs"],
-  ["much more", 80 * MB, PERIOD_MS, "differs"],
-  ["nothing, though it counted", 0, PERIOD_MS, "differs"],
-  ["less, and it began to count later", 20 * MB, PERIOD_MS / 2, "unconfirmed"],
-  ["more, though it began to count later", 80 * MB, PERIOD_MS / 2, "differs"],
-] as const)("of 40 MB that the node says the peer counted %s: %s", (_, bytesOut, meteredMs, expected) => {
-  expect(verdict([statement({ rows: [withPeer(0, 40 * MB)] }), told(0, bytesOut, { meteredMs })])).toBe(expected);
-});
-
-test("without a word of the peer's nothing is confirmed; before the period has ended at both ends nothing is judged", () => {
-  const said = statement({ rows: [withPeer(0, 40 * MB)] });
-  expect(usageOf([said])[0]).toMatchObject({ confirmed: { bytesOut: 0 }, peers: [{ verdict: "unconfirmed" }] });
-  expect(verdict([said, told(0, 0, {}, { untilMs: START_MS + 1_000 })])).toBe("open");
-  expect(verdict([statement({ rows: [withPeer(0, 40 * MB)], untilMs: START_MS + 1_000 }), told(0, 40 * MB)])).toBe(
-    "open",
-  );
-});
-
-test("a period that was cut short is judged once its node has gone on to a later one", () => {
-  const [own1, peer1] = [
-    statement({ rows: [withPeer(0, 40 * MB)], untilMs: START_MS + 30_000 }),
-    told(0, 40 * MB, {}, { untilMs: START_MS + 30_000 }),
-  ];
-  const later = { periodStartMs: START_MS + 5 * PERIOD_MS, untilMs: START_MS + 5 * PERIOD_MS, rows: [], seen: [] };
-  expect(verdict([own1, peer1])).toBe("open");
-  expect(verdict([own1, peer1, statement(later)])).toBe("open");
-  expect(verdict([own1, peer1, statement(later), statement({ ...later, node: "node-2" }, peer)])).toBe("agreed");
-});
-
-test("confirmed is the lesser of both counts, whoever says more", () => {
-  expect(usageOf([statement({ rows: [withPeer(3 * MB, 80 * MB)] }), told(5 * MB, 20 * MB)])[0]?.confirmed).toEqual({
-    bytesIn: 3 * MB,
-    bytesOut: 20 * MB,
+describe("usageOf", () => {
+  test.each([
+    ["the same", 40 * MB, PERIOD_MS, "agreed"],
+    ["what headers may make of it", 41.5 * MB, PERIOD_MS, "agreed"],
+    ["much less", 20 * MB, PERIOD_MS, "differs"],
+    ["much more", 80 * MB, PERIOD_MS, "differs"],
+    ["nothing, though it counted", 0, PERIOD_MS, "differs"],
+    ["less, and it began to count later", 20 * MB, PERIOD_MS / 2, "unconfirmed"],
+    ["more, though it began to count later", 80 * MB, PERIOD_MS / 2, "differs"],
+  ] as const)("compares a node's 40 MB with a peer that counted %s: %s", (_, bytesOut, meteredMs, expected) => {
+    expect(verdict([statement({ rows: [withPeer(0, 40 * MB)] }), peerReport(0, bytesOut, { meteredMs })])).toBe(
+      expected,
+    );
   });
-});
 
-test("a peer's word counts for its own key only: a third node's of the same exchange is not it", () => {
-  const third = statement({ node: "node-3", rows: [], seen: [seenOf(own, { bytesOut: 40 * MB })] }, identity(3));
-  expect(verdict([statement({ rows: [withPeer(0, 40 * MB)] }), third])).toBe("unconfirmed");
-});
+  test("confirms nothing without the peer's report, and leaves a period open until both ends have closed it", () => {
+    const said = statement({ rows: [withPeer(0, 40 * MB)] });
+    expect(usageOf([said])[0]).toMatchObject({ confirmed: { bytesOut: 0 }, peers: [{ verdict: "unconfirmed" }] });
+    expect(verdict([said, peerReport(0, 0, {}, { untilMs: START_MS + 1_000 })])).toBe("open");
+    expect(
+      verdict([statement({ rows: [withPeer(0, 40 * MB)], untilMs: START_MS + 1_000 }), peerReport(0, 40 * MB)]),
+    ).toBe("open");
+  });
 
-test("traffic with a peer costs the price to where it is, and the rest that of the row", () => {
-  const peers = [
-    { key: keyOf(peer), node: "node-2", bytesIn: 0, bytesOut: 30 * MB, priceMicroUsdPerGb: 0 },
-    { key: keyOf(identity(3)), node: "node-3", bytesIn: 0, bytesOut: 10 * MB },
-  ];
-  const [usage] = usageOf([
-    statement({
-      rows: [
-        row({
-          bytesIn: 0,
-          bytesOut: 50 * MB,
-          priceMicroUsdPerGb: 90_000,
-          peers: peers.sort((a, b) => (a.key < b.key ? -1 : 1)),
-        }),
-      ],
-    }),
-  ]);
-  expect(usage?.amountFemtoUsd).toBe(90_000n * 20n * BigInt(MB));
-  expect([...(usage?.pricesMicroUsdPerGb ?? [])].sort((a, b) => a - b)).toEqual([0, 90_000]);
-});
+  test("compares a truncated period once both nodes have reported a later one", () => {
+    const [own1, peer1] = [
+      statement({ rows: [withPeer(0, 40 * MB)], untilMs: START_MS + 30_000 }),
+      peerReport(0, 40 * MB, {}, { untilMs: START_MS + 30_000 }),
+    ];
+    const later = { periodStartMs: START_MS + 5 * PERIOD_MS, untilMs: START_MS + 5 * PERIOD_MS, rows: [], seen: [] };
+    expect(verdict([own1, peer1])).toBe("open");
+    expect(verdict([own1, peer1, statement(later)])).toBe("open");
+    expect(verdict([own1, peer1, statement(later), statement({ ...later, node: "node-2" }, peer)])).toBe("agreed");
+  });
 
-test("the amount is exact: each byte at the price of its time; a part without a price has none", () => {
-  const parts = (prices: (number | undefined)[]) => {
-    const rows = prices.map((priceMicroUsdPerGb): UsageRow => {
-      const { priceMicroUsdPerGb: _, ...rest } = row({ bytesIn: 1, bytesOut: 999_999_999_999 });
-      return priceMicroUsdPerGb === undefined ? rest : { ...rest, priceMicroUsdPerGb };
+  test("confirms the smaller of the two counts in each direction", () => {
+    expect(
+      usageOf([statement({ rows: [withPeer(3 * MB, 80 * MB)] }), peerReport(5 * MB, 20 * MB)])[0]?.confirmed,
+    ).toEqual({
+      bytesIn: 3 * MB,
+      bytesOut: 20 * MB,
     });
-    return usageOf([
-      statement({ rows: rows.sort((a, b) => (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1)) }),
-    ])[0];
-  };
-  expect(parts([10_000, 25_000])).toMatchObject({
-    amountFemtoUsd: 10n ** 12n * 35_000n,
-    pricesMicroUsdPerGb: [10_000, 25_000],
-    bytesOut: 2 * 999_999_999_999,
   });
-  expect(parts([undefined, 25_000])?.amountFemtoUsd).toBeUndefined();
-  expect(femtoUsdText(10n ** 12n * 35_000n)).toBe("35");
-  expect(femtoUsdText(1n)).toBe("0.000000000000001");
-  expect(femtoUsdText(0n)).toBe("0");
-});
 
-test("of one period the latest word counts, and its parts are added", () => {
-  const early = statement({ untilMs: START_MS + 1_000, rows: [row({ bytesOut: 5, meteredMs: 1_000 })] });
-  const late = statement({ rows: [row({ bytesOut: 7 })] });
-  const second = statement({ part: 1, rows: [row({ bytesOut: 11, meteredMs: 0 })] });
-  for (const order of [
-    [early, late, second],
-    [second, late, early],
-  ])
-    expect(usageOf(order)).toMatchObject([
-      { bytesOut: 18, meteredMs: PERIOD_MS, statements: [late.hash, second.hash] },
+  test("does not accept a third node's report in place of the peer's", () => {
+    const third = statement({ node: "node-3", rows: [], seen: [seenOf(own, { bytesOut: 40 * MB })] }, identity(3));
+    expect(verdict([statement({ rows: [withPeer(0, 40 * MB)] }), third])).toBe("unconfirmed");
+  });
+
+  test("applies a peer's own price to its traffic and the row's price to the rest", () => {
+    const peers = [
+      { key: keyOf(peer), node: "node-2", bytesIn: 0, bytesOut: 30 * MB, priceMicroUsdPerGb: 0 },
+      { key: keyOf(identity(3)), node: "node-3", bytesIn: 0, bytesOut: 10 * MB },
+    ];
+    const [usage] = usageOf([
+      statement({
+        rows: [
+          row({
+            bytesIn: 0,
+            bytesOut: 50 * MB,
+            priceMicroUsdPerGb: 90_000,
+            peers: peers.sort((a, b) => (a.key < b.key ? -1 : 1)),
+          }),
+        ],
+      }),
     ]);
-});
+    expect(usage?.amountFemtoUsd).toBe(90_000n * 20n * BigInt(MB));
+    expect([...(usage?.pricesMicroUsdPerGb ?? [])].sort((a, b) => a - b)).toEqual([0, 90_000]);
+  });
 
-test("a statement that follows another one than the one at hand is named", () => {
-  const first = statement();
-  const next = (previousHash: string) =>
-    statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS, previousHash });
-  expect(hashChainBreaks([first, next(first.hash)])).toEqual([]);
-  expect(hashChainBreaks([statement({ rows: [row({ bytesOut: 1 })] }), next(first.hash)])).toEqual([
-    { node: "node-1", datacenter: "dc1", periodStartMs: START_MS + PERIOD_MS },
-  ]);
-});
-
-test("in a file, a trusted key that speaks for another node takes both out: whose keys they are it was not told", async () => {
-  const dir = mkdtempSync(join(tmpdir(), "usage-"));
-  try {
-    const file = async (...statements: Signed<UsageStatement>[]) => {
-      const path = join(dir, "usage.json");
-      writeFileSync(
-        path,
-        JSON.stringify({
-          statements: statements.map(({ sealed }) => ({ sealed: Buffer.from(sealed).toString("base64") })),
-          rotations: [],
-        }),
-      );
-      const { statements: taken, rejected } = await readStatementsFromFile(path, new Set([keyOf(own), keyOf(peer)]), {
-        fromMs: 0,
-        toMs: 0,
+  test("computes the exact amount at each part's price, and no amount if a part has no price", () => {
+    const parts = (prices: (number | undefined)[]) => {
+      const rows = prices.map((priceMicroUsdPerGb): UsageRow => {
+        const { priceMicroUsdPerGb: _, ...rest } = row({ bytesIn: 1, bytesOut: 999_999_999_999 });
+        return priceMicroUsdPerGb === undefined ? rest : { ...rest, priceMicroUsdPerGb };
       });
-      return {
-        taken: taken.map(({ record }) => record.node),
-        rejected: rejected.map(({ reason }) => reason.replace(/key [0-9a-f]+/, "key K")),
-      };
+      return usageOf([
+        statement({ rows: rows.sort((a, b) => (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1)) }),
+      ])[0];
     };
-    const [honest, others] = [statement(), statement({ node: "node-2" }, peer)];
-    expect(await file(honest, others)).toEqual({ taken: ["node-1", "node-2"], rejected: [] });
-    const lie = statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS }, peer); // in node-1's name
-    const said = "signed by key K: this key signs for two nodes, or two keys sign for this node";
-    expect(await file(honest, others, lie)).toEqual({ taken: [], rejected: [said, said, said] });
-    expect(await file(honest, lie)).toEqual({ taken: [], rejected: [said, said] });
-    await expect(file()).resolves.toEqual({ taken: [], rejected: [] });
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+    expect(parts([10_000, 25_000])).toMatchObject({
+      amountFemtoUsd: 10n ** 12n * 35_000n,
+      pricesMicroUsdPerGb: [10_000, 25_000],
+      bytesOut: 2 * 999_999_999_999,
+    });
+    expect(parts([undefined, 25_000])?.amountFemtoUsd).toBeUndefined();
+    expect(femtoUsdText(10n ** 12n * 35_000n)).toBe("35");
+    expect(femtoUsdText(1n)).toBe("0.000000000000001");
+    expect(femtoUsdText(0n)).toBe("0");
+  });
+
+  test("uses the latest report of a period and adds up its parts", () => {
+    const early = statement({ untilMs: START_MS + 1_000, rows: [row({ bytesOut: 5, meteredMs: 1_000 })] });
+    const late = statement({ rows: [row({ bytesOut: 7 })] });
+    const second = statement({ part: 1, rows: [row({ bytesOut: 11, meteredMs: 0 })] });
+    for (const order of [
+      [early, late, second],
+      [second, late, early],
+    ])
+      expect(usageOf(order)).toMatchObject([
+        { bytesOut: 18, meteredMs: PERIOD_MS, statements: [late.hash, second.hash] },
+      ]);
+  });
+});
+
+describe("hashChainBreaks", () => {
+  test("names a report whose previous hash does not match the preceding report", () => {
+    const first = statement();
+    const next = (previousHash: string) =>
+      statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS, previousHash });
+    expect(hashChainBreaks([first, next(first.hash)])).toEqual([]);
+    expect(hashChainBreaks([statement({ rows: [row({ bytesOut: 1 })] }), next(first.hash)])).toEqual([
+      { node: "node-1", datacenter: "dc1", periodStartMs: START_MS + PERIOD_MS },
+    ]);
+  });
+});
+
+describe("readStatementsFromFile", () => {
+  test("rejects the reports of both nodes if one trusted key signs for both", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "usage-"));
+    try {
+      const file = async (...statements: Signed<UsageStatement>[]) => {
+        const path = join(dir, "usage.json");
+        writeFileSync(
+          path,
+          JSON.stringify({
+            statements: statements.map(({ sealed }) => ({ sealed: Buffer.from(sealed).toString("base64") })),
+            rotations: [],
+          }),
+        );
+        const { statements: taken, rejected } = await readStatementsFromFile(path, new Set([keyOf(own), keyOf(peer)]), {
+          fromMs: 0,
+          toMs: 0,
+        });
+        return {
+          taken: taken.map(({ record }) => record.node),
+          rejected: rejected.map(({ reason }) => reason.replace(/key [0-9a-f]+/, "key K")),
+        };
+      };
+      const [honest, others] = [statement(), statement({ node: "node-2" }, peer)];
+      expect(await file(honest, others)).toEqual({ taken: ["node-1", "node-2"], rejected: [] });
+      // The peer's key signs this report in node-1's name.
+      const lie = statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS }, peer);
+      const said = "signed by key K: this key signs for two nodes, or two keys sign for this node";
+      expect(await file(honest, others, lie)).toEqual({ taken: [], rejected: [said, said, said] });
+      expect(await file(honest, lie)).toEqual({ taken: [], rejected: [said, said] });
+      await expect(file()).resolves.toEqual({ taken: [], rejected: [] });
+    } finally {
+      rmSync(dir, { recursive: true, force: true });
+    }
+  });
 });
 
 const read = (statements: Signed<UsageStatement>[]) => ({ statements, rejected: [], rotations: [] });
 
-test("rows by what is asked, one of all workloads of a node too; the table and the CSV say the same", () => {
-  const other = row({ allocation: "1b".repeat(4), job: '=2+5,"x"', bytesIn: 2, bytesOut: 3 });
-  const statements = [
-    statement({ rows: [withPeer(0, 40 * MB), other] }),
-    told(0, 40 * MB),
-    statement({ node: "node-3", rows: [row({ allocation: "c0c0c0c0" })] }, identity(3)),
-  ];
-  const byNode = usageDocument(read(statements), ["node"], []);
-  expect(byNode.rows).toMatchObject([
-    { node: "node-1", bytesIn: MB + 2, bytesOut: 50 * MB + 3, peers: { agreed: 1 }, workload: null },
-    { node: "node-3", bytesOut: 50 * MB },
-  ]);
-  expect(
-    usageTable(byNode, { columns: Infinity, color: false })
-      .split("\n")
-      .map((line) => line.trimEnd()),
-  ).toEqual([
-    "NODE         IN      OUT  PRICE/GB          AMOUNT  CONFIRMED  PEERS",
-    "node-1  1.00 MB  50.0 MB     $0.01  $0.00051000005    40.0 MB  1 agreed",
-    "node-3  1.00 MB  50.0 MB     $0.01        $0.00051        0 B  -",
-    "total   2.00 MB   100 MB     $0.01  $0.00102000005    40.0 MB  1 agreed",
-  ]);
-  const unpriced = usageDocument(read([statement({ isDefaultPrice: true, rows: [row()] })]), ["node"], []);
-  expect(unpriced.rows).toMatchObject([{ pricePerGb: 0.01, amountUsd: "0.00051" }]); // programs have the number
-  expect(usageTable(unpriced, { columns: Infinity, color: false }).split("\n")[1]?.trimEnd()).toMatch(
-    /MB +- +- +0 B +-$/,
-  );
-  // A spreadsheet must not take a job's name for a formula.
-  const csv = usageCsv(usageDocument(read(statements), ["workload", "allocation"], []));
-  expect(csv.split("\r\n")).toContainEqual(expect.stringMatching(/^"'=2\+5,""x""",1b1b1b1b,2,3,/));
-  expect(usageDocument(read(statements), ["node"], [ALLOCATION.slice(0, 8)]).rows).toHaveLength(1);
-  expect(usageTable(usageDocument(read([]), ["node"], []), { columns: 80, color: false })).toMatch(
-    /^No traffic was reported/,
-  );
+describe("usageDocument, usageTable and usageCsv", () => {
+  test("group the rows as requested and show the same figures", () => {
+    const other = row({ allocation: "1b".repeat(4), job: '=2+5,"x"', bytesIn: 2, bytesOut: 3 });
+    const statements = [
+      statement({ rows: [withPeer(0, 40 * MB), other] }),
+      peerReport(0, 40 * MB),
+      statement({ node: "node-3", rows: [row({ allocation: "c0c0c0c0" })] }, identity(3)),
+    ];
+    const byNode = usageDocument(read(statements), ["node"], []);
+    expect(byNode.rows).toMatchObject([
+      { node: "node-1", bytesIn: MB + 2, bytesOut: 50 * MB + 3, peers: { agreed: 1 }, workload: null },
+      { node: "node-3", bytesOut: 50 * MB },
+    ]);
+    expect(
+      usageTable(byNode, { columns: Infinity, color: false })
+        .split("\n")
+        .map((line) => line.trimEnd()),
+    ).toEqual([
+      "NODE         IN      OUT  PRICE/GB          AMOUNT  CONFIRMED  PEERS",
+      "node-1  1.00 MB  50.0 MB     $0.01  $0.00051000005    40.0 MB  1 agreed",
+      "node-3  1.00 MB  50.0 MB     $0.01        $0.00051        0 B  -",
+      "total   2.00 MB   100 MB     $0.01  $0.00102000005    40.0 MB  1 agreed",
+    ]);
+    const unpriced = usageDocument(read([statement({ isDefaultPrice: true, rows: [row()] })]), ["node"], []);
+    // The JSON keeps the amount at the default price, although the table hides it.
+    expect(unpriced.rows).toMatchObject([{ pricePerGb: 0.01, amountUsd: "0.00051" }]);
+    expect(usageTable(unpriced, { columns: Infinity, color: false }).split("\n")[1]?.trimEnd()).toMatch(
+      /MB +- +- +0 B +-$/,
+    );
+    // A spreadsheet must not run a job name as a formula.
+    const csv = usageCsv(usageDocument(read(statements), ["workload", "allocation"], []));
+    expect(csv.split("\r\n")).toContainEqual(expect.stringMatching(/^"'=2\+5,""x""",1b1b1b1b,2,3,/));
+    expect(usageDocument(read(statements), ["node"], [ALLOCATION.slice(0, 8)]).rows).toHaveLength(1);
+    expect(usageTable(usageDocument(read([]), ["node"], []), { columns: 80, color: false })).toMatch(
+      /^No traffic was reported/,
+    );
+  });
 });
 
-test.each([
-  ["24h", 1_000_000_000 - 86_400_000],
-  ["2026-11-29", Date.UTC(2026, 10, 29)],
-  ["2026-11-29T10:30", Date.UTC(2026, 10, 29, 10, 30)],
-  ["2026-11-29T10:30:05Z", Date.UTC(2026, 10, 29, 10, 30, 5)],
-  ["2026-11-29 10:30", Date.UTC(2026, 10, 29, 10, 30)],
-  ["2026-11-29T10:30:05+01:00", Date.UTC(2026, 10, 29, 9, 30, 5)],
-  ["2026-11-29 10:30:05 UTC", Date.UTC(2026, 10, 29, 10, 30, 5)],
-  ["2026-11-29 10:30:05 -0230", Date.UTC(2026, 10, 29, 13, 0, 5)],
-  ["2026-11-29 10:30:05.123456789 +0100 CET", Date.UTC(2026, 10, 29, 9, 30, 5, 123)],
-  ["1h30m", 1_000_000_000 - 5_400_000],
-  ["2 days ago", 1_000_000_000 - 172_800_000],
-])("a time: %s", (text, expected) => expect(parseTimeFlag("--since", text, 1_000_000_000)).toBe(expected));
-test.each(["yesterday", "24", "2026-13-01", "2026-02-30", "2026-11-31T10:00", "29.11.2026", "11/12/2026", "-5h", ""])(
-  "no time: %j",
-  (text) => expect(() => parseTimeFlag("--since", text, 0)).toThrow("--since"),
-);
-test.each([
-  [0, "0 B"],
-  [999, "999 B"],
-  [1_000, "1.00 kB"],
-  [12_345_678, "12.3 MB"],
-  [999_000_000_000, "999 GB"],
-])("%d bytes are %s", (bytes, text) => expect(bytesText(bytes)).toBe(text));
+describe("parseTimeFlag", () => {
+  test.each([
+    ["24h", 1_000_000_000 - 86_400_000],
+    ["2026-11-29", Date.UTC(2026, 10, 29)],
+    ["2026-11-29T10:30", Date.UTC(2026, 10, 29, 10, 30)],
+    ["2026-11-29T10:30:05Z", Date.UTC(2026, 10, 29, 10, 30, 5)],
+    ["2026-11-29 10:30", Date.UTC(2026, 10, 29, 10, 30)],
+    ["2026-11-29T10:30:05+01:00", Date.UTC(2026, 10, 29, 9, 30, 5)],
+    ["2026-11-29 10:30:05 UTC", Date.UTC(2026, 10, 29, 10, 30, 5)],
+    ["2026-11-29 10:30:05 -0230", Date.UTC(2026, 10, 29, 13, 0, 5)],
+    ["2026-11-29 10:30:05.123456789 +0100 CET", Date.UTC(2026, 10, 29, 9, 30, 5, 123)],
+    ["1h30m", 1_000_000_000 - 5_400_000],
+    ["2 days ago", 1_000_000_000 - 172_800_000],
+  ])("parses %s", (text, expected) => expect(parseTimeFlag("--since", text, 1_000_000_000)).toBe(expected));
+  test.each(["yesterday", "24", "2026-13-01", "2026-02-30", "2026-11-31T10:00", "29.11.2026", "11/12/2026", "-5h", ""])(
+    "rejects %j",
+    (text) => expect(() => parseTimeFlag("--since", text, 0)).toThrow("--since"),
+  );
+});
+describe("bytesText", () => {
+  test.each([
+    [0, "0 B"],
+    [999, "999 B"],
+    [1_000, "1.00 kB"],
+    [12_345_678, "12.3 MB"],
+    [999_000_000_000, "999 GB"],
+  ])("formats %d bytes as %s", (bytes, text) => expect(bytesText(bytes)).toBe(text));
+});
 
-test("beside a CSV, the name of a report that is not used cannot control the terminal", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-usage-"));
-  try {
-    const path = join(folder, "\u001b[2J.json");
-    writeFileSync(path, JSON.stringify({ statements: [{ sealed: "" }], rotations: [] }));
-    const argv = ["--from", path, "--trust", keyOf(own), "--csv", "-o", join(folder, "usage.csv")];
-    const command = new ClusterUsage(argv, await Config.load(projectRoot()));
-    const logged = jest.spyOn(command, "logToStderr").mockImplementation(() => {});
-    await command.run();
-    expect(logged.mock.calls).toEqual([[expect.stringMatching(/^not used: [ -~]*\\u001b\[2J\.json: [ -~]*$/)]]);
-  } finally {
-    process.exitCode = 0;
-    rmSync(folder, { recursive: true });
-  }
+describe("cluster usage --csv", () => {
+  test("escapes control characters in the name of a rejected report", async () => {
+    const folder = mkdtempSync(join(tmpdir(), "ibrl-usage-"));
+    try {
+      const path = join(folder, "\u001b[2J.json");
+      writeFileSync(path, JSON.stringify({ statements: [{ sealed: "" }], rotations: [] }));
+      const argv = ["--from", path, "--trust", keyOf(own), "--csv", "-o", join(folder, "usage.csv")];
+      const command = new ClusterUsage(argv, await Config.load(projectRoot()));
+      const logged = jest.spyOn(command, "logToStderr").mockImplementation(() => {});
+      await command.run();
+      expect(logged.mock.calls).toEqual([[expect.stringMatching(/^not used: [ -~]*\\u001b\[2J\.json: [ -~]*$/)]]);
+    } finally {
+      process.exitCode = 0;
+      rmSync(folder, { recursive: true });
+    }
+  });
 });
