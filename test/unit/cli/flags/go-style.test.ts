@@ -20,7 +20,9 @@ describe("BaseCommand", () => {
   test("is the base class of every command, so all accept Go-style flags", async () => {
     const own = Object.keys(commands).filter((id) => !/^(help|autocomplete)/.test(id));
     for (const id of own) {
-      const loaded = (await import(`../../src/commands/${id.replace(":", "/")}.js`)) as { default: typeof BaseCommand };
+      const loaded = (await import(`../../../../src/commands/${id.replace(":", "/")}.js`)) as {
+        default: typeof BaseCommand;
+      };
       expect([id, loaded.default.prototype instanceof BaseCommand]).toEqual([id, true]);
     }
   }, 60_000);
