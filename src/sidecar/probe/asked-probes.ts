@@ -79,22 +79,22 @@ export type AskedEvent =
 /**
  * Lost probes are not counted for this long while the target does not know this node, and has yet to read its record.
  */
-const GREETING_MS = 15_000;
-const SCAN_GREETING = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
+const WARM_UP_MS = 15_000;
+const SCAN_WARM_UP = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
 /** A request waits this long for the record of a node that is not yet a known peer. */
-const RECORD_MS = 5_000;
+const RECORD_TIMEOUT_MS = 5_000;
 /** The addresses of unknown senders are looked up in Consul at most this often. */
-const CALLERS_MS = 10_000;
+const SENDER_LOOKUP_INTERVAL_MS = 10_000;
 /** An unknown sender is forgotten after this time without a probe. */
-const STRANGER_MS = 60_000;
+const UNKNOWN_SENDER_TTL_MS = 60_000;
 
-export interface AskedProbesDeps {
+export interface OnDemandProbesDeps {
   consul: Pick<ConsulApi, "members">;
   clock: Pick<Clock, "monoMs" | "sleep">;
   self: Pick<Self, "nodeRef">;
   peerRecords: Pick<PeerRecords, "nodes">;
   port: Pick<ProbePort, "listening" | "scanMtu">;
-  peers: Pick<KnownPeers, "all" | "invite" | "isGuest">;
+  peers: Pick<KnownPeers, "all" | "addGuest" | "isGuest">;
   prober: Pick<Prober, "ping" | "scan" | "reach">;
   scanTargetOf: Probing["scanTargetOf"];
 }
@@ -105,29 +105,29 @@ export class AskedProbes {
    * An address of no cluster node that has sent probes, and when it was last seen. `isSteady` means that two lookups in
    * a row saw it.
    */
-  #stranger: { address: string; atMs: number; isSteady: boolean } | undefined;
-  #lookedAtMs = Number.NEGATIVE_INFINITY;
+  #unknownSender: { address: string; atMs: number; isSteady: boolean } | undefined;
+  #lookedUpAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: AskedProbesDeps) {}
+  constructor(private readonly deps: OnDemandProbesDeps) {}
 
   /** Resolves when the run is complete or the signal aborts. Rejects with ProberError or ConsulError. */
-  async run(order: ProbeOrder | ScanOrder, tell: (event: AskedEvent) => void, signal: AbortSignal): Promise<void> {
-    const found = await this.#find(order, signal);
-    if ("refusal" in found) return tell(found);
+  async run(order: ProbeOrder | ScanOrder, emit: (event: AskedEvent) => void, signal: AbortSignal): Promise<void> {
+    const found = await this.#resolveTarget(order, signal);
+    if ("refusal" in found) return emit(found);
     const { peer, host } = found;
     const refusal = this.#refusalOf(order, peer);
-    if (refusal !== undefined) return tell({ refusal, host });
+    if (refusal !== undefined) return emit({ refusal, host });
     this.#isBusy = true;
     try {
-      tell({ host });
+      emit({ host });
       const { keys } = peer;
       if (keys === undefined) throw new ProberError("NO-KEY", "this host and that one have no common key");
-      if ("isScan" in order) return tell({ scan: await this.#scan({ ...peer, keys }, host, signal) });
+      if ("isScan" in order) return emit({ scan: await this.#scan({ ...peer, keys }, host, signal) });
       // The number of samples is capped, because anyone on the path can replay a reply.
       let left = 3 * order.count;
-      const onSample = (sample: ProbeSample): void => void ((left -= 1) >= 0 && tell({ sample }));
+      const onSample = (sample: ProbeSample): void => void ((left -= 1) >= 0 && emit({ sample }));
       const { refused, unreachable } = await this.deps.prober.ping(pingOptions(order, host, keys), onSample, signal);
-      tell({ end: { refused, ...(unreachable !== undefined && { unreachable }) } });
+      emit({ end: { refused, ...(unreachable !== undefined && { unreachable }) } });
     } finally {
       this.#isBusy = false;
     }
@@ -147,7 +147,7 @@ export class AskedProbes {
     if (target === undefined) throw new ProberError("NO-SCANS", "one of the two hosts takes no scans");
     // A guest drops probes until it has read this node's record. A warm-up probe keeps those drops out of the scan's
     // loss.
-    if (host.isGuest) await prober.ping(pingOptions(SCAN_GREETING, host, peer.keys), () => {}, signal);
+    if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP, host, peer.keys), () => {}, signal);
     return prober.scan(target, signal);
   }
 
@@ -157,31 +157,33 @@ export class AskedProbes {
    */
   async called(addresses: readonly string[]): Promise<void> {
     const { clock, peers } = this.deps;
-    if (addresses.length === 0 || clock.monoMs() - this.#lookedAtMs < CALLERS_MS) return;
-    this.#lookedAtMs = clock.monoMs();
+    if (addresses.length === 0 || clock.monoMs() - this.#lookedUpAtMs < SENDER_LOOKUP_INTERVAL_MS) return;
+    this.#lookedUpAtMs = clock.monoMs();
     const members = await this.#members().catch(() => undefined);
     for (const { name, address } of members ?? [])
-      if (addresses.includes(canonicalAddress(address) ?? "")) peers.invite(name);
+      if (addresses.includes(canonicalAddress(address) ?? "")) peers.addGuest(name);
     const isMember = (caller: string): boolean =>
       members?.some(({ address }) => canonicalAddress(address) === caller) ?? true;
-    const strangers = addresses.filter((caller) => !isMember(caller));
-    const before = this.#stranger;
+    const unknownAddresses = addresses.filter((caller) => !isMember(caller));
+    const before = this.#unknownSender;
     const isSteady =
-      before !== undefined && strangers.includes(before.address) && clock.monoMs() - before.atMs < STRANGER_MS;
-    const address = isSteady ? before.address : strangers[0];
+      before !== undefined &&
+      unknownAddresses.includes(before.address) &&
+      clock.monoMs() - before.atMs < UNKNOWN_SENDER_TTL_MS;
+    const address = isSteady ? before.address : unknownAddresses[0];
     if (address !== undefined && (isSteady || this.unknownSender === undefined))
-      this.#stranger = { address, atMs: clock.monoMs(), isSteady };
+      this.#unknownSender = { address, atMs: clock.monoMs(), isSteady };
   }
 
   /**
    * An address of no cluster node from which probes keep arriving, which suggests NAT on the path. The node signs it.
    */
   get unknownSender(): string | undefined {
-    const { address, atMs = -Infinity, isSteady = false } = this.#stranger ?? {};
-    return isSteady && this.deps.clock.monoMs() - atMs < STRANGER_MS ? address : undefined;
+    const { address, atMs = -Infinity, isSteady = false } = this.#unknownSender ?? {};
+    return isSteady && this.deps.clock.monoMs() - atMs < UNKNOWN_SENDER_TTL_MS ? address : undefined;
   }
 
-  async #find(
+  async #resolveTarget(
     { host, port, sizeBytes }: Pick<ProbeOrder, "host" | "port"> & { sizeBytes?: number },
     signal: AbortSignal,
   ): Promise<{ peer: ProbePeer; host: AskedHost } | { refusal: RefusalReason; host?: AskedHost }> {
@@ -190,15 +192,15 @@ export class AskedProbes {
     if (own.listening === undefined || sidecars === undefined) return { refusal: "not-ready" };
     const members = new Map((await this.#members(signal))?.map((member) => [member.name, member]));
     const peerOf = (name: string): ProbePeer | undefined => peers.all().find((peer) => peer.name === name);
-    const isMeant = meaning(host);
+    const matches = nodeMatcher(host);
     const names = [...new Set([...members.keys(), ...sidecars.keys()])].filter((name) =>
-      isMeant(name, [members.get(name)?.address, peerOf(name)?.contact.address]),
+      matches(name, [members.get(name)?.address, peerOf(name)?.contact.address]),
     );
     // Several nodes can share an address. Then the port tells them apart.
     const node = names.find((name) => peerOf(name)?.contact.port === (port || DEFAULT_PROBE_PORT)) ?? names[0];
     if (node === undefined) return { refusal: "unknown-host" };
     const member = members.get(node);
-    const seen = (peer = peerOf(node)): AskedHost => ({
+    const describeNode = (peer = peerOf(node)): AskedHost => ({
       node,
       address: peer?.contact.address ?? member?.address ?? "",
       port: peer?.contact.port ?? 0,
@@ -208,22 +210,22 @@ export class AskedProbes {
       isGuest: peers.isGuest(node),
     });
     if (node === self.nodeRef?.node)
-      return { refusal: port === 0 || port === own.listening.port ? "itself" : "other-port", host: seen() };
-    if (!sidecars.has(node)) return { refusal: port === 0 ? "no-sidecar" : "other-port", host: seen() };
-    const peer = peerOf(node) ?? (await this.#learn(node, peerOf, signal));
-    if (peer === undefined) return { refusal: "not-trusted", host: seen() };
-    if (port !== 0 && port !== peer.contact.port) return { refusal: "other-port", host: seen(peer) };
-    return { peer, host: seen(peer) };
+      return { refusal: port === 0 || port === own.listening.port ? "itself" : "other-port", host: describeNode() };
+    if (!sidecars.has(node)) return { refusal: port === 0 ? "no-sidecar" : "other-port", host: describeNode() };
+    const peer = peerOf(node) ?? (await this.#awaitRecord(node, peerOf, signal));
+    if (peer === undefined) return { refusal: "not-trusted", host: describeNode() };
+    if (port !== 0 && port !== peer.contact.port) return { refusal: "other-port", host: describeNode(peer) };
+    return { peer, host: describeNode(peer) };
   }
 
-  async #learn(
+  async #awaitRecord(
     node: string,
     peerOf: (name: string) => ProbePeer | undefined,
     signal: AbortSignal,
   ): Promise<ProbePeer | undefined> {
     const { clock, peers } = this.deps;
-    peers.invite(node);
-    const endMs = clock.monoMs() + RECORD_MS;
+    peers.addGuest(node);
+    const endMs = clock.monoMs() + RECORD_TIMEOUT_MS;
     while (clock.monoMs() < endMs && !signal.aborted && peerOf(node) === undefined) await clock.sleep(200, signal);
     return peerOf(node);
   }
@@ -245,8 +247,8 @@ function pingOptions(
   { address, port, sizeBytes: packetBytes, isKnown, consulStatus = "alive" }: AskedHost,
   { outgoing: key }: AgreedKeys,
 ): PingOptions {
-  const isGreeted = !isKnown && consulStatus === "alive";
-  const greetingProbes = isGreeted ? Math.ceil(GREETING_MS / Math.max(intervalMs, timeoutMs)) : 0;
+  const needsWarmUp = !isKnown && consulStatus === "alive";
+  const warmUpProbes = needsWarmUp ? Math.ceil(WARM_UP_MS / Math.max(intervalMs, timeoutMs)) : 0;
   return {
     address,
     port,
@@ -256,7 +258,7 @@ function pingOptions(
     intervalMs,
     timeoutMs,
     packetBytes,
-    greetingProbes,
+    warmUpProbes: warmUpProbes,
   };
 }
 
@@ -274,7 +276,7 @@ function isWithinLimits(order: ProbeOrder): boolean {
 /**
  * Returns a predicate for the nodes that `host` names: by node name or Consul DNS name, ignoring case, or by address.
  */
-function meaning(host: string): (name: string, addresses: readonly (string | undefined)[]) => boolean {
+function nodeMatcher(host: string): (name: string, addresses: readonly (string | undefined)[]) => boolean {
   const numeric = canonicalAddress(host);
   if (numeric !== undefined)
     return (_, addresses) =>

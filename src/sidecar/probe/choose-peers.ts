@@ -11,7 +11,7 @@
  * coordinates.
  */
 
-export interface Draw {
+export interface SamplingInput {
   self: string;
   /** The names of the cluster's nodes, in any order. The list may include `self`. */
   members: readonly string[];
@@ -24,38 +24,38 @@ export interface Draw {
 }
 
 export const DEFAULT_PEER_COUNT = 8;
-export const REDRAW_EPOCHS = 4;
+export const RESAMPLE_EPOCHS = 4;
 const NEAR_SHARE = 1 / 4;
 /** Near peers are chosen from this many successive salts of each ring, including the current one. */
-const DRAWS = 4;
+const RECENT_SALTS = 4;
 /**
  * If a successor is unusable or already chosen, the next ring is tried. Nodes read the records of their neighbours in
  * this many extra rings, so that such a link works at once.
  */
 const SPARE_RINGS = 8;
 /** The search for usable successors gives up after this many rings for each wanted peer. */
-const MOST_RINGS = 50;
+const MAX_RINGS_PER_PEER = 50;
 const { imul } = Math;
 
 /**
  * Returns the sorted names of `count` peers from `usable`, or all of them if there are no more. `usable` maps each name
  * to its estimated round-trip time in µs, if there is one.
  */
-export function choosePeers(draw: Draw, usable: ReadonlyMap<string, number | undefined>): string[] {
+export function choosePeers(draw: SamplingInput, usable: ReadonlyMap<string, number | undefined>): string[] {
   const { self, members, count = DEFAULT_PEER_COUNT } = draw;
   const others = new Set(members.filter((name) => name !== self && usable.has(name)));
   if (others.size <= count) return [...others].sort();
   const chosen = new Set<string>();
   let ring = 0;
   const fill = (size: number): void => {
-    for (; chosen.size < size && ring < MOST_RINGS * count; ring += 1) {
+    for (; chosen.size < size && ring < MAX_RINGS_PER_PEER * count; ring += 1) {
       const { next } = neighbours(draw, ring, 0);
       if (others.has(next)) chosen.add(next);
     }
   };
   fill(count - Math.floor(count * NEAR_SHARE));
   const before = [...usable.values()].some((us) => us !== undefined)
-    ? new Set(drawn(draw).map(({ next }) => next))
+    ? new Set(recentNeighbours(draw).map(({ next }) => next))
     : [];
   const near = [...before].flatMap((name) => {
     const us = usable.get(name);
@@ -68,14 +68,14 @@ export function choosePeers(draw: Draw, usable: ReadonlyMap<string, number | und
 }
 
 /** Returns the nodes that `self` may probe, and the nodes that may probe `self`. */
-export function relatives(draw: Draw): Set<string> {
-  return new Set(drawn(draw).flatMap(({ next, previous }) => [next, previous]));
+export function possiblePeers(draw: SamplingInput): Set<string> {
+  return new Set(recentNeighbours(draw).flatMap(({ next, previous }) => [next, previous]));
 }
 
 /** Returns the neighbours of `self` in every ring, under each of the ring's recent salts. */
-function drawn(draw: Draw): Neighbours[] {
+function recentNeighbours(draw: SamplingInput): Neighbours[] {
   const rings = (draw.count ?? DEFAULT_PEER_COUNT) + SPARE_RINGS;
-  return Array.from({ length: rings * DRAWS }, (_, i) => neighbours(draw, i % rings, Math.floor(i / rings)));
+  return Array.from({ length: rings * RECENT_SALTS }, (_, i) => neighbours(draw, i % rings, Math.floor(i / rings)));
 }
 
 interface Neighbours {
@@ -87,8 +87,8 @@ interface Neighbours {
  * Returns the nodes before and after `self` in a ring, as it was ordered `ago` salts ago. Names break ties between
  * hashes.
  */
-function neighbours({ self, members, seed, epoch }: Draw, ring: number, ago: number): Neighbours {
-  const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / REDRAW_EPOCHS) - ago}`, 0);
+function neighbours({ self, members, seed, epoch }: SamplingInput, ring: number, ago: number): Neighbours {
+  const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / RESAMPLE_EPOCHS) - ago}`, 0);
   const own = hash(self, salt);
   const found = { next: self, previous: self };
   let [ahead, behind] = [Infinity, Infinity];

@@ -70,7 +70,7 @@ export function createProbe({
       intervalMs,
       ...windowsFor(intervalMs, settings.probeWindowMs),
       ...(sourcePorts && { sourcePorts }),
-      greetingProbes: GREETING_PROBES,
+      warmUpProbes: GREETING_PROBES,
       reflector: reflectorSettings(settings),
     },
     {

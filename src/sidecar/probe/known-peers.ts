@@ -13,7 +13,7 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import { type Draw, relatives } from "./choose-peers.js";
+import { type SamplingInput, possiblePeers } from "./choose-peers.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import type { Prober } from "./prober.js";
 
@@ -53,18 +53,18 @@ export interface KnownPeersDeps {
  * The nodes are listed from KV every 15 s, and less often in a large cluster, so that the total load on Consul grows
  * linearly with the cluster.
  */
-const LIST_MIN_MS = 15_000;
-const LIST_PER_NODE_MS = 1_500;
+const MIN_LIST_INTERVAL_MS = 15_000;
+const LIST_INTERVAL_PER_NODE_MS = 1_500;
 /** The nodes are listed sooner after a probe from an unknown sender, which may be a node that has just joined. */
-const STRANGER_MIN_MS = 2_000;
-const STRANGER_PER_NODE_MS = 50;
+const MIN_EARLY_LIST_INTERVAL_MS = 2_000;
+const EARLY_LIST_INTERVAL_PER_NODE_MS = 50;
 /** A quarter of the peers is resampled in each epoch. Epochs follow Unix time, so all nodes agree on them. */
-const DRAW_MS = 1_800_000;
+const SAMPLE_EPOCH_MS = 1_800_000;
 /**
  * A guest is a node whose record is read only temporarily, because a user probes it from here or this node from there.
  */
-const MOST_GUESTS = 8;
-const GUEST_MS = 600_000;
+const MAX_GUESTS = 8;
+const GUEST_TTL_MS = 600_000;
 
 export class KnownPeers {
   /** The public keys of the peers that this node probes continuously, and signs link reports about. */
@@ -77,12 +77,12 @@ export class KnownPeers {
   /** An unresponsive peer stays in this map, so that it is still probed. */
   #byKey = new Map<string, ProbePeer>();
   /** The names of the nodes that this node may probe or be probed by. Their records are read. */
-  #related: readonly string[] = [];
+  #relatedNodes: readonly string[] = [];
   /** Maps each guest's node name to the monotonic time at which it expires. */
   readonly #guests = new Map<string, number>();
   #listedAtMs = Number.NEGATIVE_INFINITY;
   /** The reflector's count of probes from unknown senders or with a wrong HMAC, as of the last listing. */
-  #strangers = 0;
+  #unknownSenderProbes = 0;
 
   constructor(private readonly deps: KnownPeersDeps) {}
 
@@ -116,8 +116,8 @@ export class KnownPeers {
    * Whether the cluster is so large that a peer may need longer to discover a new node than it takes to report a
    * missing reply as a fault.
    */
-  get areSlowToLearn(): boolean {
-    return (this.deps.peerRecords.nodes?.size ?? 0) * STRANGER_PER_NODE_MS > LIST_MIN_MS;
+  get isDiscoverySlow(): boolean {
+    return (this.deps.peerRecords.nodes?.size ?? 0) * EARLY_LIST_INTERVAL_PER_NODE_MS > MIN_LIST_INTERVAL_MS;
   }
 
   /** Consul's servers always probe each other, because a fault between them takes the whole cluster down. */
@@ -127,25 +127,25 @@ export class KnownPeers {
   }
 
   /** Adds the node as a guest, so that its record is read for the next ten minutes. */
-  invite(node: string): void {
-    if (this.#related.includes(node)) return;
+  addGuest(node: string): void {
+    if (this.#relatedNodes.includes(node)) return;
     this.#guests.delete(node);
-    this.#guests.set(node, this.deps.clock.monoMs() + GUEST_MS);
-    for (const oldest of this.#guests.keys()) if (this.#guests.size > MOST_GUESTS) this.#guests.delete(oldest);
+    this.#guests.set(node, this.deps.clock.monoMs() + GUEST_TTL_MS);
+    for (const oldest of this.#guests.keys()) if (this.#guests.size > MAX_GUESTS) this.#guests.delete(oldest);
   }
 
   isGuest(node: string): boolean {
     return this.#guests.has(node);
   }
 
-  get draw(): Draw {
+  get draw(): SamplingInput {
     const { clock, self, peers: count, peerRecords } = this.deps;
     return {
       self: self.nodeRef?.node ?? "",
       members: [...(peerRecords.nodes?.keys() ?? [])],
       count,
       seed: self.nodeRef?.datacenter ?? "",
-      epoch: Math.floor(clock.nowMs() / DRAW_MS),
+      epoch: Math.floor(clock.nowMs() / SAMPLE_EPOCH_MS),
     };
   }
 
@@ -153,37 +153,37 @@ export class KnownPeers {
    * Reads new peer records, and returns whether the peers may have changed. `isNewSlot` means that a new observation
    * slot has begun, so the peer sample may differ. Rejects with ConsulError, and then leaves the peers unchanged.
    */
-  async read(isNewTurn: boolean, signal: AbortSignal): Promise<boolean> {
+  async read(isNewSlot: boolean, signal: AbortSignal): Promise<boolean> {
     const { clock, prober, peerRecords } = this.deps;
     const size = peerRecords.nodes?.size ?? 0;
     const { "unknown-peer": unknown = 0, "bad-hmac": otherKey = 0 } = prober.report?.reflector.dropped ?? {};
-    const hasStranger = unknown + otherKey !== this.#strangers;
-    const waitMs = hasStranger
-      ? Math.max(STRANGER_MIN_MS, size * STRANGER_PER_NODE_MS)
-      : Math.max(LIST_MIN_MS, size * LIST_PER_NODE_MS);
+    const hasUnknownSender = unknown + otherKey !== this.#unknownSenderProbes;
+    const waitMs = hasUnknownSender
+      ? Math.max(MIN_EARLY_LIST_INTERVAL_MS, size * EARLY_LIST_INTERVAL_PER_NODE_MS)
+      : Math.max(MIN_LIST_INTERVAL_MS, size * LIST_INTERVAL_PER_NODE_MS);
     if (clock.monoMs() - this.#listedAtMs < waitMs) {
-      if (isNewTurn) this.#related = this.#findRelated();
+      if (isNewSlot) this.#relatedNodes = this.#findRelated();
       const hasNews = await this.#readRecords(signal);
-      if (hasNews) this.#take();
+      if (hasNews) this.#rebuildPeers();
       return hasNews;
     }
     this.#listedAtMs = clock.monoMs();
-    this.#strangers = unknown + otherKey;
+    this.#unknownSenderProbes = unknown + otherKey;
     await peerRecords.list(signal);
-    if (hasStranger) peerRecords.retry();
-    this.#related = this.#findRelated();
+    if (hasUnknownSender) peerRecords.retry();
+    this.#relatedNodes = this.#findRelated();
     await this.#readRecords(signal);
-    this.#take();
+    this.#rebuildPeers();
     return true;
   }
 
   #readRecords(signal: AbortSignal): Promise<boolean> {
     const { clock, prober, peerRecords } = this.deps;
     for (const [name, untilMs] of this.#guests)
-      if (clock.monoMs() >= untilMs || this.#related.includes(name)) this.#guests.delete(name);
+      if (clock.monoMs() >= untilMs || this.#relatedNodes.includes(name)) this.#guests.delete(name);
     const keys = new Map(this.all().map(({ name, key }) => [name, key]));
     return peerRecords.read(
-      [...this.#related, ...this.#guests.keys()],
+      [...this.#relatedNodes, ...this.#guests.keys()],
       {
         linked: (node) => this.linked.has(keys.get(node) ?? ""),
         silent: (node) => prober.reach.of(keys.get(node) ?? "").silentSinceMs !== undefined,
@@ -192,16 +192,17 @@ export class KnownPeers {
     );
   }
 
-  #take(): void {
+  #rebuildPeers(): void {
     const { peerRecords } = this.deps;
     const before = this.#byKey;
     this.#byKey = new Map();
     for (const { key, record } of peerRecords.records()) {
-      const [peer, twin] = [this.#peerOf(key.hex, record, before.get(key.hex)), this.#byKey.get(key.hex)];
+      const [peer, sameKeyPeer] = [this.#peerOf(key.hex, record, before.get(key.hex)), this.#byKey.get(key.hex)];
       // Two nodes share a key if a state directory was copied. The one that was known first stays, as long as it is
       // alive.
-      const isNext = twin === undefined || (!peerRecords.isAlive(twin.name) && peerRecords.isAlive(record.node));
-      if (peer !== undefined && isNext) this.#byKey.set(key.hex, peer);
+      const takesKey =
+        sameKeyPeer === undefined || (!peerRecords.isAlive(sameKeyPeer.name) && peerRecords.isAlive(record.node));
+      if (peer !== undefined && takesKey) this.#byKey.set(key.hex, peer);
     }
   }
 
@@ -228,7 +229,7 @@ export class KnownPeers {
     const { self, peerRecords } = this.deps;
     const own = self.nodeRef?.node ?? "";
     const others = [...(peerRecords.nodes ?? [])].filter(([name]) => name !== own);
-    const drawn = others.length <= OBSERVERS ? undefined : relatives(this.draw);
+    const drawn = others.length <= OBSERVERS ? undefined : possiblePeers(this.draw);
     const me = { name: own, draws: self.published?.draws };
     const servers = peerRecords.servers.map(({ name }) => name);
     const receiving = this.deps.prober.report?.receiving ?? [];

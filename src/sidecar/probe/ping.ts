@@ -38,7 +38,7 @@ export interface PingOptions extends ProbeEndpoint {
   source?: ProbeSettings["source"];
   sourcePorts?: PortRange;
   /** This many initial probes do not count as lost, because the reflector may first have to look the sender up. */
-  greetingProbes?: number;
+  warmUpProbes?: number;
 }
 
 export interface PingResult {
@@ -54,7 +54,7 @@ export interface PingResult {
 }
 
 /** This holds more than a day at one probe per second. Beyond it, the oldest tenth is dropped. */
-const MOST_SAMPLES = 100_000;
+const MAX_SAMPLES = 100_000;
 
 /** Rejects with the system's error if no socket can be opened, such as EAFNOSUPPORT on a host without IPv6. */
 export async function ping(
@@ -64,31 +64,31 @@ export async function ping(
   onStart: (engine: Pick<ProbeEngine, "pause">) => void = () => {},
 ): Promise<PingResult> {
   const { address, port, key, count = Infinity, giveUpAfter = Infinity, ...probing } = options;
-  const { timeoutMs, greetingProbes = 0 } = probing;
+  const { timeoutMs, warmUpProbes: warmUpProbes = 0 } = probing;
   const startMs = Date.now();
   const samples: ProbeSample[] = [];
-  let [leftOut, counted, isAnswered, lookingInto] = [0, 0, false, Promise.resolve<string | undefined>(undefined)];
+  let [leftOut, counted, isAnswered, unreachableCheck] = [0, 0, false, Promise.resolve<string | undefined>(undefined)];
   let finish = (): void => {};
   const finished = new Promise<void>((resolve) => (finish = resolve));
 
-  const take = (sample: ProbeSample): void => {
+  const addSample = (sample: ProbeSample): void => {
     samples.push(sample);
-    if (samples.length > MOST_SAMPLES) leftOut += samples.splice(0, MOST_SAMPLES / 10).length;
+    if (samples.length > MAX_SAMPLES) leftOut += samples.splice(0, MAX_SAMPLES / 10).length;
     if (sample.outcome !== "late" && sample.outcome !== "duplicate") counted += 1;
     if (sample.outcome !== "lost") isAnswered = true;
-    if (counted === 1 && sample.outcome === "lost" && greetingProbes === 0)
-      lookingInto = unreachableReason(options, timeoutMs, signal);
+    if (counted === 1 && sample.outcome === "lost" && warmUpProbes === 0)
+      unreachableCheck = unreachableReason(options, timeoutMs, signal);
     onSample(sample);
     if (counted >= count || (!isAnswered && counted >= giveUpAfter)) finish();
   };
 
   const settings = { ...DEFAULT_PROBE_SETTINGS, listen: [], spacingJitter: 0, ...probing };
-  if (greetingProbes > 0) {
-    lookingInto = unreachableReason(options, timeoutMs, signal);
+  if (warmUpProbes > 0) {
+    unreachableCheck = unreachableReason(options, timeoutMs, signal);
     // A warm-up is pointless if the target is unreachable.
-    void lookingInto.then((reason) => reason === undefined || finish());
+    void unreachableCheck.then((reason) => reason === undefined || finish());
   }
-  const engine = new ProbeEngine(settings, { onSample: ({ sample }) => take(sample), onReport: () => {} });
+  const engine = new ProbeEngine(settings, { onSample: ({ sample }) => addSample(sample), onReport: () => {} });
   signal.addEventListener("abort", finish, { once: true });
   try {
     const target = { id: "", address, port, reflector: "detect" as const, ...(key && { key }) };
@@ -102,7 +102,7 @@ export async function ping(
   }
 
   return {
-    ...measuredBy(samples, { startMs, endMs: Date.now() }, await lookingInto),
+    ...measuredBy(samples, { startMs, endMs: Date.now() }, await unreachableCheck),
     leftOut,
     refused: engine.report().sender.refused,
   };
@@ -140,18 +140,18 @@ export async function unreachableReason(
   const timestamp = ntpFromUnixNs(BigInt(Date.now()) * 1_000_000n);
   const packet = encodeSenderPacket({ sequence: 0, timestamp, error: CLOCK_ERROR, ssid: randomInt(1, 65_536) }, key);
   const code = await new Promise<string | undefined>((resolve) => {
-    const give = (error?: NodeJS.ErrnoException | null): void => {
+    const settle = (error?: NodeJS.ErrnoException | null): void => {
       clearTimeout(timer);
       signal.removeEventListener("abort", giveUp);
       resolve(error?.code);
     };
-    const giveUp = (): void => give();
+    const giveUp = (): void => settle();
     const timer = setTimeout(giveUp, waitMs);
     signal.addEventListener("abort", giveUp, { once: true });
     if (signal.aborted) giveUp();
-    socket.on("error", give);
+    socket.on("error", settle);
     socket.on("message", giveUp);
-    socket.on("connect", () => socket.send(packet, (error) => error === null || give(error)));
+    socket.on("connect", () => socket.send(packet, (error) => error === null || settle(error)));
     socket.connect(port, address);
   });
   await new Promise<void>((resolve) => socket.close(resolve));

@@ -21,13 +21,13 @@ import type { ProbePeers, ProbeReport, TargetSample } from "./prober-messages.js
 import { Reflector } from "./stamp/reflector.js";
 import { SessionSender } from "./stamp/session-sender.js";
 
-const FIRST_REPORT_MS = 1_000;
+const FIRST_REPORT_DELAY_MS = 1_000;
 /**
  * A report is made this long before the tick on which the main thread signs it. Both threads share one monotonic clock.
  */
-const AHEAD_MS = 20;
+const REPORT_LEAD_MS = 20;
 /** A link's window is minutes long and costly to summarize, so its summary is reused for this many reports. */
-const LINK_REPORTS = 3;
+const REPORTS_PER_LINK_SUMMARY = 3;
 
 export interface ProbeEngineEvents {
   onSample(sample: TargetSample): void;
@@ -48,7 +48,7 @@ export class ProbeEngine {
   private skipped: string[] = [];
   private readonly windows = new Map<
     string,
-    { target: ProbeTarget; window: ProbeWindow; link: ProbeWindow; ofLink?: LinkSummary }
+    { target: ProbeTarget; window: ProbeWindow; link: ProbeWindow; linkSummary?: LinkSummary }
   >();
   private readonly sources = new Map<AddressFamily, UdpSocket>();
   private readonly listeners: UdpSocket[] = [];
@@ -123,7 +123,7 @@ export class ProbeEngine {
     };
     const usable = targets.filter((target) => !isSkipped(target));
     this.skipped = targets.filter(isSkipped).map(({ id }) => id);
-    this.keepWindows(usable);
+    this.updateWindows(usable);
     this.sender.setTargets(usable);
     this.scanner.setTargets(
       scans.filter((target) => !isSkipped(target)),
@@ -154,20 +154,20 @@ export class ProbeEngine {
     const outgoing = [...this.windows].map(([id, windows]) => {
       const exchanges = sessions.get(id)?.exchanges.record();
       if (
-        windows.ofLink?.rtt === undefined ||
-        atMs - windows.ofLink.endMs > (LINK_REPORTS - 0.5) * this.settings.reportMs
+        windows.linkSummary?.rtt === undefined ||
+        atMs - windows.linkSummary.endMs > (REPORTS_PER_LINK_SUMMARY - 0.5) * this.settings.reportMs
       )
-        windows.ofLink = windows.link.summary(atMs);
+        windows.linkSummary = windows.link.summary(atMs);
       return {
         id,
         summary: windows.window.summary(atMs),
-        link: windows.ofLink,
+        link: windows.linkSummary,
         ...omitUndefined({ exchanges, scan: scans.get(id) }),
       };
     });
     const { sender, reflector } = this;
-    const callers = [...reflector.callers];
-    reflector.callers.clear();
+    const callers = [...reflector.unknownSenders];
+    reflector.unknownSenders.clear();
     return {
       atMs,
       outgoing,
@@ -218,7 +218,7 @@ export class ProbeEngine {
    * Keeps the windows of unchanged targets. A target with a new address or port is a new link, and starts with empty
    * windows.
    */
-  private keepWindows(targets: readonly ProbeTarget[]): void {
+  private updateWindows(targets: readonly ProbeTarget[]): void {
     const before = new Map(this.windows);
     this.windows.clear();
     const { windowMs, linkWindowMs } = this.settings;
@@ -234,13 +234,13 @@ export class ProbeEngine {
    * Restarts all links once this node is no longer cut off, because the loss during its own outage says nothing about
    * the peers. The short window is kept, because it describes this node.
    */
-  private noticeOutage({ outgoing }: ProbeReport): void {
+  private restartLinksAfterOutage({ outgoing }: ProbeReport): void {
     const wasCutOff = this.isCutOff;
     this.isCutOff = outgoing.length > 1 && outgoing.every(({ summary }) => isSilent(summary));
     if (!wasCutOff || this.isCutOff) return;
     for (const known of this.windows.values()) {
       known.link = windowOf(known.target, this.settings.linkWindowMs);
-      delete known.ofLink;
+      delete known.linkSummary;
     }
     this.sender.setTargets([]);
     this.sender.setTargets([...this.windows.values()].map(({ target }) => target));
@@ -248,13 +248,13 @@ export class ProbeEngine {
 
   private scheduleReport(startedMs: number): void {
     const nowMs = performance.now();
-    const soonMs = FIRST_REPORT_MS + (nowMs - startedMs) / 4;
-    const beatMs = msUntilTick(nowMs + AHEAD_MS, this.settings.reportMs);
-    this.cancelReport = systemTimers.after(Math.min(beatMs, soonMs), () => {
+    const soonMs = FIRST_REPORT_DELAY_MS + (nowMs - startedMs) / 4;
+    const tickMs = msUntilTick(nowMs + REPORT_LEAD_MS, this.settings.reportMs);
+    this.cancelReport = systemTimers.after(Math.min(tickMs, soonMs), () => {
       this.clock.reanchor();
       const report = this.report();
       this.events.onReport(report);
-      this.noticeOutage(report);
+      this.restartLinksAfterOutage(report);
       this.scanner.tick();
       if (this.running) this.scheduleReport(startedMs);
     });

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { loadOrCreateSecret } from "../disk/atomic-file.js";
 
 const PROBE_KEY_BYTES = 32;
-const DOMAIN = "hypercore-ibrl probe hmac v1";
+const HKDF_DOMAIN = "hypercore-ibrl probe hmac v1";
 
 export interface ProbeKeyPair {
   /** The raw X25519 public key, 32 bytes long. */
@@ -24,7 +24,9 @@ export interface AgreedKeys {
   incoming: Uint8Array;
 }
 
-export type Agreement = { ok: true; keys: AgreedKeys } | { ok: false; reason: "key-length" | "own-key" | "weak-key" };
+export type KeyAgreement =
+  | { ok: true; keys: AgreedKeys }
+  | { ok: false; reason: "key-length" | "own-key" | "weak-key" };
 
 /** Builds a key pair from a raw 32-byte private key. Throws a RangeError for any other length. */
 export function probeKeysFromPrivate(raw: Uint8Array): ProbeKeyPair {
@@ -37,14 +39,14 @@ export function probeKeysFromPrivate(raw: Uint8Array): ProbeKeyPair {
  * keys in byte order, and the public key of the end that sends the probes. `shared` is a configured secret that
  * replaces the X25519 secret; each direction still gets its own key.
  */
-export function agreeProbeKeys(own: ProbeKeyPair, peerPublicKey: Uint8Array, shared?: Uint8Array): Agreement {
+export function agreeProbeKeys(own: ProbeKeyPair, peerPublicKey: Uint8Array, shared?: Uint8Array): KeyAgreement {
   if (peerPublicKey.length !== PROBE_KEY_BYTES) return { ok: false, reason: "key-length" };
   if (Buffer.compare(own.publicKey, peerPublicKey) === 0) return { ok: false, reason: "own-key" };
   const secret = shared ?? sharedSecret(own.privateKey, peerPublicKey);
   if (secret === undefined) return { ok: false, reason: "weak-key" };
   const sorted = [own.publicKey, peerPublicKey].sort(Buffer.compare);
   const derive = (senderKey: Uint8Array): Uint8Array => {
-    const info = Buffer.concat([Buffer.from(DOMAIN), ...sorted, senderKey]);
+    const info = Buffer.concat([Buffer.from(HKDF_DOMAIN), ...sorted, senderKey]);
     return new Uint8Array(hkdfSync("sha256", secret, Buffer.alloc(0), info, PROBE_KEY_BYTES));
   };
   return { ok: true, keys: { outgoing: derive(own.publicKey), incoming: derive(peerPublicKey) } };

@@ -22,10 +22,10 @@ export interface ProbePortDeps {
   portHealth: Pick<HealthLog, "onResult">;
 }
 
-const REBIND_MS = 30_000;
+const BIND_RETRY_MS = 30_000;
 /** The bound address is checked against the host's interfaces this often. */
-const COMPARE_MS = 60_000;
-const SET_ADDRESS = "Set --advertise-addr to its address on the network.";
+const ADDRESS_CHECK_INTERVAL_MS = 60_000;
+const SET_ADDRESS_ADVICE = "Set --advertise-addr to its address on the network.";
 
 export class ProbePort {
   /** The address on which the reflector listens, or undefined while it is not bound. */
@@ -38,17 +38,17 @@ export class ProbePort {
   /** The address at which peers reach the reflector. */
   #address: string | undefined;
   /** The Consul agent's gossip address at the time of the last bind. */
-  #boundTo: string | undefined;
+  #agentAddressAtBind: string | undefined;
   #binding: Promise<void> | undefined;
-  #lookAgainMs = Number.NEGATIVE_INFINITY;
-  readonly #isClockSet: () => boolean;
+  #nextCheckMs = Number.NEGATIVE_INFINITY;
+  readonly #wasClockStepped: () => boolean;
 
   constructor(
     private readonly deps: ProbePortDeps,
     /** Runs after each successful bind except the first attempt. */
-    private readonly onMoved: () => void,
+    private readonly onRebound: () => void,
   ) {
-    this.#isClockSet = clockStepDetector(deps.clock);
+    this.#wasClockStepped = clockStepDetector(deps.clock);
   }
 
   /** The reflector's address and key as the node signs them. It is undefined while peers cannot reach a reflector. */
@@ -77,20 +77,20 @@ export class ProbePort {
   async #bind(): Promise<void> {
     const { clock, prober, self, bind, advertiseAddr: advertise, portHealth } = this.deps;
     const { memberAddress: member, problems } = self;
-    const isSame = !this.#isClockSet() && this.#boundTo === member;
-    if (member === undefined || (isSame && clock.monoMs() < this.#lookAgainMs)) return;
-    this.#lookAgainMs = clock.monoMs() + COMPARE_MS;
+    const isSame = !this.#wasClockStepped() && this.#agentAddressAtBind === member;
+    if (member === undefined || (isSame && clock.monoMs() < this.#nextCheckMs)) return;
+    this.#nextCheckMs = clock.monoMs() + ADDRESS_CHECK_INTERVAL_MS;
     this.scanMtu = this.deps.readMtu?.([...(bind ? [bind.host] : []), member]);
     const bound = this.listening?.host;
     if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound))) return;
-    const isAgain = this.#boundTo !== undefined;
+    const isRebind = this.#agentAddressAtBind !== undefined;
     const { listen, contact } = hostAddresses({ member, advertise, bind });
     const { host, port } = listen;
     const family = familyOf(host);
-    this.#boundTo = member;
+    this.#agentAddressAtBind = member;
     this.listening = undefined;
     try {
-      if (isAgain) await prober.stop();
+      if (isRebind) await prober.stop();
       this.#address = contact;
       const [at] = await prober.start({
         listen: [{ address: host, port }],
@@ -98,10 +98,10 @@ export class ProbePort {
       });
       this.listening = { host: at?.address ?? host, port: at?.port ?? port };
       portHealth.onResult(undefined);
-      problems.set("port", contact === undefined ? `only this host reaches ${host}. ${SET_ADDRESS}` : undefined);
-      if (isAgain) this.onMoved();
+      problems.set("port", contact === undefined ? `only this host reaches ${host}. ${SET_ADDRESS_ADVICE}` : undefined);
+      if (isRebind) this.onRebound();
     } catch (error) {
-      this.#lookAgainMs = clock.monoMs() + REBIND_MS;
+      this.#nextCheckMs = clock.monoMs() + BIND_RETRY_MS;
       portHealth.onResult(error);
       const code = (error as NodeJS.ErrnoException).code ?? String(error);
       problems.set(

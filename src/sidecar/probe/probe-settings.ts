@@ -67,7 +67,7 @@ export interface ProbeSettings {
    * This many initial probes to a peer do not count as lost. A peer answers only known senders, and looks a new one up
    * when its first probe arrives.
    */
-  greetingProbes: number;
+  warmUpProbes: number;
   /** The size of each probe's UDP payload, padded with zeros. A value below STAMP's base packet is raised to that. */
   packetBytes: number;
   /** The length of the sliding window for the node's summary. It is short, so that a broken link shows soon. */
@@ -102,7 +102,7 @@ export const DEFAULT_PROBE_SETTINGS: ProbeSettings = {
   intervalMs: 1000,
   timeoutMs: 1000,
   spacingJitter: 0.2,
-  greetingProbes: 0,
+  warmUpProbes: 0,
   packetBytes: 0,
   windowMs: 30_000,
   linkWindowMs: 300_000,

@@ -21,10 +21,10 @@ export class ProbeTelemetry {
   #totals: ReflectorTotals = { answered: 0, dropped: {} };
   #scanBytes = 0;
   #scanError: string | undefined;
-  #found = "";
-  #logged = "";
-  #sameReports = 0;
-  #hasOtherKey = false;
+  #peerStatus = "";
+  #loggedPeerStatus = "";
+  #unchangedReports = 0;
+  #hasWarnedOfOtherKey = false;
 
   constructor(
     private readonly deps: {
@@ -50,15 +50,19 @@ export class ProbeTelemetry {
   /**
    * Updates the metrics from a report. The node's summary is the signed one, and is undefined while nothing is probed.
    */
-  reported(headline: NodeSummary | undefined, links: ReturnType<SignedLinks["linked"]>, totals: ReflectorTotals): void {
+  reported(
+    nodeSummary: NodeSummary | undefined,
+    links: ReturnType<SignedLinks["linked"]>,
+    totals: ReflectorTotals,
+  ): void {
     const { metrics } = this.deps;
-    const { peersProbed = 0, peersAnswering = 0, jitterUs, lossRatio } = headline ?? {};
+    const { peersProbed = 0, peersAnswering = 0, jitterUs, lossRatio } = nodeSummary ?? {};
     metrics.probePeers.set(peersProbed);
     metrics.probePeersAnswering.set(peersAnswering);
     metrics.jitter.set(jitterUs && jitterUs / 1e6);
     metrics.lossRatio.set(lossRatio);
     this.#countReflected(totals);
-    this.#note(peersProbed, peersAnswering);
+    this.#logPeerCount(peersProbed, peersAnswering);
     const probed = links.filter(({ measured }) => measured.summary.sent > 0);
     metrics.setLinks(
       probed.map(({ peer, measured: { summary } }) => {
@@ -90,14 +94,14 @@ export class ProbeTelemetry {
   }
 
   /** Logs how many peers are measured, once for each change that lasts. */
-  #note(peers: number, answering: number): void {
+  #logPeerCount(peers: number, answering: number): void {
     const { logger } = this.deps;
     const isSilent = peers > 0 && answering === 0;
     const found = `${peers} ${isSilent}`;
-    this.#sameReports = found === this.#found ? this.#sameReports + 1 : 1;
-    this.#found = found;
-    if (this.#sameReports < STEADY_REPORTS || found === this.#logged) return;
-    this.#logged = found;
+    this.#unchangedReports = found === this.#peerStatus ? this.#unchangedReports + 1 : 1;
+    this.#peerStatus = found;
+    if (this.#unchangedReports < STEADY_REPORTS || found === this.#loggedPeerStatus) return;
+    this.#loggedPeerStatus = found;
     if (isSilent)
       logger.warn(
         { peers },
@@ -125,8 +129,8 @@ export class ProbeTelemetry {
       metrics.reflectorDropped(reason, Math.max(0, count - (this.#totals.dropped[reason] ?? 0)));
     }
     this.#totals = totals;
-    if (this.deps.sharesKey !== true || this.#hasOtherKey || !totals.dropped["bad-hmac"]) return;
-    this.#hasOtherKey = true;
+    if (this.deps.sharesKey !== true || this.#hasWarnedOfOtherKey || !totals.dropped["bad-hmac"]) return;
+    this.#hasWarnedOfOtherKey = true;
     this.deps.logger.warn(
       {},
       "a known host probes with another key: --probe-key-file must have the same content on all hosts",

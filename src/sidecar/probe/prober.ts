@@ -18,7 +18,7 @@ import type { ProbeEndpoint, ProbeSettings } from "./probe-settings.js";
 import type { ScanFigures } from "./scan/asked-scan.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
-export interface ProberParts {
+export interface ProberEvents {
   /** Receives the probe samples in small batches, in order of arrival. */
   onSamples(samples: readonly TargetSample[]): void;
   onReport(report: ProbeReport): void;
@@ -38,14 +38,14 @@ export class ProberError extends Error {
   }
 }
 
-interface Pinging {
+interface OnDemandRun {
   onSample: (sample: ProbeSample) => void;
   done: (result: PingResult | ScanFigures) => void;
   failed: (error: Error) => void;
 }
 
 /** A worker that has not exited this long after a stop request is terminated. */
-const STOP_DEADLINE_MS = 2000;
+const STOP_TIMEOUT_MS = 2000;
 
 export class Prober {
   /** The latest report. It is undefined before the first one, and after a crash until the new worker reports. */
@@ -58,11 +58,11 @@ export class Prober {
   #worker: Worker | undefined;
   #respawn: NodeJS.Timeout | undefined;
   #isWanted = false;
-  #pinging: Pinging | undefined;
+  #onDemandRun: OnDemandRun | undefined;
 
   constructor(
     private settings: ProbeSettings,
-    private readonly parts: ProberParts,
+    private readonly events: ProberEvents,
   ) {}
 
   /**
@@ -88,7 +88,7 @@ export class Prober {
     clearTimeout(this.#respawn);
     const worker = this.#worker;
     if (worker === undefined) return;
-    const deadline = setTimeout(() => void worker.terminate(), STOP_DEADLINE_MS);
+    const deadline = setTimeout(() => void worker.terminate(), STOP_TIMEOUT_MS);
     this.#post({ type: "stop" });
     await new Promise((resolve) => worker.once("exit", resolve));
     clearTimeout(deadline);
@@ -113,33 +113,37 @@ export class Prober {
    */
   ping(options: PingOptions, onSample: (sample: ProbeSample) => void, signal: AbortSignal): Promise<PingResult> {
     const { source, sourcePorts } = this.settings;
-    return this.#ask({ type: "ping", options: omitUndefined({ source, sourcePorts, ...options }) }, onSample, signal);
+    return this.#runOnDemand(
+      { type: "ping", options: omitUndefined({ source, sourcePorts, ...options }) },
+      onSample,
+      signal,
+    );
   }
 
   /** Runs a full scan of one host at once. It excludes a concurrent `ping`, and rejects in the same cases. */
   scan(target: ScanTarget, signal: AbortSignal): Promise<ScanFigures> {
-    return this.#ask({ type: "scan", target }, () => {}, signal);
+    return this.#runOnDemand({ type: "scan", target }, () => {}, signal);
   }
 
-  async #ask<R extends PingResult | ScanFigures>(
+  async #runOnDemand<R extends PingResult | ScanFigures>(
     request: ToWorker,
-    onSample: Pinging["onSample"],
+    onSample: OnDemandRun["onSample"],
     signal: AbortSignal,
   ): Promise<R> {
     const isAway = this.endpoints.length === 0;
-    if (isAway || this.#pinging !== undefined)
+    if (isAway || this.#onDemandRun !== undefined)
       throw new ProberError("BUSY", "the prober cannot probe another host now");
     const end = (): void => this.#post({ type: "end-ping" });
     try {
       return await new Promise<R>((done, failed) => {
-        this.#pinging = { onSample, done: (result) => done(result as R), failed };
+        this.#onDemandRun = { onSample, done: (result) => done(result as R), failed };
         this.#post(request);
         signal.addEventListener("abort", end, { once: true });
         if (signal.aborted) end();
       });
     } finally {
       signal.removeEventListener("abort", end);
-      this.#pinging = undefined;
+      this.#onDemandRun = undefined;
     }
   }
 
@@ -159,16 +163,16 @@ export class Prober {
         onReady?.();
       } else if (message.type === "samples") {
         this.reach.add(message.samples);
-        this.parts.onSamples(message.samples);
+        this.events.onSamples(message.samples);
       } else if (message.type === "report") {
         this.#backoff.reset(); // A worker that lives long enough to report is healthy.
         this.report = message.report;
-        this.parts.onReport(message.report);
-      } else if (message.type === "ping-sample") this.#pinging?.onSample(message.sample);
-      else if (message.type === "pinged") this.#pinging?.done(message.result);
+        this.events.onReport(message.report);
+      } else if (message.type === "ping-sample") this.#onDemandRun?.onSample(message.sample);
+      else if (message.type === "pinged") this.#onDemandRun?.done(message.result);
       else {
         const error = new ProberError(message.code, message.message);
-        if (message.type === "ping-failed") this.#pinging?.failed(error);
+        if (message.type === "ping-failed") this.#onDemandRun?.failed(error);
         else failure = error;
       }
     });
@@ -177,7 +181,7 @@ export class Prober {
       this.#worker = undefined;
       this.endpoints = [];
       const error = failure ?? new ProberError("EXITED", `the probe worker ended with code ${code}`);
-      this.#pinging?.failed(error);
+      this.#onDemandRun?.failed(error);
       if (!isReady && onFirstFailure !== undefined) onFirstFailure(error);
       else if (this.#isWanted) this.#spawnLater(error);
     });
@@ -188,6 +192,6 @@ export class Prober {
     this.reach.keep(new Set());
     const waitMs = this.#backoff.next();
     this.#respawn = setTimeout(() => this.#spawn(), waitMs);
-    this.parts.onCrash(error, waitMs);
+    this.events.onCrash(error, waitMs);
   }
 }

@@ -41,55 +41,55 @@ export class Probing {
     this.links = new SignedLinks(deps, this.peers);
     this.port = new ProbePort(deps, () => {
       deps.peerRecords.retry();
-      this.#choose();
+      this.#choosePeers();
     });
   }
 
   /** Runs the probing loop until the signal aborts. It never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, prober } = this.deps;
-    const { standstill } = this.links;
+    const { stallMonitor: standstill } = this.links;
     await every(
       clock,
-      () => standstill.sleeps(clock.monoMs()),
+      () => standstill.beginSleep(clock.monoMs()),
       async () => {
-        standstill.woke(clock.monoMs());
+        standstill.endSleep(clock.monoMs());
         await this.port.bind();
-        if (this.port.isPublished) await this.#look(signal);
+        if (this.port.isPublished) await this.#refreshPeers(signal);
       },
     )(signal);
     await prober.stop();
   }
 
-  async #look(signal: AbortSignal): Promise<void> {
+  async #refreshPeers(signal: AbortSignal): Promise<void> {
     const { recordsHealth } = this.deps;
     let hasNews = false;
     try {
-      hasNews = await this.peers.read(this.links.isTurnOver, signal);
+      hasNews = await this.peers.read(this.links.isSlotOver, signal);
       recordsHealth.onResult(undefined);
     } catch (error) {
       if (!signal.aborted) recordsHealth.onResult(error);
     }
-    if (hasNews || this.links.isTurnOver) this.#choose();
+    if (hasNews || this.links.isSlotOver) this.#choosePeers();
     this.links.judge();
   }
 
-  #choose(): void {
+  #choosePeers(): void {
     const { prober, peerRecords, self, logger } = this.deps;
     const { peers, links } = this;
-    const turn = links.endTurn();
+    const slot = links.advanceSlot();
     // A peer without valid keys, such as a copy of this node, must not take another peer's place.
     const known = peers.all().filter((peer): peer is ProbePeer & { keys: AgreedKeys } => peer.keys !== undefined);
     // The reflector answers every known peer, because a failed Consul agent does not mean that the sidecar is down.
     // Dead peers get no link, unless all seem dead: this node may then be the one that is cut off.
-    const answers = ({ key }: ProbePeer): boolean => {
+    const isReplying = ({ key }: ProbePeer): boolean => {
       const { answeredAtMs, silentSinceMs } = prober.reach.of(key);
       if (answeredAtMs !== undefined && silentSinceMs === undefined) return true;
       // The steady flow can be on a dead path, like Consul's gossip, while the scans' other flows get replies.
       const { scan } = prober.report?.outgoing.find(({ id }) => id === key) ?? {};
       return scan?.faults.some(({ what }) => what === "dead-paths") === true;
     };
-    const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || answers(peer));
+    const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || isReplying(peer));
     const members = alive.length > 0 ? alive : known;
     const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
     const before = peers.linked;
@@ -105,11 +105,11 @@ export class Probing {
       (peer) => chosen.includes(peer.name) || delayed.includes(peer) || peers.isFellowServer(peer.name),
     );
     peers.linked = keysOf(linked);
-    const free = members.filter((peer) => !linked.includes(peer) && peers.observes(peer)).map(({ name }) => name);
-    const inTurn = links.observed.choose(self.nodeRef?.node ?? "", turn, free);
+    const candidates = members.filter((peer) => !linked.includes(peer) && peers.observes(peer)).map(({ name }) => name);
+    const inSlot = links.observed.choose(self.nodeRef?.node ?? "", slot, candidates);
     prober.setPeers({
       targets: known.flatMap(({ key: id, name, contact: { address, port }, keys }) =>
-        peers.linked.has(id) || peers.dead.has(id) || inTurn.includes(name)
+        peers.linked.has(id) || peers.dead.has(id) || inSlot.includes(name)
           ? [{ id, address, port, key: keys.outgoing, reflector: "stateful" }]
           : [],
       ),
@@ -117,7 +117,7 @@ export class Probing {
       scans: known
         .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
         // A new peer that has not discovered this node yet would look as if it were behind a firewall.
-        .filter(({ key }) => !peers.areSlowToLearn || prober.reach.of(key).answeredAtMs !== undefined)
+        .filter(({ key }) => !peers.isDiscoverySlow || prober.reach.of(key).answeredAtMs !== undefined)
         .flatMap((peer) => this.scanTargetOf(peer) ?? []),
       callers: known
         .filter(({ key }) => !peers.linked.has(key) && prober.report?.receiving?.includes(key) === true)

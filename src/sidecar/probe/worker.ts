@@ -38,13 +38,13 @@ const engine = new ProbeEngine(settings, {
   },
 });
 
-let pinging: { end: AbortController; engine?: Pick<ProbeEngine, "pause"> } | undefined;
+let onDemandRun: { end: AbortController; engine?: Pick<ProbeEngine, "pause"> } | undefined;
 
 /**
  * Runs an on-demand ping or scan. It never rejects, because one host that cannot be probed must not stop all probing.
  */
-async function runAsked(request: Extract<ToWorker, { type: "ping" | "scan" }>): Promise<void> {
-  const run: typeof pinging = (pinging = { end: new AbortController() });
+async function runOnDemand(request: Extract<ToWorker, { type: "ping" | "scan" }>): Promise<void> {
+  const run: typeof onDemandRun = (onDemandRun = { end: new AbortController() });
   try {
     const onSample = (sample: ProbeSample): void => post({ type: "ping-sample", sample });
     const result =
@@ -56,7 +56,7 @@ async function runAsked(request: Extract<ToWorker, { type: "ping" | "scan" }>): 
     const { code, message } = error as NodeJS.ErrnoException;
     post({ type: "ping-failed", code: code ?? "UNKNOWN", message });
   }
-  pinging = undefined;
+  onDemandRun = undefined;
 }
 
 async function handle(message: ToWorker): Promise<void> {
@@ -64,13 +64,13 @@ async function handle(message: ToWorker): Promise<void> {
     unanswered.clear();
     return engine.setPeers(message.peers);
   }
-  if (message.type === "ping" || message.type === "scan") return void runAsked(message);
-  if (message.type === "end-ping") return pinging?.end.abort();
+  if (message.type === "ping" || message.type === "scan") return void runOnDemand(message);
+  if (message.type === "end-ping") return onDemandRun?.end.abort();
   if (message.type === "pause") {
-    pinging?.engine?.pause(message.forMs);
+    onDemandRun?.engine?.pause(message.forMs);
     return engine.pause(message.forMs);
   }
-  pinging?.end.abort();
+  onDemandRun?.end.abort();
   await engine.stop();
   flush();
   post({ type: "report", report: engine.report() });
@@ -85,10 +85,10 @@ async function fail(error: unknown): Promise<void> {
 }
 
 // Messages are handled one at a time, and only after the start, because each may open or close sockets.
-let turn = engine
+let messageQueue = engine
   .start(peers)
   .then((listening) => post({ type: "ready", listening }))
   .catch(fail);
 port.on("message", (message: ToWorker) => {
-  turn = turn.then(() => handle(message)).catch(fail);
+  messageQueue = messageQueue.then(() => handle(message)).catch(fail);
 });

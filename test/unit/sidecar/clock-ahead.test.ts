@@ -103,8 +103,8 @@ describe("probes", () => {
 
   test("in a turn to come are in no record until then", () => {
     const observations = new Observations([
-      { peer: "b", turn: 100, scorePpm: 1 },
-      { peer: "c", turn: 2_000, scorePpm: 1 },
+      { peer: "b", slot: 100, scorePpm: 1 },
+      { peer: "c", slot: 2_000, scorePpm: 1 },
     ]);
     const peersIn = (turn: number) =>
       (observations.choose("a", turn, []), observations.list(new Set())).map(({ peer }) => peer);

@@ -7,7 +7,7 @@ import { MEANINGS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
-interface Entry extends PeerFault {
+interface FaultEntry extends PeerFault {
   /** When the fault first began, even if it has ended and recurred since. */
   sinceMs: number;
   /** Which line was last logged for the fault. */
@@ -19,14 +19,14 @@ interface Entry extends PeerFault {
 }
 
 /** A log line waits this long, so that other links with the same change can share it. */
-const GATHER_MS = 5_000;
+const BATCH_DELAY_MS = 5_000;
 /** A fault that returns within this time is recurring. Its end is logged only after it has stayed away this long. */
 const HOLD_DOWN_MS = 1_800_000;
-const MAX_NAMES = 16;
+const MAX_PEER_NAMES = 16;
 
 export class FaultTelemetry {
   /** The map is keyed by peer name and fault code. */
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, FaultEntry>();
 
   /** Faults that ended before `startedMs` were read from disk, and are not logged again. */
   constructor(
@@ -39,30 +39,30 @@ export class FaultTelemetry {
     const seen = new Set<string>();
     for (const { peer, fault } of faults) {
       const key = `${peer} ${fault.what}`;
-      if (!seen.has(key)) this.#follow(key, { peer, fault }, nowMs);
+      if (!seen.has(key)) this.#track(key, { peer, fault }, nowMs);
       seen.add(key);
     }
     for (const key of this.#entries.keys()) if (!seen.has(key)) this.#entries.delete(key);
     const entries = [...this.#entries.values()];
     const begun = entries.filter(({ logged }) => logged === "none");
-    for (const alike of due(begun, nowMs)) {
+    for (const alike of dueGroups(begun, nowMs)) {
       const isOver = alike[0]?.fault.what === "interruption";
-      if (isOver) this.logger.info(fieldsOf(alike), "links were interrupted briefly");
-      else this.logger.warn(fieldsOf(alike), "a network fault began");
+      if (isOver) this.logger.info(logFieldsOf(alike), "links were interrupted briefly");
+      else this.logger.warn(logFieldsOf(alike), "a network fault began");
       for (const entry of alike) entry.logged = isOver ? "end" : "begin";
     }
     const ended = entries.filter(
       ({ logged, fault, isRecurring, changedMs }) =>
         logged === "begin" && fault.untilMs !== undefined && (!isRecurring || nowMs - changedMs >= HOLD_DOWN_MS),
     );
-    for (const alike of due(ended, nowMs)) {
+    for (const alike of dueGroups(ended, nowMs)) {
       const isCutShort = alike[0]?.fault.isCutShort === true;
-      this.logger.info(fieldsOf(alike), isCutShort ? "faulty links are no longer probed" : "a network fault ended");
+      this.logger.info(logFieldsOf(alike), isCutShort ? "faulty links are no longer probed" : "a network fault ended");
       for (const entry of alike) entry.logged = "end";
     }
   }
 
-  #follow(key: string, now: PeerFault, nowMs: number): void {
+  #track(key: string, now: PeerFault, nowMs: number): void {
     const entry = this.#entries.get(key);
     const { sinceMs, untilMs } = now.fault;
     const isNews = entry === undefined ? (untilMs ?? Infinity) > this.startedMs : entry.fault.untilMs !== untilMs;
@@ -76,15 +76,15 @@ export class FaultTelemetry {
 }
 
 /** Groups the entries that share a log line, and returns the groups whose oldest entry has waited long enough. */
-function due(entries: readonly Entry[], nowMs: number): Entry[][] {
-  const keyOf = ({ fault }: Entry): string => `${fault.what} ${fault.isCutShort}`;
+function dueGroups(entries: readonly FaultEntry[], nowMs: number): FaultEntry[][] {
+  const keyOf = ({ fault }: FaultEntry): string => `${fault.what} ${fault.isCutShort}`;
   return [...new Set(entries.map(keyOf))]
     .map((key) => entries.filter((entry) => keyOf(entry) === key))
-    .filter((alike) => alike.some(({ changedMs }) => nowMs - changedMs >= GATHER_MS));
+    .filter((alike) => alike.some(({ changedMs }) => nowMs - changedMs >= BATCH_DELAY_MS));
 }
 
 /** Returns the log fields for a group of links, with the figures of the worst link. */
-function fieldsOf(entries: readonly Entry[]) {
+function logFieldsOf(entries: readonly FaultEntry[]) {
   const faults = entries.map(({ fault }) => fault);
   const [worst] = faults.sort((a, b) => (b.lossRatio ?? 0) - (a.lossRatio ?? 0) || (b.rttUs ?? 0) - (a.rttUs ?? 0));
   const { what, lossRatio, rttUs, usualUs, packetBytes, shareRatio, interruptions } = worst as LinkFault;
@@ -95,7 +95,7 @@ function fieldsOf(entries: readonly Entry[]) {
     kind: isInterruption ? what : MEANINGS[what].kind,
     // pino has a field `level` of its own.
     severity: isInterruption ? "info" : MEANINGS[what].level,
-    peers: entries.slice(0, MAX_NAMES).map(({ peer }) => peer),
+    peers: entries.slice(0, MAX_PEER_NAMES).map(({ peer }) => peer),
     links: entries.length,
     since: new Date(sinceMs).toISOString(),
     ...(untilMs < Infinity && { until: new Date(untilMs).toISOString(), durationMs: Math.round(untilMs - sinceMs) }),

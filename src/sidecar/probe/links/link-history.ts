@@ -12,7 +12,7 @@ import { every } from "../../../runtime/loops.js";
 
 export const STEP_MS = 300_000;
 export const STEPS = 288;
-const VALUES = 4;
+const BYTES_PER_STEP = 4;
 /** A cluster of 1,000 nodes has this many links, which take about 9 MB. */
 const MAX_LINKS = 8_000;
 
@@ -26,7 +26,7 @@ export interface LinkMoment {
   fromLossRatio: number;
 }
 
-export interface KeptHistory {
+export interface SavedHistory {
   /** The step number that each position of the ring buffer holds. A step's position is its number modulo STEPS. */
   steps: readonly number[];
   /** Each link's encoded values. The key is the two node names in alphabetical order, separated by a space. */
@@ -43,8 +43,8 @@ export class LinkHistory {
   /** The step that was written last. */
   #step: number;
 
-  constructor(kept: KeptHistory = { steps: [], links: new Map() }) {
-    this.#links = new Map([...kept.links].filter(([, values]) => values.length === STEPS * VALUES));
+  constructor(kept: SavedHistory = { steps: [], links: new Map() }) {
+    this.#links = new Map([...kept.links].filter(([, values]) => values.length === STEPS * BYTES_PER_STEP));
     this.#steps = Array.from({ length: STEPS }, (_, place) => kept.steps[place] ?? 0);
     this.#step = Math.max(...this.#steps);
   }
@@ -54,15 +54,18 @@ export class LinkHistory {
    * one.
    */
   add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkMoment]>): void {
-    const place = this.#begin(stepOf(atMs));
+    const place = this.#beginStep(stepOf(atMs));
     for (const [a, b, moment] of moments) {
       const isBack = a > b;
       const key = keyOf(a, b);
-      const values = this.#links.get(key) ?? new Uint8Array(STEPS * VALUES);
+      const values = this.#links.get(key) ?? new Uint8Array(STEPS * BYTES_PER_STEP);
       const [to, from] = isBack
         ? [moment.fromLossRatio, moment.toLossRatio]
         : [moment.toLossRatio, moment.fromLossRatio];
-      values.set([timeByte(moment.p50Us), timeByte(moment.p95Us), lossByte(to), lossByte(from)], place * VALUES);
+      values.set(
+        [encodeTime(moment.p50Us), encodeTime(moment.p95Us), encodeLoss(to), encodeLoss(from)],
+        place * BYTES_PER_STEP,
+      );
       if (this.#links.has(key) || this.#links.size < MAX_LINKS) this.#links.set(key, values);
     }
   }
@@ -77,7 +80,7 @@ export class LinkHistory {
       const step = stepOf(atMs) - STEPS + 1 + i;
       const place = step % STEPS;
       return this.#steps[place] === step
-        ? momentIn(values.subarray(place * VALUES, (place + 1) * VALUES), a > b)
+        ? decodeStepStats(values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP), a > b)
         : undefined;
     });
   }
@@ -89,26 +92,28 @@ export class LinkHistory {
     const values = this.#links.get(keyOf(a, b));
     if (values === undefined) return undefined;
     const times = this.#steps
-      .map((step, place) => (step > this.#step - STEPS && step <= this.#step ? (values[place * VALUES] ?? 0) : 0))
+      .map((step, place) =>
+        step > this.#step - STEPS && step <= this.#step ? (values[place * BYTES_PER_STEP] ?? 0) : 0,
+      )
       .filter((byte) => byte > 0)
       .sort((x, y) => x - y);
-    return times.length < 3 ? undefined : timeOf(times[Math.floor(times.length / 2)] ?? 0);
+    return times.length < 3 ? undefined : decodeTime(times[Math.floor(times.length / 2)] ?? 0);
   }
 
-  all(): KeptHistory {
+  all(): SavedHistory {
     return { steps: this.#steps, links: this.#links };
   }
 
   /**
    * Returns the step's ring position, and clears it if it held another step. Links left without any value are removed.
    */
-  #begin(step: number): number {
+  #beginStep(step: number): number {
     const place = step % STEPS;
     this.#step = step;
     if (this.#steps[place] === step) return place;
     this.#steps[place] = step;
     for (const [key, values] of this.#links) {
-      values.fill(0, place * VALUES, (place + 1) * VALUES);
+      values.fill(0, place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
       if (values.every((byte) => byte === 0)) this.#links.delete(key);
     }
     return place;
@@ -123,7 +128,7 @@ export interface HistoryKeeperDeps {
   /** Reads all nodes of the cluster. It is undefined if this sidecar places no jobs. */
   nodes: (() => Promise<NodeView[]>) | undefined;
   /** Writes the history to disk. It throws StateError. */
-  keep: (all: KeptHistory) => void;
+  keep: (all: SavedHistory) => void;
   /** Receives the outcome of each step: the error, or undefined after a success. */
   onKept: (error: unknown) => void;
 }
@@ -133,7 +138,7 @@ export function keepHistory(
   { history, clock, own, nodes, keep, onKept }: HistoryKeeperDeps,
   signal: AbortSignal,
 ): Promise<void> {
-  const turn = async (): Promise<void> => {
+  const recordStep = async (): Promise<void> => {
     // The values cover the last five minutes, so they are taken just before the step ends.
     await clock.sleep(STEP_MS - (clock.nowMs() % STEP_MS) - 1_000, signal);
     const nowMs = clock.nowMs();
@@ -141,11 +146,11 @@ export function keepHistory(
     const { node, halves } = own();
     history.add(nowMs, [
       ...measuredLinks(all, nowMs).map((link) => [link.a.name, link.b.name, momentOf(link)] as const),
-      ...halves.filter(({ sent }) => sent > 0).map((half) => [node, half.peer, momentOfHalf(half)] as const),
+      ...halves.filter(({ sent }) => sent > 0).map((report) => [node, report.peer, stepStatsOfReport(report)] as const),
     ]);
     keep(history.all());
   };
-  return every(clock, 2_000, turn, { onResult: onKept })(signal);
+  return every(clock, 2_000, recordStep, { onResult: onKept })(signal);
 }
 
 export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
@@ -158,7 +163,7 @@ export function momentOf({ fiveMinutes = {} }: LinkView): LinkMoment {
   });
 }
 
-function momentOfHalf({ rtt, sent, received, direction }: SignedLinkHalf): LinkMoment {
+function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkHalf): LinkMoment {
   const lost = sent - received;
   return omitUndefined({
     p50Us: rtt?.p50Us,
@@ -177,43 +182,46 @@ function keyOf(a: string, b: string): string {
 }
 
 /** A byte encodes 10 µs to 20 s on a logarithmic scale. The value 0 means not measured, and 255 means no reply. */
-const FIRST_US = 10;
-const FACTOR = 1.06;
-const NO_ANSWER = 255;
+const MIN_TIME_US = 10;
+const TIME_STEP_FACTOR = 1.06;
+const NO_REPLY_BYTE = 255;
 
-function timeByte(us: number | undefined): number {
+function encodeTime(us: number | undefined): number {
   return us === undefined
-    ? NO_ANSWER
-    : Math.min(NO_ANSWER - 1, Math.max(1, 1 + Math.round(Math.log(us / FIRST_US) / Math.log(FACTOR))));
+    ? NO_REPLY_BYTE
+    : Math.min(NO_REPLY_BYTE - 1, Math.max(1, 1 + Math.round(Math.log(us / MIN_TIME_US) / Math.log(TIME_STEP_FACTOR))));
 }
 
-function timeOf(byte: number): number | undefined {
-  return byte === 0 || byte === NO_ANSWER ? undefined : FIRST_US * FACTOR ** (byte - 1);
+function decodeTime(byte: number): number | undefined {
+  return byte === 0 || byte === NO_REPLY_BYTE ? undefined : MIN_TIME_US * TIME_STEP_FACTOR ** (byte - 1);
 }
 
 /** A byte encodes a loss of 0.01 % to 100 % on a logarithmic scale. The value 0 means no loss. */
-const FIRST_LOSS = 0.0001;
-const LAST_LOSS = 254;
+const MIN_LOSS_RATIO = 0.0001;
+const MAX_LOSS_BYTE = 254;
 
-function lossByte(ratio: number): number {
+function encodeLoss(ratio: number): number {
   return ratio <= 0
     ? 0
     : Math.min(
-        LAST_LOSS,
-        Math.max(1, 1 + Math.round((Math.log(ratio / FIRST_LOSS) / Math.log(1 / FIRST_LOSS)) * (LAST_LOSS - 1))),
+        MAX_LOSS_BYTE,
+        Math.max(
+          1,
+          1 + Math.round((Math.log(ratio / MIN_LOSS_RATIO) / Math.log(1 / MIN_LOSS_RATIO)) * (MAX_LOSS_BYTE - 1)),
+        ),
       );
 }
 
-function lossOf(byte: number): number {
-  return byte === 0 ? 0 : FIRST_LOSS ** (1 - (byte - 1) / (LAST_LOSS - 1));
+function decodeLoss(byte: number): number {
+  return byte === 0 ? 0 : MIN_LOSS_RATIO ** (1 - (byte - 1) / (MAX_LOSS_BYTE - 1));
 }
 
-function momentIn([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkMoment | undefined {
+function decodeStepStats([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkMoment | undefined {
   if (p50 === 0) return undefined;
   return omitUndefined({
-    p50Us: timeOf(p50),
-    p95Us: timeOf(p95),
-    toLossRatio: lossOf(isBack ? from : to),
-    fromLossRatio: lossOf(isBack ? to : from),
+    p50Us: decodeTime(p50),
+    p95Us: decodeTime(p95),
+    toLossRatio: decodeLoss(isBack ? from : to),
+    fromLossRatio: decodeLoss(isBack ? to : from),
   });
 }

@@ -5,17 +5,17 @@
  */
 import { MAX_LINKS, type Observation } from "../../../beacon/records/record.js";
 
-const PEERS_AT_A_TIME = 4;
+const PEERS_PER_SLOT = 4;
 /** An observation expires after this many slots, about twice as many as it takes to probe all observed nodes once. */
-const KEPT_TURNS = 60;
+const MAX_AGE_SLOTS = 60;
 
-export interface TurnObservation extends Observation {
+export interface SlotObservation extends Observation {
   /** The number of the last time slot in which the peer was probed. */
-  turn: number;
+  slot: number;
 }
 
-interface Last {
-  turn: number;
+interface LastObservation {
+  slot: number;
   scorePpm?: number;
   /** Whether the score comes from a link that has just begun. Such a score is signed only after a restart. */
   isNew?: boolean;
@@ -23,19 +23,19 @@ interface Last {
 
 export class Observations {
   /** The last slot in which each peer was probed, and its score. The map is keyed by node name. */
-  readonly #byPeer: Map<string, Last>;
-  #turn = Infinity;
+  readonly #byPeer: Map<string, LastObservation>;
+  #slot = Infinity;
 
   /** `before` holds the observations that an earlier run of this sidecar saved. */
-  constructor(before: readonly TurnObservation[] = []) {
-    this.#byPeer = new Map(before.map(({ peer, turn, scorePpm }) => [peer, { turn, scorePpm }]));
+  constructor(before: readonly SlotObservation[] = []) {
+    this.#byPeer = new Map(before.map(({ peer, slot, scorePpm }) => [peer, { slot, scorePpm }]));
   }
 
   /** Records a peer's score. A score from a link that has just begun (`isNew`) does not replace an established one. */
-  note(peer: string, turn: number, scorePpm: number, isNew = false): void {
+  record(peer: string, slot: number, scorePpm: number, isNew = false): void {
     const before = this.#byPeer.get(peer);
     if (!isNew || before?.scorePpm === undefined || before.isNew === true)
-      this.#byPeer.set(peer, { turn, scorePpm, isNew });
+      this.#byPeer.set(peer, { slot, scorePpm, isNew });
   }
 
   /**
@@ -43,25 +43,25 @@ export class Observations {
    * observed, then those observed longest ago, so all nodes observe a new node at once. Ties go to the names that
    * follow `self` in the alphabet.
    */
-  choose(self: string, turn: number, free: readonly string[]): string[] {
-    this.#turn = turn;
-    for (const [peer, last] of this.#byPeer) if (turn - last.turn > KEPT_TURNS) this.#byPeer.delete(peer);
+  choose(self: string, slot: number, candidates: readonly string[]): string[] {
+    this.#slot = slot;
+    for (const [peer, last] of this.#byPeer) if (slot - last.slot > MAX_AGE_SLOTS) this.#byPeer.delete(peer);
     const rank = (peer: string): number => {
-      const last = this.#byPeer.get(peer)?.turn ?? 0;
-      if (last === turn) return -1;
-      return last > turn ? 0 : last; // A slot in the future means that the clock was set back.
+      const last = this.#byPeer.get(peer)?.slot ?? 0;
+      if (last === slot) return -1;
+      return last > slot ? 0 : last; // A slot in the future means that the clock was set back.
     };
-    const chosen = [...free]
+    const chosen = [...candidates]
       .sort((a, b) => rank(a) - rank(b) || Number(a < self) - Number(b < self) || (a < b ? -1 : 1))
-      .slice(0, PEERS_AT_A_TIME);
-    for (const peer of chosen) this.#byPeer.set(peer, { ...this.#byPeer.get(peer), turn });
+      .slice(0, PEERS_PER_SLOT);
+    for (const peer of chosen) this.#byPeer.set(peer, { ...this.#byPeer.get(peer), slot });
     return chosen;
   }
 
   /** Returns every observation that has a score, to be saved for the next run. */
-  all(): TurnObservation[] {
-    return [...this.#byPeer].flatMap(([peer, { scorePpm, turn }]) =>
-      scorePpm === undefined ? [] : [{ peer, scorePpm, turn }],
+  all(): SlotObservation[] {
+    return [...this.#byPeer].flatMap(([peer, { scorePpm, slot }]) =>
+      scorePpm === undefined ? [] : [{ peer, scorePpm, slot }],
     );
   }
 
@@ -71,8 +71,8 @@ export class Observations {
    */
   list(linked: ReadonlySet<string | undefined>): Observation[] {
     return this.all()
-      .filter(({ peer, turn }) => turn <= this.#turn && !linked.has(peer) && this.#byPeer.get(peer)?.isNew !== true)
-      .sort((a, b) => b.turn - a.turn)
+      .filter(({ peer, slot }) => slot <= this.#slot && !linked.has(peer) && this.#byPeer.get(peer)?.isNew !== true)
+      .sort((a, b) => b.slot - a.slot)
       .slice(0, MAX_LINKS)
       .map(({ peer, scorePpm }) => ({ peer, scorePpm }))
       .sort((a, b) => (a.peer < b.peer ? -1 : 1));

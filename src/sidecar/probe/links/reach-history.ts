@@ -21,7 +21,7 @@ export interface PeerReach {
   silentSinceMs?: number;
 }
 
-interface Heard {
+interface TargetHistory {
   /** The newest probes, oldest first. */
   probes: CountedProbe[];
   answeredAtMs?: number;
@@ -31,47 +31,48 @@ interface Heard {
 }
 
 /** This covers five minutes at the default probe interval. */
-const KEPT_PROBES = 300;
+const MAX_PROBES_PER_TARGET = 300;
 
 export class ReachHistory {
-  readonly #heard = new Map<string, Heard>();
+  readonly #byTarget = new Map<string, TargetHistory>();
 
   add(samples: readonly TargetSample[]): void {
     for (const { id, sample } of samples) {
       // A duplicate proves nothing, because anyone on the path can replay a reply.
       if (sample.outcome === "duplicate") continue;
-      let heard = this.#heard.get(id);
-      if (heard === undefined) this.#heard.set(id, (heard = { probes: [], unanswered: 0, unansweredSinceMs: 0 }));
-      if (heard.unanswered === 0) heard.unansweredSinceMs = sample.sentAtMs;
-      heard.unanswered = sample.outcome === "lost" ? heard.unanswered + 1 : 0;
-      if (sample.outcome !== "lost") heard.answeredAtMs = sample.sentAtMs;
-      if (sample.outcome === "late") markLate(heard.probes, sample.sentAtMs);
+      let history = this.#byTarget.get(id);
+      if (history === undefined)
+        this.#byTarget.set(id, (history = { probes: [], unanswered: 0, unansweredSinceMs: 0 }));
+      if (history.unanswered === 0) history.unansweredSinceMs = sample.sentAtMs;
+      history.unanswered = sample.outcome === "lost" ? history.unanswered + 1 : 0;
+      if (sample.outcome !== "lost") history.answeredAtMs = sample.sentAtMs;
+      if (sample.outcome === "late") markLate(history.probes, sample.sentAtMs);
       if (sample.outcome === "received" || sample.outcome === "discarded" || sample.outcome === "lost") {
-        forgetRestart(heard.probes, sample);
-        if (heard.probes.push(sample) > KEPT_PROBES) heard.probes.shift();
+        dropRestartLosses(history.probes, sample);
+        if (history.probes.push(sample) > MAX_PROBES_PER_TARGET) history.probes.shift();
       }
     }
   }
 
   /** Forgets every target that is not in `ids`. */
   keep(ids: ReadonlySet<string>): void {
-    for (const id of this.#heard.keys()) if (!ids.has(id)) this.#heard.delete(id);
+    for (const id of this.#byTarget.keys()) if (!ids.has(id)) this.#byTarget.delete(id);
   }
 
   /** Returns the newest probes to a target, oldest first. */
   probes(id: string): readonly CountedProbe[] {
-    return this.#heard.get(id)?.probes ?? [];
+    return this.#byTarget.get(id)?.probes ?? [];
   }
 
   /** Returns an empty object if the target is not probed. */
   of(id: string): PeerReach {
-    const { answeredAtMs, unansweredSinceMs, unanswered = 0 } = this.#heard.get(id) ?? {};
+    const { answeredAtMs, unansweredSinceMs, unanswered = 0 } = this.#byTarget.get(id) ?? {};
     return omitUndefined({ answeredAtMs, silentSinceMs: unanswered < SILENT_PROBES ? undefined : unansweredSinceMs });
   }
 
   /** Returns the reachability of all targets, keyed by target ID. */
   list(): Map<string, PeerReach> {
-    return new Map([...this.#heard.keys()].map((id) => [id, this.of(id)]));
+    return new Map([...this.#byTarget.keys()].map((id) => [id, this.of(id)]));
   }
 }
 
@@ -89,7 +90,7 @@ function markLate(probes: CountedProbe[], sentAtMs: number): void {
  * Removes the probes that were lost during a restart of the peer's sidecar, since the network did not lose them. A
  * restart shows as a drop in the reflector's sequence number.
  */
-function forgetRestart(probes: CountedProbe[], next: CountedProbe): void {
+function dropRestartLosses(probes: CountedProbe[], next: CountedProbe): void {
   const at = probes.findLastIndex(({ outcome }) => outcome !== "lost");
   const last = probes[at];
   if (last === undefined || last.outcome === "lost" || next.outcome === "lost") return;

@@ -23,7 +23,7 @@ import type { Prober } from "../prober.js";
 import type { OutgoingLink } from "../prober-messages.js";
 import { Observations } from "./observations.js";
 import type { PeerReach } from "./reach-history.js";
-import { Standstill } from "./standstill.js";
+import { StallMonitor } from "./standstill.js";
 
 export interface SignedLinksDeps {
   prober: Pick<Prober, "report" | "reach">;
@@ -46,30 +46,30 @@ export interface SignedLinksDeps {
 }
 
 /** An observation slot lasts this many probe intervals. A peer without a link is probed for one slot at a time. */
-const TURN_PROBES = 60;
+const SLOT_PROBES = 60;
 /**
  * The last measured summary stays in use this long while most peers are unresponsive. Consul needs about 7 s to report
  * a dead node, and longer if several die at once.
  */
-const HELD_MS = 30_000;
-const STALL_STEP_MS = 100_000;
+const SUMMARY_HOLD_MS = 30_000;
+const STALL_TIME_STEP_MS = 100_000;
 
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
-  readonly standstill = new Standstill();
+  readonly stallMonitor = new StallMonitor();
   /** The scores of peers that are probed only in observation slots, or whose link is still new. */
   readonly observed: Observations;
   readonly #faults: FaultLog;
   /**
    * Identifies the newest probe and report at the last evaluation, so that an evaluation without new data is skipped.
    */
-  #judged = "";
+  #lastEvaluated = "";
   /** Identifies the faults on disk and their end times, so that the file is rewritten only after a change. */
-  #keptFaults: string | undefined;
+  #savedFaults: string | undefined;
   #stalledAtMs: number | undefined;
-  #turn = 0;
+  #slot = 0;
   /** The last summary that had measured values, and when it was computed. */
-  #measured: { headline: NodeSummary; monoMs: number } | undefined;
+  #lastMeasured: { summary: NodeSummary; monoMs: number } | undefined;
 
   constructor(
     private readonly deps: SignedLinksDeps,
@@ -80,13 +80,13 @@ export class SignedLinks {
     for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
     this.#faults = new FaultLog(byPeer);
     this.observed = new Observations(
-      observations.map(({ atMs, ...observation }) => ({ ...observation, turn: this.#turnAt(atMs) })),
+      observations.map(({ atMs, ...observation }) => ({ ...observation, slot: this.#slotAt(atMs) })),
     );
   }
 
   /** Whether a new observation slot has begun, in which other peers are probed. */
-  get isTurnOver(): boolean {
-    return this.#turn !== this.#turnAt(this.deps.clock.nowMs());
+  get isSlotOver(): boolean {
+    return this.#slot !== this.#slotAt(this.deps.clock.nowMs());
   }
 
   /** Returns each continuously probed peer with its measurements. */
@@ -119,14 +119,14 @@ export class SignedLinks {
       ({ peer, measured }) => !isSilent(measured.summary) || this.deps.peerRecords.isAlive(peer.name),
     );
     // If all seem dead, it may be this node that is cut off.
-    const headline = headlineOf((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
+    const summary = headlineOf((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
     const monoMs = this.deps.clock.monoMs();
-    const { peersProbed, peersAnswering } = headline;
-    if (this.standstill.isLong(monoMs)) return { peersProbed, peersAnswering };
-    if (headline.lossRatio !== undefined) this.#measured = { headline, monoMs };
+    const { peersProbed, peersAnswering } = summary;
+    if (this.stallMonitor.hasLongStall(monoMs)) return { peersProbed, peersAnswering };
+    if (summary.lossRatio !== undefined) this.#lastMeasured = { summary, monoMs };
     // If most peers stop replying at once, the earlier values apply until Consul can tell whether those peers are dead.
-    if (this.#measured === undefined || monoMs - this.#measured.monoMs > HELD_MS) return headline;
-    return { ...this.#measured.headline, peersProbed, peersAnswering };
+    if (this.#lastMeasured === undefined || monoMs - this.#lastMeasured.monoMs > SUMMARY_HOLD_MS) return summary;
+    return { ...this.#lastMeasured.summary, peersProbed, peersAnswering };
   }
 
   /** Returns whether the link to the named peer is slower than its baseline. */
@@ -140,7 +140,8 @@ export class SignedLinks {
    */
   stalledAtMs(): number | undefined {
     const nowMs = this.deps.clock.nowMs();
-    if (this.standstill.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_STEP_MS) this.#stalledAtMs = nowMs;
+    if (this.stallMonitor.hasStalled && nowMs - (this.#stalledAtMs ?? 0) >= STALL_TIME_STEP_MS)
+      this.#stalledAtMs = nowMs;
     return this.#stalledAtMs;
   }
 
@@ -160,9 +161,9 @@ export class SignedLinks {
       ({ peer, measured }) => measured.link.sent > 0 && !this.known.isGuest(peer.name),
     );
     const isProbed = new Set(probed.map(({ peer }) => peer));
-    const halves: SignedLinkHalf[] = probed.map(({ peer: { key, name }, measured }) =>
+    const reports: SignedLinkHalf[] = probed.map(({ peer: { key, name }, measured }) =>
       omitUndefined({
-        ...halfOf(measured, name),
+        ...linkReportOf(measured, name),
         outgoing: newestChunks(measured.exchanges, chunks),
         incoming: incoming.get(key),
         faults: this.#faults.of(name),
@@ -176,18 +177,19 @@ export class SignedLinks {
     // If this node only answers a peer, it reports the probes that it saw, which confirms the peer's own report.
     for (const peer of this.known.all()) {
       const seen = incoming.get(peer.key);
-      if (isProbed.has(peer) || seen === undefined || !this.#isLink(seen) || this.known.isGuest(peer.name)) continue;
+      if (isProbed.has(peer) || seen === undefined || !this.#isContinuous(seen) || this.known.isGuest(peer.name))
+        continue;
       const none = { sent: 0, received: 0, duplicates: 0, reordered: 0, longestBurst: 0 };
       const at = { startMs: report.atMs, endMs: report.atMs };
-      halves.push({ peerKey: peer.key, peer: peer.name, ...at, ...none, incoming: seen });
+      reports.push({ peerKey: peer.key, peer: peer.name, ...at, ...none, incoming: seen });
     }
-    return halves.slice(0, MAX_LINKS);
+    return reports.slice(0, MAX_LINKS);
   }
 
   /** Returns the last day's faults that the given link reports do not contain. */
-  otherFaults(halves: readonly SignedLinkHalf[]): PeerFault[] {
-    const linked = halves.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
-    return this.#faults.others(new Set(linked), this.#judgedPeers(), this.deps.clock.nowMs());
+  otherFaults(reports: readonly SignedLinkHalf[]): PeerFault[] {
+    const linked = reports.filter(({ faults }) => faults !== undefined).map(({ peer }) => peer);
+    return this.#faults.others(new Set(linked), this.#evaluatedPeers(), this.deps.clock.nowMs());
   }
 
   /**
@@ -199,10 +201,10 @@ export class SignedLinks {
     const { linked, dead } = this.known;
     const newestMs = Math.max(...[...linked, ...dead].map((key) => prober.reach.probes(key).at(-1)?.sentAtMs ?? 0));
     const judged = `${newestMs} ${prober.report?.atMs}`;
-    if (judged === this.#judged) return;
-    this.#judged = judged;
+    if (judged === this.#lastEvaluated) return;
+    this.#lastEvaluated = judged;
     const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
-    const canJudge = !this.standstill.isLong(clock.monoMs());
+    const canJudge = !this.stallMonitor.hasLongStall(clock.monoMs());
     for (const keys of [linked, dead]) {
       const links = [...keys].flatMap((key) => {
         const peer = this.known.get(key)?.name;
@@ -211,14 +213,14 @@ export class SignedLinks {
       });
       this.#faults.judge(links, clock.nowMs(), canJudge);
     }
-    const faults = this.#faults.all(this.#judgedPeers(), clock.nowMs());
+    const faults = this.#faults.all(this.#evaluatedPeers(), clock.nowMs());
     this.deps.onJudged?.(faults, clock.nowMs());
     const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
-    if (kept !== (this.#keptFaults ?? kept)) this.#keep();
-    this.#keptFaults = kept;
+    if (kept !== (this.#savedFaults ?? kept)) this.#save();
+    this.#savedFaults = kept;
   }
 
-  #judgedPeers(): Set<string> {
+  #evaluatedPeers(): Set<string> {
     const { linked, dead } = this.known;
     return new Set([...linked, ...dead].flatMap((key) => this.known.get(key)?.name ?? []));
   }
@@ -227,21 +229,21 @@ export class SignedLinks {
    * Records the scores of the peers being probed, before the caller chooses others. Returns the current observation
    * slot.
    */
-  endTurn(): number {
-    this.#observe();
-    if (this.isTurnOver) this.#keep();
-    return (this.#turn = this.#turnAt(this.deps.clock.nowMs()));
+  advanceSlot(): number {
+    this.#recordScores();
+    if (this.isSlotOver) this.#save();
+    return (this.#slot = this.#slotAt(this.deps.clock.nowMs()));
   }
 
   /** Records nothing if most peers are unresponsive, because this node may then be the one that is cut off. */
-  #observe(): void {
+  #recordScores(): void {
     const links = (this.deps.prober.report?.outgoing ?? []).filter(({ id }) => !this.known.dead.has(id));
     if (links.filter(({ summary }) => isSilent(summary)).length * 2 > links.length) return;
     for (const link of links) {
       const name = this.known.get(link.id)?.name;
-      const scorePpm = name === undefined ? undefined : observationOf(halfOf(link, name));
+      const scorePpm = name === undefined ? undefined : observationOf(linkReportOf(link, name));
       if (name !== undefined && scorePpm !== undefined)
-        this.observed.note(name, this.#turn, scorePpm, this.known.linked.has(link.id) && this.#isNew(link));
+        this.observed.record(name, this.#slot, scorePpm, this.known.linked.has(link.id) && this.#isNew(link));
     }
   }
 
@@ -249,16 +251,16 @@ export class SignedLinks {
    * Saves observations and faults once per slot (a minute by default) and when a fault begins or ends. An ongoing fault
    * is saved as ending at this moment, and resumes after a restart if it persists.
    */
-  #keep(): void {
+  #save(): void {
     const { clock, kept, diskHealth, intervalMs } = this.deps;
     const untilMs = clock.nowMs();
     try {
       kept.write({
         observations: this.observed
           .all()
-          .map(({ turn, ...observation }) => ({ ...observation, atMs: turn * TURN_PROBES * intervalMs })),
+          .map(({ slot, ...observation }) => ({ ...observation, atMs: slot * SLOT_PROBES * intervalMs })),
         faults: this.#faults
-          .all(this.#judgedPeers(), untilMs)
+          .all(this.#evaluatedPeers(), untilMs)
           .map(({ peer, fault }) => ({ peer, fault: cutShort(fault, untilMs) })),
       });
       diskHealth.onResult(undefined);
@@ -267,13 +269,13 @@ export class SignedLinks {
     }
   }
 
-  #turnAt(atMs: number): number {
-    return Math.floor(atMs / (TURN_PROBES * this.deps.intervalMs));
+  #slotAt(atMs: number): number {
+    return Math.floor(atMs / (SLOT_PROBES * this.deps.intervalMs));
   }
 
   /** Returns whether the peer probes this node continuously, rather than for one observation slot. */
-  #isLink({ lastChunk }: ExchangeRecord): boolean {
-    return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > TURN_PROBES;
+  #isContinuous({ lastChunk }: ExchangeRecord): boolean {
+    return this.known.all().length <= this.deps.peers || lastChunk * CHUNK_PROBES > SLOT_PROBES;
   }
 
   /** Returns whether the link is so new that the peer may not have published the report to compare it with. */
@@ -291,7 +293,7 @@ export class SignedLinks {
   }
 }
 
-function halfOf({ id, link, exchanges }: OutgoingLink, peer: string): SignedLinkHalf {
+function linkReportOf({ id, link, exchanges }: OutgoingLink, peer: string): SignedLinkHalf {
   const { startMs, endMs, sent, received, duplicates, reordered, bursts, direction, rtt, jitterUs, pdv } = link;
   return omitUndefined({
     peerKey: id,

@@ -6,9 +6,9 @@
 import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { type BadPaths, badPathsIn } from "./bad-paths.js";
+import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { largestPacket, testTcp } from "./path-tests.js";
-import type { Rounds } from "./rounds.js";
+import type { RoundScheduler } from "./rounds.js";
 import { type Handshake, NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface ScanFigures {
@@ -32,10 +32,10 @@ export interface ScanFigures {
   tcpPort?: number;
 }
 
-export interface AskedScanDeps {
+export interface OnDemandScanDeps {
   network: ScanNetwork;
   /** The routine scanner's round scheduler, so that all scans of this node share one rate limit. */
-  rounds: Pick<Rounds, "send">;
+  rounds: Pick<RoundScheduler, "send">;
   clock: Pick<Clock, "monoMs" | "sleep">;
   signal: AbortSignal;
 }
@@ -43,17 +43,17 @@ export interface AskedScanDeps {
 /** This gives about 1,000 probes, enough to show a loss of 1 %. They take 6 s if no other link is scanned meanwhile. */
 const MAX_ROUNDS = 30;
 /** No test starts after this time. Including running tests and the command's startup, a scan then ends within 15 s. */
-const DEADLINE_MS = 9_000;
+const SCAN_DEADLINE_MS = 9_000;
 /** This many rounds are queued at once, so that bursts on the node's own links do not starve this scan. */
 const QUEUED_ROUNDS = 4;
 /** The scan gives up on a peer after this many rounds without any reply. */
-const SILENT_ROUNDS = 12;
-const TIMED_PROBES = 7;
-const TIMED_SPACING_MS = 20;
+const MAX_UNANSWERED_ROUNDS = 12;
+const RTT_PROBES = 7;
+const RTT_PROBE_SPACING_MS = 20;
 /**
  * A large probe is lost after this time plus two round trips. With the regular timeout, a bisection could take 17 s.
  */
-const PATIENCE_MS = 250;
+const LARGE_PROBE_TIMEOUT_MS = 250;
 /**
  * Above this loss, a failed size or TCP test is discarded, because all copies of a large probe or a SYN can be lost by
  * chance.
@@ -61,20 +61,20 @@ const PATIENCE_MS = 250;
 const MAX_CONTROL_LOSS = 1 / 3;
 
 /** Rejects if the new flows cannot be opened. If the signal aborts, it resolves with the figures so far. */
-export function scanNow(target: ScanTarget, deps: AskedScanDeps): Promise<ScanFigures> {
-  return deps.network.withFlows(target, () => new AskedScan(target, deps).run());
+export function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promise<ScanFigures> {
+  return deps.network.withFlows(target, () => new OnDemandScan(target, deps).run());
 }
 
-class AskedScan {
+class OnDemandScan {
   readonly #endMs: number;
   readonly #results: boolean[][] = [];
   #sentRounds = 0;
 
   constructor(
     private readonly target: ScanTarget,
-    private readonly deps: AskedScanDeps,
+    private readonly deps: OnDemandScanDeps,
   ) {
-    this.#endMs = deps.clock.monoMs() + DEADLINE_MS;
+    this.#endMs = deps.clock.monoMs() + SCAN_DEADLINE_MS;
   }
 
   async run(): Promise<ScanFigures> {
@@ -84,7 +84,7 @@ class AskedScan {
     const sending = Promise.all(Array.from({ length: QUEUED_ROUNDS }, () => this.#sendRounds(onFlow)));
     void sending.then(() => onFlow(undefined));
     const flow = await passing;
-    const found = flow === undefined ? { tcp: await this.#handshake() } : await this.#testOn(flow);
+    const found = flow === undefined ? { tcp: await this.#handshake() } : await this.#testFlow(flow);
     await sending;
 
     const rounds = this.#results.length;
@@ -96,7 +96,7 @@ class AskedScan {
       if (figures.tcp === "blocked") figures.tcp = "unknown";
     }
     const hasNewFlows = replies.findLastIndex((count) => count > 0) > STEADY_FLOW;
-    return omitUndefined({ badPaths: hasNewFlows ? badPathsIn(this.#results) : undefined, ...figures });
+    return omitUndefined({ badPaths: hasNewFlows ? findBadPaths(this.#results) : undefined, ...figures });
   }
 
   get #isOver(): boolean {
@@ -106,7 +106,8 @@ class AskedScan {
   /** Sends rounds until the scan has enough. After each round with a reply, it passes a working flow to `onFlow`. */
   async #sendRounds(onFlow: (flow: number) => void): Promise<void> {
     const results = this.#results;
-    const isSilent = (): boolean => results.length >= SILENT_ROUNDS && !results.some((round) => round.includes(true));
+    const isSilent = (): boolean =>
+      results.length >= MAX_UNANSWERED_ROUNDS && !results.some((round) => round.includes(true));
     const underWay: Promise<void>[] = [];
     const count = (replies: boolean[] | undefined): void => {
       if (replies === undefined) return void (this.#sentRounds -= 1);
@@ -130,10 +131,10 @@ class AskedScan {
     return results.find((result) => result !== "blocked") ?? "blocked";
   }
 
-  async #testOn(flow: number): Promise<Pick<ScanFigures, "rttUs" | "packetBytes" | "tcp">> {
+  async #testFlow(flow: number): Promise<Pick<ScanFigures, "rttUs" | "packetBytes" | "tcp">> {
     const { target } = this;
     const rttUs = await this.#roundTripUs(flow);
-    const network = this.#hurried(flow, PATIENCE_MS + (2 * (rttUs ?? 0)) / 1_000);
+    const network = this.#withShortTimeout(flow, LARGE_PROBE_TIMEOUT_MS + (2 * (rttUs ?? 0)) / 1_000);
     const [packetBytes, tcp] = await Promise.all([
       this.#repeat(() => largestPacket(network, target, { flow, bytes: target.mtu }), undefined),
       target.gossip === undefined ? this.#handshake() : this.#repeat(() => testTcp(network, target), "unknown"),
@@ -143,8 +144,8 @@ class AskedScan {
 
   async #roundTripUs(flow: number): Promise<number | undefined> {
     const { network, clock, signal } = this.deps;
-    const timed = Array.from({ length: TIMED_PROBES }, async (_, at) => {
-      await clock.sleep((at + 1) * TIMED_SPACING_MS, signal);
+    const timed = Array.from({ length: RTT_PROBES }, async (_, at) => {
+      await clock.sleep((at + 1) * RTT_PROBE_SPACING_MS, signal);
       const startMs = clock.monoMs();
       const replies = await network.exchange(this.target, [{ flow }]).replies;
       return replies?.[0] === true ? [(clock.monoMs() - startMs) * 1_000] : [];
@@ -157,7 +158,7 @@ class AskedScan {
     while (!this.#isOver) {
       const result = await test();
       if (result !== noResult) return result;
-      await this.deps.clock.sleep(PATIENCE_MS, this.deps.signal);
+      await this.deps.clock.sleep(LARGE_PROBE_TIMEOUT_MS, this.deps.signal);
     }
     return noResult;
   }
@@ -167,14 +168,14 @@ class AskedScan {
    * `timeoutMs`, and has no result after the deadline. A short timeout is safe, because a large probe counts as lost
    * only if a small one sent after it was answered in time.
    */
-  #hurried(flow: number, patienceMs: number): ScanNetwork {
+  #withShortTimeout(flow: number, timeoutMs: number): ScanNetwork {
     const { network, clock, signal } = this.deps;
     return {
       withFlows: (target, scan) => network.withFlows(target, scan),
       handshake: async (to) => (this.#isOver ? "unknown" : network.handshake(to)),
       exchange: (target, probes) => {
         if (this.#isOver) return { started: Promise.resolve(), replies: Promise.resolve(undefined) };
-        const timeout = clock.sleep(patienceMs, signal).then(() => [false]);
+        const timeout = clock.sleep(timeoutMs, signal).then(() => [false]);
         const each = probes.map((probe) =>
           Promise.race([network.exchange(target, [{ ...probe, flow }]).replies, timeout]),
         );

@@ -14,20 +14,20 @@ export interface BadPaths {
   lossRatio: number;
 }
 
-const SIGNIFICANCE = 1e-4;
+const MAX_P_VALUE = 1e-4;
 
 /**
  * Returns undefined unless the loss is concentrated on some flows. `rounds[i][flow]` says whether that probe got a
  * reply.
  */
-export function badPathsIn(rounds: readonly (readonly boolean[])[]): BadPaths | undefined {
+export function findBadPaths(rounds: readonly (readonly boolean[])[]): BadPaths | undefined {
   const flows = rounds[0]?.length ?? 0;
   const lossesIn = (parity: number): number[] =>
     Array.from({ length: flows }, (_, flow) => rounds.filter((round, i) => i % 2 === parity && !round[flow]).length);
   const [naming, testing] = [lossesIn(0), lossesIn(1)];
   const mean = sum(naming) / flows;
   const onSuspects = testing.filter((_, flow) => (naming[flow] ?? 0) > mean);
-  if (binomialTail(sum(onSuspects), sum(testing), onSuspects.length / flows) > SIGNIFICANCE) return undefined;
+  if (binomialTail(sum(onSuspects), sum(testing), onSuspects.length / flows) > MAX_P_VALUE) return undefined;
   const lossRatio = sum(onSuspects) / (onSuspects.length * Math.floor(rounds.length / 2));
   // The suspects are a sample of the bad flows. All losses together say how many there are.
   const shareRatio = (sum(naming) + sum(testing)) / (rounds.length * flows * lossRatio);

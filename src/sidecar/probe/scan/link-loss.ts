@@ -29,15 +29,15 @@ const BAD_LOSS_RATIO = 0.0075;
  * A link is called bad only after this many lost probes. The loss is then known to within a sixth, and bad-paths.ts can
  * locate it.
  */
-const ENOUGH_LOST = 40;
-const ENOUGH_EVENTS = 12;
+const MIN_LOST_FOR_BAD = 40;
+const MIN_EVENTS_FOR_BAD = 12;
 /** A trial also ends after this many loss events if its loss is far below the bad threshold. */
-const ENOUGH_SLIGHT_EVENTS = 10;
+const SLIGHT_TRIAL_END_EVENTS = 10;
 const MIN_SLIGHT_EVENTS = 5;
 /** After this many loss events, a trial can raise the suspicion of a fault. */
 const SUSPECT_EVENTS = 4;
 /** On a link without baseline loss, a trial starts with this many probes. Each loss event adds PROBES_PER_EVENT. */
-const FIRST_PROBES = 1_024;
+const INITIAL_TRIAL_PROBES = 1_024;
 const PROBES_PER_EVENT = 2_500;
 const MAX_TRIAL_PROBES = 12_000;
 /** A baseline loss below this ratio counts as zero. */
@@ -46,7 +46,7 @@ const NEGLIGIBLE_RATIO = 0.0002;
  * A lost probe starts a trial if, at the baseline loss, it follows the previous one this soon with less than this
  * probability.
  */
-const TRIGGER_CHANCE = 0.02;
+const TRIAL_TRIGGER_PROBABILITY = 0.02;
 /**
  * A slight loss is a fault only if it is this many times the loss of the node's other links, at SLIGHT_SIGNIFICANCE.
  */
@@ -56,14 +56,14 @@ const SLIGHT_SIGNIFICANCE = 0.005;
  * These are thresholds of the CUSUM, a log-likelihood ratio for the loss having fallen to a quarter. The first starts a
  * confirming burst, and the second ends the fault.
  */
-const RECOVERY_SUSPECTED = 1.5;
-const RECOVERY_PROVEN = 10;
+const CUSUM_RECOVERY_SUSPECTED = 1.5;
+const CUSUM_RECOVERY_PROVEN = 10;
 /** The baseline counts are halved at this size, so that they reflect the last few hours. */
-const MAX_USUAL_PROBES = 40_000;
+const MAX_BASELINE_PROBES = 40_000;
 
 export class LinkLoss {
   /** The counts since the last fault began or ended, excluding the running trial. */
-  #usual = noCounts();
+  #baseline = noCounts();
   #trial: Trial | undefined;
   #fault: { sinceMs: number; isBad: boolean } | undefined;
   #recovery = { score: 0, counts: noCounts() };
@@ -72,12 +72,12 @@ export class LinkLoss {
   get fault(): LinkFault | undefined {
     if (this.#fault === undefined) return undefined;
     const { sinceMs, isBad } = this.#fault;
-    return { what: isBad ? "loss" : "slight-loss", sinceMs, lossRatio: ratioOf(this.#usual) };
+    return { what: isBad ? "loss" : "slight-loss", sinceMs, lossRatio: ratioOf(this.#baseline) };
   }
 
   /** The counts since the last fault began or ended, including the running trial. */
   get counts(): LossCounts {
-    return sum([this.#usual, this.#trial ?? noCounts()]);
+    return sum([this.#baseline, this.#trial ?? noCounts()]);
   }
 
   get isOnTrial(): boolean {
@@ -88,9 +88,9 @@ export class LinkLoss {
   get needsProbes(): boolean {
     const trial = this.#trial;
     if (trial === undefined || isBad(trial)) return false;
-    if (trial.events >= ENOUGH_SLIGHT_EVENTS && ratioOf(trial) < BAD_LOSS_RATIO / 2) return false;
+    if (trial.events >= SLIGHT_TRIAL_END_EVENTS && ratioOf(trial) < BAD_LOSS_RATIO / 2) return false;
     // A link that loses no more than its baseline uses up this allowance, which ends the trial.
-    const perEvent = Math.min(PROBES_PER_EVENT, 0.5 / this.#usualRatio());
+    const perEvent = Math.min(PROBES_PER_EVENT, 0.5 / this.#baselineRatio());
     // A link without loss is the reference for the others, so it gets all the probes that a sweep requests.
     const maxProbes = trial.events === 0 ? Infinity : MAX_TRIAL_PROBES;
     return trial.sent < Math.min(maxProbes, trial.minProbes + perEvent * trial.events);
@@ -100,25 +100,25 @@ export class LinkLoss {
   get suspectedRatio(): number | undefined {
     const trial = this.#trial;
     if (trial === undefined || trial.events < SUSPECT_EVENTS) return undefined;
-    return binomialTail(trial.events, trial.sent, 2 * this.#usualRatio()) < 0.01 ? ratioOf(trial) : undefined;
+    return binomialTail(trial.events, trial.sent, 2 * this.#baselineRatio()) < 0.01 ? ratioOf(trial) : undefined;
   }
 
   /** Whether the fault seems to be over, which a burst should confirm. */
   get mayBeOver(): boolean {
-    return this.#fault !== undefined && this.#recovery.score > RECOVERY_SUSPECTED;
+    return this.#fault !== undefined && this.#recovery.score > CUSUM_RECOVERY_SUSPECTED;
   }
 
   /** Counts a round or a single probe. A lost probe can start a trial. */
   add(sent: number, lost: number, atMs: number): void {
     const counts = { sent, lost, events: Math.min(lost, 2) };
-    Object.assign(this.#trial ?? this.#usual, sum([this.#trial ?? this.#usual, counts]));
+    Object.assign(this.#trial ?? this.#baseline, sum([this.#trial ?? this.#baseline, counts]));
     const gap = lost > 1 ? sent / lost : this.#probesSinceEvent + sent;
     this.#probesSinceEvent = lost > 0 ? 0 : gap;
-    const usualRatio = this.#usualRatio();
-    if (lost > 0 && (usualRatio === 0 || gap * usualRatio < TRIGGER_CHANCE))
-      this.beginTrial(Math.min(FIRST_PROBES, 1 / usualRatio), atMs);
-    if (this.#usual.sent > MAX_USUAL_PROBES) this.#usual = halved(this.#usual);
-    if (this.#fault !== undefined) this.#watchRecovery(counts);
+    const baselineRatio = this.#baselineRatio();
+    if (lost > 0 && (baselineRatio === 0 || gap * baselineRatio < TRIAL_TRIGGER_PROBABILITY))
+      this.beginTrial(Math.min(INITIAL_TRIAL_PROBES, 1 / baselineRatio), atMs);
+    if (this.#baseline.sent > MAX_BASELINE_PROBES) this.#baseline = halved(this.#baseline);
+    if (this.#fault !== undefined) this.#updateRecoveryCusum(counts);
   }
 
   beginTrial(minProbes: number, atMs: number): void {
@@ -128,7 +128,7 @@ export class LinkLoss {
 
   /** Ends the trial early if it has shown a bad link, which needs no comparison with other links. */
   concludeIfBad(): void {
-    if (this.#trial !== undefined && isBad(this.#trial)) this.#open(this.#trial, true);
+    if (this.#trial !== undefined && isBad(this.#trial)) this.#beginFault(this.#trial, true);
   }
 
   /** Ends the trial. `others` holds the counts of this node's other links, against which a slight loss is measured. */
@@ -136,52 +136,52 @@ export class LinkLoss {
     this.concludeIfBad();
     const trial = this.#trial;
     if (trial === undefined) return;
-    if (this.#fault === undefined && standsOut(trial, others)) return this.#open(trial, false);
-    this.#usual = this.counts;
+    if (this.#fault === undefined && losesMoreThanOthers(trial, others)) return this.#beginFault(trial, false);
+    this.#baseline = this.counts;
     this.#trial = undefined;
   }
 
   /** Forgets the trial and the fault. The caller has found that the loss affects only some paths. */
   reset(): void {
-    this.#usual = noCounts();
+    this.#baseline = noCounts();
     this.#trial = this.#fault = undefined;
   }
 
-  #open({ sinceMs, sent, lost, events }: Trial, isBadLoss: boolean): void {
+  #beginFault({ sinceMs, sent, lost, events }: Trial, isBadLoss: boolean): void {
     this.#fault = { sinceMs: this.#fault?.sinceMs ?? sinceMs, isBad: isBadLoss };
-    this.#usual = { sent, lost, events };
+    this.#baseline = { sent, lost, events };
     this.#trial = undefined;
     this.#recovery = { score: 0, counts: noCounts() };
   }
 
-  #watchRecovery(counts: LossCounts): void {
-    const ratio = Math.min(0.9, ratioOf(this.#usual));
+  #updateRecoveryCusum(counts: LossCounts): void {
+    const ratio = Math.min(0.9, ratioOf(this.#baseline));
     const perReply = Math.log((1 - ratio / 4) / (1 - ratio));
     const score = this.#recovery.score + (counts.sent - counts.lost) * perReply - counts.lost * Math.log(4);
     this.#recovery =
       score > 0 ? { score, counts: sum([this.#recovery.counts, counts]) } : { score: 0, counts: noCounts() };
-    if (score < RECOVERY_PROVEN) return;
-    this.#usual = this.#recovery.counts;
+    if (score < CUSUM_RECOVERY_PROVEN) return;
+    this.#baseline = this.#recovery.counts;
     this.#trial = this.#fault = undefined;
   }
 
   /** Returns a lower confidence bound of the baseline loss, so that a few lost probes do not become the baseline. */
-  #usualRatio(): number {
-    const { sent, events } = this.#usual;
+  #baselineRatio(): number {
+    const { sent, events } = this.#baseline;
     const ratio = (events - 2 * Math.sqrt(events)) / Math.max(1, sent);
     return ratio < NEGLIGIBLE_RATIO ? 0 : ratio;
   }
 }
 
 function isBad(counts: LossCounts): boolean {
-  return counts.lost >= ENOUGH_LOST && counts.events >= ENOUGH_EVENTS && ratioOf(counts) >= BAD_LOSS_RATIO;
+  return counts.lost >= MIN_LOST_FOR_BAD && counts.events >= MIN_EVENTS_FOR_BAD && ratioOf(counts) >= BAD_LOSS_RATIO;
 }
 
 /**
  * Returns whether the link loses significantly more than the better half of the others. A loss that all links share is
  * no fault.
  */
-function standsOut(link: LossCounts, others: readonly LossCounts[]): boolean {
+function losesMoreThanOthers(link: LossCounts, others: readonly LossCounts[]): boolean {
   const ratios = others.map(ratioOf).sort((a, b) => a - b);
   const median = ratios[Math.floor((ratios.length - 1) / 2)] ?? 0;
   const better = sum(others.filter((other) => ratioOf(other) <= median));

@@ -10,15 +10,15 @@ import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { FaultCode, LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { type BadPaths, badPathsIn } from "./bad-paths.js";
+import { type BadPaths, findBadPaths } from "./bad-paths.js";
 import { LinkLoss } from "./link-loss.js";
 import { largestPacket, testTcp } from "./path-tests.js";
-import { ROUND_PROBES, type Rounds } from "./rounds.js";
+import { ROUND_PROBES, type RoundScheduler } from "./rounds.js";
 import { NEW_FLOWS, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 export interface LinkScanDeps {
   network: ScanNetwork;
-  rounds: Rounds;
+  rounds: RoundScheduler;
   clock: Clock;
   /** Reports that the link has a new fault, or seems to. `lossRatio` is given if the fault is packet loss. */
   onSuspicion(lossRatio?: number): void;
@@ -84,7 +84,7 @@ export class LinkScan {
     const sinceMs = clock.nowMs();
     const replies = await this.#round(askRounds);
     if (replies === undefined) return "unfinished";
-    if (!replies.includes(true)) return this.#checkSilence();
+    if (!replies.includes(true)) return this.#checkTcpOnly();
     this.#tcpPasses = false;
     const flow = replies.lastIndexOf(true);
     if (flow === STEADY_FLOW) return this.#checkNewFlows(sinceMs);
@@ -94,7 +94,7 @@ export class LinkScan {
       this.#checkSize(flow, isThorough, sinceMs),
       testTcp(network, this.target),
     ]);
-    if (tcp === "blocked") this.#found({ what: "tcp", sinceMs });
+    if (tcp === "blocked") this.#recordFault({ what: "tcp", sinceMs });
     else if (tcp !== "unknown") this.#faults.delete("tcp");
     this.#coverage = omitUndefined({ paths: NEW_FLOWS, packetBytes, tcp: tcp === "connected" || undefined });
     return arePathsDecided && packetBytes !== undefined ? "done" : "unfinished";
@@ -113,7 +113,7 @@ export class LinkScan {
       isBroken ||= replies === undefined || replies.lastIndexOf(true) <= STEADY_FLOW;
       if (isBroken || replies === undefined) return;
       results.push(replies);
-      this.loss.add(ROUND_PROBES, lostIn(replies), clock.nowMs());
+      this.loss.add(ROUND_PROBES, countLost(replies), clock.nowMs());
       const { suspectedRatio } = this.loss;
       if (suspectedRatio === undefined || hasWarned) return;
       hasWarned = true;
@@ -128,7 +128,7 @@ export class LinkScan {
       await (this.loss.needsProbes ? started : counted);
     }
     await Promise.all(underWay);
-    const paths = badPathsIn(results);
+    const paths = findBadPaths(results);
     if (paths === undefined) return this.loss.concludeIfBad();
     this.#paths = { sinceMs, cleanChecks: 0, ...paths };
     this.loss.reset();
@@ -139,7 +139,7 @@ export class LinkScan {
   }
 
   /** Tries TCP after a round without replies. If TCP connects, the host is up and something blocks the probes. */
-  async #checkSilence(): Promise<CheckOutcome> {
+  async #checkTcpOnly(): Promise<CheckOutcome> {
     const { gossip } = this.target;
     this.#paths = undefined;
     this.#tcpPasses = gossip !== undefined && (await this.deps.network.handshake(gossip)) === "connected";
@@ -149,7 +149,7 @@ export class LinkScan {
   async #checkNewFlows(sinceMs: number): Promise<CheckOutcome> {
     for (let round = 1; round < NEW_FLOW_ROUNDS && !this.#faults.has("new-flows"); round += 1)
       if ((await this.#round())?.lastIndexOf(true) !== STEADY_FLOW) return "unfinished";
-    this.#found({ what: "new-flows", sinceMs });
+    this.#recordFault({ what: "new-flows", sinceMs });
     return "done";
   }
 
@@ -157,11 +157,11 @@ export class LinkScan {
   async #checkPaths(replies: readonly boolean[], atMs: number): Promise<boolean> {
     const paths = this.#paths;
     if (paths === undefined) {
-      this.loss.add(ROUND_PROBES, lostIn(replies), atMs);
+      this.loss.add(ROUND_PROBES, countLost(replies), atMs);
       return true;
     }
     const expectedPerRound = ROUND_PROBES * paths.shareRatio * paths.lossRatio;
-    let isClean = lostIn(replies) === 0;
+    let isClean = countLost(replies) === 0;
     for (let rounds = 1; isClean && rounds * expectedPerRound < REPAIRED_PATH_LOSSES; rounds += 1)
       isClean = this.deps.rounds.tryBurst(false) && (await this.#round())?.includes(false) === false;
     paths.cleanChecks = isClean ? paths.cleanChecks + 1 : 0;
@@ -179,14 +179,14 @@ export class LinkScan {
     if (packetBytes === undefined) return undefined;
     if (isWhole) this.#jumboBytes = packetBytes;
     if (packetBytes < bytes) {
-      this.#found({ what: "large-packets", sinceMs, packetBytes });
+      this.#recordFault({ what: "large-packets", sinceMs, packetBytes });
       return packetBytes;
     }
     this.#faults.delete("large-packets");
     return Math.min(mtu, Math.max(packetBytes, this.#jumboBytes));
   }
 
-  #found(fault: LinkFault): void {
+  #recordFault(fault: LinkFault): void {
     const known = this.#faults.get(fault.what);
     this.#faults.set(fault.what, { ...fault, sinceMs: known?.sinceMs ?? fault.sinceMs });
     if (known === undefined) this.deps.onSuspicion();
@@ -199,6 +199,6 @@ export class LinkScan {
   }
 }
 
-function lostIn(replies: readonly boolean[]): number {
+function countLost(replies: readonly boolean[]): number {
   return replies.filter((hasReply) => !hasReply).length;
 }

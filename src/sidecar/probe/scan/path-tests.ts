@@ -5,7 +5,7 @@
 import { type Handshake, type ScanNetwork, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
 /** This is the approximate IP size of a small probe, and the lower bound of the bisection. */
-const SMALL_BYTES = 160;
+const SMALL_PACKET_BYTES = 160;
 /**
  * Each entry is one attempt, and gives the number of copies of the large probe. If ICMP reports a smaller MTU, this
  * host learns it from the first attempt and the peer from the second. The third is then fragmented, and passes.
@@ -36,7 +36,7 @@ export async function largestPacket(
   };
   const doesFullPass = await passes(bytes, SIZE_ATTEMPTS);
   if (doesFullPass !== false) return doesFullPass && bytes;
-  let [passing, failing] = [SMALL_BYTES, bytes];
+  let [passing, failing] = [SMALL_PACKET_BYTES, bytes];
   const guesses = known === undefined ? [] : [known, known + 1];
   while (failing - passing > 1) {
     const size = guesses.find((guess) => guess > passing && guess < failing) ?? Math.floor((passing + failing) / 2);

@@ -23,7 +23,7 @@ export interface Round {
   replies: Promise<boolean[] | undefined>;
 }
 
-export interface RoundsDeps {
+export interface RoundSchedulerDeps {
   network: ScanNetwork;
   clock: Clock;
   random: () => number;
@@ -31,12 +31,12 @@ export interface RoundsDeps {
   signal?: AbortSignal;
 }
 
-export class Rounds {
+export class RoundScheduler {
   #nextMs = 0;
   #budget: TokenBucket | undefined;
   #reserved = 0;
 
-  constructor(private readonly deps: RoundsDeps) {}
+  constructor(private readonly deps: RoundSchedulerDeps) {}
 
   /** Sizes the token bucket for bursts from the rate of steady probes on the scanned links. */
   setSteadyRate(probesPerS: number): void {

@@ -9,17 +9,17 @@
 import type { ScanResult } from "../../../beacon/diagnosis/fault-log.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { LinkScan } from "./link-scan.js";
-import { ROUND_PROBES, Rounds, type RoundsDeps } from "./rounds.js";
+import { ROUND_PROBES, RoundScheduler, type RoundSchedulerDeps } from "./rounds.js";
 import { MAX_ASKED_ROUNDS, type ScanTarget, STEADY_FLOW } from "./scan-network.js";
 
-export interface ScannerDeps extends RoundsDeps {
+export interface ScannerDeps extends RoundSchedulerDeps {
   /** The time between two steady probes to one peer. */
   intervalMs: number;
   /** Runs after each scan. It gets the error if the scan could not run, for example because no source port was free. */
   onResult(error?: Error): void;
 }
 
-interface Link {
+interface ScannedLink {
   scan: LinkScan;
   /** Aborts when the link is dropped. */
   ending: AbortController;
@@ -54,23 +54,23 @@ const SWEEP_INTERVAL_MS = 30_000;
 const SWEEP_LOSSES_PER_LINK = 5;
 const SWEEP_LOSSES = 30;
 /** The request to scan back is sent three times, since the link may lose packets. */
-const ASKING_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
+const SCAN_BACK_REQUEST_PROBES = [{ flow: STEADY_FLOW }, { flow: STEADY_FLOW }, { flow: STEADY_FLOW }];
 /** This many lost steady probes in a row are an interruption. Its start and its end each trigger a check. */
 const INTERRUPTION_PROBES = 3;
 
 export class Scanner {
   /** The round scheduler is public, so that on-demand scans share its rate limit. */
-  readonly rounds: Rounds;
-  readonly #links = new Map<string, Link>();
+  readonly rounds: RoundScheduler;
+  readonly #links = new Map<string, ScannedLink>();
   readonly #checkIntervalMs: number;
   #callers: readonly ScanTarget[] = [];
-  #routineMs: number;
+  #nextRoutineMs: number;
   #sweptAtMs = -Infinity;
 
   constructor(private readonly deps: ScannerDeps) {
-    this.rounds = new Rounds(deps);
+    this.rounds = new RoundScheduler(deps);
     this.#checkIntervalMs = Math.max(MIN_CHECK_INTERVAL_MS, PROBES_PER_CHECK * deps.intervalMs);
-    this.#routineMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
+    this.#nextRoutineMs = deps.clock.monoMs() + this.#checkIntervalMs * (0.5 + deps.random() / 2);
   }
 
   /**
@@ -103,9 +103,9 @@ export class Scanner {
     link.lostInRow = isLost ? lostInRow + 1 : 0;
     // An interruption counts as one lost probe, however long it is.
     if (!scan.hasBadPaths && link.lostInRow <= 1) scan.loss.add(1, Number(isLost), sentAtMs);
-    const hasTurned = isLost ? link.lostInRow === INTERRUPTION_PROBES : lostInRow >= INTERRUPTION_PROBES;
-    if (hasTurned || (sequence === 0 && !isLost)) this.#checkSoon(link);
-    this.#advance(link);
+    const hasChanged = isLost ? link.lostInRow === INTERRUPTION_PROBES : lostInRow >= INTERRUPTION_PROBES;
+    if (hasChanged || (sequence === 0 && !isLost)) this.#checkSoon(link);
+    this.#startDueScans(link);
   }
 
   /**
@@ -116,18 +116,18 @@ export class Scanner {
     const nowMs = this.deps.clock.monoMs();
     if (link === undefined || nowMs - link.askedAtMs < SWEEP_INTERVAL_MS) return;
     link.askedAtMs = nowMs;
-    this.#examine(link, rounds, 0);
+    this.#scheduleScan(link, rounds, 0);
   }
 
   /** Starts the checks that are due. The owner calls it every few seconds. */
   tick(): void {
     const nowMs = this.deps.clock.monoMs();
     // All links are checked together, so that they share one set of source ports.
-    const isRoutine = nowMs >= this.#routineMs;
-    if (isRoutine) this.#routineMs = nowMs + this.#checkIntervalMs;
+    const isRoutine = nowMs >= this.#nextRoutineMs;
+    if (isRoutine) this.#nextRoutineMs = nowMs + this.#checkIntervalMs;
     for (const link of this.#links.values()) {
       if (isRoutine) link.dueMs = 0;
-      this.#advance(link);
+      this.#startDueScans(link);
     }
   }
 
@@ -141,10 +141,10 @@ export class Scanner {
     return results;
   }
 
-  #add(target: ScanTarget): Link {
+  #add(target: ScanTarget): ScannedLink {
     const { network, clock } = this.deps;
     const ending = new AbortController();
-    const link: Link = {
+    const link: ScannedLink = {
       scan: new LinkScan(target, {
         network,
         clock,
@@ -175,12 +175,12 @@ export class Scanner {
     const rounds = Math.min(needed, MAX_ASKED_ROUNDS);
     for (const link of this.#links.values()) {
       link.isSwept = true;
-      this.#examine(link, rounds, rounds);
+      this.#scheduleScan(link, rounds, rounds);
     }
-    for (const caller of this.#callers) this.deps.network.exchange(caller, ASKING_PROBES, rounds);
+    for (const caller of this.#callers) this.deps.network.exchange(caller, SCAN_BACK_REQUEST_PROBES, rounds);
   }
 
-  #examine(link: Link, rounds: number, askRounds: number): void {
+  #scheduleScan(link: ScannedLink, rounds: number, askRounds: number): void {
     const { scan } = link;
     // A link whose loss is already known needs no new trial.
     if (rounds > 1 && !scan.hasBadPaths && scan.loss.fault === undefined)
@@ -188,20 +188,20 @@ export class Scanner {
     this.#checkSoon(link, askRounds);
   }
 
-  #checkSoon(link: Link, askRounds?: number): void {
+  #checkSoon(link: ScannedLink, askRounds?: number): void {
     link.dueMs = 0;
     link.retryMs = FIRST_RETRY_MS;
     if (askRounds !== undefined) link.askRounds = Math.max(askRounds, link.askRounds ?? 0);
-    this.#advance(link);
+    this.#startDueScans(link);
   }
 
-  #advance(link: Link): void {
+  #startDueScans(link: ScannedLink): void {
     if (!link.isChecking && this.deps.clock.monoMs() >= link.dueMs) void this.#check(link);
     const { needsProbes, mayBeOver } = link.scan.loss;
     if (!link.isBursting && (needsProbes || (mayBeOver && link.lostInRow === 0))) void this.#burst(link);
   }
 
-  async #check(link: Link): Promise<void> {
+  async #check(link: ScannedLink): Promise<void> {
     const { askRounds } = link;
     delete link.askRounds;
     link.isChecking = true;
@@ -210,21 +210,21 @@ export class Scanner {
     link.isChecking = false;
     if (outcome !== "done") link.dueMs = Math.min(link.dueMs, this.deps.clock.monoMs() + link.retryMs);
     link.retryMs = outcome === "done" ? FIRST_RETRY_MS : 2 * link.retryMs;
-    if (!link.ending.signal.aborted) this.#advance(link);
-    this.#settle();
+    if (!link.ending.signal.aborted) this.#startDueScans(link);
+    this.#concludeTrials();
   }
 
-  async #burst(link: Link): Promise<void> {
+  async #burst(link: ScannedLink): Promise<void> {
     link.isBursting = true;
     await this.#withFlows(link, () => link.scan.burst());
     link.isBursting = false;
-    this.#settle();
+    this.#concludeTrials();
   }
 
   /**
    * Runs a scan with the new flows open. It never rejects: an error goes to `onResult`, and the result is undefined.
    */
-  async #withFlows<T>({ scan }: Link, run: () => Promise<T>): Promise<T | undefined> {
+  async #withFlows<T>({ scan }: ScannedLink, run: () => Promise<T>): Promise<T | undefined> {
     try {
       const result = await this.deps.network.withFlows(scan.target, run);
       this.deps.onResult();
@@ -238,7 +238,7 @@ export class Scanner {
   /**
    * Ends all trials together after the last burst, because a slight loss shows only in comparison with the other links.
    */
-  #settle(): void {
+  #concludeTrials(): void {
     const links = [...this.#links.values()];
     if (!links.some(({ isBursting }) => isBursting)) {
       const counts = links.map(({ scan }) => scan.loss.counts);

@@ -8,7 +8,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { openSourceSocket } from "../stamp/source-socket.js";
 import { ntpFromUnixNs } from "../stamp/ntp-time.js";
-import { droppedBy, isScanPacket, SCAN_NUMBERS, scanNumberOf, scanSequence } from "../stamp/scan-packet.js";
+import { dropCountOf, isScanPacket, SCAN_NUMBER_MODULUS, scanNumberOf, scanSequence } from "../stamp/scan-packet.js";
 import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
 import { type AddressFamily, familyOf, type UdpSocket } from "../stamp/udp-socket.js";
@@ -30,7 +30,7 @@ export interface StampNetworkDeps {
   signal: AbortSignal;
 }
 
-interface Pending {
+interface PendingProbe {
   target: ScanTarget;
   timestamp: bigint;
   /** `dropped` is the peer's count of the probes that its own rate limit has dropped. */
@@ -42,14 +42,14 @@ const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
 /** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
 const HANDSHAKE_TIMEOUT_MS = 1_500;
 /** After a timeout, this extra wait lets the event loop read its sockets. After a stall, timers run first. */
-const REREAD_MS = 2;
+const SOCKET_READ_GRACE_MS = 2;
 const BLOCKED_CODES: ReadonlySet<string | undefined> = new Set(["EHOSTUNREACH", "ENETUNREACH", "ETIMEDOUT"]);
 
 export class StampNetwork implements ScanNetwork {
   /** The number of scan probes sent so far, and their bytes including IP headers. */
   readonly sent = { probes: 0, bytes: 0 };
   readonly #flows = new Map<AddressFamily, { users: number; opening: Promise<void>; sockets: UdpSocket[] }>();
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new Map<number, PendingProbe>();
   /**
    * The last drop count that each peer reported, keyed by its HMAC key. An exchange during which it changes is invalid.
    */
@@ -102,7 +102,7 @@ export class StampNetwork implements ScanNetwork {
     );
     const awaitReplies = async (): Promise<boolean[] | undefined> => {
       await clock.sleep(settings.timeoutMs, complete.signal);
-      await clock.sleep(REREAD_MS, complete.signal);
+      await clock.sleep(SOCKET_READ_GRACE_MS, complete.signal);
       complete.abort();
       for (const number of numbers) this.#pending.delete(number);
       onStarted();
@@ -120,7 +120,7 @@ export class StampNetwork implements ScanNetwork {
     const decoded = pending && decodeReflectorPacket(bytes, pending.target.key);
     if (decoded?.ok !== true || decoded.packet.senderTimestamp !== pending?.timestamp) return false;
     this.#pending.delete(number);
-    pending.onReply(droppedBy(decoded.packet.sequence));
+    pending.onReply(dropCountOf(decoded.packet.sequence));
     return true;
   }
 
@@ -138,7 +138,7 @@ export class StampNetwork implements ScanNetwork {
       settle(code === "ECONNREFUSED" ? "refused" : BLOCKED_CODES.has(code) ? "blocked" : "unknown"),
     );
     await clock.sleep(HANDSHAKE_TIMEOUT_MS, settled.signal);
-    await clock.sleep(REREAD_MS, settled.signal);
+    await clock.sleep(SOCKET_READ_GRACE_MS, settled.signal);
     settled.abort();
     socket.destroy();
     return signal.aborted ? "unknown" : result;
@@ -150,9 +150,14 @@ export class StampNetwork implements ScanNetwork {
   }
 
   /** Sends one probe, and returns the number by which its reply is matched. */
-  #send(target: ScanTarget, { flow, bytes = 0 }: ScanProbe, askRounds: number, onReply: Pending["onReply"]): number {
+  #send(
+    target: ScanTarget,
+    { flow, bytes = 0 }: ScanProbe,
+    askRounds: number,
+    onReply: PendingProbe["onReply"],
+  ): number {
     const family = familyOf(target.address) ?? "ipv4";
-    const number = (this.#nextNumber = (this.#nextNumber + 1) % SCAN_NUMBERS);
+    const number = (this.#nextNumber = (this.#nextNumber + 1) % SCAN_NUMBER_MODULUS);
     const timestamp = ntpFromUnixNs(BigInt(this.deps.clock.nowMs()) * 1_000_000n);
     const head = { sequence: scanSequence(number, askRounds), timestamp, error: CLOCK_ERROR, ssid: 0 };
     const packet = encodeSenderPacket(head, target.key, bytes - HEADER_BYTES[family]);

@@ -15,10 +15,10 @@ import { TokenBucket } from "../../../runtime/token-bucket.js";
  * A peer's address may cause this many HMAC checks for each reply that it is allowed, which bounds the CPU cost of
  * forged packets.
  */
-const CHECKS_PER_ANSWER = 20;
+const HMAC_CHECKS_PER_REPLY = 20;
 
 /** A session that has been idle this long is over, because its sender has started a new one. */
-const IN_USE_NS = 10_000_000_000n;
+const SESSION_IDLE_TIMEOUT_NS = 10_000_000_000n;
 
 /** The limit leaves room for a peer's 200 scan probes per second and a few large ones. */
 const SCAN_REPLIES_PER_S = 250;
@@ -26,7 +26,7 @@ const SCAN_REPLIES_PER_S = 250;
 const SCAN_REPLAY_SLOTS = 256;
 
 export class SenderEntry {
-  readonly answers: TokenBucket;
+  readonly replies: TokenBucket;
   readonly scanReplies = new TokenBucket(SCAN_REPLIES_PER_S, SCAN_REPLIES_PER_S);
   /**
    * How many of the peer's packets a rate limit has dropped. Scan replies carry the count, so that the peer does not
@@ -39,12 +39,12 @@ export class SenderEntry {
    * All source ports without a verified packet share this budget of HMAC checks, because anyone can spoof the peer's
    * address.
    */
-  readonly #unproved: TokenBucket;
+  readonly #unverifiedBudget: TokenBucket;
   /**
    * Each source port with a verified packet has its own budget of HMAC checks, since a forger would have to guess the
    * port. The map is in LRU order.
    */
-  readonly #proved = new Map<number, TokenBucket>();
+  readonly #verifiedPorts = new Map<number, TokenBucket>();
   /** The map is keyed by source port and session identifier, in LRU order. */
   private readonly sessions = new Map<number, ReflectorSession>();
 
@@ -52,34 +52,34 @@ export class SenderEntry {
     readonly sender: KnownSender,
     private readonly settings: ReflectorSettings,
   ) {
-    this.answers = this.#budget(1);
-    this.#unproved = this.#budget(CHECKS_PER_ANSWER);
+    this.replies = this.#newBucket(1);
+    this.#unverifiedBudget = this.#newBucket(HMAC_CHECKS_PER_REPLY);
   }
 
   /** When the peer's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
 
-  isProved(sourcePort: number): boolean {
-    return this.#proved.has(sourcePort);
+  isVerified(sourcePort: number): boolean {
+    return this.#verifiedPorts.has(sourcePort);
   }
 
   /** Takes one HMAC check from the source port's budget, and returns false if none is left. */
-  mayCheck(sourcePort: number, monoMs: number): boolean {
-    return (this.#proved.get(sourcePort) ?? this.#unproved).tryTake(monoMs);
+  tryTakeHmacCheck(sourcePort: number, monoMs: number): boolean {
+    return (this.#verifiedPorts.get(sourcePort) ?? this.#unverifiedBudget).tryTake(monoMs);
   }
 
   /** Records that a packet from this source port had a valid HMAC, which gives the port its own budget. */
-  prove(sourcePort: number): void {
-    this.#use(this.#proved, sourcePort, () => this.#budget(CHECKS_PER_ANSWER));
+  markVerified(sourcePort: number): void {
+    this.#touchLru(this.#verifiedPorts, sourcePort, () => this.#newBucket(HMAC_CHECKS_PER_REPLY));
   }
 
-  #budget(perAnswer: number): TokenBucket {
+  #newBucket(perAnswer: number): TokenBucket {
     const { answersPerSecond, burst } = this.settings;
     return new TokenBucket(answersPerSecond * perAnswer, burst * perAnswer);
   }
 
   session(sourcePort: number, ssid: number): ReflectorSession {
-    return this.#use(this.sessions, sourcePort * 2 ** 16 + ssid, () => {
+    return this.#touchLru(this.sessions, sourcePort * 2 ** 16 + ssid, () => {
       // A peer whose clock was set back begins a new session.
       this.#scanTimestamps.fill(0n);
       return new ReflectorSession(ssid);
@@ -98,7 +98,7 @@ export class SenderEntry {
    * Returns the entry, creating it if needed, and marks it as most recently used. It evicts the oldest entry if there
    * are too many.
    */
-  #use<T>(entries: Map<number, T>, key: number, make: () => T): T {
+  #touchLru<T>(entries: Map<number, T>, key: number, make: () => T): T {
     const known = entries.get(key);
     if (known !== undefined && entries.size === 1) return known;
     const entry = known ?? make();
@@ -114,7 +114,7 @@ export class SenderEntry {
    */
   currentSession(monotonicNs: bigint): ReflectorSession | undefined {
     const sessions = [...this.sessions.values()];
-    const inUse = sessions.filter(({ answeredNs }) => monotonicNs - answeredNs < IN_USE_NS);
+    const inUse = sessions.filter(({ answeredNs }) => monotonicNs - answeredNs < SESSION_IDLE_TIMEOUT_NS);
     return inUse.sort((a, b) => a.counters.answered - b.counters.answered).at(-1) ?? sessions.at(-1);
   }
 
@@ -147,7 +147,7 @@ export class KnownSenders {
     const entries = this.byAddress.get(address) ?? [];
     return entries.length < 2
       ? entries
-      : entries.toSorted((a, b) => Number(b.isProved(port)) - Number(a.isProved(port)));
+      : entries.toSorted((a, b) => Number(b.isVerified(port)) - Number(a.isVerified(port)));
   }
 
   entries(): SenderEntry[] {

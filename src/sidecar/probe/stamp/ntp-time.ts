@@ -7,9 +7,9 @@
 const NS_PER_SECOND = 1_000_000_000n;
 /** Seconds between 1900-01-01 and 1970-01-01, 17 leap days included. */
 const NTP_UNIX_OFFSET_SECONDS = 2_208_988_800n;
-const WORD = 0xffff_ffffn;
+const LOW_32_BITS = 0xffff_ffffn;
 const HALF_FRACTION = 1n << 31n;
-const PTP = 0x4000;
+const PTP_FORMAT_BIT = 0x4000;
 
 /**
  * Converts Unix nanoseconds to NTP. It rounds to the nearest fraction (0.23 ns), so that converting back gives the same
@@ -18,7 +18,7 @@ const PTP = 0x4000;
 export function ntpFromUnixNs(unixNs: bigint): bigint {
   const seconds = unixNs / NS_PER_SECOND;
   const fraction = (((unixNs % NS_PER_SECOND) << 32n) + NS_PER_SECOND / 2n) / NS_PER_SECOND;
-  return (((seconds + NTP_UNIX_OFFSET_SECONDS) & WORD) << 32n) | fraction;
+  return (((seconds + NTP_UNIX_OFFSET_SECONDS) & LOW_32_BITS) << 32n) | fraction;
 }
 
 /**
@@ -26,7 +26,8 @@ export function ntpFromUnixNs(unixNs: bigint): bigint {
  * Z bit selects the timestamp format.
  */
 export function timestampDifferenceNs(later: bigint, earlier: bigint, error: number): bigint {
-  if ((error & PTP) === 0) return (BigInt.asIntN(64, later - earlier) * NS_PER_SECOND + HALF_FRACTION) >> 32n;
+  if ((error & PTP_FORMAT_BIT) === 0)
+    return (BigInt.asIntN(64, later - earlier) * NS_PER_SECOND + HALF_FRACTION) >> 32n;
   const seconds = BigInt.asIntN(32, (later >> 32n) - (earlier >> 32n));
-  return seconds * NS_PER_SECOND + ((later & WORD) - (earlier & WORD));
+  return seconds * NS_PER_SECOND + ((later & LOW_32_BITS) - (earlier & LOW_32_BITS));
 }

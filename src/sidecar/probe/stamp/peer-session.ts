@@ -19,7 +19,7 @@ import { CLOCK_ERROR, decodeReflectorPacket, encodeSenderPacket, type PacketFaul
 const REMEMBERED_PROBES = 64;
 
 /** A send that takes longer than this was interrupted, so the probe's send time is unknown. */
-const LONGEST_SEND_NS = 1_000_000n;
+const MAX_SEND_NS = 1_000_000n;
 
 interface SentProbe {
   sequence: number;
@@ -34,7 +34,7 @@ interface SentProbe {
 }
 
 /** The sample that a received packet yields, or the reason why the packet was refused. */
-export type AnswerResult =
+export type ReplyResult =
   | { ok: true; sample: ProbeSample }
   | { ok: false; reason: PacketFault | "unmatched" | "bad-residence" };
 
@@ -87,7 +87,7 @@ export class PeerSession {
     if (this.inFlight === undefined) return;
     this.inFlight.sentNs = (earliestNs + latestNs) / 2n;
     this.inFlight.earliestNs = earliestNs;
-    this.inFlight.interrupted = latestNs - earliestNs > LONGEST_SEND_NS;
+    this.inFlight.interrupted = latestNs - earliestNs > MAX_SEND_NS;
   }
 
   /** Marks the probe in flight as lost. The caller must have read the socket since the timeout passed. */
@@ -104,7 +104,7 @@ export class PeerSession {
    * round-trip time is discarded. A reply is refused if the reflector claims to have held the probe for longer than the
    * whole round trip.
    */
-  answer(bytes: Uint8Array, receivedNs: bigint, stalled: boolean): AnswerResult {
+  handleReply(bytes: Uint8Array, receivedNs: bigint, stalled: boolean): ReplyResult {
     const decoded = decodeReflectorPacket(bytes, this.target.key);
     if (!decoded.ok) return decoded;
     const { packet } = decoded;
@@ -118,7 +118,7 @@ export class PeerSession {
     }
     const { sentAtMs, state } = probe;
     const reordered = sequence < this.highestAnswered;
-    const untimed = (outcome: "duplicate" | "late" | "discarded"): AnswerResult => ({
+    const untimed = (outcome: "duplicate" | "late" | "discarded"): ReplyResult => ({
       ok: true,
       sample: { outcome, sequence, sentAtMs, reflectorSequence, reordered },
     });

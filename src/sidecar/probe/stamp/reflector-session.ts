@@ -9,7 +9,7 @@ import { ExchangeLog } from "../../../beacon/quality/exchange.js";
  * A wider window would keep chunks of exchanges open for longer, and is not needed because a sender has one probe in
  * flight.
  */
-const WINDOW = 16;
+const REPLAY_WINDOW = 16;
 
 export interface ReflectorSessionCounters {
   answered: number;
@@ -33,7 +33,7 @@ export class ReflectorSession {
   /** Returns whether the probe was answered before, or is older than the anti-replay window. */
   isReplay(sequence: number): boolean {
     const age = this.highest - sequence;
-    return age >= WINDOW || (age >= 0 && ((this.seen >>> age) & 1) === 1);
+    return age >= REPLAY_WINDOW || (age >= 0 && ((this.seen >>> age) & 1) === 1);
   }
 
   /** Marks a probe that is not a replay as seen, and returns the sequence number for its reply. */
@@ -43,15 +43,15 @@ export class ReflectorSession {
       this.seen |= 1 << age;
       this.counters.reordered += 1;
     } else {
-      this.seen = -age >= WINDOW ? 1 : (this.seen << -age) | 1;
+      this.seen = -age >= REPLAY_WINDOW ? 1 : (this.seen << -age) | 1;
       this.highest = sequence;
     }
     return this.counters.answered++;
   }
 
   /** Records an exchange, with the probe's timestamp and the timestamp that was sent in the reply. */
-  answered(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
+  recordExchange(sequence: number, sentTimestamp: bigint, answeredTimestamp: bigint): void {
     this.exchanges.add(sequence, sentTimestamp, answeredTimestamp);
-    this.exchanges.closeBelow(Math.max(0, this.highest - WINDOW + 1));
+    this.exchanges.closeBelow(Math.max(0, this.highest - REPLAY_WINDOW + 1));
   }
 }

@@ -43,12 +43,12 @@ export interface IncomingSession extends ReflectorSessionCounters {
 }
 
 /** A peer that has not probed for this long, the length of the link window, has no link with this node any more. */
-const FORGET_AFTER_NS = 300_000_000_000n;
+const INCOMING_SESSION_TTL_NS = 300_000_000_000n;
 
 /** A peer's probes count as arriving for this long after the last one. */
-const RECEIVING_NS = 10_000_000_000n;
+const RECEIVING_WINDOW_NS = 10_000_000_000n;
 
-const MOST_CALLERS = 4;
+const MAX_UNKNOWN_SENDERS = 4;
 
 export class Reflector {
   readonly counters: ReflectorCounters = {
@@ -56,19 +56,19 @@ export class Reflector {
     dropped: { short: 0, long: 0, "bad-hmac": 0, malformed: 0, "unknown-peer": 0, replay: 0, rate: 0 },
   };
   /** The addresses from which unknown senders have probed. The owner clears the set after each report. */
-  readonly callers = new Set<string>();
+  readonly unknownSenders = new Set<string>();
   private readonly known: KnownSenders;
-  private readonly open?: TokenBucket;
+  private readonly openModeBudget?: TokenBucket;
 
   constructor(
     settings: ReflectorSettings,
     private readonly clock: ProbeClock,
     /** Runs when the peer with this ID asks to be scanned back with this many rounds. */
-    private readonly onAsked: (id: string, rounds: number) => void = () => {},
+    private readonly onScanRequest: (id: string, rounds: number) => void = () => {},
   ) {
     this.known = new KnownSenders(settings);
     const rate = settings.openAnswersPerSecond;
-    if (rate > 0) this.open = new TokenBucket(rate, rate);
+    if (rate > 0) this.openModeBudget = new TokenBucket(rate, rate);
   }
 
   setSenders(senders: readonly KnownSender[]): void {
@@ -80,7 +80,7 @@ export class Reflector {
     const nowNs = this.clock.monotonicNs();
     return this.known.entries().flatMap((entry) => {
       const session = entry.currentSession(nowNs);
-      if (session === undefined || nowNs - entry.answeredNs > FORGET_AFTER_NS) return [];
+      if (session === undefined || nowNs - entry.answeredNs > INCOMING_SESSION_TTL_NS) return [];
       const exchanges = session.exchanges.record();
       return [{ id: entry.sender.id, ...session.counters, ...(exchanges && { exchanges }) }];
     });
@@ -88,7 +88,7 @@ export class Reflector {
 
   /** Returns the IDs of the peers whose steady probes are arriving. */
   receiving(): string[] {
-    const sinceNs = this.clock.monotonicNs() - RECEIVING_NS;
+    const sinceNs = this.clock.monotonicNs() - RECEIVING_WINDOW_NS;
     return this.known
       .entries()
       .flatMap(({ sender, answeredNs }) => (answeredNs > 0n && answeredNs > sinceNs ? [sender.id] : []));
@@ -112,14 +112,14 @@ export class Reflector {
   private answer(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): Reflection {
     const entries = this.known.at(from.address, from.port);
     if (entries.length === 0) {
-      if (this.callers.size < MOST_CALLERS) this.callers.add(from.address);
+      if (this.unknownSenders.size < MAX_UNKNOWN_SENDERS) this.unknownSenders.add(from.address);
       return this.answerUnknown(bytes, receivedNs);
     }
     const receivedMs = Number(receivedNs) / 1e6;
     let reason: DropReason = "unknown-peer";
     for (const entry of entries) {
       const { key } = entry.sender;
-      if (key !== undefined && !entry.mayCheck(from.port, receivedMs)) {
+      if (key !== undefined && !entry.tryTakeHmacCheck(from.port, receivedMs)) {
         reason = "rate";
         entry.rateDrops += 1;
         continue;
@@ -133,11 +133,11 @@ export class Reflector {
       if (key !== undefined && packet.ssid === 0) return this.answerScan(entry, packet, bytes, receivedNs);
       const session = entry.session(from.port, packet.ssid);
       if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
-      if (key !== undefined) entry.prove(from.port);
-      if (!entry.answers.tryTake(receivedMs)) return { ok: false, reason: "rate" };
+      if (key !== undefined) entry.markVerified(from.port);
+      if (!entry.replies.tryTake(receivedMs)) return { ok: false, reason: "rate" };
       entry.answeredNs = session.answeredNs = receivedNs;
       const { reply, timestamp } = this.encode(packet, session.accept(packet.sequence), bytes, receivedNs, key);
-      session.answered(packet.sequence, packet.timestamp, timestamp);
+      session.recordExchange(packet.sequence, packet.timestamp, timestamp);
       return { ok: true, reply };
     }
     return { ok: false, reason };
@@ -150,16 +150,16 @@ export class Reflector {
       return { ok: false, reason: "rate" };
     }
     const rounds = askedRoundsOf(packet.sequence);
-    if (rounds > 0) this.onAsked(entry.sender.id, rounds);
+    if (rounds > 0) this.onScanRequest(entry.sender.id, rounds);
     const { reply } = this.encode(packet, replySequence(entry.rateDrops), bytes, receivedNs, entry.sender.key);
     return { ok: true, reply };
   }
 
   private answerUnknown(bytes: Uint8Array, receivedNs: bigint): Reflection {
-    if (this.open === undefined) return { ok: false, reason: "unknown-peer" };
+    if (this.openModeBudget === undefined) return { ok: false, reason: "unknown-peer" };
     const decoded = decodeSenderPacket(bytes);
     if (!decoded.ok) return decoded;
-    if (!this.open.tryTake(Number(receivedNs) / 1e6)) return { ok: false, reason: "rate" };
+    if (!this.openModeBudget.tryTake(Number(receivedNs) / 1e6)) return { ok: false, reason: "rate" };
     return { ok: true, reply: this.encode(decoded.packet, decoded.packet.sequence, bytes, receivedNs).reply };
   }
 

@@ -8,10 +8,10 @@
  */
 import { AUTHENTICATED } from "./stamp-layout.js";
 
-export const SCAN_NUMBERS = 2 ** 22;
+export const SCAN_NUMBER_MODULUS = 2 ** 22;
 /** The largest MTU that is scanned. Only loopback has a larger one. */
 export const MAX_SCAN_MTU = 9_216;
-const REPLY_MARK = 2 ** 31;
+const SCAN_REPLY_BIT = 2 ** 31;
 
 /** Tests only the session identifier, so it can run before the HMAC is checked. */
 export function isScanPacket(bytes: Uint8Array): boolean {
@@ -20,25 +20,25 @@ export function isScanPacket(bytes: Uint8Array): boolean {
 }
 
 export function scanSequence(number: number, askRounds: number): number {
-  return askRounds * SCAN_NUMBERS + number;
+  return askRounds * SCAN_NUMBER_MODULUS + number;
 }
 
 export function scanNumberOf(sequence: number): number {
-  return sequence % SCAN_NUMBERS;
+  return sequence % SCAN_NUMBER_MODULUS;
 }
 
 export function askedRoundsOf(sequence: number): number {
-  return Math.floor(sequence / SCAN_NUMBERS);
+  return Math.floor(sequence / SCAN_NUMBER_MODULUS);
 }
 
 export function replySequence(dropped: number): number {
-  return REPLY_MARK + (dropped % REPLY_MARK);
+  return SCAN_REPLY_BIT + (dropped % SCAN_REPLY_BIT);
 }
 
 /**
  * Returns the drop count in a scan reply's sequence number. It is undefined if the reflector does not accept scans, as
  * after a downgrade.
  */
-export function droppedBy(sequence: number): number | undefined {
-  return sequence < REPLY_MARK ? undefined : sequence - REPLY_MARK;
+export function dropCountOf(sequence: number): number | undefined {
+  return sequence < SCAN_REPLY_BIT ? undefined : sequence - SCAN_REPLY_BIT;
 }

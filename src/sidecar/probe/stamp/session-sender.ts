@@ -10,17 +10,17 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { canonicalAddress } from "./udp-socket.js";
-import { type AnswerResult, PeerSession } from "./peer-session.js";
+import { type ReplyResult, PeerSession } from "./peer-session.js";
 import type { ProbeClock, ProbeTimers } from "./probe-clock.js";
 import type { ProbeEndpoint, ProbeSettings, ProbeTarget } from "../probe-settings.js";
-import { beatNs, StallDetector } from "./stall-detector.js";
+import { wakeIntervalNs, StallDetector } from "./stall-detector.js";
 
 type SenderSettings = Pick<
   ProbeSettings,
-  "intervalMs" | "timeoutMs" | "spacingJitter" | "packetBytes" | "greetingProbes"
+  "intervalMs" | "timeoutMs" | "spacingJitter" | "packetBytes" | "warmUpProbes"
 >;
 
-export interface SessionSenderParts {
+export interface SessionSenderDeps {
   clock: ProbeClock;
   timers: ProbeTimers;
   /** Returns a random number in [0, 1). */
@@ -30,30 +30,30 @@ export interface SessionSenderParts {
   onSample(target: ProbeTarget, sample: ProbeSample): void;
 }
 
-type RefusedAnswer = Extract<AnswerResult, { ok: false }>["reason"] | "unknown-peer";
+type RefusalReason = Extract<ReplyResult, { ok: false }>["reason"] | "unknown-peer";
 
 export interface SenderCounters {
   sent: number;
   /** How often a peer was skipped in a round, because its previous probe was still in flight. */
   skipped: number;
   /** Counts the received packets that were not a valid reply to any probe, by reason. */
-  refused: Record<RefusedAnswer, number>;
+  refused: Record<RefusalReason, number>;
 }
 
-interface Slot {
+interface TargetState {
   session: PeerSession;
   /** The target's address in canonical form, for comparison with the source of a reply. */
   address: string;
   /** Whether the last wake-up found the probe in flight past its timeout. */
   overdue: boolean;
   /** How many more probes may be lost without being counted, until the first reply arrives. */
-  greetings: number;
+  warmUpsLeft: number;
 }
 
 /** Within a round, the next probe leaves after this time if the previous one has no reply yet. */
-const STEP_MS = 2;
+const PROBE_GAP_MS = 2;
 /** A timer with this delay lets the event loop read its sockets first. */
-const REREAD_MS = 1;
+const SOCKET_READ_GRACE_MS = 1;
 
 export class SessionSender {
   readonly counters: SenderCounters = {
@@ -61,28 +61,28 @@ export class SessionSender {
     skipped: 0,
     refused: { short: 0, long: 0, "bad-hmac": 0, malformed: 0, unmatched: 0, "bad-residence": 0, "unknown-peer": 0 },
   };
-  private readonly slots = new Map<string, Slot>();
+  private readonly slots = new Map<string, TargetState>();
   private readonly stalls = new StallDetector();
   /**
    * `gridNs` advances by exactly one interval per round. The next round starts at `roundNs`, which is `gridNs` plus
    * jitter.
    */
-  private placeNs: bigint;
+  private gridNs: bigint;
   private roundNs: bigint;
   /** The IDs of the targets that this round has yet to probe. */
   private waiting: string[] = [];
   /** When the next target is probed if the latest one has not replied by then. */
-  private stepNs = 0n;
-  private latest: Slot | undefined;
+  private nextProbeNs = 0n;
+  private latest: TargetState | undefined;
   private cancelWake: (() => void) | undefined;
   private running = false;
   private pausedUntilNs = 0n;
 
   constructor(
     private readonly settings: SenderSettings,
-    private readonly parts: SessionSenderParts,
+    private readonly deps: SessionSenderDeps,
   ) {
-    this.placeNs = this.roundNs = parts.clock.monotonicNs();
+    this.gridNs = this.roundNs = deps.clock.monotonicNs();
   }
 
   start(): void {
@@ -100,7 +100,7 @@ export class SessionSender {
    * link.
    */
   pause(forMs: number): void {
-    this.pausedUntilNs = this.parts.clock.monotonicNs() + nsOf(forMs);
+    this.pausedUntilNs = this.deps.clock.monotonicNs() + nsOf(forMs);
     this.waiting = [];
   }
 
@@ -113,10 +113,10 @@ export class SessionSender {
       if (address === undefined) continue;
       const known = before.get(target.id);
       const isSame = known !== undefined && isDeepStrictEqual(known.session.target, target);
-      const { greetingProbes: greetings } = this.settings;
+      const { warmUpProbes: warmUpsLeft } = this.settings;
       this.slots.set(
         target.id,
-        isSame ? known : { session: this.newSession(target), address, overdue: false, greetings },
+        isSame ? known : { session: this.newSession(target), address, overdue: false, warmUpsLeft },
       );
     }
     if (this.running) this.wake();
@@ -128,19 +128,19 @@ export class SessionSender {
 
   /** Handles a datagram that was read at the monotonic time `receivedNs`. */
   receive(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): void {
-    let reason: RefusedAnswer = "unknown-peer";
-    this.stalls.note(receivedNs);
+    let reason: RefusalReason = "unknown-peer";
+    this.stalls.onWake(receivedNs);
     for (const slot of this.slots.values()) {
       const { session, address } = slot;
       if (address !== from.address || session.target.port !== from.port) continue;
-      const result = session.answer(
+      const result = session.handleReply(
         bytes,
         receivedNs,
-        receivedNs < this.pausedUntilNs || this.stalls.delayed(session.sentNs, receivedNs),
+        receivedNs < this.pausedUntilNs || this.stalls.mayHaveDelayed(session.sentNs, receivedNs),
       );
       if (result.ok) {
-        slot.greetings = 0;
-        this.parts.onSample(session.target, result.sample);
+        slot.warmUpsLeft = 0;
+        this.deps.onSample(session.target, result.sample);
         // The pending timer fires before anything that this probe makes due, so it is not rescheduled. It also stays
         // after the last reply, because Node wakes up even for a cleared timer.
         if (this.running && slot === this.latest) this.probeNext();
@@ -152,14 +152,14 @@ export class SessionSender {
   }
 
   private wake(): void {
-    const nowNs = this.parts.clock.monotonicNs();
-    this.stalls.note(nowNs);
+    const nowNs = this.deps.clock.monotonicNs();
+    this.stalls.onWake(nowNs);
     for (const slot of this.slots.values()) this.expire(slot, nowNs);
     if (this.waiting.length === 0 && this.roundNs <= nowNs) this.beginRound(nowNs);
     // With many peers and a short interval, several probes leave at once, so that a round ends within half the
     // interval.
-    const atOnce = Math.ceil((2 * STEP_MS * this.slots.size) / this.settings.intervalMs);
-    if (this.stepNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
+    const atOnce = Math.ceil((2 * PROBE_GAP_MS * this.slots.size) / this.settings.intervalMs);
+    if (this.nextProbeNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
     this.schedule();
   }
 
@@ -167,57 +167,57 @@ export class SessionSender {
     this.cancelWake?.();
     // The `onSample` callback may have stopped the sender.
     if (!this.running || this.slots.size === 0) return;
-    const nowNs = this.parts.clock.monotonicNs();
-    const dueNs = [this.waiting.length > 0 ? this.stepNs : this.roundNs];
+    const nowNs = this.deps.clock.monotonicNs();
+    const dueNs = [this.waiting.length > 0 ? this.nextProbeNs : this.roundNs];
     for (const { session, overdue } of this.slots.values()) {
       if (session.sentNs === undefined) continue;
-      dueNs.push(overdue ? nowNs + nsOf(REREAD_MS) : session.sentNs + nsOf(this.settings.timeoutMs));
-      dueNs.push(nowNs + beatNs(nowNs - session.sentNs));
+      dueNs.push(overdue ? nowNs + nsOf(SOCKET_READ_GRACE_MS) : session.sentNs + nsOf(this.settings.timeoutMs));
+      dueNs.push(nowNs + wakeIntervalNs(nowNs - session.sentNs));
     }
     const delayNs = dueNs.reduce((first, next) => (next < first ? next : first)) - nowNs;
     this.stalls.expectWake(nowNs, dueNs.length > 1 ? delayNs : undefined);
-    this.cancelWake = this.parts.timers.after(Math.max(0, Number(delayNs) / 1e6), () => this.wake());
+    this.cancelWake = this.deps.timers.after(Math.max(0, Number(delayNs) / 1e6), () => this.wake());
   }
 
   /**
    * Declares a probe lost only when it is found overdue twice, with a read of the sockets in between. After a stall,
    * timers run before the replies that wait in the sockets are seen.
    */
-  private expire(slot: Slot, nowNs: bigint): void {
+  private expire(slot: TargetState, nowNs: bigint): void {
     const { session } = slot;
     const { sentNs } = session;
     const overdue = sentNs !== undefined && nowNs - sentNs >= nsOf(this.settings.timeoutMs);
     const isLost = overdue && slot.overdue;
     slot.overdue = overdue && !isLost;
     if (!isLost) return;
-    if (slot.greetings > 0) {
+    if (slot.warmUpsLeft > 0) {
       // The peer may not know this node yet, so the session starts over until the first reply.
       slot.session = this.newSession(session.target);
-      slot.greetings -= 1;
+      slot.warmUpsLeft -= 1;
       return;
     }
     const sample = session.timeout();
-    if (sample !== undefined) this.parts.onSample(session.target, sample);
+    if (sample !== undefined) this.deps.onSample(session.target, sample);
   }
 
   private beginRound(nowNs: bigint): void {
     const { intervalMs, spacingJitter } = this.settings;
     const intervalNs = nsOf(intervalMs);
     // After a pause, the missed rounds are skipped instead of being sent in a burst.
-    this.placeNs += intervalNs;
-    if (this.placeNs < nowNs) this.placeNs += ((nowNs - this.placeNs) / intervalNs + 1n) * intervalNs;
-    this.roundNs = this.placeNs + nsOf(intervalMs * spacingJitter * (this.parts.random() - 0.5));
+    this.gridNs += intervalNs;
+    if (this.gridNs < nowNs) this.gridNs += ((nowNs - this.gridNs) / intervalNs + 1n) * intervalNs;
+    this.roundNs = this.gridNs + nsOf(intervalMs * spacingJitter * (this.deps.random() - 0.5));
     if (nowNs < this.pausedUntilNs) return;
     // The first probe of a round is slowed by cold caches, so each round starts with a random peer.
     const ids = [...this.slots.keys()];
-    const first = Math.floor(this.parts.random() * ids.length);
+    const first = Math.floor(this.deps.random() * ids.length);
     this.waiting = [...ids.slice(first), ...ids.slice(0, first)];
-    this.stepNs = nowNs;
+    this.nextProbeNs = nowNs;
   }
 
   /** Probes the next target that has no probe in flight. */
   private probeNext(): void {
-    const { clock } = this.parts;
+    const { clock } = this.deps;
     for (let id = this.waiting.shift(); id !== undefined; id = this.waiting.shift()) {
       const slot = this.slots.get(id);
       if (slot === undefined) continue;
@@ -227,11 +227,11 @@ export class SessionSender {
         continue;
       }
       const beforeNs = clock.monotonicNs();
-      this.parts.send(packet, slot.session.target);
+      this.deps.send(packet, slot.session.target);
       this.counters.sent += 1;
       slot.session.sent(beforeNs, clock.monotonicNs());
       this.latest = slot;
-      this.stepNs = beforeNs + nsOf(STEP_MS);
+      this.nextProbeNs = beforeNs + nsOf(PROBE_GAP_MS);
       return;
     }
   }
@@ -239,7 +239,7 @@ export class SessionSender {
   private newSession(target: ProbeTarget): PeerSession {
     const taken = new Set(this.sessions().map((session) => session.ssid));
     let ssid: number;
-    do ssid = 1 + Math.floor(this.parts.random() * 65_535);
+    do ssid = 1 + Math.floor(this.deps.random() * 65_535);
     while (taken.has(ssid));
     return new PeerSession(target, ssid, this.settings.packetBytes);
   }

@@ -7,18 +7,18 @@
  *   wake ──4 ms── wake ──4 ms── (busy 40 ms) ────── wake: 36 ms late → stall
  */
 
-const BEAT_NS = 4_000_000n;
+const MIN_WAKE_INTERVAL_NS = 4_000_000n;
 /** Timers fire up to 2 ms late on a quiet machine. The rest of the tolerance is for a busy one. */
 const TOLERANCE_NS = 4_000_000n;
 /** Packets that waited in the sockets are read within this time after a stall. */
-const AFTERMATH_NS = 2_000_000n;
+const DRAIN_AFTER_STALL_NS = 2_000_000n;
 
 /**
  * Returns how soon to wake up, given the age of the youngest probe in flight. The interval grows with that age, so a
  * dead peer costs few wake-ups, while the error of a late reply stays below an eighth of its round trip.
  */
-export function beatNs(ageNs: bigint): bigint {
-  return ageNs / 8n > BEAT_NS ? ageNs / 8n : BEAT_NS;
+export function wakeIntervalNs(ageNs: bigint): bigint {
+  return ageNs / 8n > MIN_WAKE_INTERVAL_NS ? ageNs / 8n : MIN_WAKE_INTERVAL_NS;
 }
 
 export class StallDetector {
@@ -27,25 +27,26 @@ export class StallDetector {
 
   /** Announces that the thread will wake within `delayNs`. The delay is undefined while no reply is expected. */
   expectWake(nowNs: bigint, delayNs: bigint | undefined): void {
-    this.expectedNs = delayNs === undefined ? undefined : nowNs + (delayNs > BEAT_NS ? delayNs : BEAT_NS);
+    this.expectedNs =
+      delayNs === undefined ? undefined : nowNs + (delayNs > MIN_WAKE_INTERVAL_NS ? delayNs : MIN_WAKE_INTERVAL_NS);
   }
 
   /**
    * Checks whether this wake-up is late. Call it first for each timer and each packet, because after a long callback
    * the event loop may read sockets before it runs timers.
    */
-  note(nowNs: bigint): void {
+  onWake(nowNs: bigint): void {
     if (this.expectedNs === undefined || nowNs - this.expectedNs <= TOLERANCE_NS) return;
     this.lastStallEndNs = nowNs;
-    this.expectedNs = nowNs + BEAT_NS; // The overdue timer runs next.
+    this.expectedNs = nowNs + MIN_WAKE_INTERVAL_NS; // The overdue timer runs next.
   }
 
   /**
    * Returns whether a packet read at `nowNs` may have waited for the thread, because a stall ended just before and its
    * probe left earlier.
    */
-  delayed(sentNs: bigint | undefined, nowNs: bigint): boolean {
+  mayHaveDelayed(sentNs: bigint | undefined, nowNs: bigint): boolean {
     const endNs = this.lastStallEndNs;
-    return endNs !== undefined && nowNs - endNs <= AFTERMATH_NS && (sentNs === undefined || sentNs < endNs);
+    return endNs !== undefined && nowNs - endNs <= DRAIN_AFTER_STALL_NS && (sentNs === undefined || sentNs < endNs);
   }
 }

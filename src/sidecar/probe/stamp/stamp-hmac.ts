@@ -3,12 +3,12 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { HMAC_BYTES, HMAC_OFFSET } from "./stamp-layout.js";
 
 /** Writes the HMAC into the packet if there is a key, and returns the packet. */
-export function seal<P extends Uint8Array>(packet: P, key?: Uint8Array): P {
+export function writeHmac<P extends Uint8Array>(packet: P, key?: Uint8Array): P {
   if (key !== undefined) packet.set(hmacOf(packet, key), HMAC_OFFSET);
   return packet;
 }
 
-export function isSealed(packet: Uint8Array, key: Uint8Array): boolean {
+export function verifyHmac(packet: Uint8Array, key: Uint8Array): boolean {
   return timingSafeEqual(hmacOf(packet, key), packet.subarray(HMAC_OFFSET, HMAC_OFFSET + HMAC_BYTES));
 }
 

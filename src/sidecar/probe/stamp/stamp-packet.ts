@@ -8,7 +8,7 @@
  * 2^(Scale − 32).
  */
 import { isScanPacket, MAX_SCAN_MTU } from "./scan-packet.js";
-import { isSealed, seal } from "./stamp-hmac.js";
+import { verifyHmac, writeHmac } from "./stamp-hmac.js";
 import {
   AUTHENTICATED,
   MAX_PACKET_BYTES,
@@ -54,7 +54,7 @@ export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBy
   const maxBytes = key !== undefined && packet.ssid === 0 ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
   const bytes = zeros(Math.min(maxBytes, Math.max(layout.baseBytes, lengthBytes)));
   writeHead(viewOf(bytes), layout.sender, packet);
-  return seal(bytes, key);
+  return writeHmac(bytes, key);
 }
 
 /** Encodes the reply to `received`. The reply has the same length, and the same content after the base packet. */
@@ -69,7 +69,7 @@ export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Ar
   view.setBigUint64(at.senderTimestamp, packet.senderTimestamp);
   view.setUint16(at.senderError, packet.senderError);
   view.setUint8(at.senderTtl, packet.senderTtl);
-  return seal(bytes, key);
+  return writeHmac(bytes, key);
 }
 
 export function decodeSenderPacket(bytes: Uint8Array, key?: HmacKey): Decoded<SenderPacket> {
@@ -77,7 +77,7 @@ export function decodeSenderPacket(bytes: Uint8Array, key?: HmacKey): Decoded<Se
 }
 
 export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded<ReflectorPacket> {
-  return decode(key === undefined ? withTail(bytes) : bytes, key, (view, { reflector: at }) => {
+  return decode(key === undefined ? padShortReply(bytes) : bytes, key, (view, { reflector: at }) => {
     const { sequence, timestamp, error, ssid } = readHead(view, at);
     return {
       sequence,
@@ -97,7 +97,7 @@ export function decodeReflectorPacket(bytes: Uint8Array, key?: HmacKey): Decoded
  * Pads a short reply with zeros. A TWAMP Light reflector ends its reply after the TTL (41 bytes), and twampy before it
  * (38 bytes).
  */
-function withTail(reply: Uint8Array): Uint8Array {
+function padShortReply(reply: Uint8Array): Uint8Array {
   const { baseBytes, reflector } = UNAUTHENTICATED;
   const isCut = reply.length >= reflector.senderError + 2 && reply.length < baseBytes;
   return isCut ? Buffer.concat([reply], baseBytes) : reply;
@@ -129,7 +129,7 @@ function decode<T extends SenderPacket>(
   if (bytes.length < layout.baseBytes) return { ok: false, reason: "short" };
   const maxBytes = key !== undefined && isScanPacket(bytes) ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
   if (bytes.length > maxBytes) return { ok: false, reason: "long" };
-  if (key !== undefined && !isSealed(bytes, key)) return { ok: false, reason: "bad-hmac" };
+  if (key !== undefined && !verifyHmac(bytes, key)) return { ok: false, reason: "bad-hmac" };
   const packet = read(viewOf(bytes), layout);
   // RFC 4656 (4.1.2) calls a packet with a Multiplier of 0 corrupt.
   return (packet.error & 0xff) === 0 ? { ok: false, reason: "malformed" } : { ok: true, packet };

@@ -135,7 +135,7 @@ test("AskedProbes refuses a scan if either host takes none, and says which", asy
 
 test("AskedProbes scans a peer without a link at once, and a guest after its first reply", async () => {
   const { node, stranger, run, pinged, end } = await inLargeCluster();
-  node.peers.invite(stranger.name);
+  node.peers.addGuest(stranger.name);
   await node.pass(3_000);
   const unlinked = node.known.find(({ key, name }) => !node.peers.linked.has(key) && name !== stranger.name);
   for (const taker of [node.port, ...node.known]) taker.scanMtu = 1_500;
@@ -178,7 +178,7 @@ test("what is sent until the other end knows the sender is not lost", async () =
     intervalMs: 20,
     timeoutMs: 200,
     packetBytes: 112,
-    greetingProbes: 1_000,
+    warmUpProbes: 1_000,
   };
   const pinging = sender.prober.ping(options, () => {}, new AbortController().signal);
   await reflector.until(() => reflector.lastReport?.callers.includes("127.0.0.1") === true);

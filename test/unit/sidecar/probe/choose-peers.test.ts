@@ -2,9 +2,9 @@ import fc from "fast-check";
 import {
   choosePeers,
   DEFAULT_PEER_COUNT,
-  type Draw,
-  REDRAW_EPOCHS,
-  relatives,
+  type SamplingInput,
+  RESAMPLE_EPOCHS,
+  possiblePeers,
 } from "../../../../src/sidecar/probe/choose-peers.js";
 import { seededRandom } from "../../../harness/seeded-random.js";
 
@@ -24,7 +24,7 @@ function estimatesOf(self: string, of: Iterable<string> = members): Map<string, 
   );
 }
 const without = (of: readonly string[]): Map<string, undefined> => new Map(of.map((id) => [id, undefined]));
-const drawOf = (self: string, epoch: number): Draw => ({ self, members, seed: "dc1", epoch });
+const drawOf = (self: string, epoch: number): SamplingInput => ({ self, members, seed: "dc1", epoch });
 const choose = (
   self: string,
   epoch: number,
@@ -48,7 +48,7 @@ test.each([
 });
 
 test("each node knows who may probe it, without asking", () => {
-  const known = new Map(members.map((id) => [id, relatives(drawOf(id, 7))]));
+  const known = new Map(members.map((id) => [id, possiblePeers(drawOf(id, 7))]));
   // The peers' estimates come from their records, which a node reads of its relatives only.
   for (const id of members) {
     for (const peer of choose(id, 7, estimatesOf(id, known.get(id)))) expect(known.get(peer)).toContain(id);
@@ -61,7 +61,7 @@ test("if peers cannot be used, others take their places, which still know the no
     const usable = without(members.filter((id) => !choose(self, 5).slice(0, 4).includes(id)));
     const peers = choose(self, 5, usable);
     expect(peers).toHaveLength(DEFAULT_PEER_COUNT);
-    for (const peer of peers) expect(usable.has(peer) && relatives(drawOf(peer, 5)).has(self)).toBe(true);
+    for (const peer of peers) expect(usable.has(peer) && possiblePeers(drawOf(peer, 5)).has(self)).toBe(true);
   }
 });
 
@@ -82,7 +82,7 @@ test("a quarter of the drawn places is drawn again each epoch, and all of them i
   for (const self of members.slice(0, 100)) {
     const now = choose(self, 8);
     kept += choose(self, 9).filter((id) => now.includes(id)).length;
-    keptInFour += choose(self, 8 + REDRAW_EPOCHS).filter((id) => now.includes(id)).length;
+    keptInFour += choose(self, 8 + RESAMPLE_EPOCHS).filter((id) => now.includes(id)).length;
   }
   expect(kept / 800).toBeGreaterThan(0.7);
   expect(kept / 800).toBeLessThan(0.8);

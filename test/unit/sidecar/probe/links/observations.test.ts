@@ -12,12 +12,12 @@ const others = names.filter((name) => name !== "node-e");
 
 test("all are observed in turn, from the node's own place in the alphabet on; one that is new comes first", () => {
   const observations = new Observations();
-  const choose = (turn: number, of = others) =>
+  const choose = (slot: number, of = others) =>
     observations
-      .choose("node-e", turn, of)
+      .choose("node-e", slot, of)
       .map((name) => name.slice(-1))
       .join("");
-  expect([1, 1, 2, 3].map((turn) => choose(turn))).toEqual(["fghi", "fghi", "jklm", "nabc"]);
+  expect([1, 1, 2, 3].map((slot) => choose(slot))).toEqual(["fghi", "fghi", "jklm", "nabc"]);
   expect(choose(4, [...others, "node-x"])).toBe("xdfg");
   expect(choose(5)).toBe("hijk");
 });
@@ -31,15 +31,15 @@ test("of each the last observation is kept for an hour, also over a restart; wha
     [b, 2],
     [a, 4],
   ] as const)
-    observations.note(peer, 1, score);
+    observations.record(peer, 1, score);
   expect(observations.list(new Set([b]))).toEqual([
     { peer: a, scorePpm: 4 },
     { peer: c, scorePpm: 3 },
   ]);
-  observations.note(b, 2, 5);
+  observations.record(b, 2, 5);
   // A link that has just begun is no better than what was observed before. If there is nothing, it counts after a
   // restart.
-  for (const peer of [b, others[3] ?? ""]) observations.note(peer, 1, 6, true);
+  for (const peer of [b, others[3] ?? ""]) observations.record(peer, 1, 6, true);
   expect(observations.list(new Set()).map(({ scorePpm }) => scorePpm)).toEqual([4, 5, 3]);
   const restarted = new Observations(observations.all());
   expect(restarted.list(new Set()).map(({ scorePpm }) => scorePpm)).toEqual([4, 5, 3, 6]);

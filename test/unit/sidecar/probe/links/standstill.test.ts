@@ -1,18 +1,18 @@
 /** Whether a process stood still for more than a tenth of the last minute. */
 import { STALL_CYCLE } from "../../../../../src/dev/disturb-node.js";
-import { Standstill } from "../../../../../src/sidecar/probe/links/standstill.js";
+import { StallMonitor } from "../../../../../src/sidecar/probe/links/standstill.js";
 
 const SECOND = 1_000;
 
 /** A process that runs and stops in turns, for two minutes. It ends while it runs. */
-function lived({ runMs, stopMs }: { runMs: number; stopMs: number }): { standstill: Standstill; nowMs: number } {
-  const standstill = new Standstill();
+function lived({ runMs, stopMs }: { runMs: number; stopMs: number }): { standstill: StallMonitor; nowMs: number } {
+  const standstill = new StallMonitor();
   let nowMs = 0;
   while (nowMs < 120 * SECOND) {
-    nowMs += 3 + standstill.sleeps(nowMs); // what the loop does takes a while
+    nowMs += 3 + standstill.beginSleep(nowMs); // what the loop does takes a while
     const inTurnMs = nowMs % (runMs + stopMs);
     if (inTurnMs > runMs) nowMs += runMs + stopMs - inTurnMs;
-    standstill.woke(nowMs);
+    standstill.endSleep(nowMs);
   }
   return { standstill, nowMs };
 }
@@ -26,12 +26,12 @@ test.each([
   ["a twentieth of the time", { runMs: 19 * SECOND, stopMs: SECOND }, false],
 ])("%s: %j", (_name, turns, expected) => {
   const { standstill, nowMs } = lived(turns);
-  expect(standstill.isLong(nowMs)).toBe(expected);
-  expect(standstill.isLong(nowMs + 61 * SECOND)).toBe(false);
+  expect(standstill.hasLongStall(nowMs)).toBe(expected);
+  expect(standstill.hasLongStall(nowMs + 61 * SECOND)).toBe(false);
 });
 
 test("a process that has just come back knows it before its loop wakes", () => {
-  const standstill = new Standstill();
-  const ms = standstill.sleeps(0);
-  expect([standstill.isLong(ms), standstill.isLong(ms + 7 * SECOND)]).toEqual([false, true]);
+  const standstill = new StallMonitor();
+  const ms = standstill.beginSleep(0);
+  expect([standstill.hasLongStall(ms), standstill.hasLongStall(ms + 7 * SECOND)]).toEqual([false, true]);
 });

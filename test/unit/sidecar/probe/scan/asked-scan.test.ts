@@ -7,7 +7,7 @@ import { scanDocument, scanRefusal, scanText } from "../../../../../src/cli/view
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
 import { scanNow } from "../../../../../src/sidecar/probe/scan/asked-scan.js";
-import { Rounds } from "../../../../../src/sidecar/probe/scan/rounds.js";
+import { RoundScheduler } from "../../../../../src/sidecar/probe/scan/rounds.js";
 import type {
   Handshake,
   ScanNetwork,
@@ -76,7 +76,7 @@ async function scan({
     isFailed: false,
     ...gossip,
   };
-  const rounds = new Rounds({ network, clock, random });
+  const rounds = new RoundScheduler({ network, clock, random });
   const burst = (): void => void rounds.send(target).then(burst);
   for (let link = 0; link < bursts; link += 1) burst();
   const scanning = scanNow(target, { network, rounds, clock, signal: new AbortController().signal });

@@ -16,11 +16,11 @@ import { StampNetwork } from "../../../../../src/sidecar/probe/scan/stamp-networ
 import { Reflector } from "../../../../../src/sidecar/probe/stamp/reflector.js";
 import {
   askedRoundsOf,
-  droppedBy,
+  dropCountOf,
   isScanPacket,
   MAX_SCAN_MTU,
   replySequence,
-  SCAN_NUMBERS,
+  SCAN_NUMBER_MODULUS,
   scanNumberOf,
   scanSequence,
 } from "../../../../../src/sidecar/probe/stamp/scan-packet.js";
@@ -100,24 +100,24 @@ async function loopbackLink() {
 describe("scan packets", () => {
   test("a sequence number carries the probe's number and the asked rounds in 32 bits", () => {
     fc.assert(
-      fc.property(fc.nat(SCAN_NUMBERS - 1), fc.nat(MAX_ASKED_ROUNDS), (number, rounds) => {
+      fc.property(fc.nat(SCAN_NUMBER_MODULUS - 1), fc.nat(MAX_ASKED_ROUNDS), (number, rounds) => {
         const decoded = decodeSenderPacket(probeOf(scanSequence(number, rounds)), KEY);
         const sequence = decoded.ok ? decoded.packet.sequence : NaN;
         expect([scanNumberOf(sequence), askedRoundsOf(sequence)]).toEqual([number, rounds]);
       }),
       { seed: 1 },
     );
-    expect(scanSequence(SCAN_NUMBERS - 1, MAX_ASKED_ROUNDS)).toBe(2 ** 32 - 1);
+    expect(scanSequence(SCAN_NUMBER_MODULUS - 1, MAX_ASKED_ROUNDS)).toBe(2 ** 32 - 1);
   });
 
   test("a reply's count of drops wraps, and keeps the mark that a session's reply lacks", () => {
-    expect([0, 5, 2 ** 31 - 1, 2 ** 31 + 3].map((count) => droppedBy(replySequence(count)))).toEqual([
+    expect([0, 5, 2 ** 31 - 1, 2 ** 31 + 3].map((count) => dropCountOf(replySequence(count)))).toEqual([
       0,
       5,
       2 ** 31 - 1,
       3,
     ]);
-    expect([0, 2 ** 31 - 1].map(droppedBy)).toEqual([undefined, undefined]);
+    expect([0, 2 ** 31 - 1].map(dropCountOf)).toEqual([undefined, undefined]);
   });
 
   test("only a whole packet without a session identifier is of a scan, and only it can be a jumbo frame", () => {
