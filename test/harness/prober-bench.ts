@@ -2,7 +2,7 @@
 import { once, EventEmitter } from "node:events";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
 import { Prober } from "../../src/sidecar/probe/prober.js";
-import type { ProbeReport } from "../../src/sidecar/probe/prober-messages.js";
+import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeSettings } from "../../src/sidecar/probe/probe-settings.js";
 
 /** Fast enough for a test; every address is loopback. */

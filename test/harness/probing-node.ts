@@ -12,7 +12,7 @@ import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import type { SignedLinks } from "../../src/sidecar/probe/links/signed-links.js";
 import type { ProbePort } from "../../src/sidecar/probe/probe-port.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
-import type { ProbeReport } from "../../src/sidecar/probe/prober-messages.js";
+import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { Reflector } from "../../src/sidecar/probe/stamp/reflector.js";
 import { SessionSender } from "../../src/sidecar/probe/stamp/session-sender.js";
 import { seededRandom } from "./seeded-random.js";

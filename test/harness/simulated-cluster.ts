@@ -26,7 +26,7 @@ import type { Readings } from "../../src/sidecar/measure/reading.js";
 import { choosePeers, DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/choose-peers.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
 import type { PeerReach, ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
-import type { ProbeReport } from "../../src/sidecar/probe/prober-messages.js";
+import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { seededRandom } from "./seeded-random.js";
 import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";

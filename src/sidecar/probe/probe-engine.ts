@@ -16,8 +16,8 @@ import { StampNetwork } from "./scan/stamp-network.js";
 import { openSourceSocket } from "./stamp/source-socket.js";
 import { type AddressFamily, familyOf, UdpSocket } from "./stamp/udp-socket.js";
 import { systemTimers, SystemProbeClock } from "./stamp/probe-clock.js";
-import type { ProbeEndpoint, ProbeSettings, ProbeTarget } from "./probe-settings.js";
-import type { ProbePeers, ProbeReport, TargetSample } from "./prober-messages.js";
+import type { KnownSender, ProbeEndpoint, ProbeSettings, ProbeTarget } from "./probe-settings.js";
+import type { ProbeReport, TargetSample } from "./probe-report.js";
 import { Reflector } from "./stamp/reflector.js";
 import { SessionSender } from "./stamp/session-sender.js";
 
@@ -28,6 +28,15 @@ const FIRST_REPORT_DELAY_MS = 1_000;
 const REPORT_LEAD_MS = 20;
 /** A link's window is minutes long and costly to summarize, so its summary is reused for this many reports. */
 const REPORTS_PER_LINK_SUMMARY = 3;
+
+export interface ProbePeers {
+  targets: ProbeTarget[];
+  senders: KnownSender[];
+  /** The subset of the targets whose links are scanned. */
+  scans?: ScanTarget[];
+  /** Peers that probe this node and accept scans, but that this node has no link to. A sweep asks them to scan back. */
+  callers?: ScanTarget[];
+}
 
 export interface ProbeEngineEvents {
   onSample(sample: TargetSample): void;

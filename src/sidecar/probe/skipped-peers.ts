@@ -1,5 +1,5 @@
 /** Reports the peers that the prober cannot send to, such as IPv6 peers of a host without IPv6, as skipped items. */
-import type { ProbeReport } from "./prober-messages.js";
+import type { ProbeReport } from "./probe-report.js";
 import type { LeftOut } from "../self/left-out.js";
 
 export class SkippedPeers {

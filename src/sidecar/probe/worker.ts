@@ -7,7 +7,8 @@ import { parentPort, workerData } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { ping } from "./ping.js";
 import { ProbeEngine } from "./probe-engine.js";
-import type { FromWorker, TargetSample, ToWorker, WorkerStart } from "./prober-messages.js";
+import type { TargetSample } from "./probe-report.js";
+import type { FromWorker, ToWorker, WorkerStart } from "./prober-messages.js";
 import { raiseThreadPriority } from "./stamp/thread-priority.js";
 
 const port = parentPort;

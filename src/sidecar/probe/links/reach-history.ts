@@ -5,7 +5,7 @@
 import type { CountedProbe } from "../../../beacon/diagnosis/fault-log.js";
 import { SILENT_PROBES } from "../../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
-import type { TargetSample } from "../prober-messages.js";
+import type { TargetSample } from "../probe-report.js";
 
 /**
  * Says whether a peer replies to this node's probes, independently of Consul. Times are Unix milliseconds on this

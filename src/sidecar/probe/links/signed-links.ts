@@ -20,7 +20,7 @@ import type { Cadence } from "../../self/cadence.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "../known-peers.js";
 import type { Prober } from "../prober.js";
-import type { OutgoingLink } from "../prober-messages.js";
+import type { OutgoingLink } from "../probe-report.js";
 import { Observations } from "./observations.js";
 import type { PeerReach } from "./reach-history.js";
 import { StallMonitor } from "./standstill.js";

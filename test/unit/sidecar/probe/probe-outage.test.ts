@@ -1,7 +1,7 @@
 /** A node that was cut off says nothing bad of its peers afterwards, over real sockets. */
 import { ProbeEngine } from "../../../../src/sidecar/probe/probe-engine.js";
 import type { ProbeTarget } from "../../../../src/sidecar/probe/probe-settings.js";
-import type { ProbeReport } from "../../../../src/sidecar/probe/prober-messages.js";
+import type { ProbeReport } from "../../../../src/sidecar/probe/probe-report.js";
 import { eventually } from "../../../harness/cluster.js";
 import { FAST_PROBING } from "../../../harness/prober-bench.js";
 
