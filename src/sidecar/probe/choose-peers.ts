@@ -91,7 +91,8 @@ function neighbours({ self, members, seed, epoch }: SamplingInput, ring: number,
   const salt = hash(`${seed}/${ring}/${Math.floor((epoch + ring) / RESAMPLE_EPOCHS) - ago}`, 0);
   const own = hash(self, salt);
   const found = { next: self, previous: self };
-  let [ahead, behind] = [Infinity, Infinity];
+  let ahead = Infinity;
+  let behind = Infinity;
   for (const name of members) {
     if (name === self) continue;
     const step = (hash(name, salt) - own) >>> 0;

@@ -67,7 +67,10 @@ export async function ping(
   const { timeoutMs, warmUpProbes: warmUpProbes = 0 } = probing;
   const startMs = Date.now();
   const samples: ProbeSample[] = [];
-  let [leftOut, counted, isAnswered, unreachableCheck] = [0, 0, false, Promise.resolve<string | undefined>(undefined)];
+  let leftOut = 0;
+  let counted = 0;
+  let isAnswered = false;
+  let unreachableCheck = Promise.resolve<string | undefined>(undefined);
   let finish = (): void => {};
   const finished = new Promise<void>((resolve) => (finish = resolve));
 

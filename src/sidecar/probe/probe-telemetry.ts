@@ -17,6 +17,13 @@ interface ReflectorTotals {
  */
 const STEADY_REPORTS = 12;
 
+export interface ProbeTelemetryDeps {
+  metrics: Metrics;
+  logger: Logger;
+  /** Whether all nodes are meant to use one secret from --probe-key-file. */
+  sharesKey?: boolean;
+}
+
 export class ProbeTelemetry {
   #totals: ReflectorTotals = { answered: 0, dropped: {} };
   #scanBytes = 0;
@@ -26,14 +33,7 @@ export class ProbeTelemetry {
   #unchangedReports = 0;
   #hasWarnedOfOtherKey = false;
 
-  constructor(
-    private readonly deps: {
-      metrics: Metrics;
-      logger: Logger;
-      /** Whether all nodes are meant to use one secret from --probe-key-file. */
-      sharesKey?: boolean;
-    },
-  ) {}
+  constructor(private readonly deps: ProbeTelemetryDeps) {}
 
   sampled(samples: readonly TargetSample[]): void {
     const { metrics } = this.deps;

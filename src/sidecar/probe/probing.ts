@@ -11,6 +11,8 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { every } from "../../runtime/loops.js";
+import type { Cadence } from "../self/cadence.js";
+import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { choosePeers } from "./choose-peers.js";
 import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./known-peers.js";
@@ -20,16 +22,40 @@ import { ProbePort, type ProbePortDeps } from "./probe-port.js";
 import type { Prober } from "./prober.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
-export type ProbingDeps = ProbePortDeps &
-  KnownPeersDeps &
-  SignedLinksDeps & {
-    prober: Pick<Prober, "setPeers">;
-    clock: Clock;
-    peerRecords: Pick<PeerRecords, "gossipEndpointOf">;
-    /** Logs when reading the peers' records from Consul starts or stops failing. */
-    recordsHealth: Pick<HealthLog, "onResult">;
-    logger: Pick<Logger, "debug">;
-  };
+/** Everything that the loop and its three parts (ProbePort, KnownPeers and SignedLinks) need. */
+export interface ProbingDeps {
+  prober: Pick<Prober, "start" | "stop" | "setPeers" | "report" | "reach">;
+  peerRecords: Pick<
+    PeerRecords,
+    "nodes" | "records" | "servers" | "isAlive" | "gossipEndpointOf" | "list" | "read" | "retry"
+  >;
+  self: ProbingSelf;
+  clock: Clock;
+  logger: Pick<Logger, "debug">;
+  /** The time between two probes to one peer. */
+  intervalMs: number;
+  /** How many peers this node probes continuously (--probe-peers). */
+  peers: number;
+  bind: ProbePortDeps["bind"];
+  advertiseAddr: ProbePortDeps["advertiseAddr"];
+  readMtu?: ProbePortDeps["readMtu"];
+  publicKey: ProbePortDeps["publicKey"];
+  agree: KnownPeersDeps["agree"];
+  usualUs: SignedLinksDeps["usualUs"];
+  kept: SignedLinksDeps["kept"];
+  onJudged?: SignedLinksDeps["onJudged"];
+  /** Logs when binding the reflector's port starts or stops failing. */
+  portHealth: Pick<HealthLog, "onResult">;
+  /** Logs when reading the peers' records from Consul starts or stops failing. */
+  recordsHealth: Pick<HealthLog, "onResult">;
+  /** Logs when saving the observations to disk starts or stops failing. */
+  diskHealth: Pick<HealthLog, "onResult">;
+}
+
+/** The facts about this node that probing reads. */
+interface ProbingSelf extends Pick<Self, "nodeRef" | "memberAddress" | "newest" | "published" | "problems"> {
+  cadence: Pick<Cadence, "publishIntervalMs">;
+}
 
 export class Probing {
   readonly port: ProbePort;

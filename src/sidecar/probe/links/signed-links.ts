@@ -41,7 +41,7 @@ export interface SignedLinksDeps {
    */
   kept: Observed & { write: (observed: Observed) => void };
   /** Receives the last day's faults after each evaluation of the links. */
-  onJudged?: (faults: readonly PeerFault[], nowMs: number) => void;
+  onJudged?: ((faults: readonly PeerFault[], nowMs: number) => void) | undefined;
   diskHealth: Pick<HealthLog, "onResult">;
 }
 

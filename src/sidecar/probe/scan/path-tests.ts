@@ -36,7 +36,8 @@ export async function largestPacket(
   };
   const doesFullPass = await passes(bytes, SIZE_ATTEMPTS);
   if (doesFullPass !== false) return doesFullPass && bytes;
-  let [passing, failing] = [SMALL_PACKET_BYTES, bytes];
+  let passing = SMALL_PACKET_BYTES;
+  let failing = bytes;
   const guesses = known === undefined ? [] : [known, known + 1];
   while (failing - passing > 1) {
     const size = guesses.find((guess) => guess > passing && guess < failing) ?? Math.floor((passing + failing) / 2);
