@@ -1,10 +1,6 @@
 /**
  * Controls the probe worker from the main thread, and holds what it has measured. A worker that dies is restarted with
  * backoff, with the same settings and peers.
- *
- *   stopped ──start──▶ starting ──ready──▶ running ──stop──▶ stopped
- *                         ▲ └─cannot bind, first time─▶ stopped (start rejects)
- *                         └───backoff─── waiting ◀──died── running
  */
 import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
@@ -49,6 +45,15 @@ interface OnDemandRun {
 /** A worker that has not exited this long after a stop request is terminated. */
 const STOP_TIMEOUT_MS = 2000;
 
+/**
+ * The life cycle of the probe worker. An `active` worker is starting or running, and is restarted after a `backoff` if
+ * it exits. The exception is a worker that fails during `start`, which leaves the prober `stopped`.
+ */
+type WorkerState =
+  | { name: "stopped" }
+  | { name: "active" | "stopping"; worker: Worker }
+  | { name: "backoff"; timer: NodeJS.Timeout };
+
 export class Prober {
   /** The latest report. It is undefined before the first one, and after a crash until the new worker reports. */
   report: ProbeReport | undefined;
@@ -57,9 +62,7 @@ export class Prober {
   endpoints: readonly ProbeEndpoint[] = [];
   readonly #backoff = new Backoff(Math.random, { initialMs: 500, maxMs: 30_000 });
   #peers: ProbePeers = { targets: [], senders: [] };
-  #worker: Worker | undefined;
-  #respawn: NodeJS.Timeout | undefined;
-  #isWanted = false;
+  #state: WorkerState = { name: "stopped" };
   #onDemandRun: OnDemandRun | undefined;
 
   constructor(
@@ -73,23 +76,21 @@ export class Prober {
    */
   async start(at: Partial<Pick<ProbeSettings, "listen" | "source">> = {}): Promise<readonly ProbeEndpoint[]> {
     this.settings = { ...this.settings, ...at };
-    this.#isWanted = true;
-    await new Promise<void>((resolve, reject) => {
-      this.#spawn(resolve, (error) => {
-        this.#isWanted = false;
-        reject(error);
-      });
-    });
+    await new Promise<void>((resolve, reject) => this.#spawn(resolve, reject));
     this.reach.keep(new Set());
     return this.endpoints;
   }
 
   /** Stops the worker, which delivers its last samples and a final report before this resolves. */
   async stop(): Promise<void> {
-    this.#isWanted = false;
-    clearTimeout(this.#respawn);
-    const worker = this.#worker;
-    if (worker === undefined) return;
+    const state = this.#state;
+    if (state.name === "backoff") clearTimeout(state.timer);
+    if (!("worker" in state)) {
+      this.#state = { name: "stopped" };
+      return;
+    }
+    const { worker } = state;
+    this.#state = { name: "stopping", worker };
     const deadline = setTimeout(() => void worker.terminate(), STOP_TIMEOUT_MS);
     this.#post({ type: "stop" });
     await new Promise((resolve) => worker.once("exit", resolve));
@@ -150,12 +151,13 @@ export class Prober {
   }
 
   #post(message: ToWorker): void {
-    this.#worker?.postMessage(message);
+    if ("worker" in this.#state) this.#state.worker.postMessage(message);
   }
 
   #spawn(onReady?: () => void, onFirstFailure?: (error: Error) => void): void {
     const workerData: WorkerStart = { settings: this.settings, ...this.#peers };
-    const worker = (this.#worker = new Worker(new URL("./worker.js", import.meta.url), { workerData }));
+    const worker = new Worker(new URL("./worker.js", import.meta.url), { workerData });
+    this.#state = { name: "active", worker };
     let isReady = false;
     let failure: Error | undefined;
     worker.on("message", (message: FromWorker) => {
@@ -180,12 +182,13 @@ export class Prober {
     });
     worker.on("error", (error) => (failure = error));
     worker.on("exit", (code) => {
-      this.#worker = undefined;
+      const wasActive = this.#state.name === "active";
+      this.#state = { name: "stopped" };
       this.endpoints = [];
       const error = failure ?? new ProberError("EXITED", `the probe worker ended with code ${code}`);
       this.#onDemandRun?.failed(error);
       if (!isReady && onFirstFailure !== undefined) onFirstFailure(error);
-      else if (this.#isWanted) this.#spawnLater(error);
+      else if (wasActive) this.#spawnLater(error);
     });
   }
 
@@ -193,7 +196,7 @@ export class Prober {
     this.report = undefined; // The worker's windows are lost, so links are unmeasured until the new one reports.
     this.reach.keep(new Set());
     const waitMs = this.#backoff.next();
-    this.#respawn = setTimeout(() => this.#spawn(), waitMs);
+    this.#state = { name: "backoff", timer: setTimeout(() => this.#spawn(), waitMs) };
     this.events.onCrash(error, waitMs);
   }
 }
