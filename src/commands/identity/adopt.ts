@@ -18,7 +18,7 @@ import { SettingsError } from "../../runtime/settings.js";
 import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
 import { FolderLock } from "../../sidecar/disk/folder-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { noIdentityError, readOwnIdentity } from "../../cli/local/state-folder.js";
+import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/local/state-folder.js";
 import { adoptionDocument, adoptionText } from "../../cli/views/trust/identity.js";
 
 const SERVICE_USER = "hypercore-ibrl";
@@ -55,73 +55,115 @@ export default class IdentityAdopt extends PlainCommand {
     if (process.geteuid?.() !== 0 && flags["state-dir"] === undefined) {
       throw new UsageError("The service's state directory belongs to another user. Run the command with sudo.");
     }
-    const to = serviceStateDir(flags["state-dir"]);
-    const trials = args.folder === undefined ? manualRunStateDirs(to) : [args.folder];
-    if (flags.create && args.folder === undefined) refuseStrangers(trials);
-    if (flags.create && trials.length === 0 && !hasState(to, [IDENTITY_FILE])) {
-      const owner = ownerOf(to);
-      makeStateFolder(to);
-      chownState(to, owner);
-      const made = { schemaVersion: 1, stateDir: to, movedFrom: null, replaced: null, user: userName(owner.uid) };
-      return this.show(made, ({ user }) => `There was no trial. ${to} belongs to ${user}, and has no key yet.`);
-    }
-    const from = trialIn(trials, to);
-    if (from !== undefined && (await isUsed(from))) throw running(from);
-    const isDone = flags.create && from === undefined && statSync(to).uid === ownerOf(to).uid;
-    if (!isDone && existsSync(to) && (await isUsed(to))) {
-      if (from === undefined) throw running(to);
-      const trial = asOwnerOf(from, () => readOwnIdentity(from));
-      const uid = handOver(from, to);
-      if (uid === undefined) throw running(to);
-      return this.show(
-        adoptionDocument({ ...trial, stateDir: to }, { from, replaced: undefined, user: userName(uid) }),
-        ({ beaconId }) => `Moved ${from} to ${to}. In a few seconds, the job continues with key ID ${beaconId}.`,
-      );
-    }
-    const owner = ownerOf(to);
-    const replaced = from === undefined ? undefined : moveState({ from, to, owner, replace: flags.replace });
-    chownState(to, owner);
-    const own = asOwnerOf(to, () => readOwnIdentity(to));
-    return this.show(adoptionDocument(own, { from, replaced, user: userName(owner.uid) }), adoptionText);
+    const serviceDir = serviceStateDir(flags["state-dir"]);
+    const candidates = args.folder === undefined ? manualRunStateDirs(serviceDir) : [args.folder];
+    if (flags.create && args.folder === undefined) refuseOtherUsersKeys(candidates);
+    if (flags.create && candidates.length === 0 && !hasKey(serviceDir)) return this.#createEmptyDir(serviceDir);
+
+    const sourceDir = chooseSourceDir(candidates, serviceDir);
+    if (sourceDir === undefined) return this.#keepServiceKey(serviceDir, flags.create);
+    if (await isSidecarRunning(sourceDir)) throw sidecarRunningError(sourceDir);
+    if (await isSidecarRunning(serviceDir)) return this.#handOverToRunningJob(sourceDir, serviceDir);
+    return this.#moveToStoppedService(sourceDir, serviceDir, flags.replace);
+  }
+
+  #createEmptyDir(serviceDir: string) {
+    const owner = intendedOwnerOf(serviceDir);
+    makeStateFolder(serviceDir);
+    chownState(serviceDir, owner);
+    const user = userName(owner.uid);
+    return this.show(
+      { schemaVersion: 1, stateDir: serviceDir, movedFrom: null, replaced: null, user },
+      () => `There was no trial. ${serviceDir} belongs to ${user}, and has no key yet.`,
+    );
+  }
+
+  /** Moves nothing, and only gives the service's existing files to the service's user. */
+  async #keepServiceKey(serviceDir: string, isCreate: boolean) {
+    // Installations repeat --create, so it must succeed while a correctly set up service runs.
+    const isAlreadySetUp = isCreate && statSync(serviceDir).uid === intendedOwnerOf(serviceDir).uid;
+    if (!isAlreadySetUp && (await isSidecarRunning(serviceDir))) throw sidecarRunningError(serviceDir);
+    const owner = intendedOwnerOf(serviceDir);
+    chownState(serviceDir, owner);
+    const origin = { from: undefined, replaced: undefined, user: userName(owner.uid) };
+    return this.show(adoptionDocument(readIdentityAsOwner(serviceDir), origin), adoptionText);
+  }
+
+  /** A running sidecar accepts the state only if it is waiting for this key, as one in a Nomad job does. */
+  #handOverToRunningJob(sourceDir: string, serviceDir: string) {
+    const identity = readIdentityAsOwner(sourceDir); // The handover deletes the source, so it is read first.
+    const jobUid = handOver(sourceDir, serviceDir);
+    if (jobUid === undefined) throw sidecarRunningError(serviceDir);
+    const origin = { from: sourceDir, replaced: undefined, user: userName(jobUid) };
+    return this.show(
+      adoptionDocument({ ...identity, stateDir: serviceDir }, origin),
+      ({ beaconId }) =>
+        `Moved ${sourceDir} to ${serviceDir}. In a few seconds, the job continues with key ID ${beaconId}.`,
+    );
+  }
+
+  #moveToStoppedService(sourceDir: string, serviceDir: string, replace: boolean) {
+    const owner = intendedOwnerOf(serviceDir);
+    const replaced = moveState({ from: sourceDir, to: serviceDir, owner, replace });
+    chownState(serviceDir, owner);
+    const origin = { from: sourceDir, replaced, user: userName(owner.uid) };
+    return this.show(adoptionDocument(readIdentityAsOwner(serviceDir), origin), adoptionText);
   }
 }
 
-/** A step that is done on every host takes no key unasked: its user can sign in the name of this host. */
-function refuseStrangers(trials: readonly string[]): void {
-  const other = trials.find((folder) => !sudoCallerStateDirs(process.env).includes(folder));
+/**
+ * Throws CommandError if a directory is not the sudo caller's. --create runs unattended on every host, and a user who
+ * made a key can keep a copy and sign as this host. Another user's key is therefore adopted only if it is named.
+ */
+function refuseOtherUsersKeys(candidates: readonly string[]): void {
+  const other = candidates.find((dir) => !sudoCallerStateDirs(process.env).includes(dir));
   if (other === undefined) return;
   const command = `sudo hypercore identity adopt ${other}`;
   throw new CommandError("other-user", `Another user has run a sidecar here. If you trust this user, run: ${command}`);
 }
 
-/** Undefined if there is none and the service has a key already. Throws CommandError. */
-function trialIn([folder, ...others]: readonly string[], to: string): string | undefined {
-  if (others.length > 0) {
-    const all = [folder, ...others].join(" or ");
+/**
+ * Returns the directory to move the state from, or undefined if the service already has the only key. Throws
+ * CommandError if there are several candidates, or if there is no key to use.
+ */
+function chooseSourceDir(candidates: readonly string[], serviceDir: string): string | undefined {
+  if (candidates.length > 1) {
+    const all = candidates.join(" or ");
     throw new CommandError("several", `Several users have run a sidecar here. Name the directory to take over: ${all}`);
   }
-  if (folder !== undefined) {
-    if (!hasState(folder, [IDENTITY_FILE])) throw noIdentityError(folder);
-    return isSame(folder, to) ? undefined : realpathSync(folder);
+  const [dir] = candidates;
+  if (dir !== undefined) {
+    if (!hasKey(dir)) throw noIdentityError(dir);
+    return isSameDirectory(dir, serviceDir) ? undefined : realpathSync(dir);
   }
-  if (hasState(to, [IDENTITY_FILE])) return undefined;
+  if (hasKey(serviceDir)) return undefined;
   throw new CommandError(
     "nothing-there",
     "No user of this host has run a sidecar. If one had another state directory, name it.",
   );
 }
 
-function isSame(folder: string, other: string): boolean {
-  const [one, two] = [folder, other].map((path) => statSync(path, { throwIfNoEntry: false }));
-  return one !== undefined && one.dev === two?.dev && one.ino === two.ino;
+function hasKey(dir: string): boolean {
+  return hasState(dir, [IDENTITY_FILE]);
 }
 
-function running(folder: string): CommandError {
-  return new CommandError("running", `A sidecar is running with ${folder}. Stop it first.`);
+function readIdentityAsOwner(dir: string): OwnIdentity {
+  return asOwnerOf(dir, () => readOwnIdentity(dir));
 }
 
-async function isUsed(folder: string): Promise<boolean> {
-  const lock = new FolderLock(folder);
+function isSameDirectory(a: string, b: string): boolean {
+  const [statA, statB] = [a, b].map((path) => statSync(path, { throwIfNoEntry: false }));
+  return statA !== undefined && statA.dev === statB?.dev && statA.ino === statB.ino;
+}
+
+function sidecarRunningError(dir: string): CommandError {
+  return new CommandError("running", `A sidecar is running with ${dir}. Stop it first.`);
+}
+
+/** A running sidecar holds the lock of its state directory, so this tries to take the lock. */
+async function isSidecarRunning(dir: string): Promise<boolean> {
+  if (!existsSync(dir)) return false;
+  const lock = new FolderLock(dir);
   try {
     await lock.take();
     return false;
@@ -134,14 +176,15 @@ async function isUsed(folder: string): Promise<boolean> {
 }
 
 /**
- * The user that the directory was made for. If it is the default one, and root's or not there yet: the user of all ways
- * to install.
+ * Returns the user who should own the service's state directory. Without root, that is the caller. An existing
+ * directory keeps its owner, unless it is the default directory and root owns it. Otherwise the owner is the service
+ * user, and CommandError is thrown if that user does not exist.
  */
-function ownerOf(folder: string): Pick<HostUser, "uid" | "gid"> {
-  const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
-  if (uid !== 0) return { uid, gid };
-  const stat = statSync(folder, { throwIfNoEntry: false });
-  if (stat !== undefined && (stat.uid !== 0 || folder !== SERVICE_STATE_DIR)) return stat;
+function intendedOwnerOf(dir: string): Pick<HostUser, "uid" | "gid"> {
+  const uid = process.geteuid?.() ?? 0;
+  if (uid !== 0) return { uid, gid: process.getegid?.() ?? 0 };
+  const stat = statSync(dir, { throwIfNoEntry: false });
+  if (stat !== undefined && (stat.uid !== 0 || dir !== SERVICE_STATE_DIR)) return stat;
   const [user] = hostUsers(SERVICE_USER);
   if (user !== undefined) return user;
   const command = `useradd --system --home-dir ${SERVICE_STATE_DIR} --shell /usr/sbin/nologin ${SERVICE_USER}`;
