@@ -15,31 +15,34 @@ export function didYouMean(names: readonly string[]): string {
   return `Did you mean ${new Intl.ListFormat("en", { type: "disjunction" }).format(names)}?`;
 }
 
-/** Flags of Consul that are variables for the commands here. */
-const VARIABLES = new Map([
-  ["http-addr", "CONSUL_HTTP_ADDR"],
-  ["token-file", "CONSUL_HTTP_TOKEN_FILE"],
-  ["ca-file", "CONSUL_CACERT"],
-  ["ca-path", "CONSUL_CAPATH"],
-  ["client-cert", "CONSUL_CLIENT_CERT"],
-  ["client-key", "CONSUL_CLIENT_KEY"],
+interface Equivalents {
+  /** Lists the closest flags of this CLI. A command suggests those that it has. */
+  flags?: readonly string[];
+  /** Names the environment variable that replaces the flag in commands that read from Consul. */
+  consulVariable?: string;
+}
+
+/** Maps the flags of `consul` and `nomad` that this CLI lacks to what a user should write instead. */
+const FOREIGN_FLAGS = new Map<string, Equivalents>([
+  ["address", { flags: ["grpc-addr", "nomad-addr"] }],
+  ["bind", { flags: ["probe-bind-addr", "http-bind-addr", "grpc-bind-addr"] }],
+  ["ca-file", { flags: ["tls-ca", "consul-ca-file", "nomad-ca-file"], consulVariable: "CONSUL_CACERT" }],
+  ["ca-path", { consulVariable: "CONSUL_CAPATH" }],
+  [
+    "client-cert",
+    { flags: ["tls-cert", "consul-client-cert", "nomad-client-cert"], consulVariable: "CONSUL_CLIENT_CERT" },
+  ],
+  ["client-key", { flags: ["tls-key", "consul-client-key", "nomad-client-key"], consulVariable: "CONSUL_CLIENT_KEY" }],
+  ["config-dir", { flags: ["config"] }],
+  ["dc", { flags: ["datacenter", "consul-datacenter"] }],
+  ["format", { flags: ["json"] }],
+  ["http-addr", { flags: ["grpc-addr", "consul-http-addr", "http-bind-addr"], consulVariable: "CONSUL_HTTP_ADDR" }],
+  ["log-json", { flags: ["log-format"] }],
+  ["stderr", { flags: ["stream"] }],
+  ["stdout", { flags: ["stream"] }],
+  ["token-file", { consulVariable: "CONSUL_HTTP_TOKEN_FILE" }],
 ]);
 
-/** Flags of Consul and Nomad, and those that come closest here. */
-const RELATED = new Map([
-  ["http-addr", ["grpc-addr", "consul-http-addr", "http-bind-addr"]],
-  ["address", ["grpc-addr", "nomad-addr"]],
-  ["bind", ["probe-bind-addr", "http-bind-addr", "grpc-bind-addr"]],
-  ["ca-file", ["tls-ca", "consul-ca-file", "nomad-ca-file"]],
-  ["client-cert", ["tls-cert", "consul-client-cert", "nomad-client-cert"]],
-  ["client-key", ["tls-key", "consul-client-key", "nomad-client-key"]],
-  ["config-dir", ["config"]],
-  ["dc", ["datacenter", "consul-datacenter"]],
-  ["format", ["json"]],
-  ["log-json", ["log-format"]],
-  ["stderr", ["stream"]],
-  ["stdout", ["stream"]],
-]);
 const MAX_GUESSES = 3;
 
 /** Returns the error message for an unknown flag. `word` is the flag as typed, possibly with `=value`. */
@@ -58,13 +61,14 @@ function secretAdvice(name: string, flags: KnownFlags): string | undefined {
 
 function flagAdvice(name: string, flags: KnownFlags): string {
   const known = [...flags].flatMap(([flag, { hidden }]) => (hidden === true ? [] : [flag]));
+  const equivalents = FOREIGN_FLAGS.get(name);
   const meant = [
-    (RELATED.get(name) ?? []).filter((flag) => known.includes(flag)),
+    (equivalents?.flags ?? []).filter((flag) => known.includes(flag)),
     known.filter((flag) => `-${flag}-`.includes(`-${name}-`)),
     similar(name, known),
   ].find(({ length }) => length > 0 && length <= MAX_GUESSES);
   // A command with --datacenter can talk to Consul itself.
-  const variable = flags.has("datacenter") ? VARIABLES.get(name) : undefined;
+  const variable = flags.has("datacenter") ? equivalents?.consulVariable : undefined;
   const advice = [meant && didYouMean(meant.map((flag) => `--${flag}`)), variable && `For Consul, set ${variable}.`];
   return advice.filter(Boolean).join(" ") || "To list the flags, add --help.";
 }
