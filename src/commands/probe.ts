@@ -26,7 +26,6 @@ import {
 } from "../cli/views/probe/probe-output.js";
 import {
   hostNotes,
-  olderSidecarText,
   overLimitsText,
   type ProbedTarget,
   type ProbeFindings,
@@ -34,6 +33,7 @@ import {
   type SidecarReport,
   wasAnswered,
 } from "../cli/views/probe/probe-problem.js";
+import { sidecarCannotProbeText } from "../cli/earlier-releases.js";
 
 const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
 /** Without --count, the command gives up if this many probes get no reply. */
@@ -305,7 +305,7 @@ export default class Probe extends PlainCommand {
     } catch (error) {
       if (!(error instanceof Error) || error.name !== "ApiError" || target !== undefined) throw error;
       const { code, message } = failureOf(error, this.ctor);
-      return { sidecarReport: { at, failure: code === "unimplemented" ? olderSidecarText(at) : message } };
+      return { sidecarReport: { at, failure: code === "unimplemented" ? sidecarCannotProbeText(at) : message } };
     }
   }
 

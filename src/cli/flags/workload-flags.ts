@@ -96,7 +96,7 @@ export async function spawnRequest(
 }
 
 /**
- * Parses --cpu. A fraction is also sent rounded up, because older sidecars know only whole cores. Throws UsageError.
+ * Parses --cpu. `cores` is an integer field, so a fraction is rounded up there and sent in `cpu_mhz`. Throws UsageError.
  */
 function parseCpu(text: string): { cores: number; cpu_mhz?: number } {
   const cores = /^-?(\d{1,6}\.?|\d{0,6}\.\d{1,3})$/.test(typed(text)) ? Number(typed(text)) : NaN;

@@ -4,9 +4,7 @@
  */
 import { bandwidthOf, isShown, networkOf, type NodeView } from "../../beacon/trust/node-view.js";
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
-
-/** This version is shown for a sidecar whose release does not report its version. */
-const EARLIER = "earlier";
+import { VERSION_OF_RELEASE_0_1 } from "../earlier-releases.js";
 
 export type NodeFigures = ReturnType<typeof figuresOf>;
 
@@ -56,7 +54,7 @@ export function figuresOf(view: NodeView) {
     workloads: state?.workloads,
     policy: state?.policy,
     /** The sidecar's version is undefined if the node has no state record. */
-    version: state === undefined ? undefined : (state.version ?? EARLIER),
+    version: state === undefined ? undefined : (state.version ?? VERSION_OF_RELEASE_0_1),
     /** The beacon's age is negative if the node's clock is slightly ahead. */
     ageMs: beacon?.ageMs,
   };

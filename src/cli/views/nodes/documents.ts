@@ -55,7 +55,7 @@ function metricsNodeJson(view: NodeView) {
     measuredBy: figures.measuredBy,
     queueDepth: figures.queueDepth,
     pricePerGb,
-    /** The field is true if no price was configured. Sidecars of earlier releases do not report this. */
+    /** The field is true if no price was configured. A 0.1 sidecar does not report this. */
     priceIsDefault: pricePerGb !== undefined && figures.setPricePerGb === undefined,
     reputation: reputation === undefined ? undefined : { score: reputation, observers: view.reputation?.observers },
     declaredReputation: figures.declaredReputation,
@@ -104,7 +104,7 @@ export function nodeIdentityJson(view: NodeView) {
     current: isCurrent(view),
     /** Names the cluster policy that the node applies. */
     policy,
-    /** The sidecar's version is `earlier` if its release does not report one. */
+    /** The sidecar's version is `earlier` for release 0.1, which does not report one. */
     version,
   });
 }

@@ -4,6 +4,7 @@ import type { PingResult } from "../../../sidecar/probe/ping.js";
 import { ASKED_LIMITS } from "../../../sidecar/probe/probe-settings.js";
 import { printable } from "../../terminal/printable.js";
 import { pluralize } from "../../terminal/wording.js";
+import { LARGE_CLUSTER_PROBE_HINT } from "../../earlier-releases.js";
 
 export interface ProbedTarget {
   /** Holds the host as the user typed it. */
@@ -141,10 +142,7 @@ function clusterNodeNoReplyText(
   if (unreachable === "ECONNREFUSED")
     return `No program uses UDP port ${port} on ${node} (${address}). Start the sidecar there.`;
   if (unreachable !== undefined) return undefined;
-  const older =
-    isGuest && !isKnown
-      ? " In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them."
-      : "";
+  const older = isGuest && !isKnown ? ` ${LARGE_CLUSTER_PROBE_HINT}` : "";
   return `Consul does not report ${node} as down. Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL_HINT}`;
 }
 
@@ -173,10 +171,6 @@ export function hostNotes({ node, consulStatus, isKnown }: ProbedHost): string[]
   return isKnown
     ? []
     : [printable(`${node} did not answer this sidecar before. The first answer can take some seconds.`)];
-}
-
-export function olderSidecarText(at: string): string {
-  return `the one at ${at} is of an older release. Update it. \`hypercore cluster links\` shows what it measures.`;
 }
 
 /** Returns the error message for options that exceed the sidecar's limits for probing a cluster node. */

@@ -16,6 +16,7 @@ import {
   STATELESS_FIREWALL_HINT,
   type SidecarReport,
 } from "./probe-problem.js";
+import { sidecarCannotScanText } from "../../earlier-releases.js";
 
 const TEST_TITLES = {
   reply: "reply",
@@ -96,8 +97,7 @@ export function scanText({ checks, result, target }: ScanDocument): string {
 export function scanRefusal(given: string, report: SidecarReport): string {
   const { at, refusal, node = given } = report;
   const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
-  if (refusal === "unimplemented")
-    return `The sidecar at ${at} cannot scan: it is of release 0.2 or older. Update it. ${instead}`;
+  if (refusal === "unimplemented") return `${sidecarCannotScanText(at)} ${instead}`;
   if (refusal === "scans-off") return `The sidecar at ${at} runs with --probe-scans off. ${instead}`;
   if (refusal === "peer-takes-no-scans")
     return `${node} takes no scans: its sidecar is of release 0.2 or older, or runs with --probe-scans off. ${instead}`;

@@ -22,7 +22,7 @@ export class EligibilityActions {
   /** Reads the actions from Consul KV. It never rejects, and records a failure in `problem` instead. */
   async read(stored: Pick<StoredRecords, "eligibility">): Promise<void> {
     try {
-      // An older sidecar does not know this request and responds with its policies, which the filter removes.
+      // A 0.1 or 0.2 sidecar does not know this request and responds with its policies, which the filter removes.
       const documents = (await stored.eligibility({ timeoutMs: READ_TIMEOUT_MS })).filter(({ name }) =>
         isLedgerKey(name),
       );

@@ -11,13 +11,13 @@ import {
   summaryDocument,
 } from "../../../../../src/cli/views/probe/probe-output.js";
 import {
-  olderSidecarText,
   type ProbedTarget,
   type ProbeFindings,
   probeProblem,
   type SidecarReport,
 } from "../../../../../src/cli/views/probe/probe-problem.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { sidecarCannotProbeText } from "../../../../../src/cli/earlier-releases.js";
 
 const target: ProbedTarget = {
   host: "far.example",
@@ -222,7 +222,7 @@ describe("probeProblem", () => {
     ],
     [
       "an older sidecar here",
-      { at: SIDECAR_ADDRESS, failure: olderSidecarText(SIDECAR_ADDRESS) },
+      { at: SIDECAR_ADDRESS, failure: sidecarCannotProbeText(SIDECAR_ADDRESS) },
       {},
       "no-answer",
       "is of an older release. Update it.",

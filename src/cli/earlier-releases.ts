@@ -1,0 +1,18 @@
+/** Holds what the CLI prints only for sidecars of releases 0.1 and 0.2. */
+
+/** A 0.1 sidecar does not report its version, so this text is shown instead. */
+export const VERSION_OF_RELEASE_0_1 = "earlier";
+
+/** This hint follows the advice for a node that never replied to `hypercore probe`. */
+export const LARGE_CLUSTER_PROBE_HINT =
+  "In a cluster of more than 100 hosts, a sidecar of an older release answers only some of them.";
+
+/** Completes the message for a 0.1 sidecar, which lacks the Probe call. */
+export function sidecarCannotProbeText(address: string): string {
+  return `the one at ${address} is of an older release. Update it. \`hypercore cluster links\` shows what it measures.`;
+}
+
+/** Returns the message for a 0.1 or 0.2 sidecar, which cannot scan. */
+export function sidecarCannotScanText(address: string): string {
+  return `The sidecar at ${address} cannot scan: it is of release 0.2 or older. Update it.`;
+}
