@@ -1,7 +1,7 @@
 /**
- * Decides which nodes can run a workload, in which order, and why. They must satisfy the cluster's policy and the
- * request's. The request's policy gives the score; without one, the cluster's does. Pure: it reads nothing and places
- * nothing.
+ * Decides which nodes can run a workload, in which order, and why. A node must satisfy both the cluster's policy and
+ * the request's. The request's policy gives the score; without one, the cluster's does. The module is pure: it reads
+ * nothing and places nothing.
  *
  *   const decision = await decide({ nodes, policies: { cluster, spawn }, nowMs, request: { job: "web" } });
  *   const [first] = requireMatch(decision).best(1);
@@ -27,29 +27,34 @@ import { Ranking } from "./evaluate/ranking.js";
 import { warnedHosts } from "./warned.js";
 
 export type Role = (typeof ROLES)[number];
-/** What depends on all candidates. A record that has only some of them gives it to the replay. */
+/**
+ * These values are computed over all candidates. A shortened record lacks some candidates, so its replay takes them
+ * from the record.
+ */
 export interface OverAll {
-  /** Of each policy's terms. */
+  /** Each policy has a map from a term's name to the values that score 1 and 0. */
   scales: Partial<Record<Role, ReadonlyMap<string, Range> | undefined>>;
-  /** Ranking.bestValues. */
+  /** The list has the best score, followed by the best value of each preference. */
   bestValues: readonly number[];
 }
-/** At least one. If there are both, both apply. */
+/** A decision needs at least one policy. If both roles have one, both apply. */
 export type Policies = Partial<Record<Role, Evaluator | undefined>>;
 
 export interface PlacementRequest {
-  /** The workload's Nomad job ID. anti_affinity and spread count its copies if they name no jobs. */
-  job?: string | undefined;
   /**
-   * `rank` after a failure: the policies order the nodes, and exclude only those that cannot be used at all. Default:
-   * `hard`.
+   * This is the workload's Nomad job ID. The rules anti_affinity and spread count its copies, unless they name other
+   * jobs.
    */
+  job?: string | undefined;
+  /** The default is `hard`. Failover sets `rank`, so that most limits only order the nodes and do not exclude them. */
   limits?: Limits | undefined;
-  /** Where its traffic went until now, if that was counted. It comes before what the policies say. */
+  /**
+   * This is the measured split of the workload's traffic by destination, if any. It overrides the policies' `traffic`.
+   */
   traffic?: readonly TrafficPart[] | undefined;
-  /** Why it has to leave its node. The record contains it, but it does not affect the decision. */
+  /** This says why the workload must leave its node. It is recorded, but does not affect the decision. */
   move?: MoveReason | undefined;
-  /** The nodes that could not run it at all, for the record. */
+  /** These nodes were ruled out before the policies were applied. The list is only recorded. */
   leftOut?: readonly LeftOut[] | undefined;
 }
 
@@ -60,11 +65,11 @@ export interface LeftOut {
 
 export interface MoveReason {
   from: string;
-  /** One of MOVE_CAUSES (runtime/metrics.ts), or of a later version's. */
+  /** The cause is one of the sidecar's MOVE_CAUSES. A record from a later release can have another value. */
   cause: string;
-  /** Rules that the node broke, one text for each. */
+  /** The list has one text for each rule that the node broke. */
   broken: readonly string[];
-  /** For how long; absent if no rule was broken. */
+  /** The node had been breaking rules for this time. The field is absent if no rule was broken. */
   brokenForMs?: number;
 }
 
@@ -72,24 +77,27 @@ export interface DecideInput extends Surroundings {
   nodes: readonly NodeView[];
   policies: Policies;
   request?: PlacementRequest;
-  /** Names of the candidates. Default: all. Of the other nodes only links and workloads count. */
+  /** Only these nodes are candidates; the default is all. The links and workloads of the other nodes still count. */
   among?: ReadonlySet<string>;
-  /** False for a node that ranks with the others but is not taken. */
+  /** This returns false for a node that is ranked with the others, but that the caller will not choose. */
   mayTake?: (node: string) => boolean;
-  /** Hosts to leave out if another one can be taken, each with the reason. Default: those that the page warns of. */
+  /**
+   * These nodes are chosen only if no other node can be. The map gives the reason for each. The default is
+   * nodesWithWarnings().
+   */
   warned?: ReadonlyMap<string, string>;
 }
 
 export interface Ranked {
   node: string;
-  /** From 1; undefined if it is excluded. */
+  /** The best node has rank 1. An excluded node has no rank. */
   place: number | undefined;
-  /** The first place of those between which only chance decides. */
+  /** Tied nodes, which only the hash tie-breaker orders, share the rank of the first of them. */
   sharedPlace: number | undefined;
   candidate: Candidate;
   status: Status;
   scorePpm: number;
-  /** Ranking.comparedPpm. */
+  /** This is the score after rounding to the policy's tolerance, which the ranking compares. */
   comparedPpm: number;
 }
 
@@ -99,7 +107,7 @@ export interface Applied {
   evaluation: Evaluation;
 }
 
-/** What Ranking.decidedBy says if nothing else can tell. */
+/** Ranking.decidedBy() returns these names if two nodes are tied and their order is arbitrary. */
 const BY_CHANCE: ReadonlySet<string> = new Set(["hash", "name"]);
 
 export class Decision {
@@ -113,17 +121,19 @@ export class Decision {
     readonly nowMs: number,
   ) {}
 
-  /** The best nodes that may be chosen, `count` at most. Nodes that violate a permissive policy come last. */
+  /**
+   * Returns up to `count` of the best nodes that are not excluded. Nodes that violate a permissive policy come last.
+   */
   best(count: number): Ranked[] {
     return this.#placed(this.ranking.best(count));
   }
 
-  /** All candidates, the excluded ones last. */
+  /** Returns all candidates in rank order, with the excluded ones last. */
   all(): Ranked[] {
     return this.#placed([...this.ranking.order()]);
   }
 
-  /** Those that may be chosen. */
+  /** Returns the candidates that are not excluded, in rank order. */
   able(): Ranked[] {
     return this.all().filter(({ status }) => status !== "excluded");
   }
@@ -132,19 +142,19 @@ export class Decision {
     return this.applied.map(({ evaluator }) => evaluator.identity.name);
   }
 
-  /** In the table; undefined if it was not a candidate. */
+  /** Returns the node's index in the candidate table, or undefined if it was not a candidate. */
   indexOf(node: string): number | undefined {
     this.#indexOf ??= new Map(this.table.candidates.map((candidate, index) => [candidate.node, index]));
     return this.#indexOf.get(node);
   }
 
-  /** Why the node has its place, for each policy. Empty if it was not a candidate. */
+  /** Returns each policy's rule and term results for the node. The list is empty if the node was not a candidate. */
   reasonsFor(node: string): { role: Role; reasons: Reasons }[] {
     const index = this.indexOf(node);
     return index === undefined ? [] : this.reasonsAt(index);
   }
 
-  /** From 1; undefined if it was excluded or not a candidate. */
+  /** Returns the node's rank, starting at 1, or undefined if it was excluded or not a candidate. */
   placeOf(node: string): number | undefined {
     return this.all().find((ranked) => ranked.node === node)?.place;
   }
@@ -208,7 +218,7 @@ async function decideOver(input: DecideInput): Promise<Decision> {
   return decideAmong(new CandidateTable(candidates, inputs), policies, request, nowMs);
 }
 
-/** For candidates that exist already: in a replay, or if a table is used more than once. */
+/** Decides among candidates that are already built, as in a replay or a what-if evaluation. */
 export async function decideAmong(
   table: CandidateTable,
   policies: Policies,

@@ -1,9 +1,11 @@
-/** The error if no node satisfies the policies: it names the broken rules of each node. */
+/**
+ * Builds the error for a decision in which no node satisfies the policies. It names the rules that each node breaks.
+ */
 import type { Decision, LeftOut, Role } from "./decide.js";
 import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
 import { failureText } from "./wording.js";
 
-/** A broken rule, and whose it is. */
+/** A broken rule, with the policy that it belongs to. */
 export interface Failure {
   role: Role;
   policy: string;
@@ -28,10 +30,13 @@ export class NoMatchError extends Error {
   }
 }
 
-/** More names say no more. */
+/** A message lists at most this many nodes for one reason, and counts the rest. */
 const MOST_NAMES = 5;
 
-/** Each reason once: `all 5 nodes: memory exhausted`, `node-1 and node-4: no driver docker`. */
+/**
+ * Groups nodes into one line per reason, such as `all 5 nodes: memory exhausted` or `node-1 and node-4: no driver
+ * docker`.
+ */
 export function byReason(all: readonly LeftOut[], nodes = "nodes"): string[] {
   const byText = new Map<string, string[]>();
   for (const { node, reason } of all) byText.set(reason, [...(byText.get(reason) ?? []), node]);
@@ -43,13 +48,16 @@ export function byReason(all: readonly LeftOut[], nodes = "nodes"): string[] {
   });
 }
 
-/** Returns the decision if a node may be chosen. Throws NoMatchError. */
+/** Returns the decision if at least one node can be chosen, and throws NoMatchError otherwise. */
 export function requireMatch(decision: Decision): Decision {
   if (decision.best(1).length > 0) return decision;
   throw new NoMatchError(decision);
 }
 
-/** The rules about copies that every node breaks. Only another node helps. */
+/**
+ * Returns a hint for each anti_affinity or spread rule that every node breaks, because only an additional node would
+ * help.
+ */
 function tooFewNodes({ applied, table: { size } }: Decision): string[] {
   return applied.flatMap(({ evaluator: { policy }, evaluation: { violations } }) =>
     [["anti_affinity", policy?.antiAffinity] as const, ["spread", policy?.spread] as const].flatMap(([rule, copies]) =>
@@ -60,7 +68,7 @@ function tooFewNodes({ applied, table: { size } }: Decision): string[] {
   );
 }
 
-/** In the order of their keys. */
+/** Lists the excluded nodes, sorted by name, with the rules that each breaks. */
 export function excludedNodes(decision: Decision): { node: string; failures: Failure[] }[] {
   return decision
     .all()

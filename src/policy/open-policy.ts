@@ -1,4 +1,7 @@
-/** Makes an Evaluator of a policy's bytes. If they begin as WebAssembly does, it is a module, otherwise a JSON file. */
+/**
+ * Creates an Evaluator from a policy's bytes. They are a WebAssembly module if they start with its magic number, and
+ * otherwise JSON.
+ */
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
 import { readEarlierPolicy, readPolicy } from "./file/policy-file.js";
 import type { Problem } from "./file/read-fields.js";
@@ -17,8 +20,8 @@ export type OpenedPolicy =
   | { ok: false; problems: readonly Problem[] };
 
 /**
- * Never throws, and runs nothing. `name` is for a module, which has no name of its own. `isInUse`: what earlier releases
- * accepted is read as they did, if it is not valid now.
+ * Parses a policy without running it, and never throws. `name` is used for a module, which has no name of its own. If
+ * `isInUse` is true, an invalid file is parsed again as earlier releases did.
  */
 export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOptions = {}, isInUse = false): OpenedPolicy {
   if (Buffer.compare(bytes.subarray(0, WASM_MAGIC.length), WASM_MAGIC) !== 0) {
@@ -39,7 +42,10 @@ export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOption
   }
 }
 
-/** The policy if neither the cluster nor the request has one: any trusted node, ranked by equal weights. */
+/**
+ * This policy applies if neither the cluster nor the request has one. It accepts any node whose key is not rejected,
+ * and uses the default weights.
+ */
 export const NO_POLICY = openPolicy(
   Buffer.from(JSON.stringify({ version: 2, name: "default", mode: "permissive" })),
   "default",

@@ -1,12 +1,12 @@
 /**
- * Orders the instances of a service by a policy, which ranks their nodes. Instances on the same node are in the order
- * of their IDs.
+ * Orders the instances of a service by the rank that a policy gives their nodes. Instances on the same node are sorted
+ * by ID.
  */
 import { decide, type DecideInput, type Decision } from "./decide.js";
 import type { Status } from "./evaluate/evaluator.js";
 
 export interface Instance {
-  /** Consul node name, and the service ID there. */
+  /** The Consul node name and the service ID on that node identify the instance. */
   node: string;
   id: string;
   address: string;
@@ -19,12 +19,18 @@ export interface RoutedInstance extends Instance {
 }
 
 export interface Route {
-  /** Best first. Instances on excluded nodes are left out, and those on bad hosts unless no other is left. */
+  /**
+   * The best instance comes first. Instances on excluded nodes are omitted, and so are those on bad nodes unless no
+   * other remains.
+   */
   instances: RoutedInstance[];
   decision: Decision;
 }
 
-/** `nodes`: all nodes of the cluster, because link rules can name nodes that do not run the service. */
+/**
+ * Ranks the instances. `input.nodes` must have the whole cluster, because link rules can name nodes that do not run the
+ * service.
+ */
 export async function route(instances: readonly Instance[], input: Omit<DecideInput, "among">): Promise<Route> {
   const decision = await decide({ ...input, among: new Set(instances.map(({ node }) => node)) });
   const chosen = decision.able().flatMap(({ node, status, scorePpm }) =>

@@ -1,6 +1,6 @@
 /**
- * A policy in Consul KV. Its bytes are stored under their hash. A record under its name contains that hash and who put
- * it there, signed by the sidecar that did.
+ * Stores policies in Consul KV. A policy's bytes are stored under their hash. A record under its name contains that
+ * hash and says who stored it. The sidecar that stored the policy signs the record.
  */
 import { createHash, type KeyObject } from "node:crypto";
 import { hex, int, matching, message, oneOf, type Of, payload, text, time } from "../beacon/records/fields.js";
@@ -15,7 +15,7 @@ import { reject, type Rejection } from "../beacon/records/rejection.js";
 import { HASH_BYTES } from "../beacon/merkle.js";
 import { ibrl } from "../proto/messages.js";
 
-/** Consul's limit for a value in KV. */
+/** This is Consul's limit for a KV value. */
 export const MAX_STORED_BYTES = 512 * 1024;
 export const POLICY_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export const POLICY_HASH_RULE = /^[0-9a-f]{64}$/;
@@ -25,9 +25,11 @@ const fields = {
   kind: oneOf(["file", "module"]),
   hash: hex(HASH_BYTES),
   sizeBytes: int(MAX_STORED_BYTES),
-  /** Unix milliseconds by the sidecar that signs. */
+  /** The policy was stored at this time, in Unix milliseconds by the signing sidecar's clock. */
   putAtMs: time,
-  /** Who asked that sidecar to store it: a certificate's name, a Nomad token's accessor, or `bearer`. */
+  /**
+   * This identifies the API caller that stored the policy: a certificate's name, a Nomad token's accessor, or `bearer`.
+   */
   putBy: text,
 };
 export interface StoredPolicy extends Of<typeof fields> {}
@@ -49,7 +51,7 @@ export function policyHash(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
 
-/** The value for the policy's name. Throws RecordError. */
+/** Returns the signed document to store under the policy's name. Throws RecordError if a field is invalid. */
 export function signStoredPolicy(
   record: StoredPolicy,
   identity: { publicKey: Uint8Array; privateKey: KeyObject },
@@ -57,7 +59,10 @@ export function signStoredPolicy(
   return signedDocument("policy", readable(record), signRecord(POLICY, record, identity));
 }
 
-/** Verifies the value under `name`: signature, payload, name, and the readable copy. Never throws. */
+/**
+ * Verifies the KV value that is stored under `name`: its signature, payload, name and readable copy. The function never
+ * throws.
+ */
 export function verifyStoredPolicy(
   name: string,
   value: Uint8Array,

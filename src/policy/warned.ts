@@ -1,6 +1,6 @@
 /**
- * The hosts that the first sentence of the page warns of, or did a moment ago: most losses come and go. Work goes there
- * only if no other host can run it (decide.ts).
+ * Finds the nodes that the cluster's status line warns about. Recent warnings count too, because packet loss often
+ * comes and goes. decide.ts chooses such a node only if no other can run the workload.
  */
 import { PAUSE_MS } from "../beacon/diagnosis/fault-log.js";
 import { verdictOf } from "../beacon/diagnosis/verdict.js";
@@ -8,7 +8,10 @@ import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { KIND_WORDS } from "../beacon/diagnosis/wording.js";
 import { sinceText } from "../beacon/time-text.js";
 
-/** By name: what is wrong with the host, in words. Without those that are down: no policy takes them. */
+/**
+ * Maps each node with a warning to a description of its problem. Nodes that are down are omitted, because every policy
+ * excludes them.
+ */
 export function warnedHosts(nodes: readonly NodeView[], nowMs: number): Map<string, string> {
   const { missed, suspects } = verdictOf({ nodes, silent: [], nowMs, badAfterMs: nowMs - PAUSE_MS });
   const down = new Set(nodes.filter((view) => isInService(view) === false).map(({ name }) => name));

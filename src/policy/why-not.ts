@@ -1,6 +1,6 @@
 /**
- * Why a node is not the first, and which changes would make it the first. Nothing is estimated: each answer comes from
- * evaluating the same policies over the same candidates with one value changed.
+ * Explains why a node does not rank first, and which changes would make it first. Nothing is estimated: each result
+ * comes from evaluating the same policies over the same candidates with one value changed.
  */
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
@@ -10,28 +10,34 @@ import { withLink } from "./evaluate/rules.js";
 import { isMoreBetter, type LimitName, LIMITS, type Unit, VALUES } from "./file/values.js";
 import { type Failure, failuresOf } from "./no-match.js";
 
-/** One change that would make the node the first, if it also just satisfied the rules that it breaks now. */
+/**
+ * A change of one value that would make the node rank first, provided that it also satisfies the rules that it breaks.
+ */
 export interface Change {
   fact: string;
   unit: Unit;
   from: number | undefined;
-  /** The nearest value at which the node would be the first. */
+  /** This is the value closest to `from` at which the node would rank first. */
   to: number;
   higherIsBetter: boolean;
-  /** Whether every better value would do too. That is so for policy files, but not for modules. */
+  /**
+   * This is true if any value better than `to` works too. That holds for policy files, but is not certain for modules.
+   */
   orBetter: boolean;
 }
 
 export interface WhyNot {
   standing: Ranked;
-  /** Undefined if no node may be chosen. */
+  /** This is the best node, or undefined if all nodes are excluded. */
   first: Ranked | undefined;
   failures: Failure[];
-  /** Its place if it just satisfied every rule; undefined if that is not possible. */
+  /**
+   * The node would have this rank if it just satisfied every rule. It is undefined if the node would still be excluded.
+   */
   placeIfMet: number | undefined;
-  /** Each of them is enough, beside the broken rules. */
+  /** Any one of these changes makes the node rank first, once it satisfies all rules. */
   changes: Change[];
-  /** Texts from a policy module that are not in `failures`. */
+  /** A WebAssembly policy returned these reasons, apart from those already in `failures`. */
   said: string[];
 }
 
@@ -53,7 +59,7 @@ const fact = (name: string, key: (typeof LIMITS)[LimitName], max: number): Fact 
   set: (candidate, value) => ({ ...candidate, [key]: value }),
 });
 const HOUR_US = 3_600_000_000;
-/** Values that are on a scale. Capabilities and copies are not. */
+/** These are the node's own numeric values, which a bisection can vary. Capabilities and copies are not varied. */
 const OWN: readonly Fact[] = [
   fact("latency", "latencyUs", HOUR_US),
   fact("jitter", "jitterUs", HOUR_US),
@@ -94,7 +100,7 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNot |
 async function changesToFirst(decision: Decision, met: Candidate, now: Candidate): Promise<Change[]> {
   const changes: Change[] = [];
   const orBetter = decision.applied.every(({ evaluator }) => evaluator.policy !== undefined);
-  // A price that nobody set is nothing to be cheaper than.
+  // A lower price is not suggested if some node has only the default price, which is no real basis for comparison.
   const isSomePriceUnset = decision.table.candidates.some(({ isDefaultPrice }) => isDefaultPrice === true);
   const links = decision.table.inputs.targets.map((target, i): Fact => ({
     name: `latency to ${targetName(target)}`,
@@ -114,8 +120,8 @@ async function changesToFirst(decision: Decision, met: Candidate, now: Candidate
 }
 
 /**
- * Finds the limit between values at which the node is the first and at which it is not, by bisection. With a policy
- * file there is only one such limit, because a better value never gives a worse place.
+ * Finds by bisection the worst value at which the node ranks first. A policy file has only one such threshold, because
+ * a better value never gives a worse rank.
  */
 async function threshold(
   decision: Decision,
@@ -126,7 +132,7 @@ async function threshold(
   let good = higherIsBetter ? max : 0;
   if (!(await isFirst(good))) return undefined;
   let bad = get(met) ?? (higherIsBetter ? 0 : max);
-  if (await isFirst(bad)) return bad; // it is unknown now, and any known value would do
+  if (await isFirst(bad)) return bad; // The value is unknown, and any known value would be enough.
   while (Math.abs(bad - good) > 1) {
     const middle = Math.floor((good + bad) / 2);
     if (await isFirst(middle)) good = middle;
@@ -135,7 +141,7 @@ async function threshold(
   return good;
 }
 
-/** The place that the node would have with these values; undefined if it would be excluded. */
+/** Returns the rank that the node would have with these values, or undefined if it would be excluded. */
 async function placeWith(decision: Decision, changed: Candidate): Promise<number | undefined> {
   const candidates = decision.table.candidates.map((candidate) =>
     candidate.node === changed.node ? changed : candidate,

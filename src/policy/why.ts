@@ -1,4 +1,4 @@
-/** Why a node is better than another one, in plain words with units. */
+/** Explains in plain words, with units, why one node ranks above another. */
 import type { Decision, Role } from "./decide.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, TermResult } from "./evaluate/evaluator.js";
@@ -27,15 +27,18 @@ const TERMS: Readonly<Record<string, string>> = {
   bandwidth: "free bandwidth",
   module: "the module's score",
 };
-/** What Ranking.decidedBy says of nodes that are equally good. */
+/** Ranking.decidedBy() returns these names for nodes that the policy considers equally good. */
 const EQUALS: ReadonlySet<string> = new Set(["free capacity", "workloads", "hash", "name"]);
-/** Enough to see why. `--verbose` has all. */
+/** An explanation names at most this many terms. `--verbose` shows all of them. */
 const MAX_TERMS = 3;
 
-/** How whyChosen() begins if there was no choice. */
+/** The text of whyChosen() starts with these words if only one node could run the workload. */
 export const ONLY_NODE = "the only node that can run it";
 
-/** One line: why `node` was chosen. `total`: of the nodes that could run it, if the decision has only some of them. */
+/**
+ * Explains in one line why `node` was chosen. `total` is the number of usable nodes, if the decision contains only some
+ * of them.
+ */
 export function whyChosen(decision: Decision, node: string, total?: number): string {
   const able = decision.able().map((ranked) => ranked.node);
   const at = able.indexOf(node);
@@ -47,9 +50,9 @@ export function whyChosen(decision: Decision, node: string, total?: number): str
   return next === undefined ? place : `${place}; next is ${next}: ${whatLacks(decision, next, node).join("; ")}`;
 }
 
-/** What `node` lacks in order to be before `other`. Never empty. */
+/** Lists the reasons why `node` does not rank above `other`. The list is never empty. */
 export function whatLacks(decision: Decision, node: string, other: string | undefined): string[] {
-  // If there are two policies, it must be said which one excludes the node.
+  // With two policies, each reason names the policy whose rule is broken.
   const broken = failuresOf(decision, node).map(
     ({ role, policy, result }) =>
       `${brokenText(result, decision, role)}${decision.applied.length === 1 ? "" : ` (policy ${policy})`}`,
@@ -69,7 +72,7 @@ export function whatLacks(decision: Decision, node: string, other: string | unde
   return worse.length > 0 ? worse : said.length > 0 ? said : ["equally good"];
 }
 
-/** What makes a workload leave its node, in one sentence. */
+/** Says in one sentence under which conditions the workload will be moved off its node. */
 export function whatMoves({ applied }: Decision): string {
   const policies = applied.flatMap(({ evaluator }) => evaluator.policy ?? []);
   const rules = applied
@@ -94,13 +97,13 @@ export function whatMoves({ applied }: Decision): string {
   ].join(", or ");
 }
 
-/** Neither the score nor a preference of the policy puts one before the other. */
+/** Returns true if neither rules, scores nor the policy's preferences distinguish the two nodes. */
 export function areEquallyGood(decision: Decision, node: string, other: string): boolean {
   const [a = -1, b = -1] = [node, other].map((name) => decision.indexOf(name));
   return a === b || EQUALS.has(decision.ranking.decidedBy(a, b));
 }
 
-/** What decides between two nodes with equal scores, by Ranking.decidedBy. Undefined if their scores are not equal. */
+/** Explains the tie-breaker `by`, a result of Ranking.decidedBy(). Returns undefined if the two nodes are not tied. */
 function betweenEquals(by: string, mine: Candidate, others: Candidate): string | undefined {
   switch (by) {
     case "status":
@@ -125,7 +128,7 @@ const RESOURCES = [
   ["bandwidth", "freeBandwidthPpm"],
 ] as const satisfies [string, keyof Candidate][];
 
-/** By what `mine` has least of: `62% of its memory is free instead of 93%`. */
+/** Compares the scarcest resource of `mine`, as in `62% of its memory is free instead of 93%`. */
 function lessFree(mine: Candidate, others: Candidate): string {
   const known = RESOURCES.flatMap(([name, key]) => (mine[key] === undefined ? [] : [{ name, key, ppm: mine[key] }]));
   const [least] = known.sort((a, b) => a.ppm - b.ppm);
@@ -135,7 +138,7 @@ function lessFree(mine: Candidate, others: Candidate): string {
     : `${percent(least.ppm)} of its ${least.name} is free instead of ${percent(others[least.key])}`;
 }
 
-/** The terms in which `mine` scores less, the most important first. */
+/** Returns the terms in which `mine` scores lower, with the largest weighted loss first. */
 function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) {
   const lost = mine.flatMap((own, i) => {
     const other = others[i];
@@ -145,7 +148,7 @@ function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) 
   return lost.sort((a, b) => b.loss - a.loss).slice(0, MAX_TERMS);
 }
 
-/** `packet loss is 2.5%, at most 0.5% is allowed`. */
+/** Describes a broken rule, as in `packet loss is 2.5%, at most 0.5% is allowed`. */
 function brokenText({ rule, value, note }: RuleResult, decision: Decision, role: Role): string {
   const [, link, field] = /^links\[(\d+)\]\.(.+)$/.exec(rule.name) ?? [];
   const target =

@@ -1,6 +1,6 @@
 /**
- * Values, rules, problems and faults as texts, in units that people know. Sidecar, command line and page use the same
- * ones.
+ * Formats values, rules and problems of policies in familiar units. The sidecar, the CLI and the web UI share these
+ * texts.
  */
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, RuleStatement, TermStatement } from "./evaluate/evaluator.js";
@@ -29,10 +29,10 @@ export function valueText(value: number | undefined, unit: Unit): string {
   }
 }
 
-/** Rules and terms of the price. */
+/** These rules and terms depend on a node's price. */
 const PRICED: ReadonlySet<string> = new Set(["price", "max_price_per_gb", "budget"]);
 
-/** The value that a rule or a term found at this candidate. */
+/** Formats a candidate's value for a rule or term. A default price is shown as "not set". */
 export function foundText(
   { name, unit }: RuleStatement | TermStatement,
   value: number | undefined,
@@ -41,7 +41,7 @@ export function foundText(
   return PRICED.has(name) && of?.isDefaultPrice === true ? "not set" : valueText(value, unit);
 }
 
-/** Why a node breaks the rule: `max_latency_ms: 120 ms > 100 ms`, `max_jitter_ms: unknown (limit 5 ms)`. */
+/** Describes a broken rule, as in `max_latency_ms: 120 ms > 100 ms` or `max_jitter_ms: unknown (at most 5 ms)`. */
 export function failureText({ rule, value, note }: RuleResult): string {
   if (value === undefined) return `${rule.name}: unknown (${limitText(rule)}${note === undefined ? "" : `; ${note}`})`;
   if (rule.unit === "yes-no") return `${rule.name}: ${note ?? valueText(value, rule.unit)}`;
@@ -60,7 +60,7 @@ export function problemText({ path, message }: Problem): string {
   return path === "" ? `the file ${message}` : `${path}: ${message}`;
 }
 
-/** At most six decimals, without trailing zeros. */
+/** Formats a number with at most six decimals and without trailing zeros. */
 function decimal(value: number): string {
   return String(Number(value.toFixed(6)));
 }

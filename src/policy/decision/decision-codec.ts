@@ -1,6 +1,6 @@
 /**
- * The bytes of decision records, and how records that are too large are shortened. A decoded record encodes to the same
- * bytes.
+ * Encodes and decodes decision records, and shortens records that are too large. A decoded record encodes to the same
+ * bytes again.
  */
 import { createHash } from "node:crypto";
 import type { Purpose } from "../../beacon/records/envelope.js";
@@ -19,7 +19,7 @@ import {
 
 const wire = ibrl.v1;
 
-/** For the envelope, and for what fitRecord() does not count. */
+/** This margin covers the signature envelope and the few bytes that fitRecord() does not count. */
 const SPARE_BYTES = 4 * 1024;
 const MAX_BRIEF = 5_000;
 const BRIEF_BYTES = 10;
@@ -36,14 +36,14 @@ export const DECISION: Purpose<DecisionRecord> = {
 };
 
 /**
- * If the record is too large, shortens the entries of its last candidates. As many as fit stay complete. Each of the
- * next 5,000 gets 10 bytes. One hash covers the complete entries of all that were shortened.
+ * Shortens a record that exceeds `maxBytes`. As many of the best candidates as fit keep their full entries. Each of the
+ * next 5,000 gets a 10-byte summary. One hash covers the full entries of all candidates that were dropped.
  */
 export function fitRecord(record: DecisionRecord, maxBytes = MAX_BYTES): DecisionRecord {
   const entries = record.candidates.map((each) =>
     wire.DecisionCandidate.encode(entryOf(each, record.datacenter)).finish(),
   );
-  const sizes = entries.map(({ length }) => length + 4); // tag and length
+  const sizes = entries.map(({ length }) => length + 4); // Protobuf adds a tag and a length to each entry.
   const budget = maxBytes - SPARE_BYTES - encode({ ...record, candidates: [] }).length;
   if (sum(sizes) <= budget) return record;
   let [kept, used] = [0, 0];
@@ -71,14 +71,14 @@ function encode({ rest, ...record }: DecisionRecord): Uint8Array {
   }).finish();
 }
 
-/** Most candidates are in the datacenter of the decision, and do not repeat it. */
+/** Encodes a candidate. Its datacenter is omitted if it is the decision's, as it usually is. */
 function entryOf(recorded: RecordedCandidate, datacenter: string): ibrl.v1.DecisionCandidate.$Properties {
   const entry = RECORDED_CANDIDATE.write(recorded) as ibrl.v1.DecisionCandidate.$Properties;
   if (entry.datacenter === datacenter) entry.datacenter = "";
   return entry;
 }
 
-/** Throws RecordError. */
+/** Throws RecordError if the bytes are malformed or the record is inconsistent. */
 function decode(bytesRead: Uint8Array): DecisionRecord {
   const { rest, restHash, ...record } = payload(() => wire.Decision, table).decode(bytesRead);
   const { policies, candidates, counts, inputs: asked } = record;

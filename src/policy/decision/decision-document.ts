@@ -1,6 +1,7 @@
 /**
- * Decisions as they are stored in Consul KV: `sealed` is the signed record, `decision` a readable copy. A decision's ID
- * is the beginning of the signed record's hash, so no other record can take its place.
+ * Signs and verifies the JSON documents that store decisions in Consul KV. A document has the signed record in `sealed`
+ * and a readable copy in `decision`. A decision's ID is a prefix of the signed record's hash, so no other record can be
+ * stored under it.
  */
 import type { KeyObject } from "node:crypto";
 import {
@@ -16,7 +17,7 @@ import type { Decision } from "../decide.js";
 import { DECISION, fitRecord } from "./decision-codec.js";
 import { chosenOf, type Decider, type DecisionRecord, recordOf } from "./decision-record.js";
 
-/** Half of a SHA-256, which is enough that nobody can make two decisions with the same ID. */
+/** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
 const ID_LENGTH = 32;
 export const DECISION_ID_RULE = /^[0-9a-f]{32}$/;
 
@@ -29,7 +30,7 @@ export interface SealedDecision {
 
 export type VerifiedDecision = { ok: true; id: string; signed: Signed<DecisionRecord> } | Rejection;
 
-/** Throws RecordError or RecordSizeError if a field or the size is not valid. */
+/** Throws RecordError if a field is invalid, and RecordSizeError if the record is too large. */
 export function signDecision(
   decision: Decision,
   decider: Decider,
@@ -49,8 +50,8 @@ export function decisionKey(id: string): string {
 }
 
 /**
- * Verifies the value that is stored for `id`: signature, payload, ID, and the readable copy. The caller must check if
- * it trusts the key. Never throws.
+ * Verifies the KV value that is stored for `id`: its signature, payload, ID and readable copy. The caller must still
+ * check that it trusts the signing key. The function never throws.
  */
 export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision {
   const opened = verifyDocument(DECISION, value, "decision", readable);
@@ -60,7 +61,10 @@ export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision 
   return { ok: true, id, signed: opened.signed };
 }
 
-/** Reads the decision in a proof file: who decided, by which policies, and the rank of the node that ran the work. */
+/**
+ * Verifies and summarizes the decision in a proof file: who decided, by which policies, and the rank of the node that
+ * ran the work.
+ */
 export const openDecision: DecisionOpener = (sealed, node) => {
   const opened = verifyStatement(DECISION, sealed);
   if (!opened.ok) return { ok: false, detail: `${opened.reason}: ${opened.detail}` };
@@ -84,12 +88,12 @@ export const openDecision: DecisionOpener = (sealed, node) => {
   };
 };
 
-/** The signed record in a document, not verified; undefined if there is none. */
+/** Extracts the signed record from a document without verifying it. Returns undefined if there is none. */
 export function sealedDecisionIn(document: Uint8Array): Uint8Array | undefined {
   return parseSignedDocument(document)?.sealed;
 }
 
-/** The readable copy in a document, not verified: enough to search by. Undefined if there is none. */
+/** Extracts the readable copy from a document, or undefined. The copy is not verified, so use it only for searching. */
 export function readableDecision(document: Uint8Array): { job: string | null; decidedAt: string } | undefined {
   try {
     const { decision } = JSON.parse(Buffer.from(document).toString("utf8")) as {

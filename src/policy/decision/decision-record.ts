@@ -1,6 +1,6 @@
 /**
- * A decision as it is signed and kept. It contains everything that is needed to compute it again, to the same bytes:
- * the policies, and each candidate's values with the result of each rule and term.
+ * Defines the record of a decision, which is signed and stored. It contains all that a replay needs to produce the same
+ * bytes: the policies, and each candidate's values with the result of each rule and term.
  */
 import { type Candidate, CANDIDATE } from "../evaluate/candidate.js";
 import type { Decision } from "../decide.js";
@@ -33,28 +33,29 @@ import { HASH_BYTES } from "../../beacon/merkle.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { UNITS } from "../file/values.js";
 
-/** A candidate whose complete entry does not fit. */
+/** Summarizes a candidate whose full entry does not fit into the record. */
 export interface BriefCandidate {
-  /** Hex of the first 8 bytes of the key; zeros for a node without one. */
+  /** The ID is the first 8 bytes of the node's public key in hex, or zeros for a node without a key. */
   beaconId: string;
   status: Status;
-  /** Name of the first broken rule. */
+  /** This is the name of the first rule that the candidate broke, if any. */
   broken?: string | undefined;
 }
 
 /**
- * The version of the rules by which decisions are made here. 1, the first release's: a host's latency, jitter and loss
- * are its own word, and its free bandwidth always counts. 2: they come from its links, hosts that others warn of are
- * left out, and bandwidth counts if it is asked for. All of that is in the record's values, so each version computes
- * the decisions of the other again. A change that needs other computations on the same values must keep the old ones
- * too, by this number.
+ * Each decision records this version of the algorithm that made it.
+ *
+ * In version 2, a node's latency, jitter and loss come from its links, nodes with warnings are avoided, and free
+ * bandwidth counts only if it is requested. Version 1 (earlier-releases.ts) differs only in the values that it records,
+ * so the same code replays both. A change that computes differently from the same values must raise this number and
+ * keep the old computation.
  */
 export const RULES = 2;
 
-/** The record must stay small. */
+/** At most this many ruled-out nodes are recorded, to keep the record small. */
 const MAX_LEFT_OUT = 100;
 
-/** As base64 in its JSON document, it stays below Consul's limit of 512 KiB for a value in KV. */
+/** A record of this size, as base64 in its JSON document, stays below Consul's limit of 512 KiB for a KV value. */
 export const MAX_BYTES = 320 * 1024;
 const MAX_CANDIDATES = 1_000_000;
 const MAX_SCORE = 1e13;
@@ -62,7 +63,7 @@ const MAX_SCORE = 1e13;
 const known = optional(int());
 const texts = list(text);
 
-/** Two words, of which the second is a true on the wire. */
+/** Returns a codec for a choice of two values. On the wire it is a boolean, and true means `yes`. */
 function either<const A, const B extends string>(no: A, yes: B, field: string): Field<A | B> {
   return {
     wire: field,
@@ -86,7 +87,7 @@ const term = message({
   unit: word(UNITS),
   weight: ratio("weight_ppm", Number.MAX_SAFE_INTEGER),
   unknown: either("reject", "neutral", "unknown_neutral"),
-  /** The values that score 1 and 0. */
+  /** The term scores 1 at the value `best`, and 0 at the value `worst`. */
   best: known,
   worst: known,
 });
@@ -95,7 +96,7 @@ const policy = message({
   name: text,
   mode: either("enforce", "permissive", "permissive"),
   hash: hex(HASH_BYTES),
-  /** Absent for a module, which is too large. */
+  /** These are the policy file's bytes. They are absent for a WebAssembly module, which is too large to record. */
   file: filled(bytes(0, MAX_BYTES)),
   rules: list(rule),
   terms: list(term),
@@ -119,19 +120,19 @@ export const RECORDED_CANDIDATE = message({
   facts: { ...CANDIDATE, wire: "" },
   status: oneOf(STATUS_NAMES, 0),
   scorePpm: int(MAX_SCORE),
-  /** For each rule of each policy, as a byte. */
+  /** The list has one outcome for each rule of each policy. On the wire, each takes one byte. */
   verdicts: {
     read: (codes) => verdicts.read([...((codes ?? []) as Uint8Array)]),
     write: (all) => Uint8Array.from(verdicts.write(all) as number[]),
   } as typeof verdicts,
-  /** For each term of each policy. */
+  /** The list has one unweighted score for each term of each policy. */
   termScoresPpm: list(int(PPM)),
   said: texts,
 });
 
 const count = int(MAX_CANDIDATES);
 export const DECISION_FIELDS = {
-  /** Absent on the wire: 1. */
+  /** This is the version of the decision algorithm. Version 1 is absent on the wire. */
   rules: as(
     int(MAX_U32),
     (version) => version || 1,
@@ -148,11 +149,11 @@ export const DECISION_FIELDS = {
   inputs: { ...inputs, wire: "" },
   candidates: list(RECORDED_CANDIDATE),
   counts: { ...message({ eligible: count, violating: count, excluded: count }), wire: "" },
-  /** Ranking.bestValues. */
+  /** The list has the best score, followed by the best value of each preference. */
   bestValues: list(int()),
 };
 export interface DecisionRecord extends Of<typeof DECISION_FIELDS> {
-  /** Of a record that was shortened (decision-codec.ts). */
+  /** Only a shortened record has this field. It summarizes and hashes the dropped candidates (decision-codec.ts). */
   rest?: { brief: readonly BriefCandidate[]; hash: string };
 }
 
@@ -164,7 +165,7 @@ export interface Decider {
   datacenter: string;
 }
 
-/** The complete record. It can be too large; then fitRecord() (decision-codec.ts) shortens it. */
+/** Builds the full record of a decision. If it is too large to store, fitRecord() shortens it. */
 export function recordOf(decision: Decision, decider: Decider): DecisionRecord {
   const { table, applied, ranking, request } = decision;
   const order = [...ranking.order()];
@@ -181,7 +182,7 @@ export function recordOf(decision: Decision, decider: Decider): DecisionRecord {
       role,
       ...identity,
       ...(file && { file: file.bytes }),
-      // Statements are the same for every candidate.
+      // Rule and term statements are the same for every candidate, so the first candidate's are used.
       rules: shown?.[i]?.reasons.rules.map(({ rule }) => rule) ?? [],
       terms: shown?.[i]?.reasons.terms.map(({ term }) => term) ?? [],
     })),
@@ -206,7 +207,7 @@ export function recordOf(decision: Decision, decider: Decider): DecisionRecord {
   });
 }
 
-/** The first candidate; undefined if all were excluded. */
+/** Returns the best candidate, or undefined if all were excluded. */
 export function chosenOf({ candidates }: DecisionRecord): RecordedCandidate | undefined {
   const [first] = candidates;
   return first === undefined || first.status === "excluded" ? undefined : first;

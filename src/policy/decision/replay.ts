@@ -1,6 +1,6 @@
 /**
- * Computes a decision again from its record. The same values and policies must give the same bytes. If the record was
- * shortened, only the complete candidates are replayed, with the scales in the record.
+ * Recomputes a decision from its record. The same values and policies must give the same bytes. If the record was
+ * shortened, only its full candidates are replayed, with the scales that it stores.
  */
 import { CandidateTable } from "../evaluate/candidate-table.js";
 import { decideAmong, type Decision, type OverAll, type Policies } from "../decide.js";
@@ -12,13 +12,16 @@ import { readEarlierPolicy, readPolicy } from "../file/policy-file.js";
 
 export type Replay =
   | { ok: true; decision: Decision; same: boolean; differences: readonly string[] }
-  /** A policy of the record is missing here, or is not valid. */
+  /** The replay fails if a policy of the record is missing or invalid, or if the record is from a newer algorithm. */
   | { ok: false; reason: string };
 
-/** Finds a module by its hash, because records do not contain modules. */
+/** Finds a WebAssembly module by its hash, because records do not contain modules. */
 type ModuleOf = (policy: RecordedPolicy) => Promise<Evaluator | undefined>;
 
-/** An earlier release can have read the same policy file in another way. */
+/**
+ * Replays a decision. If the result differs, it also tries the policy parser of earlier releases, which may have made
+ * the record.
+ */
 export async function replay(record: DecisionRecord, moduleOf: ModuleOf = async () => undefined): Promise<Replay> {
   const now = await replayBy(readPolicy, record, moduleOf);
   if (now.ok && now.same) return now;
@@ -55,7 +58,7 @@ async function replayBy(read: typeof readPolicy, record: DecisionRecord, moduleO
   );
   const { rest, counts } = record;
   const again = { ...recordOf(decision, { node: record.node, datacenter: record.datacenter }), rules: record.rules };
-  // What the complete candidates do not give is taken from the record.
+  // The replay cannot recompute the totals and summaries of a shortened record, so it copies them.
   const whole: DecisionRecord = rest === undefined ? again : { ...again, rest, counts };
   const same = Buffer.compare(DECISION.encode(whole), DECISION.encode(record)) === 0;
   return { ok: true, decision, same, differences: same ? [] : differencesOf(record, whole) };

@@ -1,5 +1,6 @@
 /**
- * Applies rules to a table, column by column. Results in detail are only made for the candidates that are asked for.
+ * Applies rules to a candidate table, column by column. Detailed results are built only for the candidates that a
+ * caller requests.
  */
 import type { Candidate } from "./candidate.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
@@ -34,7 +35,7 @@ export function applyRules(
   };
 }
 
-/** For each candidate the worse of two statuses, because both policies apply. */
+/** Combines the statuses from two policies. Both policies apply, so each candidate gets the worse of its two. */
 export function worseOf(a: Uint8Array, b: Uint8Array): Uint8Array {
   const worse = new Uint8Array(a.length);
   for (let i = 0; i < a.length; i++) worse[i] = Math.max(a[i] as number, b[i] as number);
@@ -42,8 +43,7 @@ export function worseOf(a: Uint8Array, b: Uint8Array): Uint8Array {
 }
 
 /**
- * Indices of the candidates with the best status that there is: the eligible ones, or else those that violate a
- * permissive policy.
+ * Returns the indices of the eligible candidates. If there are none, it returns those that violate a permissive policy.
  */
 export function bestStanding(statuses: Uint8Array): Uint32Array {
   const status = statuses.includes(STATUS.eligible) ? STATUS.eligible : STATUS.violating;
@@ -56,7 +56,7 @@ export function bestStanding(statuses: Uint8Array): Uint32Array {
   return indices.subarray(0, count);
 }
 
-/** The lowest and the highest value that is known of these candidates. Undefined: none is. */
+/** Returns the minimum and maximum of the values at the indices `counted`, or undefined if all are unknown. */
 export function boundsOf(values: Column, counted: Uint32Array): { min: number; max: number } | undefined {
   let [min, max] = [Infinity, -Infinity];
   for (let i = 0; i < counted.length; i++) {

@@ -1,6 +1,6 @@
 /**
- * Candidates as columns of numbers. A rule or term reads one column from end to end, so ten thousand nodes take
- * microseconds. Unknown is -1 here, and only here, because no fact is negative.
+ * Stores the candidates' values as columns of numbers. A rule or term scans one column, so ten thousand nodes take
+ * microseconds. No real value is negative, so columns use -1 for an unknown value.
  */
 import { isRejected } from "../../beacon/trust/node-view.js";
 import { type Candidate, isVerified } from "./candidate.js";
@@ -9,7 +9,7 @@ import type { PolicyInputs } from "./policy-inputs.js";
 export type Column = Float64Array;
 export const UNKNOWN = -1;
 
-/** For each name a value of each candidate. */
+/** The standard columns, keyed by the name of the value. Each column has one entry per candidate. */
 export type Facts = Readonly<ReturnType<typeof factsOf>>;
 
 export class CandidateTable {
@@ -24,12 +24,18 @@ export class CandidateTable {
     this.size = candidates.length;
   }
 
-  /** Made together at the first use, because the first read of a candidate takes the most time. */
+  /**
+   * All standard columns are built in one pass on first use, because the first access to each candidate is the slow
+   * part.
+   */
   get facts(): Facts {
     return (this.#facts ??= factsOf(this.candidates));
   }
 
-  /** Any other value. The column is made at the first use and kept, so a `name` must always mean the same values. */
+  /**
+   * Returns a derived column. It is computed on first use and cached by `name`, so a name must always mean the same
+   * values.
+   */
   column(name: string, valueOf: (candidate: Candidate) => number | undefined): Column {
     const held = this.#columns.get(name);
     if (held !== undefined) return held;
@@ -43,7 +49,9 @@ export class CandidateTable {
 function factsOf(candidates: readonly Candidate[]) {
   const column = (): Column => new Float64Array(candidates.length);
   const facts = {
-    /** These three are 1 or 0. The others are the candidate's. */
+    /**
+     * The first three columns hold 1 for true and 0 for false. The others copy the candidate's field of the same name.
+     */
     alive: column(),
     verified: column(),
     notRejected: column(),

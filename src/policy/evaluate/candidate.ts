@@ -1,7 +1,8 @@
 /**
- * A node as a policy sees it: its values, and the hashes of the signed records that they come from. Integers in the
- * units of those records; unknown is undefined, never 0. Of a node that is not trusted only the name is known. Decision
- * records contain candidates by this table, so that a decision can be replayed.
+ * Defines a candidate, which is a node as a policy sees it: its values, and the hashes of the signed records that they
+ * come from. Values are integers in the units of those records. An unknown value is undefined, never 0, and all
+ * measurements of an untrusted node are unknown. Decision records store candidates with this codec, so that a decision
+ * can be replayed.
  */
 import { HASH_BYTES } from "../../beacon/merkle.js";
 import { fromBits, toBits } from "../../beacon/records/capabilities.js";
@@ -25,58 +26,63 @@ import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 
 /**
- * Decision records contain the position in this list: only append. `here` is the node itself, the others are states of
- * links.ts.
+ * Only append to this list, because decision records store the index. `here` means that the link's target is the node
+ * itself. links.ts defines the other states.
  */
 export const LINK_FACT_STATES = ["unknown", "here", "agreed", "disputed", "unconfirmed", "estimated"] as const;
 
 const known = optional(int());
 const hash = filled(hex(HASH_BYTES));
 
-/** The link from the candidate to the target of a link rule. */
+/** These fields describe the link from the candidate to the target of a link rule. */
 const link = {
   state: oneOf(LINK_FACT_STATES, 0),
-  /** p50; 0 on the node itself. */
+  /** This is the median round-trip time. It is 0 if the target is the node itself. */
   latencyUs: known,
-  /** Of round trips. */
+  /** This is the share of round trips that were lost. */
   lossPpm: known,
 };
 export interface LinkFact extends Values<typeof link> {}
 
 const facts = {
   node: name,
-  /** Empty on the wire: the decision's. */
+  /** On the wire, an empty string stands for the datacenter of the decision. */
   datacenter: filled(name) as Field<string>,
   trust: oneOf(TRUST_STATES),
-  /** Undefined for a node without a sidecar. */
+  /** The value is undefined for a node without a sidecar. */
   alive: optional(flag),
-  /** Lower-case hex: the whole key, and the SHA-256 of the signed records. Undefined without a trusted record. */
+  /**
+   * The public key and the SHA-256 hashes of the two signed records are in lower-case hex. They are undefined without a
+   * trusted record.
+   */
   publicKey: hash,
   beaconHash: hash,
   stateHash: hash,
-  /** The latency is an estimate from Consul's coordinates. */
+  /** This is true if the latency is estimated from Consul's network coordinates and not measured. */
   latencyEstimated: flag,
   latencyUs: known,
   jitterUs: known,
   lossPpm: known,
   queueDepth: known,
   priceMicroUsdPerGb: { ...known, wire: "price_microusd_per_gb" },
-  /** Observed by others, and declared by the node itself. */
+  /** Other nodes observe `reputationPpm`, while `declaredReputationPpm` is self-reported. */
   reputationPpm: known,
   declaredReputationPpm: known,
-  /** Number of Nomad allocations on the node; undefined if it has no Nomad. */
+  /** This is the number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
   workloads: known,
-  /** Of these three, only placements know something (NodeLoad). They order nodes with equal scores. */
+  /** Only a placement knows this count and the free CPU and memory (NodeLoad). They break ties between equal scores. */
   workloadCount: known,
-  /** Shares that are not reserved yet. */
+  /** The free CPU and memory are the shares of the node's capacity that no allocation has reserved. */
   freeCpuPpm: known,
   freeMemoryPpm: known,
-  /** Outgoing, of the declared limit: what is neither in use nor promised. */
+  /** The free bandwidth is the part of the node's outgoing limit that is neither in use nor reserved. */
   freeBandwidthKbit: known,
   freeBandwidthPpm: known,
-  /** Number of disputed links. Only counted if a policy limits it. */
+  /** The node's disputed links are counted only if a policy limits their number. */
   disputedLinks: known,
-  /** Nobody set the price. Policies use it, but no reason and no advice names it. */
+  /**
+   * This is set if the operator configured no price. Policies use the default price, but explanations do not quote it.
+   */
   isDefaultPrice: { ...mark, wire: "default_price" },
   capabilities: {
     wire: "",
@@ -90,11 +96,11 @@ const facts = {
       },
     ),
   },
-  /** In the order of PolicyInputs.targets. */
+  /** The list has one link for each entry of PolicyInputs.targets, in the same order. */
   links: list(message(link) as Field<LinkFact>),
   /**
-   * In the order of PolicyInputs.copies: copies that run in the candidate's group; undefined if its workloads are
-   * unknown. Plus one on the wire, so that 0 is unknown.
+   * For each entry of PolicyInputs.copies, this counts the job's copies in the candidate's group. A count is undefined
+   * if the workloads are unknown. The wire has the count plus one, so that 0 means unknown.
    */
   copies: list({
     read: (count) => (count === 0 ? undefined : int(MAX_U32).read(count) - 1),

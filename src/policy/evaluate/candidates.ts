@@ -1,6 +1,6 @@
 /**
- * Makes candidates of NodeViews: values of verified records, a host's network by its links, and what the policies need
- * beyond them (PolicyInputs).
+ * Builds candidates from NodeViews. A candidate has the values of the node's verified records, its network quality as
+ * its links show it, and the further values that the policies need (PolicyInputs).
  */
 import { disputedLinks, type LinkView, linksOfNode, plainState } from "../../beacon/quality/links.js";
 import { OBSERVERS } from "../../beacon/quality/draw.js";
@@ -11,32 +11,32 @@ import type { Candidate, LinkFact } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
 import type { Copies, LinkTarget, TrafficPart } from "../file/policy.js";
 
-/** Consul service name to the nodes that run it. */
+/** Maps a Consul service name to the nodes that run the service. */
 export type ServiceNodes = ReadonlyMap<string, readonly string[]>;
 
-/** What a placement knows of a node's load. It can be newer than the node's signed record. */
+/** A node's load as a placement sees it, which can be newer than the node's signed record. */
 export interface NodeLoad extends Partial<
   Pick<Candidate, "freeCpuPpm" | "freeMemoryPpm" | "freeBandwidthKbit" | "freeBandwidthPpm">
 > {
-  /** The Nomad job of each workload that runs there, is starting, or was just placed. */
+  /** The list has the Nomad job ID of each workload that is running, starting or was just placed on the node. */
   jobs: readonly string[];
 }
-/** By Consul node name. */
+/** The map is keyed by Consul node name. */
 export type NodeLoads = ReadonlyMap<string, NodeLoad>;
 
 export interface NodeRoom {
   node: string;
-  /** Why it can run nothing now. */
+  /** This says why the node cannot run any workload at present. It is undefined if the node is usable. */
   problem: string | undefined;
   load: NodeLoad;
 }
 
 export interface Surroundings {
-  /** Unix milliseconds. Older measurements of links do not count. */
+  /** The time is in Unix milliseconds. Link measurements that are stale at this time are ignored. */
   nowMs: number;
-  /** Nodes of the services that link rules name. */
+  /** The map must contain the services that the policies' link rules name. */
   services?: ServiceNodes | undefined;
-  /** Absent if the order must not depend on the nodes' load. Copies of a job are then counted in the signed records. */
+  /** Omit the loads if the ranking must not depend on them. A job's copies are then counted from the signed records. */
   loads?: NodeLoads | undefined;
 }
 
@@ -66,23 +66,27 @@ export function candidatesOf(
   });
 }
 
-/** Complete, failed and lost allocations do not count. Undefined if the node's workloads are unknown. */
+/**
+ * Returns the job IDs of the running and pending allocations in the node's signed record, or undefined if they are
+ * unknown.
+ */
 function signedJobs({ trust, state }: NodeView): string[] | undefined {
   const workloads = isTrusted(trust) ? state?.record.workloads : undefined;
   return workloads?.filter(({ status }) => status === "running" || status === "pending").map(({ job }) => job);
 }
 
 /**
- * Records that a node signs until it surely has a reputation: in about 5 minutes, and 15 s for each node of a large
- * cluster, which observe each other in turn.
+ * A node is sure to have a reputation after it has signed this many records, which takes about 5 minutes. A large
+ * cluster needs 15 s (3 records) per node instead, because its nodes observe each other in rotation.
  */
 const FIRST_RECORDS = 60;
 const RECORDS_PER_NODE = 3;
-/** With fewer nodes, no reputation is possible (beacon/quality/reputation.ts). */
+/** A smaller cluster cannot compute reputations (beacon/quality/reputation.ts). */
 const LEAST_NODES = 4;
 
 /**
- * Not every node can have a reputation yet. A group that withholds its observations of the others cannot cause this.
+ * Returns true if some node lacks a reputation because the cluster is too small or too young. Nodes cannot cause this
+ * by withholding their observations of others.
  */
 export function isUnrated(nodes: readonly NodeView[]): boolean {
   const up = nodes.filter(({ trust, alive }) => isTrusted(trust) && alive === true);
@@ -134,7 +138,10 @@ export function bandwidthFacts(record: Partial<Beacon>): Pick<Candidate, "freeBa
   };
 }
 
-/** What a node charges for this traffic, on average. Traffic that stays on the node costs nothing. */
+/**
+ * Returns a function that computes a node's average price per GB for this traffic mix. Traffic that stays on the node
+ * is free.
+ */
 function priceFor(
   traffic: readonly TrafficPart[],
   nodes: readonly NodeView[],
@@ -172,7 +179,10 @@ function locationOf({ datacenter, state }: NodeView): Location {
 const UNKNOWN_LINK: LinkFact = { state: "unknown", latencyUs: undefined, lossPpm: undefined };
 const HERE: LinkFact = { state: "here", latencyUs: 0, lossPpm: 0 };
 
-/** For each candidate: its link to the nearest node of the target. An unknown latency counts as the farthest. */
+/**
+ * Returns a function that gives a node's link to the nearest node of the target. An unknown latency counts as the
+ * farthest.
+ */
 function linksTo(
   target: LinkTarget,
   nodes: readonly NodeView[],
@@ -192,7 +202,7 @@ function linksTo(
   return (node) => (ends.includes(node) ? HERE : (nearest.get(node) ?? UNKNOWN_LINK));
 }
 
-/** An estimate is used only if the link is not probed. If probes get no answer, there is no latency. */
+/** The latency is an estimate only if the link is not probed. A link whose probes get no reply has no latency. */
 function factOf(link: LinkView): LinkFact {
   const { rtt, estimateUs, lossRatio } = link;
   const { state } = plainState(link);
@@ -200,7 +210,10 @@ function factOf(link: LinkView): LinkFact {
   return { state, latencyUs: latencyUs === undefined ? undefined : Math.round(latencyUs), lossPpm: ppm(lossRatio) };
 }
 
-/** For each candidate: how many allocations of the counted jobs run in its group. Undefined if that is unknown. */
+/**
+ * Returns a function that counts the matching jobs' allocations in a node's group. It gives undefined if the count is
+ * unknown.
+ */
 function copiesNear(
   asked: Copies,
   nodes: readonly NodeView[],
@@ -225,7 +238,7 @@ function copiesNear(
     links.reduce<number | undefined>((sum, { holder, to }) => {
       if (holder.name === name || sum === undefined) return sum;
       const { latencyUs } = to(name);
-      if (latencyUs === undefined) return undefined; // the holder may be near, and its copies would count too
+      if (latencyUs === undefined) return undefined; // The other node may be near, so the total is unknown too.
       return latencyUs < (asked.nearerThanUs ?? 0) ? sum + (own.get(holder.name) ?? 0) : sum;
     }, own.get(name));
 }

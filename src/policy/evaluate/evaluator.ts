@@ -1,6 +1,6 @@
 /**
- * An Evaluator judges candidates by one policy, which is a JSON file (json-evaluator.ts) or a WebAssembly module
- * (wasm-evaluator.ts). Verdicts and scores are made for all candidates, reasons only for those that are asked for.
+ * An Evaluator applies one policy to candidates. The policy is a JSON file (json-evaluator.ts) or a WebAssembly module
+ * (wasm-evaluator.ts). Statuses and scores are computed for all candidates, and explanations only on request.
  */
 import { recordable } from "../../beacon/records/fields.js";
 import type { Candidate } from "./candidate.js";
@@ -8,24 +8,27 @@ import type { CandidateTable } from "./candidate-table.js";
 import type { Handling, Mode, Policy, Range } from "../file/policy.js";
 import type { Unit } from "../file/values.js";
 
-/** Whose a policy is, in the order in which they are applied. Decision records contain the position. */
+/**
+ * A policy belongs to the cluster or to a spawn request. Policies are applied in this order, and decision records store
+ * the index.
+ */
 export const ROLES = ["cluster", "spawn"] as const;
 
-/** A smaller number is better. Rankings order by it first. Of two policies, the larger number counts. */
+/** A ranking sorts by this code first, and lower is better. If two policies apply, the higher code counts. */
 export const STATUS = { eligible: 0, violating: 1, excluded: 2 } as const;
 export type Status = keyof typeof STATUS;
 export const STATUS_NAMES = ["eligible", "violating", "excluded"] as const satisfies readonly Status[];
 
-/** `unknown-*`: the value is unknown, and the policy defines what that means. */
+/** The two `unknown-` outcomes mean that the node's value is unknown, and the policy's `unknown` setting decided. */
 export const VERDICTS = ["pass", "fail", "unknown-passes", "unknown-fails"] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
-/** A rule as it was applied: the same for every candidate. */
+/** Describes a rule as it was applied. The description is the same for every candidate. */
 export interface RuleStatement {
-  /** Its name in the policy file: `max_latency_ms`, `links[0].max_latency_ms`. */
+  /** This is the rule's name in the policy file, such as `max_latency_ms` or `links[0].max_latency_ms`. */
   name: string;
   unit: Unit;
-  /** `max`: the value must be at most the limit. `min`: at least. */
+  /** With `max`, the value must be at most the limit. With `min`, it must be at least the limit. */
   sense: "max" | "min";
   limit: number;
   unknown: Handling;
@@ -35,7 +38,7 @@ export interface TermStatement {
   name: string;
   unit: Unit;
   weight: number;
-  /** The values that score 1 and 0; absent if no candidate has a known value. */
+  /** The term scores 1 at `best` and 0 at `worst`. Both are absent if no candidate has a known value. */
   best?: number;
   worst?: number;
   unknown: Handling;
@@ -45,7 +48,7 @@ export interface RuleResult {
   rule: RuleStatement;
   value: number | undefined;
   verdict: Verdict;
-  /** What the number does not tell, such as the missing capabilities. */
+  /** The note adds what the value cannot say, such as the names of the missing capabilities. */
   note?: string | undefined;
 }
 
@@ -56,43 +59,52 @@ export function isBroken({ verdict }: Pick<RuleResult, "verdict">): boolean {
 export interface TermResult {
   term: TermStatement;
   value: number | undefined;
-  /** 0 to 1, before the weight. */
+  /** The score is from 0 to 1, before the term's weight is applied. */
   score: number;
 }
 
 export interface Reasons {
   rules: readonly RuleResult[];
   terms: readonly TermResult[];
-  /** Texts from a policy module. */
+  /** A WebAssembly policy returned these reasons for the candidate. */
   said?: readonly string[];
 }
 
-/** Orders candidates: the smaller value first for `min`, the larger for `max`. Unknown values come last. */
+/**
+ * A sort key for candidates. With `min` the smaller value comes first, and with `max` the larger. Unknown values come
+ * last.
+ */
 export interface Criterion {
   name: string;
   values: Float64Array;
   sense: "min" | "max";
-  /** Values within this of the best one are equal. */
+  /** Values are compared in steps of this size, counted from the best value. Values in the same step are tied. */
   equalWithin: number;
 }
 
 export interface AppliedRules {
-  /** STATUS codes, in the order of the table. */
+  /** The array has each candidate's STATUS code, in the order of the table. */
   statuses: Uint8Array;
-  /** How many rules each candidate broke. */
+  /** The array has the number of rules that each candidate broke. */
   broken: Uint8Array;
-  /** How many candidates broke each rule, by its name. */
+  /** The map gives, for each rule name, the number of candidates that broke the rule. */
   violations: ReadonlyMap<string, number>;
   resultsFor(index: number): readonly RuleResult[];
-  /** The candidate as it would just satisfy the rule. The same one if nobody can tell. */
+  /**
+   * Returns a copy of the candidate that just satisfies the rule. Returns the candidate unchanged if no such copy can
+   * be derived.
+   */
   met(rule: string, candidate: Candidate): Candidate;
 }
 
 export interface Evaluation extends AppliedRules {
-  /** Whole millionths. Computed at the first call, over the candidates that `prior` and the statuses leave. */
+  /**
+   * Returns the scores as integers in millionths. They are computed on the first call, and scaled over the candidates
+   * that no policy rules out.
+   */
   scoresPpm(): Float64Array;
   equalWithinPpm: number;
-  /** For candidates with equal scores. */
+  /** These criteria break ties between candidates with equal scores. */
   preferences: readonly Criterion[];
   reasonsFor(index: number): Reasons;
 }
@@ -100,7 +112,7 @@ export interface Evaluation extends AppliedRules {
 export interface PolicyIdentity {
   name: string;
   mode: Mode;
-  /** Of the file or module, lower-case hex SHA-256. */
+  /** This is the SHA-256 hash of the policy file or module, in lower-case hex. */
   hash: string;
 }
 
@@ -108,29 +120,29 @@ export type Limits = "hard" | "rank";
 
 export interface Batch {
   table: CandidateTable;
-  /** The workload's own job; undefined if it has none yet. */
+  /** This is the workload's Nomad job ID, or undefined if it has no job yet. */
   job: string | undefined;
-  /** `rank`: most rules of a policy file only order the nodes, as in permissive mode. Default: `hard`. */
+  /** The default is `hard`. With `rank`, most rules of a policy file only order the nodes, as in permissive mode. */
   limits?: Limits | undefined;
-  /** The statuses by the other policy. Scales are made over the candidates that are left. */
+  /** These statuses come from the policy that was applied before. Terms are scaled over the candidates that remain. */
   prior: Uint8Array;
-  /** Scales by term, in a replay. Otherwise they are made over the candidates. */
+  /** A replay passes each term's recorded scale. Without it, the scale is computed over the candidates. */
   scales?: ReadonlyMap<string, Range> | undefined;
 }
 
 export interface Evaluator {
   readonly identity: PolicyIdentity;
-  /** Undefined for a module, which needs nothing beyond each node's record. */
+  /** The policy is undefined for a WebAssembly module, which needs no inputs beyond each node's record. */
   readonly policy: Policy | undefined;
-  /** Decision records contain these bytes, so that they can be replayed. Undefined: they contain only the hash. */
+  /** Decision records store these bytes for replays. If the file is undefined, they store only the hash. */
   readonly file: { bytes: Uint8Array } | undefined;
-  /** Returns the statuses by this policy alone. */
+  /** The returned statuses reflect this policy alone, not `prior`. */
   evaluate(batch: Batch): Evaluation | Promise<Evaluation>;
-  /** Ends the worker of a module. The creator must call this. */
+  /** Stops the worker thread of a WebAssembly module. The code that created the evaluator must call this. */
   close?(): Promise<void>;
 }
 
-/** Longest policy name that a decision record can have. Version 2 allows only shorter ones. */
+/** A decision record limits a policy name to this length. Only names in version 1 files can be longer. */
 const MAX_NAME = 128;
 
 export function recordableName(name: string): string {

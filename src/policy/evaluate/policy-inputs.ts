@@ -1,6 +1,6 @@
 /**
- * What the policies of a decision need beyond each node's own record: links to a target, and copies of a job. Each
- * distinct one is computed once. A candidate's `links` and `copies` have the order of these lists.
+ * Lists what the policies of a decision need beyond each node's own record: links to targets, and counts of a job's
+ * copies. Each distinct input is computed once. A candidate's `links` and `copies` have the order of these lists.
  */
 import type { Copies, LinkTarget, Policy, TrafficPart } from "../file/policy.js";
 
@@ -8,16 +8,19 @@ export interface PolicyInputs {
   targets: readonly LinkTarget[];
   copies: readonly Copies[];
   disputedLinks: boolean;
-  /** For the price. Undefined: the price without a destination. */
+  /** A node's price is computed for this traffic mix. If it is undefined, the node's general price is used. */
   traffic?: readonly TrafficPart[] | undefined;
   /**
-   * Not every node can have a reputation yet: there are fewer than four, or all have just started. An unknown one then
-   * breaks no rule, and a known one gives no better place.
+   * This is set if the cluster is too small (under four nodes) or too young for every node to have a reputation. An
+   * unknown reputation then breaks no rule, and a known one does not improve the rank.
    */
   unrated?: true | undefined;
 }
 
-/** `job`: the workload's own, which `jobs: []` means. */
+/**
+ * Merges the inputs of all policies. `job` is the workload's own job ID, which a rule with an empty `jobs` list refers
+ * to.
+ */
 export function policyInputsOf(policies: readonly Policy[], job: string | undefined): PolicyInputs {
   return {
     targets: distinct(
@@ -41,7 +44,7 @@ export function copiesIndex(inputs: PolicyInputs, copies: Copies, job: string | 
   return inputs.copies.findIndex((other) => copiesKey(other) === copiesKey(withJob(copies, job)));
 }
 
-/** No two targets have the same: a node's name has no space. */
+/** The result is unique to the target, because a node name cannot contain a space. */
 export function targetName(target: LinkTarget): string {
   return "node" in target ? target.node : `service ${target.service}`;
 }

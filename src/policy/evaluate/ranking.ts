@@ -1,47 +1,51 @@
 /**
- * Orders the candidates of a decision. The first of these in which two candidates differ decides:
+ * Orders the candidates of a decision. Two candidates are compared by these keys, and the first difference decides:
  *
- *   status → number of broken rules → score → the policy's preferences → free CPU, memory and bandwidth → number of workloads → a hash of job and node
+ *   status → number of broken rules → score → the policy's preferences → free CPU, memory and bandwidth
+ *   → number of workloads → a hash of job and node
  *
- * Scores and preferences are compared by their distance from the best one, in steps, so that a small difference does
- * not decide. The hash gives each job another order of equal nodes, and is the same on every machine.
+ * Scores and preferences are compared in steps from the best value, so that a small difference does not decide. The
+ * hash gives each job a different order of tied nodes, and is the same on every machine.
  */
 import { bestStanding, boundsOf } from "./apply-rules.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
 import { type Criterion, type Evaluation, STATUS } from "./evaluator.js";
 
-/** The steps in which free capacity is compared. */
+/** Free capacity is compared in steps of 10 %. */
 const FREE_STEP_PPM = 100_000;
 
 interface Level {
   name: string;
-  /** Of a candidate, by its index. The smaller key comes first. */
+  /** Returns the sort key of the candidate at this index. The smaller key comes first. */
   key: (index: number) => number;
 }
 
 export interface RankingInput {
   table: CandidateTable;
-  /** By all policies. */
+  /** The array has each candidate's worst status under any of the policies. */
   statuses: Uint8Array;
-  /** How many rules each candidate broke. */
+  /** The array has the number of rules that each candidate broke. */
   broken: Uint8Array;
-  /** The policy that gives the score. */
+  /** The scores and preferences come from this evaluation. */
   scored: Evaluation;
   job: string | undefined;
-  /** The best values as a record has them. Otherwise they are those of the candidates. */
+  /** A replay passes the recorded best values. Without them, they are computed over the candidates. */
   bestValues?: readonly number[] | undefined;
 }
 
 export class Ranking {
   readonly statuses: Uint8Array;
-  /** The best score, then the best value of each preference; 0 if there is none. */
+  /**
+   * The list has the best score, followed by the best value of each preference. An entry is 0 if all values are
+   * unknown.
+   */
   readonly bestValues: readonly number[];
   readonly #candidates: readonly Candidate[];
   readonly #score: Criterion;
   readonly #levels: readonly Level[];
   readonly #seed: number;
-  /** Made when they are needed; until then 0. */
+  /** The tie-breaker hashes are computed on demand. An entry is 0 until then. */
   readonly #hashes: Uint32Array;
 
   constructor({ table, statuses, broken, scored, job, bestValues }: RankingInput) {
@@ -67,20 +71,20 @@ export class Ranking {
     return this.#score.values[index] ?? 0;
   }
 
-  /** The score as it is compared: the same for candidates whose difference does not count. */
+  /** Returns the score rounded to the policy's tolerance, so that tied candidates get the same number. */
   comparedPpm(index: number): number {
     const best = this.bestValues[0] ?? 0;
     const step = Math.max(1, this.#score.equalWithin);
     return best - Math.floor((best - this.scorePpm(index)) / step) * step;
   }
 
-  /** The best `count` candidates that are not excluded, without sorting the rest. */
+  /** Returns the indices of the best `count` candidates that are not excluded, without sorting the rest. */
   best(count: number): number[] {
     const { statuses } = this;
     const { values, equalWithin } = this.#score;
     const held: number[] = [];
-    // What a candidate must pass as soon as `count` are held: the keys of the last one, and before them a score that is
-    // quick to compare.
+    // Once `count` candidates are selected, a new one must beat the keys of the last. A minimum score rejects most
+    // candidates more cheaply.
     let keys: readonly number[] | undefined;
     let leastScore = -Infinity;
     for (let i = 0; i < statuses.length; i++) {
@@ -102,20 +106,20 @@ export class Ranking {
     return held;
   }
 
-  /** All candidates. The excluded ones are the last, by name. */
+  /** Returns the indices of all candidates in rank order. Excluded candidates come last, sorted by name. */
   order(): Uint32Array {
     return Uint32Array.from({ length: this.statuses.length }, (_, i) => i).sort((a, b) => this.#compare(a, b));
   }
 
   /**
-   * What puts one of two candidates before the other: "status", "broken rules", "score", the name of a preference,
-   * "free capacity", "workloads" or "hash".
+   * Names the key that orders two candidates: "status", "broken rules", "score", the name of a preference, "free
+   * capacity", "workloads", "hash" or "name".
    */
   decidedBy(a: number, b: number): string {
     return this.#levels.find(({ key }) => key(a) !== key(b))?.name ?? "name";
   }
 
-  /** False also if only the name can tell. */
+  /** Returns true if the candidate ranks after these keys. A tie in all keys returns false. */
   #isAfter(index: number, keys: readonly number[]): boolean {
     for (let level = 0; level < keys.length; level++) {
       const difference = (this.#levels[level] as Level).key(index) - (keys[level] as number);
@@ -144,7 +148,7 @@ export class Ranking {
   }
 }
 
-/** Unknown values come last. */
+/** Returns a sort key that counts whole steps from the best value. Unknown values sort last. */
 function stepsFrom(best: number, { values, sense, equalWithin }: Criterion): Level["key"] {
   const [sign, step] = [sense === "max" ? 1 : -1, Math.max(1, equalWithin)];
   return (index) => {
@@ -154,7 +158,8 @@ function stepsFrom(best: number, { values, sense, equalWithin }: Criterion): Lev
 }
 
 /**
- * Of CPU, memory and bandwidth, the scarcest one counts. -1 if CPU and memory are unknown, as outside of placements.
+ * Returns the free share of the node's scarcest resource, in steps. Returns -1 if CPU and memory are unknown, as they
+ * are outside placements.
  */
 function freeSteps({ freeCpuPpm, freeMemoryPpm, freeBandwidthPpm }: Candidate): number {
   if (freeCpuPpm === undefined && freeMemoryPpm === undefined) return -1;
@@ -170,14 +175,14 @@ function nameOf({ node, datacenter }: Candidate): string {
   return `${node} ${datacenter}`;
 }
 
-/** FNV-1a over UTF-16 code units. */
+/** Computes the FNV-1a hash over the text's UTF-16 code units. */
 function hash(text: string, seed: number): number {
   let value = seed;
   for (let i = 0; i < text.length; i++) value = Math.imul(value ^ text.charCodeAt(i), 0x01000193);
   return value;
 }
 
-/** The last step of MurmurHash3. Without it, similar names would have similar hashes. */
+/** Applies the finalizer of MurmurHash3. Without it, similar names would have similar hashes. */
 function mixed(value: number): number {
   let bits = Math.imul(value ^ (value >>> 16), 0x85ebca6b);
   bits = Math.imul(bits ^ (bits >>> 13), 0xc2b2ae35);

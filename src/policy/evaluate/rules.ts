@@ -1,6 +1,6 @@
 /**
- * The rules of a policy: for each a column of values, a limit, and what unknown means. Every rule is applied to every
- * candidate, so that a decision names everything that is wrong with a node.
+ * Turns a policy into rules. Each rule has a column of values, a limit, and a way to handle unknown values. Every rule
+ * is applied to every candidate, so that a decision names everything that is wrong with a node.
  */
 import { isRejected } from "../../beacon/trust/node-view.js";
 import { type Candidate, isVerified, type LinkFact } from "./candidate.js";
@@ -13,14 +13,17 @@ import { isMoreBetter, LIMIT_NAMES, type LimitName, LIMITS, type Unit, VALUES } 
 export interface Rule {
   statement: RuleStatement;
   column: (table: CandidateTable, job: string | undefined) => Column;
-  /** Excludes a node in permissive mode too. */
+  /** A hard rule excludes a node even in permissive mode. */
   hard?: true;
   note?: ((candidate: Candidate, index: number) => string | undefined) | undefined;
-  /** The candidate as it would just satisfy the rule. Absent if nobody can tell, as for the verdict of a module. */
+  /**
+   * Returns a copy of the candidate that just satisfies the rule. It is absent if that cannot be derived, as for a
+   * WebAssembly module.
+   */
   met?: ((candidate: Candidate, table: CandidateTable, job: string | undefined) => Candidate) | undefined;
 }
 
-/** All names of rules. Those of link rules are without the number of the link. */
+/** This list has the names of all rules. Link rules appear without their index. */
 export const RULE_KINDS = [
   "alive",
   "verified_only",
@@ -37,7 +40,7 @@ export const RULE_KINDS = [
 ] as const;
 export type RuleKind = (typeof RULE_KINDS)[number];
 
-/** `links[0].max_latency_ms` is of kind `links.max_latency_ms`. */
+/** Strips the index from a rule's name, so that `links[0].max_latency_ms` becomes `links.max_latency_ms`. */
 export function kindOf(rule: string): RuleKind {
   const kind = RULE_KINDS.find((each) => each === rule.replace(/\[\d+\]/, ""));
   if (kind === undefined) throw new RangeError(`${rule} is not a rule`);
@@ -45,12 +48,12 @@ export function kindOf(rule: string): RuleKind {
 }
 
 /**
- * Not for workloads that run already. Failover handles dead nodes. The free bandwidth is what their own traffic left,
- * and the other two rules are about further copies.
+ * These rules do not apply to a workload that is already running. Failover handles dead nodes, the workload's own
+ * traffic lowers the free bandwidth, and the other two rules concern additional copies.
  */
 export const ONLY_FOR_NEW: ReadonlySet<RuleKind> = new Set(["alive", "min_bandwidth_mbit", "anti_affinity", "spread"]);
 
-/** `unrated`: as in PolicyInputs. */
+/** Builds the policy's rules. `unrated` is true if the cluster is too small or too young for reputations. */
 export function rulesOf(policy: Policy, unrated = false): Rule[] {
   return [
     ALIVE,
@@ -64,15 +67,21 @@ export function rulesOf(policy: Policy, unrated = false): Rule[] {
   ];
 }
 
-/** Always apply after a failure: the node is verified, and can run the workload. */
+/**
+ * These rules still exclude nodes during failover, because the new node must be trusted and able to run the workload.
+ */
 const NEEDED: ReadonlySet<string> = new Set(["verified_only", "not_rejected", "required_capabilities"]);
 
-/** After a failure, most rules only order the nodes. Those that exclude nodes are `hard`. */
+/**
+ * Builds the rules for failover, in which most rules only order the nodes. The rules that still exclude nodes are
+ * marked `hard`.
+ */
 export function rulesInMove(policy: Policy, unrated: boolean): Rule[] {
   const rules = rulesOf(policy, unrated);
   if (policy.mode === "permissive") return rules;
   return rules.map((rule) => {
-    const field = rule.statement.name.replace(/\[.*/, ""); // links[0].max_latency_ms is of the field links
+    // For example, links[0].max_latency_ms belongs to the field `links`.
+    const field = rule.statement.name.replace(/\[.*/, "");
     return NEEDED.has(field) || policy.move.includes(field) ? { ...rule, hard: true } : rule;
   });
 }
@@ -81,7 +90,10 @@ export function reputationFact({ reputation }: Policy): "declaredReputationPpm" 
   return reputation === "declared" ? "declaredReputationPpm" : "reputationPpm";
 }
 
-/** The values of a disputed link count only if the policy accepts them. Otherwise they are unknown. */
+/**
+ * Returns the column of a link's latency or loss. A disputed link counts as unknown, unless the policy accepts disputed
+ * links.
+ */
 export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyUs" | "lossPpm"): Rule["column"] {
   return (table) => {
     const index = targetIndex(table.inputs, target);
@@ -112,14 +124,14 @@ export function mustHold(name: RuleKind, unknown: Handling = "reject"): RuleStat
   return { name, unit: "yes-no", sense: "min", limit: 1, unknown };
 }
 
-/** A node that is down is never chosen. For a node without a sidecar this is unknown. */
+/** This rule excludes a node that is down, in every mode. A node without a sidecar has an unknown value and passes. */
 export const ALIVE: Rule = {
   statement: mustHold("alive", "neutral"),
   column: fact("alive"),
   hard: true,
   met: (candidate) => ({ ...candidate, alive: true }),
 };
-/** For a node without a key. Any key does. */
+/** A what-if evaluation gives this key to a node that has none. Its value does not matter. */
 const SOME_KEY = "f".repeat(64);
 export const VERIFIED: Rule = {
   statement: mustHold("verified_only"),
@@ -128,8 +140,8 @@ export const VERIFIED: Rule = {
   met: (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? SOME_KEY }),
 };
 /**
- * Applies instead of verified_only if that is false: a node without records passes, a node with a rejected key does
- * not.
+ * This rule replaces verified_only if that setting is false. A node without records passes, but a node with a rejected
+ * key fails.
  */
 const NOT_REJECTED: Rule = { ...VERIFIED, statement: mustHold("not_rejected"), column: fact("notRejected") };
 
@@ -181,12 +193,14 @@ function limitRule(policy: Policy, name: LimitName, unrated: boolean): Rule[] {
   return [rule];
 }
 
-/** Several rules can limit one value. */
+/**
+ * Clamps the value to the limit. A value that already satisfies the limit is kept, because another rule may need it.
+ */
 function stricter(value: number | undefined, limit: number, sense: "min" | "max"): number {
   return sense === "max" ? Math.min(limit, value ?? limit) : Math.max(limit, value ?? limit);
 }
 
-/** Of a node that breaks a rule by a price that nobody set. */
+/** A broken price rule gets this note if the node has only the default price. */
 export const UNPRICED = "nobody set a price";
 function unpriced({ isDefaultPrice }: Candidate): string | undefined {
   return isDefaultPrice === true ? UNPRICED : undefined;

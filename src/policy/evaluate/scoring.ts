@@ -1,6 +1,6 @@
 /**
- * Computes the scores of a policy. Each term maps its values to 0..1, between a best and a worst value. The score is
- * the weighted sum of the terms (version 1) or their weighted mean (version 2). The order of the calculations is fixed
+ * Computes the scores of a policy. Each term maps its values to 0..1, between a worst and a best value. The score is
+ * the weighted sum of the terms (version 1) or their weighted mean (version 2). The order of the operations is fixed
  * and the result is rounded once, so that every machine gets the same score.
  */
 import { bestStanding, boundsOf } from "./apply-rules.js";
@@ -11,12 +11,12 @@ import { isMoreBetter, TERM_NAMES, type TermName, TERMS, VALUES } from "../file/
 import { copiesColumn, fact, linkColumn, reputationFact, type Rule } from "./rules.js";
 import { PPM } from "../../beacon/records/fields.js";
 
-/** Score of an unknown value, if the policy treats it as neutral. */
+/** An unknown value gets this score if the policy treats it as neutral. */
 const NEUTRAL = 0.5;
 
 /**
- * A scale that is made over the candidates is at least so many felt differences wide. So nodes between which no
- * difference is felt have equal scores, whatever the weights: 1/50 is EQUAL_WITHIN_PPM.
+ * A scale that is computed over the candidates spans at least this many of the term's `minDifference`. A smaller
+ * difference then changes the score by less than 1/50, the default tolerance, whatever the weights are.
  */
 const LEAST_WIDTH = 50;
 
@@ -33,8 +33,8 @@ function columnOf(term: TermName, policy: Policy): Rule["column"] | undefined {
 }
 
 /**
- * Scales are made over the eligible candidates. If there are none, they are made over those that violate a permissive
- * policy.
+ * Builds the terms that have a weight. They are scaled over the eligible candidates or, if there are none, over those
+ * that violate a permissive policy.
  */
 export function termsOf(policy: Policy, { table, job, prior: statuses, scales }: Batch): Term[] {
   const counted = bestStanding(statuses);
@@ -64,10 +64,10 @@ export function scoresOf(policy: Policy, terms: readonly Term[], table: Candidat
   return scores;
 }
 
-/** `value`: of a column. */
+/** Maps a column value to a score from 0 (at `worst`) to 1 (at `best`). */
 export function termScore(value: number, { best, worst, unknown }: TermStatement): number {
   if (value === UNKNOWN || best === undefined || worst === undefined) return unknown === "neutral" ? NEUTRAL : 0;
-  if (best === worst) return 1; // all values are equal
+  if (best === worst) return 1; // All candidates have the same value.
   return Math.min(1, Math.max(0, (worst - value) / (worst - best)));
 }
 
@@ -86,11 +86,11 @@ function rangeOver(values: Column, counted: Uint32Array, term: TermName): Range 
   const { min, max } = bounds;
   const width = Math.max(max - min, LEAST_WIDTH * TERMS[term].felt);
   if (!isMoreBetter(TERMS[term].of)) return { best: min, worst: min + width };
-  const best = Math.max(max, width); // no value is below 0
+  const best = Math.max(max, width); // This keeps the worst end of the scale from going below 0.
   return { best, worst: best - width };
 }
 
-/** In a young cluster it is chance which nodes have one first. */
+/** Treats all observed reputations as unknown in a young cluster, where it is chance which nodes have one first. */
 function comparableReputation(policy: Policy): Rule["column"] {
   const column = fact(reputationFact(policy));
   return (table, job) =>
@@ -99,7 +99,10 @@ function comparableReputation(policy: Policy): Rule["column"] {
       : column(table, job);
 }
 
-/** The latency to the farthest target of the link rules. Unknown if one of them is unknown. */
+/**
+ * Returns the column of each node's highest latency to any target of the link rules. It is unknown if one latency is
+ * unknown.
+ */
 function farthestLink(policy: Policy): Rule["column"] | undefined {
   if (policy.links.length === 0) return undefined;
   return (table, job) => {

@@ -1,6 +1,6 @@
 /**
- * The kinds of fields that a policy file has. The parser (read-fields.ts), the JSON Schema (policy-schema.ts) and the
- * type of the parsed value are made from them.
+ * Describes the kinds of fields in a policy file. The parser (read-fields.ts), the JSON Schema (policy-schema.ts) and
+ * the type of the parsed value are all derived from these descriptions.
  */
 
 interface Described {
@@ -9,7 +9,10 @@ interface Described {
 }
 export interface ValueSpec<T> extends Described {
   kind: "value";
-  /** What is valid: in words, in keywords of JSON Schema, and as a check. */
+  /**
+   * The valid values are described three times: `means` in words, `schema` in JSON Schema keywords, and `fits` as a
+   * check.
+   */
   means: string;
   schema: object;
   fits: (value: unknown) => value is T;
@@ -23,7 +26,7 @@ interface ListSpec extends Described {
 export interface ObjectSpec extends Described {
   kind: "object";
   fields: Readonly<Record<string, FieldSpec>>;
-  /** Exactly one of these fields must be there. */
+  /** The object must have exactly one of these fields. */
   oneOf?: readonly string[];
 }
 export type FieldSpec = ValueSpec<unknown> | ListSpec | ObjectSpec;
@@ -37,12 +40,12 @@ type ValueOf<S> =
         ? FieldsOf<F>
         : never;
 
-/** Type of a parsed object with these fields. */
+/** Derives the type of a parsed object from the descriptions of its fields. */
 export type FieldsOf<F> = { [K in keyof F as F[K] extends { required: true } ? K : never]: ValueOf<F[K]> } & {
   [K in keyof F as F[K] extends { required: true } ? never : K]?: ValueOf<F[K]> | undefined;
 };
 
-/** `means`: the pattern in words. */
+/** Describes a string field. `means` explains the pattern in words, for error messages. */
 export function text(
   help: string,
   { min = 1, max, pattern, means }: { min?: number; max: number; pattern?: RegExp; means?: string },
@@ -77,7 +80,7 @@ export function flag(help: string): ValueSpec<boolean> {
   };
 }
 
-/** `unit`: in words, such as "milliseconds". `above`: the minimum itself is not valid. */
+/** Describes a number field. `unit` is a word such as "milliseconds", and `above` makes the minimum exclusive. */
 export function number(
   unit: string,
   help: string,
@@ -103,7 +106,7 @@ export function list<Item extends FieldSpec>(help: string, maxItems: number, of:
   return { kind: "list", help, maxItems, of } as const;
 }
 
-/** No entry may be there twice. */
+/** Returns true if the list must not contain duplicates. */
 export function isUnique({ of, repeats }: ListSpec): boolean {
   return of.kind !== "object" && repeats !== true;
 }
@@ -116,7 +119,7 @@ export function required<Spec extends FieldSpec>(spec: Spec) {
   return { ...spec, required: true } as const;
 }
 
-/** What is valid, in words: completes "Use …". */
+/** Describes the valid values in words that complete the sentence "Use …". */
 export function expected(spec: FieldSpec): string {
   if (spec.kind === "list") return `a list of at most ${spec.maxItems} entries, each ${expected(spec.of)}`;
   return spec.kind === "object" ? `an object with ${Object.keys(spec.fields).join(", ")}` : spec.means;

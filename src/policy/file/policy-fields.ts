@@ -1,7 +1,7 @@
 /**
- * The fields of a policy file. The parser, the types, schemas/policy.schema.json and the tables in
- * docs/reference/policy-fields.md are made from them. VERSION_1 is the file of Vistara Hypercore, which has no
- * `version`. Packet loss is in percent, as it was there. What the fields mean for a node is in rules.ts and scoring.ts.
+ * Lists the fields of a policy file. The parser, the types, schemas/policy.schema.json and the tables in
+ * docs/reference/policy-fields.md are derived from this list. VERSION_1 is the format of Vistara Hypercore, which has
+ * no `version` field. Packet loss is in percent, as in that format. rules.ts and scoring.ts apply the fields to nodes.
  */
 import { NAME_RULE } from "../../beacon/records/fields.js";
 import { choice, type FieldsOf, flag, list, number, object, required, text } from "./field-spec.js";
@@ -48,7 +48,7 @@ const max_queue_depth = count("Longest queue.");
 const max_price_per_gb = number("US dollars for 10^9 bytes", "Highest price.");
 const min_reputation_score = ratio("Lowest reputation.");
 
-/** Zero means no limit. If all weights are zero, each is 0.25. */
+/** In a version 1 file, a limit of zero means no limit. If all weights are zero, each counts as 0.25. */
 export const VERSION_1 = {
   name: name({ max: 1_024 }),
   description: description(65_536),
@@ -73,7 +73,7 @@ export const VERSION_1 = {
   }),
 };
 
-/** Without required_capabilities, which always applies. */
+/** The field `move` can list these rules. It cannot list required_capabilities, which always applies. */
 const RANKING_RULES = [...LIMIT_NAMES, "budget", "links", "anti_affinity", "spread"] as const;
 
 const PREFERENCES = [
@@ -91,7 +91,7 @@ const PREFERENCES = [
 export const VERSION_2 = {
   $schema: text("Location of the JSON Schema, for editors.", { max: 1_024 }),
   version: required(number("the version of the file", "Must be 2.", { min: 2, max: 2, whole: true })),
-  // A policy is stored in KV under its name.
+  // The name is restricted because it becomes part of a KV key.
   name: name({
     max: 64,
     pattern: /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/,
@@ -255,5 +255,5 @@ export const VERSION_2 = {
 
 export type FileV1 = FieldsOf<typeof VERSION_1>;
 export type FileV2 = FieldsOf<typeof VERSION_2>;
-/** A policy says for each of these what an unknown value means. */
+/** Names a kind of value for which a policy's `unknown` object can set the handling. */
 export type Subject = keyof typeof VERSION_2.unknown.fields;

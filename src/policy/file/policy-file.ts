@@ -1,6 +1,6 @@
 /**
- * Reads a policy file: gives a Policy, or a list of all problems. A file without `version` is one of Vistara Hypercore.
- * There, unknown fields are warnings. In version 2 they are errors.
+ * Parses a policy file into a Policy or a list of all its problems. A file without `version` has the format of Vistara
+ * Hypercore, in which unknown fields are warnings. In version 2 they are errors.
  */
 import { createHash } from "node:crypto";
 import { JsonError, readJson, textOf } from "../../beacon/read-json.js";
@@ -10,22 +10,22 @@ import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.
 import { type Findings, isObject, type Problem, readFields } from "./read-fields.js";
 import { isDecidingField, isStrayRule } from "./stray-rules.js";
 
-/** A decision record carries the file's bytes. */
+/** The size is limited because every decision record contains the file. */
 export const MAX_POLICY_BYTES = 64 * 1024;
 
 export interface PolicyFile {
   policy: Policy;
-  /** As they were read: what is hashed, stored, and put into decision records. */
+  /** These are the file's original bytes, which are hashed, stored and copied into decision records. */
   bytes: Uint8Array;
   hash: string;
   warnings: readonly Problem[];
-  /** The warnings that are about a rule or a weight. A cluster policy must have none. */
+  /** These warnings concern a rule or a weight that has no effect. A cluster policy must have none. */
   ineffectiveRules: readonly Problem[];
 }
 
 export type ReadPolicy = { ok: true; file: PolicyFile } | { ok: false; problems: readonly Problem[] };
 
-/** So many problems are named. */
+/** At most this many problems are listed, and the rest are only counted. */
 const MAX_PROBLEMS = 20;
 
 export function readPolicy(bytes: Uint8Array): ReadPolicy {
@@ -33,8 +33,8 @@ export function readPolicy(bytes: Uint8Array): ReadPolicy {
 }
 
 /**
- * As earlier releases did, for policies that are in use: the last of two equal names counts, and letter case does. Such a workload
- * can still move, and such a decision can be recomputed.
+ * Parses a policy as release 0.1 did: names are case-sensitive, and the last of two equal names wins. Workloads that
+ * were placed with such a policy can still move, and their decisions can be replayed.
  */
 export function readEarlierPolicy(bytes: Uint8Array): ReadPolicy {
   return readAs(bytes, (text) => {
@@ -107,7 +107,7 @@ function readV1(value: unknown): Read {
   };
 }
 
-/** Version 1 accepts any text as a capability, also one that no node can publish. */
+/** Warns of required capabilities that no node can publish. Version 1 accepts any text as a capability. */
 function impossibleCapabilities({ rules }: FileV1): Problem[] {
   return (rules?.required_capabilities ?? []).flatMap((name, i) =>
     isCapabilityName(name)
@@ -130,7 +130,7 @@ function readV2(file: unknown): Read {
   };
 }
 
-/** Vistara Hypercore (Go) reads null as absent, and writes null for an empty list. */
+/** Removes null fields. Vistara Hypercore reads null as absent, and writes null for an empty list. */
 function withoutNulls(value: unknown): unknown {
   if (!isObject(value)) return value;
   return Object.fromEntries(
@@ -140,18 +140,22 @@ function withoutNulls(value: unknown): unknown {
   );
 }
 
-/** What Go's encoding/json makes of a name that is there twice: null only empties a list. Changes `earlier`. */
+/**
+ * Merges the two values of a duplicate name as Go's encoding/json does, where a later null clears only a list. Modifies
+ * `earlier`.
+ */
 function merged(earlier: unknown, later: unknown): unknown {
   if (later === null) return Array.isArray(earlier) ? null : earlier;
   if (!isObject(earlier) || !isObject(later)) return later;
   for (const [key, item] of Object.entries(later)) {
     const value = Object.hasOwn(earlier, key) ? merged(earlier[key], item) : item;
-    Object.defineProperty(earlier, key, { value, enumerable: true, configurable: true, writable: true }); // also __proto__
+    // This also works for __proto__.
+    Object.defineProperty(earlier, key, { value, enumerable: true, configurable: true, writable: true });
   }
   return earlier;
 }
 
-/** Whether merged() loses a value of `earlier`. */
+/** Returns true if merging the later value discards any part of the earlier one. */
 function overrides(earlier: unknown, later: unknown): boolean {
   if (earlier === null) return false;
   if (later === null) return Array.isArray(earlier);

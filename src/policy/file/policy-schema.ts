@@ -1,4 +1,4 @@
-/** Makes schemas/policy.schema.json from the table of fields, so that editors can check policy files. */
+/** Generates schemas/policy.schema.json from the table of fields, so that editors can check policy files. */
 import { type FieldSpec, isUnique, object } from "./field-spec.js";
 import { VERSION_1, VERSION_2 } from "./policy-fields.js";
 
@@ -19,7 +19,7 @@ export function policySchema(): Schema {
 
 function schemaOf(spec: FieldSpec, strict: boolean): Schema {
   const schema = bareSchema(spec, strict);
-  // Vistara Hypercore reads null as absent.
+  // An optional field of version 1 can be null, because Vistara Hypercore reads null as absent.
   return strict || spec.required === true ? schema : { description: spec.help, anyOf: [schema, { type: "null" }] };
 }
 

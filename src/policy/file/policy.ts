@@ -1,7 +1,6 @@
 /**
- * A policy as the evaluation uses it, and how it is made of a policy file: the same for both versions of the file, with
- * all defaults, in the units of the signed records. Limits are rounded to these units: 1 µs, 1 ppm, a millionth of a
- * dollar.
+ * Converts a policy file of either version into the Policy that the evaluation uses. A Policy has all defaults filled
+ * in and uses the units of the signed records. Limits are rounded to those units: 1 µs, 1 ppm, a millionth of a dollar.
  */
 import { type FileV1, type FileV2, type Subject, VERSION_1, VERSION_2 } from "./policy-fields.js";
 import type { Problem } from "./read-fields.js";
@@ -18,35 +17,38 @@ import {
 } from "./values.js";
 
 export type Mode = FileV2["mode"];
-/**
- * What an unknown value means: the rule is broken and the term scores 0, or the rule passes and the term scores 0.5.
- */
+/** With `reject`, an unknown value breaks its rule and scores 0. With `neutral`, it passes and scores 0.5. */
 export type Handling = "reject" | "neutral";
 
-/** Values that score 1 and 0, in the units of the facts (µs, micro-dollars, ppm, counts). */
+/** A term scores 1 at `best` and 0 at `worst`. Both are in the value's unit, such as µs or ppm. */
 export interface Range {
   best: number;
   worst: number;
 }
 
-/** For a service, the nearest node that runs it counts. */
+/** If the target is a service, the link goes to the nearest node that runs it. */
 export type LinkTarget = { node: string } | { service: string };
 
-/** A part of the workload's traffic. For a service, its cheapest node counts. */
+/**
+ * One share of the workload's traffic, with its destination. If that is a service, the cheapest of its nodes is
+ * assumed.
+ */
 export interface TrafficPart {
   to: LinkTarget | "internet" | "other-datacenter";
   share: number;
 }
 
-/** Copies of these jobs in the candidate's group count. Empty: the workload's own job. */
+/**
+ * Says which jobs' copies are counted, and in which group of nodes. An empty `jobs` list means the workload's own job.
+ */
 export interface Copies {
   by: "node" | "datacenter" | "link";
-  /** With `link`: nodes nearer to each other than this are one group. */
+  /** If `by` is `link`, the group is the nodes whose latency to the candidate is below this value. */
   nearerThanUs?: number | undefined;
   jobs: readonly string[];
 }
 
-/** Unless the policy says otherwise. */
+/** Scores within 0.02 of the best one are tied, unless the policy sets `decimals`. */
 export const EQUAL_WITHIN_PPM = 20_000;
 
 export const DEFAULT_GRACE_MS = 60_000;
@@ -56,11 +58,12 @@ export type LinkRule = Policy["links"][number];
 export type Rebalance = NonNullable<Policy["rebalance"]>;
 
 /**
- * A file of Vistara Hypercore. It keeps that formula: fixed scales and a sum of weighted terms. What such a file does
- * not define is as in version 2. `prefer_*` orders nodes with equal scores, which was left to chance there.
+ * Converts a Vistara Hypercore file. It keeps that project's formula: fixed scales and a weighted sum. Settings that
+ * the format lacks get the defaults of version 2. The `prefer_*` flags break ties, which Vistara Hypercore leaves to
+ * chance.
  */
 export function policyOfV1({ name, description = "", mode, rules = {}, scoring = {} }: FileV1): Policy {
-  // Only its own fields: others have no effect there. Zero means no limit.
+  // Fields that version 1 does not define are ignored, and zero means no limit.
   const own = (fields: object, given: Readonly<Record<string, unknown>>): object =>
     Object.fromEntries(Object.keys(fields).map((field) => [field, given[field] || undefined]));
   const policy = policyOfV2({
@@ -80,7 +83,7 @@ export function policyOfV1({ name, description = "", mode, rules = {}, scoring =
       prefer: (["low_latency", "low_price", "high_reputation"] as const).filter((each) => rules[`prefer_${each}`]),
     },
   });
-  // These scales are wide, so a smaller difference of the scores is felt: 2 ms, or $0.01.
+  // The fixed scales are wide, so the tolerance is smaller: a term changes by 0.01 for 2 ms or $0.01.
   return {
     ...policy,
     version: 1,
@@ -103,17 +106,18 @@ export function policyOfV2(file: FileV2) {
     tags: file.tags ?? [],
     mode: file.mode,
     verifiedOnly: file.verified_only ?? file.mode === "enforce",
-    /** Whether nodes of other clusters count as verified. Otherwise they are never chosen. */
+    /** If this is true, nodes of other clusters count as verified. Otherwise they are never chosen. */
     federated: file.federated === "use",
     disputed: file.disputed ?? "unknown",
     reputation: file.reputation ?? "observed",
     /**
-     * As long as no node can have a reputation, an unknown one breaks no rule. False if the file says what unknown means.
+     * If this is true, an unknown reputation breaks no rule while the cluster is too small or too young for
+     * reputations. Setting `unknown.reputation` turns it off.
      */
     allowsUnrated: file.unknown?.reputation === undefined,
     unknown: { ...handlingByMode(file.mode), ...(file.unknown as Partial<Record<Subject, Handling>>) },
     requiredCapabilities: rules.required_capabilities ?? [],
-    /** By the value that is limited. */
+    /** The limits are keyed by the name of the candidate's value, such as `latencyUs`. */
     limits: Object.fromEntries(
       LIMIT_NAMES.map((name) => [LIMITS[name], scaled(rules[name], VALUES[LIMITS[name]].unit)]),
     ) as Partial<Record<(typeof LIMITS)[LimitName], number | undefined>>,
@@ -123,23 +127,23 @@ export function policyOfV2(file: FileV2) {
       maxLatencyUs: scaled(max_latency_ms, "us"),
       maxLossPpm: scaled(max_packet_loss, "ppm"),
     })),
-    /** Empty: each node's price without a destination counts. */
+    /** If the list is empty, each node's general price is used. */
     traffic: (file.traffic ?? []).map(({ to, service, node, share }): TrafficPart => ({
       to: to ?? (service === undefined ? { node: node ?? "" } : { service }),
       share,
     })),
     antiAffinity: antiAffinity && copies(antiAffinity.by ?? "node", antiAffinity.jobs),
     spread: spread && { ...copies(spread.by, spread.jobs, spread.nearer_than_ms), max: spread.max },
-    /** Fields of `rules` that also exclude nodes if a workload moves after a failure. */
+    /** These fields of `rules` still exclude nodes when a workload moves after a failure. */
     move: (file.move ?? []) as readonly string[],
     scoring: scoringOf(file.scoring ?? {}),
-    /** How long a running workload may stay on a node that breaks a rule. */
+    /** A running workload may stay for this time on a node that breaks a rule. */
     graceMs: file.grace_s === undefined ? DEFAULT_GRACE_MS : Math.round(file.grace_s * 1_000),
     rebalance: file.rebalance && rebalanceOf(file.rebalance, budget?.expected_gb),
   };
 }
 
-/** Problems between fields, which the table of fields cannot describe. */
+/** Finds conflicts between fields, which the table of fields cannot express. */
 export function contradictionsIn(file: FileV2): Problem[] {
   const problems: Problem[] = [];
   const { spread, links = [], budget } = file.rules ?? {};
@@ -192,19 +196,22 @@ function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable
   const hasWeight = Object.values(weights).some((weight) => weight > 0);
   return {
     weights: hasWeight ? weights : { ...weights, latency: 0.25, price: 0.25, reputation: 0.25, queue: 0.25 },
-    /** Without one, a term is scaled over the candidates. */
+    /** A term without a range is scaled over the candidates. */
     ranges: eachTerm((term): Range | undefined => {
       const { range, of } = TERMS[term];
       const { unit } = VALUES[of];
       const asked = ranges[range];
       return asked && { best: scaled(asked.best, unit), worst: scaled(asked.worst, unit) };
     }),
-    /** True: the score is the weighted mean of the terms. False: it is their weighted sum, as in Vistara Hypercore. */
+    /**
+     * If this is true, the score is the weighted mean of the terms. Otherwise it is their weighted sum, as in Vistara
+     * Hypercore.
+     */
     mean: true,
-    /** Vistara Hypercore's score for a node without a beacon, in millionths. */
+    /** A permissive version 1 policy gives this fixed score, in millionths, to a node without a beacon. */
     withoutBeaconPpm: undefined as number | undefined,
     prefer,
-    /** Scores within this of the best one are equal, in millionths. */
+    /** Scores within this many millionths of the best one are tied. */
     equalWithinPpm: decimals === undefined ? EQUAL_WITHIN_PPM : 10 ** (6 - decimals),
   };
 }
@@ -230,7 +237,7 @@ function rebalanceOf(
     cooldownMs: Math.round(cooldown_s * 1_000),
     maxParallel: max_parallel,
     dryRun: dry_run,
-    /** For `expectedGb` of traffic. */
+    /** A move must save at least `microUsd` on `expectedGb` of traffic. */
     minSaving:
       saving === undefined || expectedGb === undefined
         ? undefined
@@ -238,7 +245,10 @@ function rebalanceOf(
   };
 }
 
-/** Limits beyond the largest exact integer have no effect anyway. */
+/**
+ * Converts a value from the file's unit to the record's integer unit. It is capped at the largest safe integer, which
+ * no real value reaches.
+ */
 function scaled<T extends number | undefined>(value: T, unit: Unit): T {
   return (
     value === undefined ? undefined : Math.min(Number.MAX_SAFE_INTEGER, Math.round(value * PER_SHOWN[unit]))

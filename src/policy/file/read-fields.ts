@@ -1,23 +1,23 @@
 /**
- * Checks a parsed JSON value against a table of fields. It finds all problems at once, each with its path and what is
- * valid.
+ * Validates a parsed JSON value against a table of fields. It reports all problems at once, each with its path and the
+ * valid values.
  */
 import { nearest } from "../../beacon/nearest-name.js";
 import { expected, type FieldSpec, isUnique, object, type ObjectSpec } from "./field-spec.js";
 
 export interface Problem {
-  /** `rules.links[0].node`; empty for the file as a whole. */
+  /** The path looks like `rules.links[0].node`. It is empty if the problem concerns the whole file. */
   path: string;
   message: string;
 }
 
 export interface Findings {
   problems: Problem[];
-  /** Unknown fields: errors in version 2, warnings in version 1. */
+  /** Unknown fields are listed separately, because they are errors in version 2 but warnings in version 1. */
   unknown: Problem[];
 }
 
-/** Without problems, the value has the type `FieldsOf` these fields. */
+/** Validates the file. If there are no problems, the caller can cast it to the `FieldsOf` type of these fields. */
 export function readFields(fields: ObjectSpec["fields"], file: unknown): Findings {
   const problems: Problem[] = [];
   const unknown: Problem[] = [];
@@ -67,7 +67,8 @@ function unknownField(key: string, known: readonly string[]): string {
 }
 
 function shown(value: unknown): string {
-  if (typeof value === "number" || value === undefined) return String(value); // in JSON, NaN and Infinity would be null
+  // JSON.stringify would show NaN and Infinity as null.
+  if (typeof value === "number" || value === undefined) return String(value);
   const text = JSON.stringify(value);
   return text.length > 60 ? `${text.slice(0, 57)}...` : text;
 }

@@ -1,13 +1,13 @@
 /**
- * The values by which policies choose a node, in the units of the signed records. A limit, a term of the score and a
- * preference are each one line here. What the file's fields are is in policy-fields.ts.
+ * Lists the values by which policies choose a node, in the units of the signed records. Each limit and each term of the
+ * score is one line here. policy-fields.ts defines the matching fields of the file.
  */
 
-/** Decision records contain these names. `score` is in millionths. */
+/** Decision records contain these unit names. The unit `score` is a millionth. */
 export const UNITS = ["us", "ppm", "microusd", "microusd-per-gb", "count", "yes-no", "score", "kbps"] as const;
 export type Unit = (typeof UNITS)[number];
 
-/** So many of the unit are one of what people write and read: ms, percent, dollars, Mbit/s. */
+/** Each factor converts a displayed value (ms, percent, dollars, Mbit/s) to the internal unit. */
 export const PER_SHOWN: Readonly<Record<Unit, number>> = {
   us: 1_000,
   ppm: 10_000,
@@ -19,7 +19,7 @@ export const PER_SHOWN: Readonly<Record<Unit, number>> = {
   kbps: 1_000,
 };
 
-/** Of a candidate. `subject`: in the policy's `unknown`. */
+/** The table gives the unit of each candidate value. `subject` is the value's key in a policy's `unknown` object. */
 export const VALUES = {
   latencyUs: { unit: "us", subject: "latency" },
   jitterUs: { unit: "us", subject: "jitter" },
@@ -29,18 +29,18 @@ export const VALUES = {
   reputationPpm: { unit: "score", subject: "reputation" },
   freeBandwidthKbit: { unit: "kbps", subject: "bandwidth" },
   disputedLinks: { unit: "count", subject: "link" },
-  /** Of its links and of other nodes' copies, so they are computed for each policy. */
+  /** The last two values depend on a policy's link targets and jobs, so they are computed for each policy. */
   link: { unit: "us", subject: "link" },
   copies: { unit: "count", subject: "workloads" },
 } as const satisfies Record<string, { unit: Unit; subject: string }>;
 export type ValueName = keyof typeof VALUES;
 
-/** Of all others, less is better. */
+/** Returns true if a higher value is better, and false if a lower one is. */
 export function isMoreBetter(value: ValueName): boolean {
   return value === "reputationPpm" || value === "freeBandwidthKbit";
 }
 
-/** Fields of `rules` that limit one value, in the order of decision records. */
+/** Maps each field of `rules` to the value that it limits. Decision records keep the rules in this order. */
 export const LIMITS = {
   max_latency_ms: "latencyUs",
   max_jitter_ms: "jitterUs",
@@ -55,26 +55,26 @@ export type LimitName = keyof typeof LIMITS;
 export const LIMIT_NAMES = Object.keys(LIMITS) as LimitName[];
 
 /**
- * In the order of decision records. `range` and `prefer`: their names in the file's `scoring`; the weight has the term's
- * own. `felt`: the smallest difference that counts. Smaller ones are within the measurement's own error, or no workload
- * feels them.
+ * Lists the terms of the score, in the order of decision records. `range` and `prefer` are the term's names in the
+ * file's `scoring` object. `minDifference` is the smallest difference that counts: a smaller one is measurement noise,
+ * or does not affect a workload.
  */
 export const TERMS = {
-  // 0.5 ms. Within a datacenter, it differs by up to that from one measurement to the next.
+  // Within a datacenter, latency varies by up to 0.5 ms from one measurement to the next.
   latency: { of: "latencyUs", range: "latency_ms", prefer: "low_latency", felt: 500 },
-  // A price has no error.
+  // A price is exact, so every difference counts.
   price: { of: "priceMicroUsdPerGb", range: "price_per_gb", prefer: "low_price", felt: 0 },
-  // 0.01: a few lost probes.
+  // A few lost probes change a reputation by 0.01.
   reputation: { of: "reputationPpm", range: "reputation", prefer: "high_reputation", felt: 10_000 },
-  // Events that have just arrived, and are gone a moment later.
+  // One or two queued events are usually gone a moment later.
   queue: { of: "queueDepth", range: "queue_depth", prefer: "short_queue", felt: 2 },
   jitter: { of: "jitterUs", range: "jitter_ms", prefer: "low_jitter", felt: 500 },
-  // 0.1 %.
+  // Loss differences below 0.1 % do not count.
   loss: { of: "lossPpm", range: "packet_loss", prefer: "low_loss", felt: 1_000 },
-  // 0.1 ms: a request can need several answers of a database.
+  // Even 0.1 ms counts, because one request can need several round trips to a database.
   link: { of: "link", range: "link_ms", prefer: "near_link", felt: 100 },
   spread: { of: "copies", range: "copies", prefer: "few_copies", felt: 0 },
-  // 10 Mbit/s. What is in use changes by more within an hour.
+  // The bandwidth in use varies by more than 10 Mbit/s within an hour.
   bandwidth: { of: "freeBandwidthKbit", range: "bandwidth_mbit", prefer: "more_bandwidth", felt: 10_000 },
 } as const;
 export type TermName = keyof typeof TERMS;

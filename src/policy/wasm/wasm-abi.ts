@@ -1,16 +1,18 @@
 /**
- * What the host and a policy module exchange. For profile `ibrl`, version 1, that is a batch of candidates in, and one
- * verdict for each out. The integers are little-endian and in the units of the signed records; unknown is -1. C and
- * AssemblyScript can read them in place. Authors of modules find the same in docs/reference/wasm-policies.md.
+ * Encodes what the host and a policy module exchange. In profile `ibrl`, version 1, the module gets a batch of
+ * candidates and returns one verdict for each. Integers are little-endian and in the units of the signed records, and
+ * -1 means unknown. C and AssemblyScript can read them in place. docs/reference/wasm-policies.md describes this for
+ * module authors.
  *
  *   in    u32 version, u32 count, u32 recordBytes (112), u32 0; count records; texts
- *   out   u32 version, u32 count;  count of { u32 pass (0 or 1), u32 reason offset, u32 reason bytes, u32 0, i64 score (0 to 1,000,000) }
+ *   out   u32 version, u32 count; count of { u32 pass (0 or 1), u32 reason offset, u32 reason bytes, u32 0,
+ *         i64 score (0 to 1,000,000) }
  */
 import { toBits } from "../../beacon/records/capabilities.js";
 import type { LatencySource } from "../../beacon/records/record.js";
 import type { Candidate } from "../evaluate/candidate.js";
 
-/** In the order of the batch's records. */
+/** Each record of a batch starts with these values, in this order. */
 export const FIGURES = [
   "latencyUs",
   "jitterUs",
@@ -22,11 +24,14 @@ export const FIGURES = [
   "workloads",
 ] as const;
 
-/** What a module gets of a node. Units of the signed records; unknown is undefined, and absent in Rego. */
+/**
+ * A node as a module sees it, in the units of the signed records. An unknown value is undefined, and absent in Rego's
+ * input.
+ */
 export interface WasmCandidate extends Partial<Pick<Candidate, (typeof FIGURES)[number] | "alive">> {
   node: string;
   datacenter: string;
-  /** It has a record that is signed with a trusted key. */
+  /** This is true if the node has a record that is signed with a trusted key. */
   verified: boolean;
   latencySource?: LatencySource | undefined;
   capabilities: readonly string[];
@@ -34,13 +39,13 @@ export interface WasmCandidate extends Partial<Pick<Candidate, (typeof FIGURES)[
 
 export interface WasmVerdict {
   pass: boolean;
-  /** 0 to 1,000,000. Higher is better. */
+  /** The score is from 0 to 1,000,000, and higher is better. */
   scorePpm: number;
   reason: string;
 }
 
 export const ABI_VERSION = 1;
-/** A score is 0 to 1, as in a policy file. */
+/** This stands for a score of 1, the maximum in a policy file too. */
 export const MAX_SCORE_PPM = 1_000_000;
 const HEADER_BYTES = 16;
 const RECORD_BYTES = 112;
@@ -85,12 +90,12 @@ function figuresOf(candidate: WasmCandidate): bigint[] {
   ];
 }
 
-/** The module has broken the rules of its profile, or given up. */
+/** Reports that a module violated the ABI of its profile, or aborted. */
 export class AbiError extends Error {
   override readonly name = "AbiError";
 }
 
-/** `pointer` and `length` come from the module, so everything is checked. Throws AbiError. */
+/** Decodes a module's result. `pointer` and `length` come from the module, so they are checked too. Throws AbiError. */
 export function decodeVerdicts(memory: Uint8Array, pointer: number, length: number, count: number): WasmVerdict[] {
   const expected = RESULT_HEADER_BYTES + count * RESULT_BYTES;
   if (length < expected || pointer + length > memory.length) {

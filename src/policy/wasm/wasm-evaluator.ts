@@ -1,7 +1,7 @@
 /**
- * A WebAssembly module as an Evaluator. Two rules always apply beside it: a node that is down or not verified is
- * excluded. A module has no mode and counts as `enforce`, also if a workload moves after a failure. If it fails
- * (WasmPolicyError), there is no decision, so no node is chosen. A lenient module passes a node with a low score.
+ * Adapts a WebAssembly module to the Evaluator interface. Nodes that are down or not verified are always excluded,
+ * whatever the module returns. A module always counts as `enforce`, even during failover; to be lenient, it passes a
+ * node with a low score. If the module fails with WasmPolicyError, no node is chosen.
  */
 import { recordable } from "../../beacon/records/fields.js";
 import { applyRules } from "../evaluate/apply-rules.js";
@@ -23,18 +23,21 @@ import { WasmHost, type WasmHostOptions } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
 import { PPM } from "../../beacon/records/fields.js";
 
-/** The module's score as a term, so that it is in decision records like that of a policy file. */
+/**
+ * The module's score is recorded as a single term, so that decision records have the same form as for a policy file.
+ */
 const TERM: TermStatement = { name: "module", unit: "score", weight: 1, unknown: "reject", best: PPM, worst: 0 };
 
 export class WasmEvaluator implements Evaluator {
   readonly identity: PolicyIdentity;
   readonly policy = undefined;
-  /** A module is too large for a decision record, which contains only its hash. */
+  /** A module is too large for a decision record, which stores only its hash. */
   readonly file = undefined;
   readonly #host: WasmHost;
 
   /**
-   * `name`: the one under which it is stored, or that of its file. Throws WasmPolicyError `refused`. Starts nothing.
+   * Checks the module without running it, and throws WasmPolicyError `refused` if it is not allowed. `name` is its
+   * stored name or file name.
    */
   constructor(module: Uint8Array, name: string, options: WasmHostOptions = {}) {
     this.#host = new WasmHost(module, options);
@@ -45,7 +48,7 @@ export class WasmEvaluator implements Evaluator {
     return this.#host.profile;
   }
 
-  /** Rejects with WasmPolicyError. */
+  /** Rejects with WasmPolicyError if the module fails. */
   async evaluate({ table, job }: Batch): Promise<Evaluation> {
     const verdicts = (await this.#host.evaluate(table.candidates.map(wasmCandidateOf))).map((verdict) => ({
       ...verdict,
@@ -75,7 +78,7 @@ export class WasmEvaluator implements Evaluator {
     };
   }
 
-  /** Ends the worker. Another evaluation would start a new one. */
+  /** Stops the worker thread. A later evaluation starts a new one. */
   async close(): Promise<void> {
     await this.#host.close();
   }

@@ -1,8 +1,8 @@
 /**
- * Runs one WebAssembly policy in a worker of its own, so that a module that loops, crashes or takes too much memory
- * cannot block the sidecar. The module is compiled once for each worker. Each batch of candidates gets a new instance,
- * so a module cannot keep data from one batch to the next. After the deadline the worker is terminated, and the next
- * call starts another.
+ * Runs one WebAssembly policy in its own worker thread, so that a module that loops, crashes or takes too much memory
+ * cannot block the sidecar. Each worker compiles the module once. Each batch of candidates gets a new instance, so a
+ * module cannot keep data between batches. A worker that misses the deadline is terminated, and the next call starts
+ * another.
  */
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
@@ -11,11 +11,11 @@ import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
 import type { WasmAnswer } from "./wasm-worker.js";
 
 export type WasmFault =
-  | "refused" // it is not allowed, and was never compiled
-  | "no-start" // it did not compile, lacks an export, or its start function trapped
+  | "refused" // The module is not allowed, and was never compiled.
+  | "no-start" // The module did not compile, lacks an export, or trapped in its start function.
   | "deadline"
-  | "trap" // it crashed: unreachable, out of memory, stack overflow, opa_abort
-  | "bad-answer"; // a pointer, a count or a verdict is not valid
+  | "trap" // The module crashed: unreachable, out of memory or stack overflow.
+  | "bad-answer"; // The module returned an invalid pointer, count or verdict, or called opa_abort.
 
 export class WasmPolicyError extends Error {
   override readonly name = "WasmPolicyError";
@@ -28,18 +28,18 @@ export class WasmPolicyError extends Error {
 }
 
 export interface WasmHostObserver {
-  /** Called after each batch, also if it failed. */
+  /** The host calls this after each batch, even a failed one. */
   evaluated(elapsedMs: number, fault: WasmFault | undefined): void;
   killed(): void;
 }
 
 export interface WasmHostOptions {
-  /** For one batch. A worker's first batch includes the compilation. Default: 1,000. */
+  /** This timeout applies to each batch, and defaults to 1,000 ms. A worker's first batch includes the compilation. */
   deadlineMs?: number;
   observer?: WasmHostObserver;
 }
 
-/** For the worker's JavaScript. The module's memory is limited by inspectModule(). */
+/** These limits apply only to the worker's JavaScript. inspectModule() limits the module's own memory. */
 const WORKER_LIMITS = { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 16, stackSizeMb: 1 };
 
 export class WasmHost {
@@ -48,7 +48,7 @@ export class WasmHost {
   #worker: Worker | undefined;
   #last: Promise<unknown> = Promise.resolve();
 
-  /** Throws WasmPolicyError `refused`. Starts nothing. */
+  /** Checks the module without starting a worker, and throws WasmPolicyError `refused` if it is not allowed. */
   constructor(
     private readonly module: Uint8Array,
     private readonly options: WasmHostOptions = {},
@@ -59,7 +59,7 @@ export class WasmHost {
     this.hash = createHash("sha256").update(module).digest("hex");
   }
 
-  /** One verdict for each candidate, in their order. Rejects with WasmPolicyError. */
+  /** Returns one verdict per candidate, in order. Concurrent calls run one at a time. Rejects with WasmPolicyError. */
   evaluate(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
     const turn = this.#last.then(() => this.#run(candidates));
     this.#last = turn.catch(() => undefined);
@@ -97,8 +97,8 @@ export class WasmHost {
       };
       const lose = (fault: WasmFault, detail: string): void => {
         settle();
-        this.#worker = undefined; // after a fault, the next call starts a new one
-        worker.on("error", () => {}); // later errors of this worker do not matter
+        this.#worker = undefined; // The next call starts a new worker.
+        worker.on("error", () => {}); // Later errors of the discarded worker are ignored.
         void worker.terminate();
         reject(new WasmPolicyError(fault, detail));
       };

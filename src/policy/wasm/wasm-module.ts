@@ -1,17 +1,22 @@
 /**
- * Checks if a WebAssembly module may run as a policy, before it is compiled. A worker's resourceLimits do not limit
- * WebAssembly memory. So the module's memory and tables must declare a maximum that is small enough. Binary format:
- * WebAssembly Core 2.0, section 5. The exports are checked after the compilation (wasm-worker.ts). The page for authors
- * is docs/reference/wasm-policies.md.
+ * Checks whether a WebAssembly module may run as a policy, before it is compiled. A worker's resourceLimits do not
+ * cover WebAssembly memory, so the module must declare small enough maximums for its memory and tables. The binary
+ * format is in WebAssembly Core 2.0, section 5. wasm-worker.ts checks the exports after compilation.
  */
 
-/** `ibrl`: no imports, ABI in wasm-abi.ts. `opa`: made by `opa build -t wasm`; the host provides the memory. */
+/**
+ * An `ibrl` module has no imports and uses the ABI of wasm-abi.ts. An `opa` module comes from `opa build -t wasm` and
+ * imports its memory.
+ */
 export type WasmProfile = "ibrl" | "opa";
 
-/** 16 MiB are enough for 50,000 candidates with their verdicts, 4 MiB for a module of `opa build`, which contains OPA's evaluator. */
+/**
+ * A memory of 16 MiB fits 50,000 candidates with their verdicts. A module of 4 MiB fits the output of `opa build`,
+ * which includes OPA's evaluator.
+ */
 export const WASM_LIMITS = { moduleBytes: 4 * 1024 * 1024, memoryPages: 256, tableElements: 65_536 };
 
-/** Everything that modules of `opa build` import (Open Policy Agent, "WebAssembly", ABI 1.x). */
+/** Modules from `opa build` import only these names (Open Policy Agent, "WebAssembly", ABI 1.x). */
 export const OPA_IMPORTS = [
   "memory",
   "opa_abort",
@@ -27,12 +32,12 @@ export type ModuleVerdict = { ok: true; profile: WasmProfile } | { ok: false; de
 
 interface Declared {
   imports: { module: string; name: string }[];
-  /** The maximum of each; undefined if it declares none. */
+  /** The lists have the maximum size of each memory and table, or undefined for one that declares none. */
   memories: (number | undefined)[];
   tables: (number | undefined)[];
 }
 
-/** Never throws. */
+/** Returns the module's profile, or the reason why it is not allowed. The function never throws. */
 export function inspectModule(bytes: Uint8Array): ModuleVerdict {
   try {
     if (bytes.length > WASM_LIMITS.moduleBytes)
@@ -71,7 +76,7 @@ function profileOf({ imports, memories, tables }: Declared): WasmProfile {
   return "ibrl";
 }
 
-/** Its message completes "the module …". */
+/** The message of this error completes a sentence that starts with "the module". */
 class Refusal extends Error {}
 
 const SECTION = { import: 2, table: 4, memory: 5 } as const;
@@ -100,7 +105,7 @@ function readImport(section: Reader, declared: Declared): void {
   const kind = section.byte();
   if (kind === EXTERNAL.function) section.u32();
   else if (kind === EXTERNAL.table) declared.tables.push(readTable(section));
-  else if (kind === EXTERNAL.memory) readMaximum(section); // the host creates it, with its own maximum
+  else if (kind === EXTERNAL.memory) readMaximum(section); // The host creates an imported memory and sets its maximum.
   else if (kind === EXTERNAL.global) section.part(2);
   else throw new Refusal(`imports something of kind ${kind}`);
 }
@@ -111,11 +116,14 @@ function readTable(section: Reader): number | undefined {
   return readMaximum(section);
 }
 
-/** Flags: 0 no maximum, 1 a maximum. From 2 on, the memory is shared or 64-bit, which is not allowed. */
+/**
+ * Reads a size limit. Flag 0 means no maximum, and 1 means that one follows. Higher flags mark a shared or 64-bit
+ * memory, which is refused.
+ */
 function readMaximum(section: Reader): number | undefined {
   const flags = section.byte();
   if (flags > 1) throw new Refusal("has a shared or 64-bit memory");
-  section.u32(); // the minimum
+  section.u32(); // The minimum is skipped.
   return flags === 1 ? section.u32() : undefined;
 }
 
@@ -132,7 +140,7 @@ class Reader {
     return this.#take(1)[0] as number;
   }
 
-  /** LEB128, the format of all counts and sizes. */
+  /** Reads an unsigned LEB128 number, the encoding of all counts and sizes. */
   u32(): number {
     let value = 0;
     for (let shift = 0; shift < 35; shift += 7) {

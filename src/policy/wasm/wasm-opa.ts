@@ -1,12 +1,12 @@
 /**
- * Profile `opa`: runs a module of `opa build -t wasm -e ibrl/verdicts`, by Open Policy Agent's WebAssembly ABI 1.2 (its
- * docs, "Integrating with OPA via WebAssembly"). The input is the JSON `{version: 1, candidates: [WasmCandidate]}`. The
- * entrypoint returns an array of `{pass, score_ppm, reason}`, one for each candidate, in the same order. A module that
- * needs builtins of the host is not allowed.
+ * Runs a module that `opa build -t wasm -e ibrl/verdicts` made, using Open Policy Agent's WebAssembly ABI 1.2 (see
+ * "Integrating with OPA via WebAssembly" in its docs). The input is the JSON `{version: 1, candidates:
+ * [WasmCandidate]}`. The entrypoint returns an array of `{pass, score_ppm, reason}`, one for each candidate, in the
+ * same order. A module that needs builtins from the host is refused.
  */
 import { ABI_VERSION, AbiError, MAX_SCORE_PPM, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 
-/** Functions of the module. Their arguments and results are numbers, pointers among them. */
+/** The module must export these functions. Their arguments and results are numbers or pointers. */
 const NEEDED = [
   "opa_malloc",
   "opa_json_parse",
@@ -17,7 +17,7 @@ const NEEDED = [
   "entrypoints",
 ] as const;
 type OpaExports = Readonly<Record<(typeof NEEDED)[number], (...numbers: number[]) => number>>;
-/** For an answer in the module's memory, which ends with a NUL. */
+/** This bounds the search for the NUL that ends a string in the module's memory. */
 const MAX_TEXT_BYTES = 8 * 1024 * 1024;
 const INITIAL_PAGES = 32;
 const ENTRYPOINT = "ibrl/verdicts";
@@ -58,7 +58,7 @@ export function opaPolicy(
     const none = put("{}");
     const data = opa.opa_json_parse(none.at, none.length);
     const input = put(JSON.stringify({ version: ABI_VERSION, candidates }));
-    // Reserved, entrypoint, data, input and its bytes, heap, and format: 0 is JSON.
+    // The arguments are: reserved, entrypoint, data, input address, input length, heap pointer, and format (0 is JSON).
     const answer = text(opa.opa_eval(0, entrypoint, data, input.at, input.length, opa.opa_heap_ptr_get(), 0));
     return readAnswer(answer, candidates.length);
   };

@@ -1,4 +1,4 @@
-/** The worker thread of wasm-host.ts. It compiles one module, then evaluates batches. */
+/** This is the worker thread of wasm-host.ts. It compiles one module and then evaluates batches of candidates. */
 import { parentPort, workerData } from "node:worker_threads";
 import { AbiError, decodeVerdicts, encodeBatch, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import type { WasmFault } from "./wasm-host.js";

@@ -1,4 +1,7 @@
-/** The part of the WebAssembly JavaScript interface that we use: TypeScript has it only with the whole of the DOM. */
+/**
+ * Declares the part of the WebAssembly JavaScript API that is used here. TypeScript ships these types only with the
+ * whole DOM library.
+ */
 declare namespace WebAssembly {
   class Module {
     constructor(bytes: Uint8Array<ArrayBuffer>);
