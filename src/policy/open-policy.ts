@@ -2,8 +2,9 @@
  * Creates an Evaluator from a policy's bytes. They are a WebAssembly module if they start with its magic number, and
  * otherwise JSON.
  */
+import { readEarlierPolicy } from "./earlier-releases.js";
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
-import { readEarlierPolicy, readPolicy } from "./file/policy-file.js";
+import { readPolicy } from "./file/policy-file.js";
 import type { Problem } from "./file/read-fields.js";
 import { WasmEvaluator } from "./wasm/wasm-evaluator.js";
 import { type WasmHostOptions, WasmPolicyError } from "./wasm/wasm-host.js";
@@ -21,7 +22,7 @@ export type OpenedPolicy =
 
 /**
  * Parses a policy without running it, and never throws. `name` is used for a module, which has no name of its own. If
- * `isInUse` is true, an invalid file is parsed again as earlier releases did.
+ * `isInUse` is true, an invalid file is parsed again as release 0.1 does.
  */
 export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOptions = {}, isInUse = false): OpenedPolicy {
   if (Buffer.compare(bytes.subarray(0, WASM_MAGIC.length), WASM_MAGIC) !== 0) {

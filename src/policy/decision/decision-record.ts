@@ -4,6 +4,7 @@
  */
 import { type Candidate, CANDIDATE } from "../evaluate/candidate.js";
 import type { Decision } from "../decide.js";
+import { RULES_VERSION_CODEC } from "../earlier-releases.js";
 import { type Limits, ROLES, type Status, STATUS_NAMES, VERDICTS } from "../evaluate/evaluator.js";
 import type { PolicyInputs } from "../evaluate/policy-inputs.js";
 import type { LinkTarget } from "../file/policy.js";
@@ -17,7 +18,6 @@ import {
   int,
   list,
   mark,
-  MAX_U32,
   message,
   name,
   type Of,
@@ -132,12 +132,8 @@ export const RECORDED_CANDIDATE = message({
 
 const count = int(MAX_CANDIDATES);
 export const DECISION_FIELDS = {
-  /** This is the version of the decision algorithm. Version 1 is absent on the wire. */
-  rules: as(
-    int(MAX_U32),
-    (version) => version || 1,
-    (version) => (version === 1 ? 0 : version),
-  ),
+  /** This is the version of the decision algorithm. */
+  rules: RULES_VERSION_CODEC,
   node: name,
   datacenter: name,
   decidedAtMs: time,

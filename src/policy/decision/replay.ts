@@ -6,9 +6,10 @@ import { CandidateTable } from "../evaluate/candidate-table.js";
 import { decideAmong, type Decision, type OverAll, type Policies } from "../decide.js";
 import { DECISION } from "./decision-codec.js";
 import { type DecisionRecord, type RecordedPolicy, recordOf, RULES } from "./decision-record.js";
+import { readEarlierPolicy } from "../earlier-releases.js";
 import type { Evaluator } from "../evaluate/evaluator.js";
 import { JsonEvaluator } from "../evaluate/json-evaluator.js";
-import { readEarlierPolicy, readPolicy } from "../file/policy-file.js";
+import { readPolicy } from "../file/policy-file.js";
 
 export type Replay =
   | { ok: true; decision: Decision; same: boolean; differences: readonly string[] }
@@ -19,7 +20,7 @@ export type Replay =
 type ModuleOf = (policy: RecordedPolicy) => Promise<Evaluator | undefined>;
 
 /**
- * Replays a decision. If the result differs, it also tries the policy parser of earlier releases, which may have made
+ * Replays a decision. If the result differs, it also tries the policy parser of release 0.1, which may have made
  * the record.
  */
 export async function replay(record: DecisionRecord, moduleOf: ModuleOf = async () => undefined): Promise<Replay> {

@@ -32,20 +32,10 @@ export function readPolicy(bytes: Uint8Array): ReadPolicy {
   return readAs(bytes, fieldsOf);
 }
 
-/**
- * Parses a policy as release 0.1 did: names are case-sensitive, and the last of two equal names wins. Workloads that
- * were placed with such a policy can still move, and their decisions can be replayed.
- */
-export function readEarlierPolicy(bytes: Uint8Array): ReadPolicy {
-  return readAs(bytes, (text) => {
-    const value: unknown = JSON.parse(text);
-    return isObject(value) && value["version"] === 2 ? readV2(value) : readV1(value);
-  });
-}
-
 type Read = Findings & { ineffectiveRules: Problem[]; policy: () => Policy };
 
-function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPolicy {
+/** Applies the size limit, runs `read` on the text, and turns syntax errors into problems. */
+export function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPolicy {
   if (bytes.length > MAX_POLICY_BYTES)
     return failed("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
@@ -86,7 +76,8 @@ function fieldsOf(text: string): Read {
   return { ...read, problems: [{ path: "version", message }] };
 }
 
-function readV1(value: unknown): Read {
+/** Validates a version 1 file, which is the format of Vistara Hypercore. */
+export function readV1(value: unknown): Read {
   const file = withoutNulls(value);
   const { problems, unknown } = readFields(VERSION_1, file);
   const unknownIn2 = new Set(readFields(VERSION_2, value).unknown.map(({ path }) => path));
@@ -119,7 +110,8 @@ function impossibleCapabilities({ rules }: FileV1): Problem[] {
   );
 }
 
-function readV2(file: unknown): Read {
+/** Validates a version 2 file, in which unknown and conflicting fields are errors. */
+export function readV2(file: unknown): Read {
   const { problems, unknown } = readFields(VERSION_2, file);
   const all = [...problems, ...unknown];
   return {

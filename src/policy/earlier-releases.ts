@@ -1,0 +1,31 @@
+/** Reads the policies and decision records of release 0.1, which can still be in jobs, in Consul KV and in proof files. */
+import { as, int, MAX_U32 } from "../beacon/records/fields.js";
+import { readAs, type ReadPolicy, readV1, readV2 } from "./file/policy-file.js";
+import { isObject } from "./file/read-fields.js";
+
+/**
+ * Release 0.1 decides by version 1 of the algorithm: a node's latency, jitter and loss are self-reported, and its free
+ * bandwidth always counts.
+ */
+const RULES_OF_RELEASE_0_1 = 1;
+
+/**
+ * This codec stores the version of the decision algorithm. Records of release 0.1 have no such field, so their version
+ * is written as 0, which protobuf omits. They then encode to their signed bytes again.
+ */
+export const RULES_VERSION_CODEC = as(
+  int(MAX_U32),
+  (version) => version || RULES_OF_RELEASE_0_1,
+  (version) => (version === RULES_OF_RELEASE_0_1 ? 0 : version),
+);
+
+/**
+ * Parses a policy as release 0.1 does: names are case-sensitive, and the last of two equal names wins. Workloads that
+ * were placed with such a policy can still move, and their decisions can be replayed.
+ */
+export function readEarlierPolicy(bytes: Uint8Array): ReadPolicy {
+  return readAs(bytes, (text) => {
+    const value: unknown = JSON.parse(text);
+    return isObject(value) && value["version"] === 2 ? readV2(value) : readV1(value);
+  });
+}
