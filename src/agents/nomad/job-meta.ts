@@ -121,7 +121,7 @@ const source = as(
 const fields = {
   source: { ...source, wire: "" },
   orderHash: matching(/^\w+$/),
-  /** The job reserves this much CPU. Jobs of earlier releases lack the field and reserve 1,000 MHz per core. */
+  /** The job reserves this much CPU. If the field is absent, the job reserves 1,000 MHz per core. */
   cpuMhz: lax(json(count)),
   /** The field is absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {

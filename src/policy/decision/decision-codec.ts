@@ -46,7 +46,8 @@ export function fitRecord(record: DecisionRecord, maxBytes = MAX_BYTES): Decisio
   const sizes = entries.map(({ length }) => length + 4); // Protobuf adds a tag and a length to each entry.
   const budget = maxBytes - SPARE_BYTES - encode({ ...record, candidates: [] }).length;
   if (sum(sizes) <= budget) return record;
-  let [kept, used] = [0, 0];
+  let kept = 0;
+  let used = 0;
   const restBytes = (count: number): number => HASH_BYTES + BRIEF_BYTES * Math.min(count, MAX_BRIEF);
   for (const size of sizes) {
     if (used + size + restBytes(sizes.length - kept) > budget) break;

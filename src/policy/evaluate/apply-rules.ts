@@ -58,7 +58,8 @@ export function bestStanding(statuses: Uint8Array): Uint32Array {
 
 /** Returns the minimum and maximum of the values at the indices `counted`, or undefined if all are unknown. */
 export function boundsOf(values: Column, counted: Uint32Array): { min: number; max: number } | undefined {
-  let [min, max] = [Infinity, -Infinity];
+  let min = Infinity;
+  let max = -Infinity;
   for (let i = 0; i < counted.length; i++) {
     const value = values[counted[i] as number] as number;
     if (value < 0) continue;

@@ -7,15 +7,10 @@
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
+import type { WasmAnswer, WasmFault } from "./wasm-messages.js";
 import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
-import type { WasmAnswer } from "./wasm-worker.js";
 
-export type WasmFault =
-  | "refused" // The module is not allowed, and was never compiled.
-  | "no-start" // The module did not compile, lacks an export, or trapped in its start function.
-  | "deadline"
-  | "trap" // The module crashed: unreachable, out of memory or stack overflow.
-  | "bad-answer"; // The module returned an invalid pointer, count or verdict, or called opa_abort.
+export type { WasmFault };
 
 export class WasmPolicyError extends Error {
   override readonly name = "WasmPolicyError";

@@ -1,11 +1,9 @@
 /** This is the worker thread of wasm-host.ts. It compiles one module and then evaluates batches of candidates. */
 import { parentPort, workerData } from "node:worker_threads";
 import { AbiError, decodeVerdicts, encodeBatch, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
-import type { WasmFault } from "./wasm-host.js";
+import type { WasmAnswer, WasmFault } from "./wasm-messages.js";
 import type { WasmProfile } from "./wasm-module.js";
 import { opaPolicy } from "./wasm-opa.js";
-
-export type WasmAnswer = { ok: true; verdicts: WasmVerdict[] } | { ok: false; fault: WasmFault; detail: string };
 
 const {
   module: bytes,
