@@ -7,22 +7,22 @@
  *   const [first] = requireMatch(decision).best(1);
  */
 import type { NodeView } from "../beacon/trust/node-view.js";
-import { worseOf } from "./evaluate/apply-rules.js";
+import { worseStatuses } from "./evaluate/apply-rules.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
-import { candidatesOf, isUnrated, type Surroundings } from "./evaluate/candidates.js";
+import { candidatesOf, areReputationsPending, type CandidateContext } from "./evaluate/candidates.js";
 import {
   type Evaluation,
   type Evaluator,
   type Limits,
-  type Reasons,
+  type CandidateReasons,
   ROLES,
   STATUS,
-  type Status,
+  type CandidateStatus,
   STATUS_NAMES,
 } from "./evaluate/evaluator.js";
 import { policyInputsOf } from "./evaluate/policy-inputs.js";
-import type { Range, TrafficPart } from "./file/policy.js";
+import type { ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
 import { warnedHosts } from "./warned.js";
 
@@ -31,9 +31,9 @@ export type Role = (typeof ROLES)[number];
  * These values are computed over all candidates. A shortened record lacks some candidates, so its replay takes them
  * from the record.
  */
-export interface OverAll {
+export interface RecordedScales {
   /** Each policy has a map from a term's name to the values that score 1 and 0. */
-  scales: Partial<Record<Role, ReadonlyMap<string, Range> | undefined>>;
+  scales: Partial<Record<Role, ReadonlyMap<string, ScoreRange> | undefined>>;
   /** The list has the best score, followed by the best value of each preference. */
   bestValues: readonly number[];
 }
@@ -73,7 +73,7 @@ export interface MoveReason {
   brokenForMs?: number;
 }
 
-export interface DecideInput extends Surroundings {
+export interface DecideInput extends CandidateContext {
   nodes: readonly NodeView[];
   policies: Policies;
   request?: PlacementRequest;
@@ -88,34 +88,34 @@ export interface DecideInput extends Surroundings {
   warned?: ReadonlyMap<string, string>;
 }
 
-export interface Ranked {
+export interface RankedNode {
   node: string;
   /** The best node has rank 1. An excluded node has no rank. */
   place: number | undefined;
   /** Tied nodes, which only the hash tie-breaker orders, share the rank of the first of them. */
   sharedPlace: number | undefined;
   candidate: Candidate;
-  status: Status;
+  status: CandidateStatus;
   scorePpm: number;
   /** This is the score after rounding to the policy's tolerance, which the ranking compares. */
   comparedPpm: number;
 }
 
-export interface Applied {
+export interface AppliedPolicy {
   role: Role;
   evaluator: Evaluator;
   evaluation: Evaluation;
 }
 
 /** Ranking.decidedBy() returns these names if two nodes are tied and their order is arbitrary. */
-const BY_CHANCE: ReadonlySet<string> = new Set(["hash", "name"]);
+const ARBITRARY_TIE_BREAKERS: ReadonlySet<string> = new Set(["hash", "name"]);
 
 export class Decision {
-  #indexOf: Map<string, number> | undefined;
+  #indexByNode: Map<string, number> | undefined;
 
   constructor(
     readonly table: CandidateTable,
-    readonly applied: readonly Applied[],
+    readonly applied: readonly AppliedPolicy[],
     readonly ranking: Ranking,
     readonly request: PlacementRequest,
     readonly nowMs: number,
@@ -124,17 +124,17 @@ export class Decision {
   /**
    * Returns up to `count` of the best nodes that are not excluded. Nodes that violate a permissive policy come last.
    */
-  best(count: number): Ranked[] {
-    return this.#placed(this.ranking.best(count));
+  best(count: number): RankedNode[] {
+    return this.#toRankedNodes(this.ranking.best(count));
   }
 
   /** Returns all candidates in rank order, with the excluded ones last. */
-  all(): Ranked[] {
-    return this.#placed([...this.ranking.order()]);
+  all(): RankedNode[] {
+    return this.#toRankedNodes([...this.ranking.order()]);
   }
 
   /** Returns the candidates that are not excluded, in rank order. */
-  able(): Ranked[] {
+  able(): RankedNode[] {
     return this.all().filter(({ status }) => status !== "excluded");
   }
 
@@ -144,12 +144,12 @@ export class Decision {
 
   /** Returns the node's index in the candidate table, or undefined if it was not a candidate. */
   indexOf(node: string): number | undefined {
-    this.#indexOf ??= new Map(this.table.candidates.map((candidate, index) => [candidate.node, index]));
-    return this.#indexOf.get(node);
+    this.#indexByNode ??= new Map(this.table.candidates.map((candidate, index) => [candidate.node, index]));
+    return this.#indexByNode.get(node);
   }
 
   /** Returns each policy's rule and term results for the node. The list is empty if the node was not a candidate. */
-  reasonsFor(node: string): { role: Role; reasons: Reasons }[] {
+  reasonsFor(node: string): { role: Role; reasons: CandidateReasons }[] {
     const index = this.indexOf(node);
     return index === undefined ? [] : this.reasonsAt(index);
   }
@@ -159,21 +159,21 @@ export class Decision {
     return this.all().find((ranked) => ranked.node === node)?.place;
   }
 
-  reasonsAt(index: number): { role: Role; reasons: Reasons }[] {
+  reasonsAt(index: number): { role: Role; reasons: CandidateReasons }[] {
     return this.applied.map(({ role, evaluation }) => ({ role, reasons: evaluation.reasonsFor(index) }));
   }
 
-  count(status: Status): number {
+  count(status: CandidateStatus): number {
     return this.ranking.statuses.reduce((count, code) => count + Number(code === STATUS[status]), 0);
   }
 
-  #placed(indices: readonly number[]): Ranked[] {
+  #toRankedNodes(indices: readonly number[]): RankedNode[] {
     const { ranking, table } = this;
     let shared = 0;
     return indices.map((index, i) => {
       const status = STATUS_NAMES[ranking.statuses[index] as 0 | 1 | 2];
       const before = indices[i - 1];
-      if (before === undefined || !BY_CHANCE.has(ranking.decidedBy(before, index))) shared = i + 1;
+      if (before === undefined || !ARBITRARY_TIE_BREAKERS.has(ranking.decidedBy(before, index))) shared = i + 1;
       const isExcluded = status === "excluded";
       const candidate = table.candidates[index] as Candidate;
       return {
@@ -197,23 +197,23 @@ export async function decide(input: DecideInput): Promise<Decision> {
     return reason === undefined ? [] : [{ node, reason }];
   });
   if (leftOut.length > 0) {
-    const decision = await decideOver({
+    const decision = await decideFromViews({
       ...input,
       among: new Set(among.filter((node) => !warned.has(node))),
       request: { ...request, leftOut: [...leftOut, ...(request.leftOut ?? [])] },
     });
     if (decision.able().some(({ node }) => mayTake(node))) return decision;
   }
-  return decideOver(input);
+  return decideFromViews(input);
 }
 
-async function decideOver(input: DecideInput): Promise<Decision> {
+async function decideFromViews(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
-  const asked = ROLES.flatMap((role) => policies[role]?.policy ?? []);
-  const declared = policyInputsOf(asked, request.job);
+  const filePolicies = ROLES.flatMap((role) => policies[role]?.policy ?? []);
+  const declared = policyInputsOf(filePolicies, request.job);
   const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
   const all = candidatesOf(nodes, needed, input);
-  const inputs = { ...needed, unrated: isUnrated(nodes) || undefined };
+  const inputs = { ...needed, unrated: areReputationsPending(nodes) || undefined };
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
   return decideAmong(new CandidateTable(candidates, inputs), policies, request, nowMs);
 }
@@ -224,9 +224,9 @@ export async function decideAmong(
   policies: Policies,
   request: PlacementRequest,
   nowMs: number,
-  overAll?: OverAll,
+  recorded?: RecordedScales,
 ): Promise<Decision> {
-  const applied: Applied[] = [];
+  const applied: AppliedPolicy[] = [];
   let statuses: Uint8Array = new Uint8Array(table.size);
   const broken = new Uint8Array(table.size);
   for (const role of ROLES) {
@@ -237,9 +237,9 @@ export async function decideAmong(
       job: request.job,
       limits: request.limits,
       prior: statuses,
-      scales: overAll?.scales[role],
+      scales: recorded?.scales[role],
     });
-    statuses = worseOf(statuses, evaluation.statuses);
+    statuses = worseStatuses(statuses, evaluation.statuses);
     for (let i = 0; i < broken.length; i++) broken[i] = (broken[i] as number) + (evaluation.broken[i] as number);
     applied.push({ role, evaluator, evaluation });
   }
@@ -251,7 +251,7 @@ export async function decideAmong(
     broken,
     scored: scored.evaluation,
     job: request.job,
-    bestValues: overAll?.bestValues,
+    bestValues: recorded?.bestValues,
   });
   return new Decision(table, applied, ranking, request, nowMs);
 }

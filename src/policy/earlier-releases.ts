@@ -1,6 +1,6 @@
 /** Reads the policies and decision records of release 0.1, which can still be in jobs, in Consul KV and in proof files. */
 import { as, int, MAX_U32 } from "../beacon/records/fields.js";
-import { readAs, type ReadPolicy, readV1, readV2 } from "./file/policy-file.js";
+import { readPolicyWith, type PolicyParseResult, readV1, readV2 } from "./file/policy-file.js";
 import { isObject } from "./file/read-fields.js";
 
 /**
@@ -23,8 +23,8 @@ export const RULES_VERSION_CODEC = as(
  * Parses a policy as release 0.1 does: names are case-sensitive, and the last of two equal names wins. Workloads that
  * were placed with such a policy can still move, and their decisions can be replayed.
  */
-export function readEarlierPolicy(bytes: Uint8Array): ReadPolicy {
-  return readAs(bytes, (text) => {
+export function readEarlierPolicy(bytes: Uint8Array): PolicyParseResult {
+  return readPolicyWith(bytes, (text) => {
     const value: unknown = JSON.parse(text);
     return isObject(value) && value["version"] === 2 ? readV2(value) : readV1(value);
   });

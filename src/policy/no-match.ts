@@ -6,7 +6,7 @@ import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
 import { failureText } from "./wording.js";
 
 /** A broken rule, with the policy that it belongs to. */
-export interface Failure {
+export interface RuleFailure {
   role: Role;
   policy: string;
   result: RuleResult;
@@ -24,14 +24,14 @@ export class NoMatchError extends Error {
       reason: failures.map(({ result }) => failureText(result)).join("; "),
     }));
     const empty = excluded.length === 0 ? ": the cluster has no nodes" : "";
-    const headline = `no node satisfies policy ${decision.policyNames.join(" and ")}; nothing is placed${empty}`;
-    super([headline, ...byReason(reasons), ...tooFewNodes(decision)].join("\n"));
+    const summary = `no node satisfies policy ${decision.policyNames.join(" and ")}; nothing is placed${empty}`;
+    super([summary, ...byReason(reasons), ...tooFewNodesHints(decision)].join("\n"));
     this.excludedNodes = excluded;
   }
 }
 
 /** A message lists at most this many nodes for one reason, and counts the rest. */
-const MOST_NAMES = 5;
+const MAX_LISTED_NODES = 5;
 
 /**
  * Groups nodes into one line per reason, such as `all 5 nodes: memory exhausted` or `node-1 and node-4: no driver
@@ -42,8 +42,8 @@ export function byReason(all: readonly LeftOut[], nodes = "nodes"): string[] {
   for (const { node, reason } of all) byText.set(reason, [...(byText.get(reason) ?? []), node]);
   return [...byText].map(([reason, names]) => {
     if (names.length > 2 && names.length === all.length) return `all ${names.length} ${nodes}: ${reason}`;
-    const more = names.length - MOST_NAMES;
-    const shown = more > 0 ? [...names.slice(0, MOST_NAMES), `${more} more`] : names;
+    const more = names.length - MAX_LISTED_NODES;
+    const shown = more > 0 ? [...names.slice(0, MAX_LISTED_NODES), `${more} more`] : names;
     return `${[shown.slice(0, -1).join(", "), shown.at(-1)].filter(Boolean).join(" and ")}: ${reason}`;
   });
 }
@@ -58,7 +58,7 @@ export function requireMatch(decision: Decision): Decision {
  * Returns a hint for each anti_affinity or spread rule that every node breaks, because only an additional node would
  * help.
  */
-function tooFewNodes({ applied, table: { size } }: Decision): string[] {
+function tooFewNodesHints({ applied, table: { size } }: Decision): string[] {
   return applied.flatMap(({ evaluator: { policy }, evaluation: { violations } }) =>
     [["anti_affinity", policy?.antiAffinity] as const, ["spread", policy?.spread] as const].flatMap(([rule, copies]) =>
       copies?.by === "node" && size > 0 && violations.get(rule) === size
@@ -69,14 +69,14 @@ function tooFewNodes({ applied, table: { size } }: Decision): string[] {
 }
 
 /** Lists the excluded nodes, sorted by name, with the rules that each breaks. */
-export function excludedNodes(decision: Decision): { node: string; failures: Failure[] }[] {
+export function excludedNodes(decision: Decision): { node: string; failures: RuleFailure[] }[] {
   return decision
     .all()
     .filter(({ status }) => status === "excluded")
     .map(({ node }) => ({ node, failures: failuresOf(decision, node) }));
 }
 
-export function failuresOf(decision: Decision, node: string): Failure[] {
+export function failuresOf(decision: Decision, node: string): RuleFailure[] {
   return decision.reasonsFor(node).flatMap(({ role, reasons }, i) => {
     const policy = decision.policyNames[i] ?? "";
     return reasons.rules.filter(isBroken).map((result) => ({ role, policy, result }));

@@ -26,8 +26,8 @@ export type OpenedPolicy =
  */
 export function openPolicy(bytes: Uint8Array, name: string, wasm: WasmHostOptions = {}, isInUse = false): OpenedPolicy {
   if (Buffer.compare(bytes.subarray(0, WASM_MAGIC.length), WASM_MAGIC) !== 0) {
-    const now = readPolicy(bytes);
-    const read = now.ok || !isInUse ? now : readEarlierPolicy(bytes);
+    const current = readPolicy(bytes);
+    const read = current.ok || !isInUse ? current : readEarlierPolicy(bytes);
     if (!read.ok) return read;
     const { warnings, ineffectiveRules } = read.file;
     return { ok: true, evaluator: new JsonEvaluator(read.file), warnings, ineffectiveRules };

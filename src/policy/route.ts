@@ -3,7 +3,7 @@
  * by ID.
  */
 import { decide, type DecideInput, type Decision } from "./decide.js";
-import type { Status } from "./evaluate/evaluator.js";
+import type { CandidateStatus } from "./evaluate/evaluator.js";
 
 export interface Instance {
   /** The Consul node name and the service ID on that node identify the instance. */
@@ -14,7 +14,7 @@ export interface Instance {
 }
 
 export interface RoutedInstance extends Instance {
-  status: Status;
+  status: CandidateStatus;
   scorePpm: number;
 }
 

@@ -56,7 +56,7 @@ export function signStoredPolicy(
   record: StoredPolicy,
   identity: { publicKey: Uint8Array; privateKey: KeyObject },
 ): string {
-  return signedDocument("policy", readable(record), signRecord(POLICY, record, identity));
+  return signedDocument("policy", readableCopy(record), signRecord(POLICY, record, identity));
 }
 
 /**
@@ -67,11 +67,11 @@ export function verifyStoredPolicy(
   name: string,
   value: Uint8Array,
 ): { ok: true; signed: Signed<StoredPolicy> } | Rejection {
-  const result = verifyDocument(POLICY, value, "policy", ({ record }) => readable(record));
+  const result = verifyDocument(POLICY, value, "policy", ({ record }) => readableCopy(record));
   if (!result.ok || result.signed.record.name === name) return result;
   return reject("wrong-node", `it is the record of policy ${result.signed.record.name}, stored under the name ${name}`);
 }
 
-function readable({ putAtMs, ...record }: StoredPolicy) {
+function readableCopy({ putAtMs, ...record }: StoredPolicy) {
   return { ...record, putAt: new Date(putAtMs).toISOString() };
 }

@@ -4,11 +4,11 @@
  */
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
-import { decideAmong, type Decision, type Policies, type Ranked } from "./decide.js";
+import { decideAmong, type Decision, type Policies, type RankedNode } from "./decide.js";
 import { targetName } from "./evaluate/policy-inputs.js";
 import { withLink } from "./evaluate/rules.js";
-import { isMoreBetter, type LimitName, LIMITS, type Unit, VALUES } from "./file/values.js";
-import { type Failure, failuresOf } from "./no-match.js";
+import { isHigherBetter, type LimitName, LIMITS, type Unit, CANDIDATE_VALUES } from "./file/values.js";
+import { type RuleFailure, failuresOf } from "./no-match.js";
 
 /**
  * A change of one value that would make the node rank first, provided that it also satisfies the rules that it breaks.
@@ -27,10 +27,10 @@ export interface Change {
 }
 
 export interface WhyNot {
-  standing: Ranked;
+  standing: RankedNode;
   /** This is the best node, or undefined if all nodes are excluded. */
-  first: Ranked | undefined;
-  failures: Failure[];
+  first: RankedNode | undefined;
+  failures: RuleFailure[];
   /**
    * The node would have this rank if it just satisfied every rule. It is undefined if the node would still be excluded.
    */
@@ -41,7 +41,7 @@ export interface WhyNot {
   said: string[];
 }
 
-interface Fact {
+interface VariableValue {
   name: string;
   unit: Unit;
   higherIsBetter: boolean;
@@ -50,17 +50,17 @@ interface Fact {
   set: (candidate: Candidate, value: number) => Candidate;
 }
 
-const fact = (name: string, key: (typeof LIMITS)[LimitName], max: number): Fact => ({
+const fact = (name: string, key: (typeof LIMITS)[LimitName], max: number): VariableValue => ({
   name,
-  unit: VALUES[key].unit,
+  unit: CANDIDATE_VALUES[key].unit,
   max,
-  higherIsBetter: isMoreBetter(key),
+  higherIsBetter: isHigherBetter(key),
   get: (candidate) => candidate[key],
   set: (candidate, value) => ({ ...candidate, [key]: value }),
 });
 const HOUR_US = 3_600_000_000;
 /** These are the node's own numeric values, which a bisection can vary. Capabilities and copies are not varied. */
-const OWN: readonly Fact[] = [
+const NODE_VALUES: readonly VariableValue[] = [
   fact("latency", "latencyUs", HOUR_US),
   fact("jitter", "jitterUs", HOUR_US),
   fact("packet loss", "lossPpm", 1_000_000),
@@ -78,7 +78,7 @@ export async function whyNot(decision: Decision, node: string): Promise<WhyNot |
   const failures = failuresOf(decision, node);
   const met = failures.reduce((candidate, { role, result }) => {
     const by = decision.applied.find((applied) => applied.role === role);
-    return by?.evaluation.met(result.rule.name, candidate) ?? candidate;
+    return by?.evaluation.satisfying(result.rule.name, candidate) ?? candidate;
   }, standing.candidate);
   const placeIfMet = await placeWith(decision, met);
   return {
@@ -102,7 +102,7 @@ async function changesToFirst(decision: Decision, met: Candidate, now: Candidate
   const orBetter = decision.applied.every(({ evaluator }) => evaluator.policy !== undefined);
   // A lower price is not suggested if some node has only the default price, which is no real basis for comparison.
   const isSomePriceUnset = decision.table.candidates.some(({ isDefaultPrice }) => isDefaultPrice === true);
-  const links = decision.table.inputs.targets.map((target, i): Fact => ({
+  const links = decision.table.inputs.targets.map((target, i): VariableValue => ({
     name: `latency to ${targetName(target)}`,
     unit: "us",
     max: HOUR_US,
@@ -110,9 +110,9 @@ async function changesToFirst(decision: Decision, met: Candidate, now: Candidate
     get: (candidate) => candidate.links[i]?.latencyUs,
     set: (candidate, latencyUs) => withLink(candidate, i, () => ({ latencyUs })),
   }));
-  for (const one of [...OWN, ...links]) {
+  for (const one of [...NODE_VALUES, ...links]) {
     if (one.name === "price" && isSomePriceUnset) continue;
-    const to = await threshold(decision, met, one);
+    const to = await findThreshold(decision, met, one);
     const { name, unit, higherIsBetter } = one;
     if (to !== undefined) changes.push({ fact: name, unit, from: one.get(now), to, higherIsBetter, orBetter });
   }
@@ -123,10 +123,10 @@ async function changesToFirst(decision: Decision, met: Candidate, now: Candidate
  * Finds by bisection the worst value at which the node ranks first. A policy file has only one such threshold, because
  * a better value never gives a worse rank.
  */
-async function threshold(
+async function findThreshold(
   decision: Decision,
   met: Candidate,
-  { max, higherIsBetter, get, set }: Fact,
+  { max, higherIsBetter, get, set }: VariableValue,
 ): Promise<number | undefined> {
   const isFirst = async (value: number): Promise<boolean> => (await placeWith(decision, set(met, value))) === 1;
   let good = higherIsBetter ? max : 0;
@@ -147,11 +147,11 @@ async function placeWith(decision: Decision, changed: Candidate): Promise<number
     candidate.node === changed.node ? changed : candidate,
   );
   const policies: Policies = Object.fromEntries(decision.applied.map(({ role, evaluator }) => [role, evaluator]));
-  const again = await decideAmong(
+  const reevaluated = await decideAmong(
     new CandidateTable(candidates, decision.table.inputs),
     policies,
     decision.request,
     decision.nowMs,
   );
-  return again.placeOf(changed.node);
+  return reevaluated.placeOf(changed.node);
 }

@@ -2,12 +2,12 @@
 import type { Decision, Role } from "./decide.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, TermResult } from "./evaluate/evaluator.js";
-import { kindOf, ONLY_FOR_NEW, UNPRICED } from "./evaluate/rules.js";
+import { kindOf, ONLY_FOR_NEW, DEFAULT_PRICE_NOTE } from "./evaluate/rules.js";
 import { targetName } from "./evaluate/policy-inputs.js";
 import { failuresOf } from "./no-match.js";
 import { foundText, valueText } from "./wording.js";
 
-const RULES: Readonly<Record<string, string>> = {
+const RULE_LABELS: Readonly<Record<string, string>> = {
   max_latency_ms: "latency",
   max_jitter_ms: "jitter",
   max_packet_loss: "packet loss",
@@ -20,7 +20,7 @@ const RULES: Readonly<Record<string, string>> = {
   anti_affinity: "number of workloads to keep apart from",
   spread: "number of copies",
 };
-const TERMS: Readonly<Record<string, string>> = {
+const TERM_LABELS: Readonly<Record<string, string>> = {
   loss: "packet loss",
   link: "latency to the farthest target",
   spread: "number of copies",
@@ -28,9 +28,9 @@ const TERMS: Readonly<Record<string, string>> = {
   module: "the module's score",
 };
 /** Ranking.decidedBy() returns these names for nodes that the policy considers equally good. */
-const EQUALS: ReadonlySet<string> = new Set(["free capacity", "workloads", "hash", "name"]);
+const TIE_BREAKERS: ReadonlySet<string> = new Set(["free capacity", "workloads", "hash", "name"]);
 /** An explanation names at most this many terms. `--verbose` shows all of them. */
-const MAX_TERMS = 3;
+const MAX_EXPLAINED_TERMS = 3;
 
 /** The text of whyChosen() starts with these words if only one node could run the workload. */
 export const ONLY_NODE = "the only node that can run it";
@@ -60,13 +60,13 @@ export function whatLacks(decision: Decision, node: string, other: string | unde
   if (broken.length > 0) return broken;
   const [a = -1, b = -1] = [node, other].map((name = "") => decision.indexOf(name));
   const [own, better] = [decision.table.candidates[a], decision.table.candidates[b]];
-  const equal = own && better && betweenEquals(decision.ranking.decidedBy(a, b), own, better);
+  const equal = own && better && tieBreakText(decision.ranking.decidedBy(a, b), own, better);
   if (equal !== undefined) return [equal];
   const termsOf = (name = "") => decision.reasonsFor(name).at(-1)?.reasons.terms ?? [];
 
   const worse = worseTerms(termsOf(node), termsOf(other)).map(
     ({ mine, others }) =>
-      `${TERMS[mine.term.name] ?? mine.term.name} ${foundText(mine.term, mine.value, own)} instead of ${foundText(others.term, others.value, better)}`,
+      `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${foundText(mine.term, mine.value, own)} instead of ${foundText(others.term, others.value, better)}`,
   );
   const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
   return worse.length > 0 ? worse : said.length > 0 ? said : ["equally good"];
@@ -77,12 +77,12 @@ export function whatMoves({ applied }: Decision): string {
   const policies = applied.flatMap(({ evaluator }) => evaluator.policy ?? []);
   const rules = applied
     .flatMap(({ evaluator, evaluation }) => (evaluator.policy === undefined ? [] : evaluation.resultsFor(0)))
-    .filter(({ rule }) => RULES[rule.name] !== undefined && !ONLY_FOR_NEW.has(kindOf(rule.name)));
+    .filter(({ rule }) => RULE_LABELS[rule.name] !== undefined && !ONLY_FOR_NEW.has(kindOf(rule.name)));
   const limits = [
     ...new Set(
       rules.map(
         ({ rule }) =>
-          `${RULES[rule.name] ?? rule.name} ${rule.sense === "max" ? "above" : "below"} ${valueText(rule.limit, rule.unit)}`,
+          `${RULE_LABELS[rule.name] ?? rule.name} ${rule.sense === "max" ? "above" : "below"} ${valueText(rule.limit, rule.unit)}`,
       ),
     ),
   ];
@@ -100,18 +100,18 @@ export function whatMoves({ applied }: Decision): string {
 /** Returns true if neither rules, scores nor the policy's preferences distinguish the two nodes. */
 export function areEquallyGood(decision: Decision, node: string, other: string): boolean {
   const [a = -1, b = -1] = [node, other].map((name) => decision.indexOf(name));
-  return a === b || EQUALS.has(decision.ranking.decidedBy(a, b));
+  return a === b || TIE_BREAKERS.has(decision.ranking.decidedBy(a, b));
 }
 
 /** Explains the tie-breaker `by`, a result of Ranking.decidedBy(). Returns undefined if the two nodes are not tied. */
-function betweenEquals(by: string, mine: Candidate, others: Candidate): string | undefined {
+function tieBreakText(by: string, mine: Candidate, others: Candidate): string | undefined {
   switch (by) {
     case "status":
     case "broken rules":
     case "score":
       return undefined;
     case "free capacity":
-      return `equally good, but ${lessFree(mine, others)}`;
+      return `equally good, but ${lessCapacityText(mine, others)}`;
     case "workloads":
       return `equally good, with ${valueText(mine.workloadCount, "count")} workloads instead of ${valueText(others.workloadCount, "count")}`;
     case "hash":
@@ -129,7 +129,7 @@ const RESOURCES = [
 ] as const satisfies [string, keyof Candidate][];
 
 /** Compares the scarcest resource of `mine`, as in `62% of its memory is free instead of 93%`. */
-function lessFree(mine: Candidate, others: Candidate): string {
+function lessCapacityText(mine: Candidate, others: Candidate): string {
   const known = RESOURCES.flatMap(([name, key]) => (mine[key] === undefined ? [] : [{ name, key, ppm: mine[key] }]));
   const [least] = known.sort((a, b) => a.ppm - b.ppm);
   const percent = (ppm: number | undefined) => (ppm === undefined ? "unknown" : `${Math.round(ppm / 10_000)}%`);
@@ -145,7 +145,7 @@ function worseTerms(mine: readonly TermResult[], others: readonly TermResult[]) 
     const loss = other === undefined ? 0 : own.term.weight * (other.score - own.score);
     return other === undefined || loss <= 0 ? [] : [{ mine: own, others: other, loss }];
   });
-  return lost.sort((a, b) => b.loss - a.loss).slice(0, MAX_TERMS);
+  return lost.sort((a, b) => b.loss - a.loss).slice(0, MAX_EXPLAINED_TERMS);
 }
 
 /** Describes a broken rule, as in `packet loss is 2.5%, at most 0.5% is allowed`. */
@@ -155,7 +155,7 @@ function brokenText({ rule, value, note }: RuleResult, decision: Decision, role:
     link === undefined
       ? undefined
       : decision.applied.find((of) => of.role === role)?.evaluator.policy?.links[Number(link)]?.target;
-  const name = RULES[field ?? rule.name];
+  const name = RULE_LABELS[field ?? rule.name];
   if (target !== undefined && field === "disputed")
     return `the ends of the link to ${targetName(target)} contradict each other`;
   if (rule.name === "alive") return "it is down";
@@ -164,6 +164,6 @@ function brokenText({ rule, value, note }: RuleResult, decision: Decision, role:
     return value === undefined ? "its capabilities are unknown" : (note ?? "a capability is missing");
   if (name === undefined) return note ?? `${rule.name} is ${valueText(value, rule.unit)}`;
   const limit = `${rule.sense === "max" ? "at most" : "at least"} ${valueText(rule.limit, rule.unit)} ${rule.sense === "max" ? "is allowed" : "is required"}`;
-  if (note === UNPRICED) return `${note}, ${limit}`;
+  if (note === DEFAULT_PRICE_NOTE) return `${note}, ${limit}`;
   return `${name}${target === undefined ? "" : ` to ${targetName(target)}`} is ${valueText(value, rule.unit)}, ${limit}`;
 }

@@ -5,11 +5,11 @@
 import type { Candidate } from "./evaluate/candidate.js";
 import type { RuleResult, RuleStatement, TermStatement } from "./evaluate/evaluator.js";
 import type { Problem } from "./file/read-fields.js";
-import { PER_SHOWN, type Unit } from "./file/values.js";
+import { UNITS_PER_DISPLAY_UNIT, type Unit } from "./file/values.js";
 
 export function valueText(value: number | undefined, unit: Unit): string {
   if (value === undefined) return "unknown";
-  const number = decimal(value / PER_SHOWN[unit]);
+  const number = decimal(value / UNITS_PER_DISPLAY_UNIT[unit]);
   switch (unit) {
     case "us":
       return `${number} ms`;
@@ -30,7 +30,7 @@ export function valueText(value: number | undefined, unit: Unit): string {
 }
 
 /** These rules and terms depend on a node's price. */
-const PRICED: ReadonlySet<string> = new Set(["price", "max_price_per_gb", "budget"]);
+const PRICE_RULES_AND_TERMS: ReadonlySet<string> = new Set(["price", "max_price_per_gb", "budget"]);
 
 /** Formats a candidate's value for a rule or term. A default price is shown as "not set". */
 export function foundText(
@@ -38,7 +38,7 @@ export function foundText(
   value: number | undefined,
   of: Candidate | undefined,
 ): string {
-  return PRICED.has(name) && of?.isDefaultPrice === true ? "not set" : valueText(value, unit);
+  return PRICE_RULES_AND_TERMS.has(name) && of?.isDefaultPrice === true ? "not set" : valueText(value, unit);
 }
 
 /** Describes a broken rule, as in `max_latency_ms: 120 ms > 100 ms` or `max_jitter_ms: unknown (at most 5 ms)`. */

@@ -12,7 +12,7 @@ import {
   type BriefCandidate,
   DECISION_FIELDS,
   type DecisionRecord,
-  MAX_BYTES,
+  MAX_DECISION_BYTES,
   RECORDED_CANDIDATE,
   type RecordedCandidate,
 } from "./decision-record.js";
@@ -20,17 +20,21 @@ import {
 const wire = ibrl.v1;
 
 /** This margin covers the signature envelope and the few bytes that fitRecord() does not count. */
-const SPARE_BYTES = 4 * 1024;
-const MAX_BRIEF = 5_000;
-const BRIEF_BYTES = 10;
-const ID_BYTES = 8;
+const SIZE_MARGIN_BYTES = 4 * 1024;
+const MAX_BRIEF_CANDIDATES = 5_000;
+const BRIEF_CANDIDATE_BYTES = 10;
+const BEACON_ID_BYTES = 8;
 
-const table = message({ ...DECISION_FIELDS, rest: optional(bytes(0, MAX_BYTES)), restHash: filled(hex(HASH_BYTES)) });
+const decisionCodec = message({
+  ...DECISION_FIELDS,
+  rest: optional(bytes(0, MAX_DECISION_BYTES)),
+  restHash: filled(hex(HASH_BYTES)),
+});
 
 export const DECISION: Purpose<DecisionRecord> = {
   domain: "ibrl/v1/decision",
   type: wire.PayloadType.DECISION,
-  maxBytes: MAX_BYTES,
+  maxBytes: MAX_DECISION_BYTES,
   encode,
   decode,
 };
@@ -39,16 +43,17 @@ export const DECISION: Purpose<DecisionRecord> = {
  * Shortens a record that exceeds `maxBytes`. As many of the best candidates as fit keep their full entries. Each of the
  * next 5,000 gets a 10-byte summary. One hash covers the full entries of all candidates that were dropped.
  */
-export function fitRecord(record: DecisionRecord, maxBytes = MAX_BYTES): DecisionRecord {
+export function fitRecord(record: DecisionRecord, maxBytes = MAX_DECISION_BYTES): DecisionRecord {
   const entries = record.candidates.map((each) =>
-    wire.DecisionCandidate.encode(entryOf(each, record.datacenter)).finish(),
+    wire.DecisionCandidate.encode(encodeCandidate(each, record.datacenter)).finish(),
   );
   const sizes = entries.map(({ length }) => length + 4); // Protobuf adds a tag and a length to each entry.
-  const budget = maxBytes - SPARE_BYTES - encode({ ...record, candidates: [] }).length;
+  const budget = maxBytes - SIZE_MARGIN_BYTES - encode({ ...record, candidates: [] }).length;
   if (sum(sizes) <= budget) return record;
   let kept = 0;
   let used = 0;
-  const restBytes = (count: number): number => HASH_BYTES + BRIEF_BYTES * Math.min(count, MAX_BRIEF);
+  const restBytes = (count: number): number =>
+    HASH_BYTES + BRIEF_CANDIDATE_BYTES * Math.min(count, MAX_BRIEF_CANDIDATES);
   for (const size of sizes) {
     if (used + size + restBytes(sizes.length - kept) > budget) break;
     used += size;
@@ -57,23 +62,25 @@ export function fitRecord(record: DecisionRecord, maxBytes = MAX_BYTES): Decisio
   const hash = createHash("sha256");
   for (const entry of entries.slice(kept)) hash.update(entry);
   const rules = record.policies.flatMap((policy) => policy.rules);
-  const brief = record.candidates.slice(kept, kept + MAX_BRIEF).map(({ facts, status, verdicts }): BriefCandidate => {
-    const broken = rules[verdicts.findIndex((verdict) => isBroken({ verdict }))]?.name;
-    return { beaconId: (facts.publicKey ?? "0".repeat(16)).slice(0, 16), status, broken };
-  });
+  const brief = record.candidates
+    .slice(kept, kept + MAX_BRIEF_CANDIDATES)
+    .map(({ facts, status, verdicts }): BriefCandidate => {
+      const broken = rules[verdicts.findIndex((verdict) => isBroken({ verdict }))]?.name;
+      return { beaconId: (facts.publicKey ?? "0".repeat(16)).slice(0, 16), status, broken };
+    });
   return { ...record, candidates: record.candidates.slice(0, kept), rest: { brief, hash: hash.digest("hex") } };
 }
 
 function encode({ rest, ...record }: DecisionRecord): Uint8Array {
   const brief = rest === undefined ? {} : { rest: writeBrief(rest.brief, ruleNames(record)), restHash: rest.hash };
   return wire.Decision.encode({
-    ...(table.write({ ...record, ...brief, candidates: [] }) as object),
-    candidates: record.candidates.map((each) => entryOf(each, record.datacenter)),
+    ...(decisionCodec.write({ ...record, ...brief, candidates: [] }) as object),
+    candidates: record.candidates.map((each) => encodeCandidate(each, record.datacenter)),
   }).finish();
 }
 
 /** Encodes a candidate. Its datacenter is omitted if it is the decision's, as it usually is. */
-function entryOf(recorded: RecordedCandidate, datacenter: string): ibrl.v1.DecisionCandidate.$Properties {
+function encodeCandidate(recorded: RecordedCandidate, datacenter: string): ibrl.v1.DecisionCandidate.$Properties {
   const entry = RECORDED_CANDIDATE.write(recorded) as ibrl.v1.DecisionCandidate.$Properties;
   if (entry.datacenter === datacenter) entry.datacenter = "";
   return entry;
@@ -81,17 +88,17 @@ function entryOf(recorded: RecordedCandidate, datacenter: string): ibrl.v1.Decis
 
 /** Throws RecordError if the bytes are malformed or the record is inconsistent. */
 function decode(bytesRead: Uint8Array): DecisionRecord {
-  const { rest, restHash, ...record } = payload(() => wire.Decision, table).decode(bytesRead);
+  const { rest, restHash, ...record } = payload(() => wire.Decision, decisionCodec).decode(bytesRead);
   const { policies, candidates, counts, inputs: asked } = record;
   if (policies.length === 0) throw new RecordError("policies", "0; a decision has one or two");
   const rules = ruleNames(record);
   const terms = policies.flatMap((each) => each.terms);
   for (const each of candidates) {
     each.facts.datacenter ??= record.datacenter;
-    sameLength("links", each.facts.links, asked.targets);
-    sameLength("copies", each.facts.copies, asked.copies);
-    sameLength("verdicts", each.verdicts, rules);
-    sameLength("term_scores_ppm", each.termScoresPpm, terms);
+    requireSameLength("links", each.facts.links, asked.targets);
+    requireSameLength("copies", each.facts.copies, asked.copies);
+    requireSameLength("verdicts", each.verdicts, rules);
+    requireSameLength("term_scores_ppm", each.termScoresPpm, terms);
   }
   const counted = counts.eligible + counts.violating + counts.excluded;
   if (restHash === undefined ? counted !== candidates.length : counted <= candidates.length)
@@ -116,20 +123,20 @@ function writeBrief(brief: readonly BriefCandidate[], rules: readonly string[]):
 }
 
 function readBrief(bytes: Uint8Array, rules: readonly string[]): BriefCandidate[] {
-  if (bytes.length % BRIEF_BYTES !== 0)
-    throw new RecordError("rest", `${bytes.length} bytes are not a multiple of ${BRIEF_BYTES}`);
-  return Array.from({ length: bytes.length / BRIEF_BYTES }, (_, i) => {
-    const entry = Buffer.from(bytes.subarray(i * BRIEF_BYTES, (i + 1) * BRIEF_BYTES));
-    const rule = entry[ID_BYTES + 1] ?? 0;
+  if (bytes.length % BRIEF_CANDIDATE_BYTES !== 0)
+    throw new RecordError("rest", `${bytes.length} bytes are not a multiple of ${BRIEF_CANDIDATE_BYTES}`);
+  return Array.from({ length: bytes.length / BRIEF_CANDIDATE_BYTES }, (_, i) => {
+    const entry = Buffer.from(bytes.subarray(i * BRIEF_CANDIDATE_BYTES, (i + 1) * BRIEF_CANDIDATE_BYTES));
+    const rule = entry[BEACON_ID_BYTES + 1] ?? 0;
     return {
-      beaconId: entry.toString("hex", 0, ID_BYTES),
-      status: oneOf(STATUS_NAMES, 0).read(entry[ID_BYTES]),
+      beaconId: entry.toString("hex", 0, BEACON_ID_BYTES),
+      status: oneOf(STATUS_NAMES, 0).read(entry[BEACON_ID_BYTES]),
       broken: rule === 0 ? undefined : oneOf(rules).read(rule),
     };
   });
 }
 
-function sameLength(field: string, found: readonly unknown[], expected: readonly unknown[]): void {
+function requireSameLength(field: string, found: readonly unknown[], expected: readonly unknown[]): void {
   if (found.length !== expected.length)
     throw new RecordError(`candidates.${field}`, `${found.length} instead of ${expected.length}`);
 }

@@ -15,10 +15,10 @@ import type { DecisionOpener } from "../../beacon/proofs/proof-file.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Decision } from "../decide.js";
 import { DECISION, fitRecord } from "./decision-codec.js";
-import { chosenOf, type Decider, type DecisionRecord, recordOf } from "./decision-record.js";
+import { chosenOf, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
 
 /** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
-const ID_LENGTH = 32;
+const DECISION_ID_LENGTH = 32;
 export const DECISION_ID_RULE = /^[0-9a-f]{32}$/;
 
 export interface SealedDecision {
@@ -36,12 +36,15 @@ export function signDecision(
   decider: Decider,
   identity: { publicKey: Uint8Array; privateKey: KeyObject },
 ): SealedDecision {
-  const opened = verifyStatement(DECISION, signRecord(DECISION, fitRecord(recordOf(decision, decider)), identity));
+  const opened = verifyStatement(
+    DECISION,
+    signRecord(DECISION, fitRecord(buildDecisionRecord(decision, decider)), identity),
+  );
   if (!opened.ok)
     throw new Error(`a decision that this node signed fails verification: ${opened.reason}: ${opened.detail}`);
   const { signed } = opened;
   const id = idOf(signed);
-  const document = signedDocument("decision", readable(signed), signed.sealed);
+  const document = signedDocument("decision", readableCopy(signed), signed.sealed);
   return { id, key: decisionKey(id), document, signed };
 }
 
@@ -54,7 +57,7 @@ export function decisionKey(id: string): string {
  * check that it trusts the signing key. The function never throws.
  */
 export function verifyDecision(id: string, value: Uint8Array): VerifiedDecision {
-  const opened = verifyDocument(DECISION, value, "decision", readable);
+  const opened = verifyDocument(DECISION, value, "decision", readableCopy);
   if (!opened.ok) return opened;
   const found = idOf(opened.signed);
   if (found !== id) return reject("wrong-node", `it is decision ${found}, stored under the ID ${id}`);
@@ -106,10 +109,10 @@ export function readableDecision(document: Uint8Array): { job: string | null; de
 }
 
 function idOf({ hash }: Signed<DecisionRecord>): string {
-  return hash.slice(0, ID_LENGTH);
+  return hash.slice(0, DECISION_ID_LENGTH);
 }
 
-function readable(signed: Signed<DecisionRecord>) {
+function readableCopy(signed: Signed<DecisionRecord>) {
   const { record, beaconId } = signed;
   return {
     id: idOf(signed),

@@ -2,10 +2,10 @@
  * Defines the record of a decision, which is signed and stored. It contains all that a replay needs to produce the same
  * bytes: the policies, and each candidate's values with the result of each rule and term.
  */
-import { type Candidate, CANDIDATE } from "../evaluate/candidate.js";
+import { type Candidate, CANDIDATE_CODEC } from "../evaluate/candidate.js";
 import type { Decision } from "../decide.js";
 import { RULES_VERSION_CODEC } from "../earlier-releases.js";
-import { type Limits, ROLES, type Status, STATUS_NAMES, VERDICTS } from "../evaluate/evaluator.js";
+import { type Limits, ROLES, type CandidateStatus, STATUS_NAMES, RULE_OUTCOMES } from "../evaluate/evaluator.js";
 import type { PolicyInputs } from "../evaluate/policy-inputs.js";
 import type { LinkTarget } from "../file/policy.js";
 import {
@@ -37,7 +37,7 @@ import { UNITS } from "../file/values.js";
 export interface BriefCandidate {
   /** The ID is the first 8 bytes of the node's public key in hex, or zeros for a node without a key. */
   beaconId: string;
-  status: Status;
+  status: CandidateStatus;
   /** This is the name of the first rule that the candidate broke, if any. */
   broken?: string | undefined;
 }
@@ -50,21 +50,21 @@ export interface BriefCandidate {
  * so the same code replays both. A change that computes differently from the same values must raise this number and
  * keep the old computation.
  */
-export const RULES = 2;
+export const DECISION_RULES_VERSION = 2;
 
 /** At most this many ruled-out nodes are recorded, to keep the record small. */
-const MAX_LEFT_OUT = 100;
+const MAX_LEFT_OUT_NODES = 100;
 
 /** A record of this size, as base64 in its JSON document, stays below Consul's limit of 512 KiB for a KV value. */
-export const MAX_BYTES = 320 * 1024;
+export const MAX_DECISION_BYTES = 320 * 1024;
 const MAX_CANDIDATES = 1_000_000;
-const MAX_SCORE = 1e13;
+const MAX_RECORDED_SCORE_PPM = 1e13;
 
-const known = optional(int());
+const optionalInt = optional(int());
 const texts = list(text);
 
 /** Returns a codec for a choice of two values. On the wire it is a boolean, and true means `yes`. */
-function either<const A, const B extends string>(no: A, yes: B, field: string): Field<A | B> {
+function booleanChoice<const A, const B extends string>(no: A, yes: B, field: string): Field<A | B> {
   return {
     wire: field,
     ...as(
@@ -78,26 +78,26 @@ function either<const A, const B extends string>(no: A, yes: B, field: string): 
 const rule = message({
   name: text,
   unit: word(UNITS),
-  sense: either("max", "min", "minimum"),
+  sense: booleanChoice("max", "min", "minimum"),
   limit: int(),
-  unknown: either("reject", "neutral", "unknown_passes"),
+  unknown: booleanChoice("reject", "neutral", "unknown_passes"),
 });
 const term = message({
   name: text,
   unit: word(UNITS),
   weight: ratio("weight_ppm", Number.MAX_SAFE_INTEGER),
-  unknown: either("reject", "neutral", "unknown_neutral"),
+  unknown: booleanChoice("reject", "neutral", "unknown_neutral"),
   /** The term scores 1 at the value `best`, and 0 at the value `worst`. */
-  best: known,
-  worst: known,
+  best: optionalInt,
+  worst: optionalInt,
 });
 const policy = message({
   role: oneOf(ROLES),
   name: text,
-  mode: either("enforce", "permissive", "permissive"),
+  mode: booleanChoice("enforce", "permissive", "permissive"),
   hash: hex(HASH_BYTES),
   /** These are the policy file's bytes. They are absent for a WebAssembly module, which is too large to record. */
-  file: filled(bytes(0, MAX_BYTES)),
+  file: filled(bytes(0, MAX_DECISION_BYTES)),
   rules: list(rule),
   terms: list(term),
 });
@@ -110,16 +110,16 @@ const inputs: Field<PolicyInputs> = message({
       (target) => ({ service: "", ...target }),
     ),
   ),
-  copies: list(message({ by: word(["node", "datacenter", "link"]), jobs: texts, nearerThanUs: known })),
+  copies: list(message({ by: word(["node", "datacenter", "link"]), jobs: texts, nearerThanUs: optionalInt })),
   disputedLinks: flag,
   unrated: mark,
 });
 
-const verdicts = list(oneOf(VERDICTS, 0));
+const verdicts = list(oneOf(RULE_OUTCOMES, 0));
 export const RECORDED_CANDIDATE = message({
-  facts: { ...CANDIDATE, wire: "" },
+  facts: { ...CANDIDATE_CODEC, wire: "" },
   status: oneOf(STATUS_NAMES, 0),
-  scorePpm: int(MAX_SCORE),
+  scorePpm: int(MAX_RECORDED_SCORE_PPM),
   /** The list has one outcome for each rule of each policy. On the wire, each takes one byte. */
   verdicts: {
     read: (codes) => verdicts.read([...((codes ?? []) as Uint8Array)]),
@@ -138,8 +138,8 @@ export const DECISION_FIELDS = {
   datacenter: name,
   decidedAtMs: time,
   job: filled(text),
-  limits: either(undefined, "rank", "limits_rank") as Field<Limits | undefined>,
-  move: optional(message({ from: name, cause: text, broken: texts, brokenForMs: known })),
+  limits: booleanChoice(undefined, "rank", "limits_rank") as Field<Limits | undefined>,
+  move: optional(message({ from: name, cause: text, broken: texts, brokenForMs: optionalInt })),
   leftOut: list(message({ node: name, reason: text })),
   policies: list(policy, 2),
   inputs: { ...inputs, wire: "" },
@@ -162,18 +162,18 @@ export interface Decider {
 }
 
 /** Builds the full record of a decision. If it is too large to store, fitRecord() shortens it. */
-export function recordOf(decision: Decision, decider: Decider): DecisionRecord {
+export function buildDecisionRecord(decision: Decision, decider: Decider): DecisionRecord {
   const { table, applied, ranking, request } = decision;
   const order = [...ranking.order()];
   const shown = order[0] === undefined ? undefined : decision.reasonsAt(order[0]);
   return omitUndefined({
-    rules: RULES,
+    rules: DECISION_RULES_VERSION,
     ...decider,
     decidedAtMs: decision.nowMs,
     job: request.job,
     limits: request.limits,
     move: request.move,
-    leftOut: (request.leftOut ?? []).slice(0, MAX_LEFT_OUT),
+    leftOut: (request.leftOut ?? []).slice(0, MAX_LEFT_OUT_NODES),
     policies: applied.map(({ role, evaluator: { identity, file } }, i) => ({
       role,
       ...identity,

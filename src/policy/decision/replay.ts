@@ -3,9 +3,14 @@
  * shortened, only its full candidates are replayed, with the scales that it stores.
  */
 import { CandidateTable } from "../evaluate/candidate-table.js";
-import { decideAmong, type Decision, type OverAll, type Policies } from "../decide.js";
+import { decideAmong, type Decision, type RecordedScales, type Policies } from "../decide.js";
 import { DECISION } from "./decision-codec.js";
-import { type DecisionRecord, type RecordedPolicy, recordOf, RULES } from "./decision-record.js";
+import {
+  type DecisionRecord,
+  type RecordedPolicy,
+  buildDecisionRecord,
+  DECISION_RULES_VERSION,
+} from "./decision-record.js";
 import { readEarlierPolicy } from "../earlier-releases.js";
 import type { Evaluator } from "../evaluate/evaluator.js";
 import { JsonEvaluator } from "../evaluate/json-evaluator.js";
@@ -17,24 +22,28 @@ export type Replay =
   | { ok: false; reason: string };
 
 /** Finds a WebAssembly module by its hash, because records do not contain modules. */
-type ModuleOf = (policy: RecordedPolicy) => Promise<Evaluator | undefined>;
+type ModuleLookup = (policy: RecordedPolicy) => Promise<Evaluator | undefined>;
 
 /**
  * Replays a decision. If the result differs, it also tries the policy parser of release 0.1, which may have made
  * the record.
  */
-export async function replay(record: DecisionRecord, moduleOf: ModuleOf = async () => undefined): Promise<Replay> {
-  const now = await replayBy(readPolicy, record, moduleOf);
-  if (now.ok && now.same) return now;
-  const earlier = await replayBy(readEarlierPolicy, record, moduleOf);
-  return earlier.ok && earlier.same ? earlier : now;
+export async function replay(record: DecisionRecord, moduleOf: ModuleLookup = async () => undefined): Promise<Replay> {
+  const current = await replayWithParser(readPolicy, record, moduleOf);
+  if (current.ok && current.same) return current;
+  const earlier = await replayWithParser(readEarlierPolicy, record, moduleOf);
+  return earlier.ok && earlier.same ? earlier : current;
 }
 
-async function replayBy(read: typeof readPolicy, record: DecisionRecord, moduleOf: ModuleOf): Promise<Replay> {
-  if (record.rules > RULES)
+async function replayWithParser(
+  read: typeof readPolicy,
+  record: DecisionRecord,
+  moduleOf: ModuleLookup,
+): Promise<Replay> {
+  if (record.rules > DECISION_RULES_VERSION)
     return {
       ok: false,
-      reason: `it was made by version ${record.rules} of the rules, and this program knows only ${RULES}. Use a newer one`,
+      reason: `it was made by version ${record.rules} of the rules, and this program knows only ${DECISION_RULES_VERSION}. Use a newer one`,
     };
   const policies: Policies = {};
   for (const policy of record.policies) {
@@ -58,9 +67,12 @@ async function replayBy(read: typeof readPolicy, record: DecisionRecord, moduleO
     record.rest === undefined ? undefined : { scales: scalesOf(record), bestValues: record.bestValues },
   );
   const { rest, counts } = record;
-  const again = { ...recordOf(decision, { node: record.node, datacenter: record.datacenter }), rules: record.rules };
+  const recomputed = {
+    ...buildDecisionRecord(decision, { node: record.node, datacenter: record.datacenter }),
+    rules: record.rules,
+  };
   // The replay cannot recompute the totals and summaries of a shortened record, so it copies them.
-  const whole: DecisionRecord = rest === undefined ? again : { ...again, rest, counts };
+  const whole: DecisionRecord = rest === undefined ? recomputed : { ...recomputed, rest, counts };
   const same = Buffer.compare(DECISION.encode(whole), DECISION.encode(record)) === 0;
   return { ok: true, decision, same, differences: same ? [] : differencesOf(record, whole) };
 }
@@ -69,7 +81,7 @@ function evaluatorOf(read: ReturnType<typeof readPolicy>): Evaluator | undefined
   return read.ok ? new JsonEvaluator(read.file) : undefined;
 }
 
-function scalesOf(record: DecisionRecord): OverAll["scales"] {
+function scalesOf(record: DecisionRecord): RecordedScales["scales"] {
   return Object.fromEntries(
     record.policies.map(({ role, terms }) => [
       role,
@@ -82,27 +94,27 @@ function scalesOf(record: DecisionRecord): OverAll["scales"] {
   );
 }
 
-function differencesOf(record: DecisionRecord, again: DecisionRecord): string[] {
-  const of = (what: string, a: unknown, b: unknown): string[] =>
+function differencesOf(record: DecisionRecord, recomputed: DecisionRecord): string[] {
+  const compare = (what: string, a: unknown, b: unknown): string[] =>
     JSON.stringify(a) === JSON.stringify(b)
       ? []
       : [`${what}: the record has ${JSON.stringify(a)}, the replay ${JSON.stringify(b)}`];
   return [
-    ...of("counts", record.counts, again.counts),
-    ...of(
+    ...compare("counts", record.counts, recomputed.counts),
+    ...compare(
       "order",
       record.candidates.map(({ facts }) => facts.node),
-      again.candidates.map(({ facts }) => facts.node),
+      recomputed.candidates.map(({ facts }) => facts.node),
     ),
     ...record.candidates.flatMap((candidate) => {
       const { node } = candidate.facts;
-      const other = again.candidates.find(({ facts }) => facts.node === node);
-      return of(node, { ...candidate, facts: undefined }, other && { ...other, facts: undefined });
+      const other = recomputed.candidates.find(({ facts }) => facts.node === node);
+      return compare(node, { ...candidate, facts: undefined }, other && { ...other, facts: undefined });
     }),
-    ...of(
+    ...compare(
       "rules and terms",
       record.policies.map(({ rules, terms }) => ({ rules, terms })),
-      again.policies.map(({ rules, terms }) => ({ rules, terms })),
+      recomputed.policies.map(({ rules, terms }) => ({ rules, terms })),
     ),
   ];
 }

@@ -5,12 +5,12 @@
 import type { Candidate } from "./candidate.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
 import { type AppliedRules, type RuleResult, type RuleStatement, STATUS } from "./evaluator.js";
-import type { Mode } from "../file/policy.js";
+import type { PolicyMode } from "../file/policy.js";
 import type { Rule } from "./rules.js";
 
 export function applyRules(
   rules: readonly Rule[],
-  mode: Mode,
+  mode: PolicyMode,
   table: CandidateTable,
   job: string | undefined,
 ): AppliedRules {
@@ -20,7 +20,7 @@ export function applyRules(
   const violations = new Map<string, number>();
   for (const { rule, values } of applied) {
     const status = rule.hard === true || mode === "enforce" ? STATUS.excluded : STATUS.violating;
-    violations.set(rule.statement.name, apply(rule, values, { statuses, broken }, status));
+    violations.set(rule.statement.name, markViolations(rule, values, { statuses, broken }, status));
   }
   return {
     statuses,
@@ -30,13 +30,13 @@ export function applyRules(
       applied.map(({ rule, values }) =>
         resultOf(rule, values[index] ?? UNKNOWN, table.candidates[index] as Candidate, index),
       ),
-    met: (name, candidate) =>
-      rules.find(({ statement }) => statement.name === name)?.met?.(candidate, table, job) ?? candidate,
+    satisfying: (name, candidate) =>
+      rules.find(({ statement }) => statement.name === name)?.satisfying?.(candidate, table, job) ?? candidate,
   };
 }
 
 /** Combines the statuses from two policies. Both policies apply, so each candidate gets the worse of its two. */
-export function worseOf(a: Uint8Array, b: Uint8Array): Uint8Array {
+export function worseStatuses(a: Uint8Array, b: Uint8Array): Uint8Array {
   const worse = new Uint8Array(a.length);
   for (let i = 0; i < a.length; i++) worse[i] = Math.max(a[i] as number, b[i] as number);
   return worse;
@@ -45,7 +45,7 @@ export function worseOf(a: Uint8Array, b: Uint8Array): Uint8Array {
 /**
  * Returns the indices of the eligible candidates. If there are none, it returns those that violate a permissive policy.
  */
-export function bestStanding(statuses: Uint8Array): Uint32Array {
+export function indicesWithBestStatus(statuses: Uint8Array): Uint32Array {
   const status = statuses.includes(STATUS.eligible) ? STATUS.eligible : STATUS.violating;
   const indices = new Uint32Array(statuses.length);
   let count = 0;
@@ -69,11 +69,11 @@ export function boundsOf(values: Column, counted: Uint32Array): { min: number; m
   return min > max ? undefined : { min, max };
 }
 
-export function known(column: number): number | undefined {
+export function knownValue(column: number): number | undefined {
   return column === UNKNOWN ? undefined : column;
 }
 
-function apply(
+function markViolations(
   { statement }: Rule,
   values: Column,
   { statuses, broken }: Pick<AppliedRules, "statuses" | "broken">,
@@ -81,7 +81,7 @@ function apply(
 ): number {
   let count = 0;
   for (let i = 0; i < values.length; i++) {
-    if (!breaks(statement, values[i] as number)) continue;
+    if (!breaksRule(statement, values[i] as number)) continue;
     count += 1;
     broken[i] = (broken[i] as number) + 1;
     if ((statuses[i] as number) < status) statuses[i] = status;
@@ -89,14 +89,14 @@ function apply(
   return count;
 }
 
-function breaks({ sense, limit, unknown }: RuleStatement, column: number): boolean {
+function breaksRule({ sense, limit, unknown }: RuleStatement, column: number): boolean {
   if (column === UNKNOWN) return unknown === "reject";
   return sense === "max" ? column > limit : column < limit;
 }
 
 function resultOf({ statement, note }: Rule, column: number, candidate: Candidate, index: number): RuleResult {
-  const isBroken = breaks(statement, column);
-  const value = known(column);
+  const isBroken = breaksRule(statement, column);
+  const value = knownValue(column);
   const verdicts = value === undefined ? (["unknown-passes", "unknown-fails"] as const) : (["pass", "fail"] as const);
   return {
     rule: statement,

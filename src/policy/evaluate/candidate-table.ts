@@ -10,12 +10,12 @@ export type Column = Float64Array;
 export const UNKNOWN = -1;
 
 /** The standard columns, keyed by the name of the value. Each column has one entry per candidate. */
-export type Facts = Readonly<ReturnType<typeof factsOf>>;
+export type StandardColumns = Readonly<ReturnType<typeof buildStandardColumns>>;
 
 export class CandidateTable {
   readonly size: number;
   readonly #columns = new Map<string, Column>();
-  #facts: Facts | undefined;
+  #facts: StandardColumns | undefined;
 
   constructor(
     readonly candidates: readonly Candidate[],
@@ -28,8 +28,8 @@ export class CandidateTable {
    * All standard columns are built in one pass on first use, because the first access to each candidate is the slow
    * part.
    */
-  get facts(): Facts {
-    return (this.#facts ??= factsOf(this.candidates));
+  get facts(): StandardColumns {
+    return (this.#facts ??= buildStandardColumns(this.candidates));
   }
 
   /**
@@ -37,8 +37,8 @@ export class CandidateTable {
    * values.
    */
   column(name: string, valueOf: (candidate: Candidate) => number | undefined): Column {
-    const held = this.#columns.get(name);
-    if (held !== undefined) return held;
+    const cached = this.#columns.get(name);
+    if (cached !== undefined) return cached;
     const column = new Float64Array(this.size);
     for (let i = 0; i < this.size; i++) column[i] = valueOf(this.candidates[i] as Candidate) ?? UNKNOWN;
     this.#columns.set(name, column);
@@ -46,7 +46,7 @@ export class CandidateTable {
   }
 }
 
-function factsOf(candidates: readonly Candidate[]) {
+function buildStandardColumns(candidates: readonly Candidate[]) {
   const column = (): Column => new Float64Array(candidates.length);
   const facts = {
     /**

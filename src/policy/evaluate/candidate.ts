@@ -31,18 +31,18 @@ import { isTrusted } from "../../beacon/trust/node-view.js";
  */
 export const LINK_FACT_STATES = ["unknown", "here", "agreed", "disputed", "unconfirmed", "estimated"] as const;
 
-const known = optional(int());
+const optionalInt = optional(int());
 const hash = filled(hex(HASH_BYTES));
 
 /** These fields describe the link from the candidate to the target of a link rule. */
 const link = {
   state: oneOf(LINK_FACT_STATES, 0),
   /** This is the median round-trip time. It is 0 if the target is the node itself. */
-  latencyUs: known,
+  latencyUs: optionalInt,
   /** This is the share of round trips that were lost. */
-  lossPpm: known,
+  lossPpm: optionalInt,
 };
-export interface LinkFact extends Values<typeof link> {}
+export interface LinkFact extends DecodedFields<typeof link> {}
 
 const facts = {
   node: name,
@@ -60,26 +60,26 @@ const facts = {
   stateHash: hash,
   /** This is true if the latency is estimated from Consul's network coordinates and not measured. */
   latencyEstimated: flag,
-  latencyUs: known,
-  jitterUs: known,
-  lossPpm: known,
-  queueDepth: known,
-  priceMicroUsdPerGb: { ...known, wire: "price_microusd_per_gb" },
+  latencyUs: optionalInt,
+  jitterUs: optionalInt,
+  lossPpm: optionalInt,
+  queueDepth: optionalInt,
+  priceMicroUsdPerGb: { ...optionalInt, wire: "price_microusd_per_gb" },
   /** Other nodes observe `reputationPpm`, while `declaredReputationPpm` is self-reported. */
-  reputationPpm: known,
-  declaredReputationPpm: known,
+  reputationPpm: optionalInt,
+  declaredReputationPpm: optionalInt,
   /** This is the number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
-  workloads: known,
+  workloads: optionalInt,
   /** Only a placement knows this count and the free CPU and memory (NodeLoad). They break ties between equal scores. */
-  workloadCount: known,
+  workloadCount: optionalInt,
   /** The free CPU and memory are the shares of the node's capacity that no allocation has reserved. */
-  freeCpuPpm: known,
-  freeMemoryPpm: known,
+  freeCpuPpm: optionalInt,
+  freeMemoryPpm: optionalInt,
   /** The free bandwidth is the part of the node's outgoing limit that is neither in use nor reserved. */
-  freeBandwidthKbit: known,
-  freeBandwidthPpm: known,
+  freeBandwidthKbit: optionalInt,
+  freeBandwidthPpm: optionalInt,
   /** The node's disputed links are counted only if a policy limits their number. */
-  disputedLinks: known,
+  disputedLinks: optionalInt,
   /**
    * This is set if the operator configured no price. Policies use the default price, but explanations do not quote it.
    */
@@ -107,9 +107,9 @@ const facts = {
     write: (count?: number) => (count === undefined ? 0 : count + 1),
   }),
 };
-type Values<F extends Record<string, Field<unknown>>> = { [K in keyof F]: ReturnType<F[K]["read"]> };
-export interface Candidate extends Values<typeof facts> {}
-export const CANDIDATE = message(facts) as unknown as Field<Candidate>;
+type DecodedFields<F extends Record<string, Field<unknown>>> = { [K in keyof F]: ReturnType<F[K]["read"]> };
+export interface Candidate extends DecodedFields<typeof facts> {}
+export const CANDIDATE_CODEC = message(facts) as unknown as Field<Candidate>;
 
 export function isVerified({ trust, publicKey }: Candidate): boolean {
   return isTrusted(trust) && publicKey !== undefined;

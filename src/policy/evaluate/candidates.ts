@@ -9,7 +9,7 @@ import { type Destination, destinationOf, type Location, priceTo } from "../../b
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Candidate, LinkFact } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
-import type { Copies, LinkTarget, TrafficPart } from "../file/policy.js";
+import type { CopyGroup, LinkTarget, TrafficPart } from "../file/policy.js";
 
 /** Maps a Consul service name to the nodes that run the service. */
 export type ServiceNodes = ReadonlyMap<string, readonly string[]>;
@@ -31,7 +31,7 @@ export interface NodeRoom {
   load: NodeLoad;
 }
 
-export interface Surroundings {
+export interface CandidateContext {
   /** The time is in Unix milliseconds. Link measurements that are stale at this time are ignored. */
   nowMs: number;
   /** The map must contain the services that the policies' link rules name. */
@@ -43,13 +43,13 @@ export interface Surroundings {
 export function candidatesOf(
   nodes: readonly NodeView[],
   inputs: PolicyInputs,
-  { nowMs, services = new Map(), loads }: Surroundings,
+  { nowMs, services = new Map(), loads }: CandidateContext,
 ): Candidate[] {
   const links = inputs.targets.map((target) => linksTo(target, nodes, nowMs, services));
   const jobs = new Map(nodes.map((view) => [view.name, loads?.get(view.name)?.jobs ?? signedJobs(view)]));
-  const copies = inputs.copies.map((asked) => copiesNear(asked, nodes, jobs, nowMs));
+  const copies = inputs.copies.map((asked) => copiesInGroup(asked, nodes, jobs, nowMs));
   const disputed = inputs.disputedLinks ? disputedLinks(nodes, nowMs) : undefined;
-  const priceOf = inputs.traffic && priceFor(inputs.traffic, nodes, services);
+  const priceOf = inputs.traffic && priceForTraffic(inputs.traffic, nodes, services);
   return nodes.map((view) => {
     const load = loads?.get(view.name);
     return {
@@ -79,23 +79,24 @@ function signedJobs({ trust, state }: NodeView): string[] | undefined {
  * A node is sure to have a reputation after it has signed this many records, which takes about 5 minutes. A large
  * cluster needs 15 s (3 records) per node instead, because its nodes observe each other in rotation.
  */
-const FIRST_RECORDS = 60;
-const RECORDS_PER_NODE = 3;
+const WARM_UP_RECORDS = 60;
+const WARM_UP_RECORDS_PER_NODE = 3;
 /** A smaller cluster cannot compute reputations (beacon/quality/reputation.ts). */
-const LEAST_NODES = 4;
+const MIN_NODES_FOR_REPUTATION = 4;
 
 /**
  * Returns true if some node lacks a reputation because the cluster is too small or too young. Nodes cannot cause this
  * by withholding their observations of others.
  */
-export function isUnrated(nodes: readonly NodeView[]): boolean {
+export function areReputationsPending(nodes: readonly NodeView[]): boolean {
   const up = nodes.filter(({ trust, alive }) => isTrusted(trust) && alive === true);
   return (
     up.some(({ reputation }) => reputation === undefined) &&
-    (up.length < LEAST_NODES ||
+    (up.length < MIN_NODES_FOR_REPUTATION ||
       up.every(
         ({ beacon }) =>
-          (beacon?.record.sequence ?? 0) <= Math.max(FIRST_RECORDS, RECORDS_PER_NODE * Math.min(up.length, OBSERVERS)),
+          (beacon?.record.sequence ?? 0) <=
+          Math.max(WARM_UP_RECORDS, WARM_UP_RECORDS_PER_NODE * Math.min(up.length, OBSERVERS)),
       ))
   );
 }
@@ -142,7 +143,7 @@ export function bandwidthFacts(record: Partial<Beacon>): Pick<Candidate, "freeBa
  * Returns a function that computes a node's average price per GB for this traffic mix. Traffic that stays on the node
  * is free.
  */
-function priceFor(
+function priceForTraffic(
   traffic: readonly TrafficPart[],
   nodes: readonly NodeView[],
   services: ServiceNodes,
@@ -177,7 +178,7 @@ function locationOf({ datacenter, state }: NodeView): Location {
 }
 
 const UNKNOWN_LINK: LinkFact = { state: "unknown", latencyUs: undefined, lossPpm: undefined };
-const HERE: LinkFact = { state: "here", latencyUs: 0, lossPpm: 0 };
+const LINK_TO_SELF: LinkFact = { state: "here", latencyUs: 0, lossPpm: 0 };
 
 /**
  * Returns a function that gives a node's link to the nearest node of the target. An unknown latency counts as the
@@ -193,17 +194,17 @@ function linksTo(
   const nearest = new Map<string, LinkFact>();
   for (const end of nodes.filter(({ name }) => ends.includes(name))) {
     for (const link of linksOfNode(end, nodes, nowMs)) {
-      const fact = factOf(link);
-      const held = nearest.get(link.b.name);
-      if (held === undefined || (fact.latencyUs ?? Infinity) < (held.latencyUs ?? Infinity))
+      const fact = toLinkFact(link);
+      const closest = nearest.get(link.b.name);
+      if (closest === undefined || (fact.latencyUs ?? Infinity) < (closest.latencyUs ?? Infinity))
         nearest.set(link.b.name, fact);
     }
   }
-  return (node) => (ends.includes(node) ? HERE : (nearest.get(node) ?? UNKNOWN_LINK));
+  return (node) => (ends.includes(node) ? LINK_TO_SELF : (nearest.get(node) ?? UNKNOWN_LINK));
 }
 
 /** The latency is an estimate only if the link is not probed. A link whose probes get no reply has no latency. */
-function factOf(link: LinkView): LinkFact {
+function toLinkFact(link: LinkView): LinkFact {
   const { rtt, estimateUs, lossRatio } = link;
   const { state } = plainState(link);
   const latencyUs = state === "estimated" ? estimateUs : rtt?.p50Us;
@@ -214,8 +215,8 @@ function factOf(link: LinkView): LinkFact {
  * Returns a function that counts the matching jobs' allocations in a node's group. It gives undefined if the count is
  * unknown.
  */
-function copiesNear(
-  asked: Copies,
+function copiesInGroup(
+  copies: CopyGroup,
   nodes: readonly NodeView[],
   jobs: ReadonlyMap<string, readonly string[] | undefined>,
   nowMs: number,
@@ -223,11 +224,11 @@ function copiesNear(
   const own = new Map(
     [...jobs].map(([node, all]) => [
       node,
-      all?.filter((job) => asked.jobs.some((counted) => names(counted, job))).length,
+      all?.filter((job) => copies.jobs.some((counted) => matchesJobPattern(counted, job))).length,
     ]),
   );
-  if (asked.by === "node") return ({ name }) => own.get(name);
-  if (asked.by === "datacenter") {
+  if (copies.by === "node") return ({ name }) => own.get(name);
+  if (copies.by === "datacenter") {
     const sums = new Map<string, number>();
     for (const { name, datacenter } of nodes) sums.set(datacenter, (sums.get(datacenter) ?? 0) + (own.get(name) ?? 0));
     return ({ name, datacenter }) => (own.get(name) === undefined ? undefined : sums.get(datacenter));
@@ -239,11 +240,11 @@ function copiesNear(
       if (holder.name === name || sum === undefined) return sum;
       const { latencyUs } = to(name);
       if (latencyUs === undefined) return undefined; // The other node may be near, so the total is unknown too.
-      return latencyUs < (asked.nearerThanUs ?? 0) ? sum + (own.get(holder.name) ?? 0) : sum;
+      return latencyUs < (copies.nearerThanUs ?? 0) ? sum + (own.get(holder.name) ?? 0) : sum;
     }, own.get(name));
 }
 
-function names(pattern: string, job: string): boolean {
+function matchesJobPattern(pattern: string, job: string): boolean {
   return pattern.endsWith("*") ? job.startsWith(pattern.slice(0, -1)) : job === pattern;
 }
 

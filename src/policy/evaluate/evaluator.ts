@@ -5,7 +5,7 @@
 import { recordable } from "../../beacon/records/fields.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
-import type { Handling, Mode, Policy, Range } from "../file/policy.js";
+import type { UnknownHandling, PolicyMode, Policy, ScoreRange } from "../file/policy.js";
 import type { Unit } from "../file/values.js";
 
 /**
@@ -16,12 +16,12 @@ export const ROLES = ["cluster", "spawn"] as const;
 
 /** A ranking sorts by this code first, and lower is better. If two policies apply, the higher code counts. */
 export const STATUS = { eligible: 0, violating: 1, excluded: 2 } as const;
-export type Status = keyof typeof STATUS;
-export const STATUS_NAMES = ["eligible", "violating", "excluded"] as const satisfies readonly Status[];
+export type CandidateStatus = keyof typeof STATUS;
+export const STATUS_NAMES = ["eligible", "violating", "excluded"] as const satisfies readonly CandidateStatus[];
 
 /** The two `unknown-` outcomes mean that the node's value is unknown, and the policy's `unknown` setting decided. */
-export const VERDICTS = ["pass", "fail", "unknown-passes", "unknown-fails"] as const;
-export type Verdict = (typeof VERDICTS)[number];
+export const RULE_OUTCOMES = ["pass", "fail", "unknown-passes", "unknown-fails"] as const;
+export type Verdict = (typeof RULE_OUTCOMES)[number];
 
 /** Describes a rule as it was applied. The description is the same for every candidate. */
 export interface RuleStatement {
@@ -31,7 +31,7 @@ export interface RuleStatement {
   /** With `max`, the value must be at most the limit. With `min`, it must be at least the limit. */
   sense: "max" | "min";
   limit: number;
-  unknown: Handling;
+  unknown: UnknownHandling;
 }
 
 export interface TermStatement {
@@ -41,7 +41,7 @@ export interface TermStatement {
   /** The term scores 1 at `best` and 0 at `worst`. Both are absent if no candidate has a known value. */
   best?: number;
   worst?: number;
-  unknown: Handling;
+  unknown: UnknownHandling;
 }
 
 export interface RuleResult {
@@ -63,7 +63,7 @@ export interface TermResult {
   score: number;
 }
 
-export interface Reasons {
+export interface CandidateReasons {
   rules: readonly RuleResult[];
   terms: readonly TermResult[];
   /** A WebAssembly policy returned these reasons for the candidate. */
@@ -74,7 +74,7 @@ export interface Reasons {
  * A sort key for candidates. With `min` the smaller value comes first, and with `max` the larger. Unknown values come
  * last.
  */
-export interface Criterion {
+export interface SortCriterion {
   name: string;
   values: Float64Array;
   sense: "min" | "max";
@@ -94,7 +94,7 @@ export interface AppliedRules {
    * Returns a copy of the candidate that just satisfies the rule. Returns the candidate unchanged if no such copy can
    * be derived.
    */
-  met(rule: string, candidate: Candidate): Candidate;
+  satisfying(rule: string, candidate: Candidate): Candidate;
 }
 
 export interface Evaluation extends AppliedRules {
@@ -105,20 +105,20 @@ export interface Evaluation extends AppliedRules {
   scoresPpm(): Float64Array;
   equalWithinPpm: number;
   /** These criteria break ties between candidates with equal scores. */
-  preferences: readonly Criterion[];
-  reasonsFor(index: number): Reasons;
+  preferences: readonly SortCriterion[];
+  reasonsFor(index: number): CandidateReasons;
 }
 
 export interface PolicyIdentity {
   name: string;
-  mode: Mode;
+  mode: PolicyMode;
   /** This is the SHA-256 hash of the policy file or module, in lower-case hex. */
   hash: string;
 }
 
 export type Limits = "hard" | "rank";
 
-export interface Batch {
+export interface EvaluationInput {
   table: CandidateTable;
   /** This is the workload's Nomad job ID, or undefined if it has no job yet. */
   job: string | undefined;
@@ -127,7 +127,7 @@ export interface Batch {
   /** These statuses come from the policy that was applied before. Terms are scaled over the candidates that remain. */
   prior: Uint8Array;
   /** A replay passes each term's recorded scale. Without it, the scale is computed over the candidates. */
-  scales?: ReadonlyMap<string, Range> | undefined;
+  scales?: ReadonlyMap<string, ScoreRange> | undefined;
 }
 
 export interface Evaluator {
@@ -137,14 +137,14 @@ export interface Evaluator {
   /** Decision records store these bytes for replays. If the file is undefined, they store only the hash. */
   readonly file: { bytes: Uint8Array } | undefined;
   /** The returned statuses reflect this policy alone, not `prior`. */
-  evaluate(batch: Batch): Evaluation | Promise<Evaluation>;
+  evaluate(batch: EvaluationInput): Evaluation | Promise<Evaluation>;
   /** Stops the worker thread of a WebAssembly module. The code that created the evaluator must call this. */
   close?(): Promise<void>;
 }
 
 /** A decision record limits a policy name to this length. Only names in version 1 files can be longer. */
-const MAX_NAME = 128;
+const MAX_RECORDED_NAME_LENGTH = 128;
 
 export function recordableName(name: string): string {
-  return recordable(name, MAX_NAME);
+  return recordable(name, MAX_RECORDED_NAME_LENGTH);
 }

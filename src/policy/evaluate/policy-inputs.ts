@@ -2,11 +2,11 @@
  * Lists what the policies of a decision need beyond each node's own record: links to targets, and counts of a job's
  * copies. Each distinct input is computed once. A candidate's `links` and `copies` have the order of these lists.
  */
-import type { Copies, LinkTarget, Policy, TrafficPart } from "../file/policy.js";
+import type { CopyGroup, LinkTarget, Policy, TrafficPart } from "../file/policy.js";
 
 export interface PolicyInputs {
   targets: readonly LinkTarget[];
-  copies: readonly Copies[];
+  copies: readonly CopyGroup[];
   disputedLinks: boolean;
   /** A node's price is computed for this traffic mix. If it is undefined, the node's general price is used. */
   traffic?: readonly TrafficPart[] | undefined;
@@ -40,7 +40,7 @@ export function targetIndex(inputs: PolicyInputs, target: LinkTarget): number {
   return inputs.targets.findIndex((other) => targetName(other) === targetName(target));
 }
 
-export function copiesIndex(inputs: PolicyInputs, copies: Copies, job: string | undefined): number {
+export function copiesIndex(inputs: PolicyInputs, copies: CopyGroup, job: string | undefined): number {
   return inputs.copies.findIndex((other) => copiesKey(other) === copiesKey(withJob(copies, job)));
 }
 
@@ -49,15 +49,15 @@ export function targetName(target: LinkTarget): string {
   return "node" in target ? target.node : `service ${target.service}`;
 }
 
-function copiesIn({ antiAffinity, spread }: Policy): Copies[] {
+function copiesIn({ antiAffinity, spread }: Policy): CopyGroup[] {
   return [antiAffinity, spread].filter((copies) => copies !== undefined);
 }
 
-function withJob({ by, nearerThanUs, jobs }: Copies, job: string | undefined): Copies {
+function withJob({ by, nearerThanUs, jobs }: CopyGroup, job: string | undefined): CopyGroup {
   return { by, nearerThanUs, jobs: jobs.length > 0 ? [...jobs].sort() : job === undefined ? [] : [job] };
 }
 
-function copiesKey({ by, nearerThanUs, jobs }: Copies): string {
+function copiesKey({ by, nearerThanUs, jobs }: CopyGroup): string {
   return JSON.stringify([by, nearerThanUs ?? null, jobs]);
 }
 

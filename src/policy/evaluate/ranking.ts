@@ -7,15 +7,15 @@
  * Scores and preferences are compared in steps from the best value, so that a small difference does not decide. The
  * hash gives each job a different order of tied nodes, and is the same on every machine.
  */
-import { bestStanding, boundsOf } from "./apply-rules.js";
+import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
-import { type Criterion, type Evaluation, STATUS } from "./evaluator.js";
+import { type SortCriterion, type Evaluation, STATUS } from "./evaluator.js";
 
 /** Free capacity is compared in steps of 10 %. */
 const FREE_STEP_PPM = 100_000;
 
-interface Level {
+interface SortLevel {
   name: string;
   /** Returns the sort key of the candidate at this index. The smaller key comes first. */
   key: (index: number) => number;
@@ -42,8 +42,8 @@ export class Ranking {
    */
   readonly bestValues: readonly number[];
   readonly #candidates: readonly Candidate[];
-  readonly #score: Criterion;
-  readonly #levels: readonly Level[];
+  readonly #score: SortCriterion;
+  readonly #levels: readonly SortLevel[];
   readonly #seed: number;
   /** The tie-breaker hashes are computed on demand. An entry is 0 until then. */
   readonly #hashes: Uint32Array;
@@ -51,18 +51,18 @@ export class Ranking {
   constructor({ table, statuses, broken, scored, job, bestValues }: RankingInput) {
     this.statuses = statuses;
     this.#candidates = table.candidates;
-    this.#seed = hash(`${job ?? ""} `, 0x811c9dc5);
+    this.#seed = fnv1a(`${job ?? ""} `, 0x811c9dc5);
     this.#hashes = new Uint32Array(table.size);
     this.#score = { name: "score", values: scored.scoresPpm(), sense: "max", equalWithin: scored.equalWithinPpm };
     const criteria = [this.#score, ...scored.preferences];
-    const counted = bestStanding(statuses);
+    const counted = indicesWithBestStatus(statuses);
     this.bestValues = bestValues ?? criteria.map(({ values, sense }) => boundsOf(values, counted)?.[sense] ?? 0);
     this.#levels = [
       { name: "status", key: (i) => statuses[i] as number },
       { name: "broken rules", key: (i) => broken[i] as number },
       ...criteria.map((criterion, i) => ({ name: criterion.name, key: stepsFrom(this.bestValues[i] ?? 0, criterion) })),
-      { name: "free capacity", key: (i) => -freeSteps(this.#at(i)) },
-      { name: "workloads", key: (i) => workloadsOf(this.#at(i)) },
+      { name: "free capacity", key: (i) => -freeSteps(this.#candidateAt(i)) },
+      { name: "workloads", key: (i) => workloadsOf(this.#candidateAt(i)) },
       { name: "hash", key: (i) => this.#hashOf(i) },
     ];
   }
@@ -82,28 +82,28 @@ export class Ranking {
   best(count: number): number[] {
     const { statuses } = this;
     const { values, equalWithin } = this.#score;
-    const held: number[] = [];
+    const selected: number[] = [];
     // Once `count` candidates are selected, a new one must beat the keys of the last. A minimum score rejects most
     // candidates more cheaply.
     let keys: readonly number[] | undefined;
-    let leastScore = -Infinity;
+    let minScore = -Infinity;
     for (let i = 0; i < statuses.length; i++) {
       if (
-        (values[i] as number) < leastScore ||
+        (values[i] as number) < minScore ||
         statuses[i] === STATUS.excluded ||
         (keys !== undefined && this.#isAfter(i, keys))
       )
         continue;
-      let at = held.length;
-      while (at > 0 && this.#compare(i, held[at - 1] as number) < 0) at -= 1;
-      held.splice(at, 0, i);
-      if (held.length > count) held.pop();
-      const last = held[count - 1];
+      let at = selected.length;
+      while (at > 0 && this.#compare(i, selected[at - 1] as number) < 0) at -= 1;
+      selected.splice(at, 0, i);
+      if (selected.length > count) selected.pop();
+      const last = selected[count - 1];
       if (last === undefined) continue;
       keys = this.#levels.map(({ key }) => key(last));
-      if (statuses[last] === STATUS.eligible) leastScore = (values[last] as number) - Math.max(1, equalWithin);
+      if (statuses[last] === STATUS.eligible) minScore = (values[last] as number) - Math.max(1, equalWithin);
     }
-    return held;
+    return selected;
   }
 
   /** Returns the indices of all candidates in rank order. Excluded candidates come last, sorted by name. */
@@ -122,7 +122,7 @@ export class Ranking {
   /** Returns true if the candidate ranks after these keys. A tie in all keys returns false. */
   #isAfter(index: number, keys: readonly number[]): boolean {
     for (let level = 0; level < keys.length; level++) {
-      const difference = (this.#levels[level] as Level).key(index) - (keys[level] as number);
+      const difference = (this.#levels[level] as SortLevel).key(index) - (keys[level] as number);
       if (difference !== 0) return difference > 0;
     }
     return false;
@@ -135,21 +135,21 @@ export class Ranking {
         if (difference !== 0) return difference;
       }
     }
-    const [nameA, nameB] = [nameOf(this.#at(a)), nameOf(this.#at(b))];
+    const [nameA, nameB] = [nameOf(this.#candidateAt(a)), nameOf(this.#candidateAt(b))];
     return nameA < nameB ? -1 : nameA > nameB ? 1 : a - b;
   }
 
-  #at(index: number): Candidate {
+  #candidateAt(index: number): Candidate {
     return this.#candidates[index] as Candidate;
   }
 
   #hashOf(index: number): number {
-    return (this.#hashes[index] ||= mixed(hash(this.#at(index).node, this.#seed)));
+    return (this.#hashes[index] ||= finalizeHash(fnv1a(this.#candidateAt(index).node, this.#seed)));
   }
 }
 
 /** Returns a sort key that counts whole steps from the best value. Unknown values sort last. */
-function stepsFrom(best: number, { values, sense, equalWithin }: Criterion): Level["key"] {
+function stepsFrom(best: number, { values, sense, equalWithin }: SortCriterion): SortLevel["key"] {
   const [sign, step] = [sense === "max" ? 1 : -1, Math.max(1, equalWithin)];
   return (index) => {
     const value = values[index] as number;
@@ -176,14 +176,14 @@ function nameOf({ node, datacenter }: Candidate): string {
 }
 
 /** Computes the FNV-1a hash over the text's UTF-16 code units. */
-function hash(text: string, seed: number): number {
+function fnv1a(text: string, seed: number): number {
   let value = seed;
   for (let i = 0; i < text.length; i++) value = Math.imul(value ^ text.charCodeAt(i), 0x01000193);
   return value;
 }
 
 /** Applies the finalizer of MurmurHash3. Without it, similar names would have similar hashes. */
-function mixed(value: number): number {
+function finalizeHash(value: number): number {
   let bits = Math.imul(value ^ (value >>> 16), 0x85ebca6b);
   bits = Math.imul(bits ^ (bits >>> 13), 0xc2b2ae35);
   return (bits ^ (bits >>> 16)) >>> 0;

@@ -4,11 +4,11 @@
  */
 import { isRejected } from "../../beacon/trust/node-view.js";
 import { type Candidate, isVerified, type LinkFact } from "./candidate.js";
-import type { CandidateTable, Column, Facts } from "./candidate-table.js";
+import type { CandidateTable, Column, StandardColumns } from "./candidate-table.js";
 import type { RuleStatement } from "./evaluator.js";
 import { copiesIndex, targetIndex } from "./policy-inputs.js";
-import type { Copies, Handling, LinkRule, Policy } from "../file/policy.js";
-import { isMoreBetter, LIMIT_NAMES, type LimitName, LIMITS, type Unit, VALUES } from "../file/values.js";
+import type { CopyGroup, UnknownHandling, LinkRule, Policy } from "../file/policy.js";
+import { isHigherBetter, LIMIT_NAMES, type LimitName, LIMITS, type Unit, CANDIDATE_VALUES } from "../file/values.js";
 
 export interface Rule {
   statement: RuleStatement;
@@ -20,7 +20,7 @@ export interface Rule {
    * Returns a copy of the candidate that just satisfies the rule. It is absent if that cannot be derived, as for a
    * WebAssembly module.
    */
-  met?: ((candidate: Candidate, table: CandidateTable, job: string | undefined) => Candidate) | undefined;
+  satisfying?: ((candidate: Candidate, table: CandidateTable, job: string | undefined) => Candidate) | undefined;
 }
 
 /** This list has the names of all rules. Link rules appear without their index. */
@@ -56,7 +56,7 @@ export const ONLY_FOR_NEW: ReadonlySet<RuleKind> = new Set(["alive", "min_bandwi
 /** Builds the policy's rules. `unrated` is true if the cluster is too small or too young for reputations. */
 export function rulesOf(policy: Policy, unrated = false): Rule[] {
   return [
-    ALIVE,
+    ALIVE_RULE,
     trustRule(policy),
     ...capabilityRule(policy),
     ...LIMIT_NAMES.flatMap((name) => limitRule(policy, name, unrated)),
@@ -70,19 +70,19 @@ export function rulesOf(policy: Policy, unrated = false): Rule[] {
 /**
  * These rules still exclude nodes during failover, because the new node must be trusted and able to run the workload.
  */
-const NEEDED: ReadonlySet<string> = new Set(["verified_only", "not_rejected", "required_capabilities"]);
+const FAILOVER_HARD_RULES: ReadonlySet<string> = new Set(["verified_only", "not_rejected", "required_capabilities"]);
 
 /**
  * Builds the rules for failover, in which most rules only order the nodes. The rules that still exclude nodes are
  * marked `hard`.
  */
-export function rulesInMove(policy: Policy, unrated: boolean): Rule[] {
+export function failoverRules(policy: Policy, unrated: boolean): Rule[] {
   const rules = rulesOf(policy, unrated);
   if (policy.mode === "permissive") return rules;
   return rules.map((rule) => {
     // For example, links[0].max_latency_ms belongs to the field `links`.
     const field = rule.statement.name.replace(/\[.*/, "");
-    return NEEDED.has(field) || policy.move.includes(field) ? { ...rule, hard: true } : rule;
+    return FAILOVER_HARD_RULES.has(field) || policy.move.includes(field) ? { ...rule, hard: true } : rule;
   });
 }
 
@@ -105,53 +105,57 @@ export function linkColumn(policy: Policy, { target }: LinkRule, what: "latencyU
   };
 }
 
-export function copiesColumn(copies: Copies): Rule["column"] {
+export function copiesColumn(copies: CopyGroup): Rule["column"] {
   return (table, job) => {
     const index = copiesIndex(table.inputs, copies, job);
     return table.column(`copies ${index}`, (c) => c.copies[index]);
   };
 }
 
-export function fact(name: keyof Facts): Rule["column"] {
+export function standardColumn(name: keyof StandardColumns): Rule["column"] {
   return ({ facts }) => facts[name];
 }
 
-function derived(name: string, valueOf: (candidate: Candidate) => number | undefined): Rule["column"] {
+function derivedColumn(name: string, valueOf: (candidate: Candidate) => number | undefined): Rule["column"] {
   return (table) => table.column(name, valueOf);
 }
 
-export function mustHold(name: RuleKind, unknown: Handling = "reject"): RuleStatement {
+export function booleanRuleStatement(name: RuleKind, unknown: UnknownHandling = "reject"): RuleStatement {
   return { name, unit: "yes-no", sense: "min", limit: 1, unknown };
 }
 
 /** This rule excludes a node that is down, in every mode. A node without a sidecar has an unknown value and passes. */
-export const ALIVE: Rule = {
-  statement: mustHold("alive", "neutral"),
-  column: fact("alive"),
+export const ALIVE_RULE: Rule = {
+  statement: booleanRuleStatement("alive", "neutral"),
+  column: standardColumn("alive"),
   hard: true,
-  met: (candidate) => ({ ...candidate, alive: true }),
+  satisfying: (candidate) => ({ ...candidate, alive: true }),
 };
 /** A what-if evaluation gives this key to a node that has none. Its value does not matter. */
-const SOME_KEY = "f".repeat(64);
-export const VERIFIED: Rule = {
-  statement: mustHold("verified_only"),
-  column: fact("verified"),
+const PLACEHOLDER_KEY = "f".repeat(64);
+export const VERIFIED_RULE: Rule = {
+  statement: booleanRuleStatement("verified_only"),
+  column: standardColumn("verified"),
   note: ({ trust }) => trust,
-  met: (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? SOME_KEY }),
+  satisfying: (c) => ({ ...c, trust: "pinned", publicKey: c.publicKey ?? PLACEHOLDER_KEY }),
 };
 /**
  * This rule replaces verified_only if that setting is false. A node without records passes, but a node with a rejected
  * key fails.
  */
-const NOT_REJECTED: Rule = { ...VERIFIED, statement: mustHold("not_rejected"), column: fact("notRejected") };
+const NOT_REJECTED_RULE: Rule = {
+  ...VERIFIED_RULE,
+  statement: booleanRuleStatement("not_rejected"),
+  column: standardColumn("notRejected"),
+};
 
 function trustRule({ verifiedOnly, federated }: Policy): Rule {
-  const rule = verifiedOnly ? VERIFIED : NOT_REJECTED;
+  const rule = verifiedOnly ? VERIFIED_RULE : NOT_REJECTED_RULE;
   if (!federated) return rule;
   const holds = verifiedOnly ? isVerified : (c: Candidate) => !isRejected(c.trust);
   return {
     ...rule,
-    column: derived(`${rule.statement.name} or federated`, (c) => Number(c.trust === "federated" || holds(c))),
+    column: derivedColumn(`${rule.statement.name} or federated`, (c) => Number(c.trust === "federated" || holds(c))),
   };
 }
 
@@ -168,9 +172,9 @@ function capabilityRule({ requiredCapabilities: required, unknown }: Policy): Ru
         limit: 0,
         unknown: unknown.capabilities,
       },
-      column: derived(`missing ${JSON.stringify(required)}`, (c) => missing(c)?.length),
+      column: derivedColumn(`missing ${JSON.stringify(required)}`, (c) => missing(c)?.length),
       note: (c) => `missing ${(missing(c) ?? required).join(", ")}`,
-      met: (c) => ({ ...c, capabilities: [...new Set([...(c.capabilities ?? []), ...required])].sort() }),
+      satisfying: (c) => ({ ...c, capabilities: [...new Set([...(c.capabilities ?? []), ...required])].sort() }),
     },
   ];
 }
@@ -179,15 +183,15 @@ function limitRule(policy: Policy, name: LimitName, unrated: boolean): Rule[] {
   const of = LIMITS[name];
   const limit = policy.limits[of];
   if (limit === undefined) return [];
-  const { unit, subject } = VALUES[of];
-  const sense = isMoreBetter(of) ? "min" : "max";
+  const { unit, subject } = CANDIDATE_VALUES[of];
+  const sense = isHigherBetter(of) ? "min" : "max";
   const found = of === "reputationPpm" ? reputationFact(policy) : of;
   const rule: Rule = {
     statement: { name, unit, sense, limit, unknown: policy.unknown[subject] },
-    column: fact(found),
-    met: (c) => ({ ...c, [found]: stricter(c[found], limit, sense) }),
+    column: standardColumn(found),
+    satisfying: (c) => ({ ...c, [found]: clampToLimit(c[found], limit, sense) }),
   };
-  if (of === "priceMicroUsdPerGb") rule.note = unpriced;
+  if (of === "priceMicroUsdPerGb") rule.note = defaultPriceNote;
   if (of === "reputationPpm" && unrated && policy.reputation === "observed")
     rule.note = () => "it has no reputation yet, which takes at least 4 nodes and a few minutes";
   return [rule];
@@ -196,14 +200,14 @@ function limitRule(policy: Policy, name: LimitName, unrated: boolean): Rule[] {
 /**
  * Clamps the value to the limit. A value that already satisfies the limit is kept, because another rule may need it.
  */
-function stricter(value: number | undefined, limit: number, sense: "min" | "max"): number {
+function clampToLimit(value: number | undefined, limit: number, sense: "min" | "max"): number {
   return sense === "max" ? Math.min(limit, value ?? limit) : Math.max(limit, value ?? limit);
 }
 
 /** A broken price rule gets this note if the node has only the default price. */
-export const UNPRICED = "nobody set a price";
-function unpriced({ isDefaultPrice }: Candidate): string | undefined {
-  return isDefaultPrice === true ? UNPRICED : undefined;
+export const DEFAULT_PRICE_NOTE = "nobody set a price";
+function defaultPriceNote({ isDefaultPrice }: Candidate): string | undefined {
+  return isDefaultPrice === true ? DEFAULT_PRICE_NOTE : undefined;
 }
 
 function budgetRule({ budget, unknown }: Policy): Rule[] {
@@ -212,13 +216,13 @@ function budgetRule({ budget, unknown }: Policy): Rule[] {
   return [
     {
       statement: { name: "budget", unit: "microusd", sense: "max", limit: maxMicroUsd, unknown: unknown.price },
-      column: derived(`cost of ${expectedGb}`, ({ priceMicroUsdPerGb: price }) =>
+      column: derivedColumn(`cost of ${expectedGb}`, ({ priceMicroUsdPerGb: price }) =>
         price === undefined ? undefined : Math.round(price * expectedGb),
       ),
-      note: unpriced,
-      met: (c) => ({
+      note: defaultPriceNote,
+      satisfying: (c) => ({
         ...c,
-        priceMicroUsdPerGb: stricter(c.priceMicroUsdPerGb, Math.floor(maxMicroUsd / expectedGb), "max"),
+        priceMicroUsdPerGb: clampToLimit(c.priceMicroUsdPerGb, Math.floor(maxMicroUsd / expectedGb), "max"),
       }),
     },
   ];
@@ -228,7 +232,7 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
   const rules: Rule[] = [];
   const unknown = policy.unknown.link;
   const met =
-    (change: (now: LinkFact) => Partial<LinkFact>): Rule["met"] =>
+    (change: (now: LinkFact) => Partial<LinkFact>): Rule["satisfying"] =>
     (candidate, { inputs }) =>
       withLink(candidate, targetIndex(inputs, link.target), (now) => ({ ...change(now), state: "agreed" }));
   if (policy.disputed === "reject") {
@@ -238,7 +242,7 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
         const index = targetIndex(table.inputs, link.target);
         return table.column(`link ${index} disputed`, ({ links }) => Number(links[index]?.state === "disputed"));
       },
-      met: met(() => ({})),
+      satisfying: met(() => ({})),
     });
   }
   const max = (limit: number | undefined, field: string, unit: Unit, what: "latencyUs" | "lossPpm") => {
@@ -246,7 +250,7 @@ function linkRules(policy: Policy, link: LinkRule, name: string): Rule[] {
       rules.push({
         statement: { name: `${name}.${field}`, unit, sense: "max", limit, unknown },
         column: linkColumn(policy, link, what),
-        met: met((now) => ({ [what]: stricter(now[what], limit, "max") })),
+        satisfying: met((now) => ({ [what]: clampToLimit(now[what], limit, "max") })),
       });
   };
   max(link.maxLatencyUs, "max_latency_ms", "us", "latencyUs");
@@ -258,17 +262,22 @@ export function withLink(candidate: Candidate, index: number, change: (now: Link
   return { ...candidate, links: candidate.links.map((link, i) => (i === index ? { ...link, ...change(link) } : link)) };
 }
 
-function copiesRule({ unknown }: Policy, name: string, copies: Copies | undefined, limit: number | undefined): Rule[] {
+function copiesRule(
+  { unknown }: Policy,
+  name: string,
+  copies: CopyGroup | undefined,
+  limit: number | undefined,
+): Rule[] {
   if (copies === undefined || limit === undefined) return [];
   return [
     {
       statement: { name, unit: "count", sense: "max", limit, unknown: unknown.workloads },
       column: copiesColumn(copies),
-      met: (candidate, { inputs }, job) => {
+      satisfying: (candidate, { inputs }, job) => {
         const index = copiesIndex(inputs, copies, job);
         return {
           ...candidate,
-          copies: candidate.copies.map((count, i) => (i === index ? stricter(count, limit, "max") : count)),
+          copies: candidate.copies.map((count, i) => (i === index ? clampToLimit(count, limit, "max") : count)),
         };
       },
     },

@@ -3,24 +3,24 @@
  * the weighted sum of the terms (version 1) or their weighted mean (version 2). The order of the operations is fixed
  * and the result is rounded once, so that every machine gets the same score.
  */
-import { bestStanding, boundsOf } from "./apply-rules.js";
+import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
-import type { Batch, Criterion, TermStatement } from "./evaluator.js";
-import type { Policy, Range } from "../file/policy.js";
-import { isMoreBetter, TERM_NAMES, type TermName, TERMS, VALUES } from "../file/values.js";
-import { copiesColumn, fact, linkColumn, reputationFact, type Rule } from "./rules.js";
+import type { EvaluationInput, SortCriterion, TermStatement } from "./evaluator.js";
+import type { Policy, ScoreRange } from "../file/policy.js";
+import { isHigherBetter, TERM_NAMES, type TermName, TERMS, CANDIDATE_VALUES } from "../file/values.js";
+import { copiesColumn, standardColumn, linkColumn, reputationFact, type Rule } from "./rules.js";
 import { PPM } from "../../beacon/records/fields.js";
 
 /** An unknown value gets this score if the policy treats it as neutral. */
-const NEUTRAL = 0.5;
+const NEUTRAL_SCORE = 0.5;
 
 /**
  * A scale that is computed over the candidates spans at least this many of the term's `minDifference`. A smaller
  * difference then changes the score by less than 1/50, the default tolerance, whatever the weights are.
  */
-const LEAST_WIDTH = 50;
+const MIN_SCALE_STEPS = 50;
 
-export interface Term {
+export interface ScoreTerm {
   statement: TermStatement;
   values: Column;
 }
@@ -29,18 +29,18 @@ function columnOf(term: TermName, policy: Policy): Rule["column"] | undefined {
   const { of } = TERMS[term];
   if (of === "reputationPpm") return comparableReputation(policy);
   if (of === "copies") return policy.spread && copiesColumn(policy.spread);
-  return of === "link" ? farthestLink(policy) : fact(of);
+  return of === "link" ? farthestLink(policy) : standardColumn(of);
 }
 
 /**
  * Builds the terms that have a weight. They are scaled over the eligible candidates or, if there are none, over those
  * that violate a permissive policy.
  */
-export function termsOf(policy: Policy, { table, job, prior: statuses, scales }: Batch): Term[] {
-  const counted = bestStanding(statuses);
+export function termsOf(policy: Policy, { table, job, prior: statuses, scales }: EvaluationInput): ScoreTerm[] {
+  const counted = indicesWithBestStatus(statuses);
   return TERM_NAMES.flatMap((name) => {
     const weight = policy.scoring.weights[name];
-    const { unit, subject } = VALUES[TERMS[name].of];
+    const { unit, subject } = CANDIDATE_VALUES[TERMS[name].of];
     const values = columnOf(name, policy)?.(table, job);
     if (weight === 0 || values === undefined) return [];
     const range = policy.scoring.ranges[name] ?? scales?.get(name) ?? rangeOver(values, counted, name);
@@ -48,7 +48,7 @@ export function termsOf(policy: Policy, { table, job, prior: statuses, scales }:
   });
 }
 
-export function scoresOf(policy: Policy, terms: readonly Term[], table: CandidateTable): Float64Array {
+export function scoresOf(policy: Policy, terms: readonly ScoreTerm[], table: CandidateTable): Float64Array {
   const { mean, withoutBeaconPpm } = policy.scoring;
   const total = mean ? terms.reduce((sum, { statement }) => sum + statement.weight, 0) : 1;
   const scores = new Float64Array(table.size);
@@ -66,33 +66,33 @@ export function scoresOf(policy: Policy, terms: readonly Term[], table: Candidat
 
 /** Maps a column value to a score from 0 (at `worst`) to 1 (at `best`). */
 export function termScore(value: number, { best, worst, unknown }: TermStatement): number {
-  if (value === UNKNOWN || best === undefined || worst === undefined) return unknown === "neutral" ? NEUTRAL : 0;
+  if (value === UNKNOWN || best === undefined || worst === undefined) return unknown === "neutral" ? NEUTRAL_SCORE : 0;
   if (best === worst) return 1; // All candidates have the same value.
   return Math.min(1, Math.max(0, (worst - value) / (worst - best)));
 }
 
-export function preferencesOf(policy: Policy, table: CandidateTable, job: string | undefined): Criterion[] {
+export function preferencesOf(policy: Policy, table: CandidateTable, job: string | undefined): SortCriterion[] {
   return policy.scoring.prefer.flatMap((preference) => {
     const term = TERM_NAMES.find((name) => TERMS[name].prefer === preference) as TermName;
     const values = columnOf(term, policy)?.(table, job);
-    const sense: Criterion["sense"] = isMoreBetter(TERMS[term].of) ? "max" : "min";
-    return values === undefined ? [] : [{ name: preference, values, sense, equalWithin: TERMS[term].felt }];
+    const sense: SortCriterion["sense"] = isHigherBetter(TERMS[term].of) ? "max" : "min";
+    return values === undefined ? [] : [{ name: preference, values, sense, equalWithin: TERMS[term].minDifference }];
   });
 }
 
-function rangeOver(values: Column, counted: Uint32Array, term: TermName): Range | undefined {
+function rangeOver(values: Column, counted: Uint32Array, term: TermName): ScoreRange | undefined {
   const bounds = boundsOf(values, counted);
   if (bounds === undefined) return undefined;
   const { min, max } = bounds;
-  const width = Math.max(max - min, LEAST_WIDTH * TERMS[term].felt);
-  if (!isMoreBetter(TERMS[term].of)) return { best: min, worst: min + width };
+  const width = Math.max(max - min, MIN_SCALE_STEPS * TERMS[term].minDifference);
+  if (!isHigherBetter(TERMS[term].of)) return { best: min, worst: min + width };
   const best = Math.max(max, width); // This keeps the worst end of the scale from going below 0.
   return { best, worst: best - width };
 }
 
 /** Treats all observed reputations as unknown in a young cluster, where it is chance which nodes have one first. */
 function comparableReputation(policy: Policy): Rule["column"] {
-  const column = fact(reputationFact(policy));
+  const column = standardColumn(reputationFact(policy));
   return (table, job) =>
     table.inputs.unrated === true && policy.reputation === "observed"
       ? table.column("no reputation", () => undefined)

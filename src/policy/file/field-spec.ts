@@ -3,11 +3,11 @@
  * the type of the parsed value are all derived from these descriptions.
  */
 
-interface Described {
+interface BaseSpec {
   help: string;
   required?: true;
 }
-export interface ValueSpec<T> extends Described {
+export interface ValueSpec<T> extends BaseSpec {
   kind: "value";
   /**
    * The valid values are described three times: `means` in words, `schema` in JSON Schema keywords, and `fits` as a
@@ -17,13 +17,13 @@ export interface ValueSpec<T> extends Described {
   schema: object;
   fits: (value: unknown) => value is T;
 }
-interface ListSpec extends Described {
+interface ListSpec extends BaseSpec {
   kind: "list";
   of: FieldSpec;
   maxItems: number;
   repeats?: true;
 }
-export interface ObjectSpec extends Described {
+export interface ObjectSpec extends BaseSpec {
   kind: "object";
   fields: Readonly<Record<string, FieldSpec>>;
   /** The object must have exactly one of these fields. */
@@ -107,7 +107,7 @@ export function list<Item extends FieldSpec>(help: string, maxItems: number, of:
 }
 
 /** Returns true if the list must not contain duplicates. */
-export function isUnique({ of, repeats }: ListSpec): boolean {
+export function requiresUniqueItems({ of, repeats }: ListSpec): boolean {
   return of.kind !== "object" && repeats !== true;
 }
 
@@ -120,7 +120,7 @@ export function required<Spec extends FieldSpec>(spec: Spec) {
 }
 
 /** Describes the valid values in words that complete the sentence "Use …". */
-export function expected(spec: FieldSpec): string {
-  if (spec.kind === "list") return `a list of at most ${spec.maxItems} entries, each ${expected(spec.of)}`;
+export function describeValidValues(spec: FieldSpec): string {
+  if (spec.kind === "list") return `a list of at most ${spec.maxItems} entries, each ${describeValidValues(spec.of)}`;
   return spec.kind === "object" ? `an object with ${Object.keys(spec.fields).join(", ")}` : spec.means;
 }

@@ -256,4 +256,4 @@ export const VERSION_2 = {
 export type FileV1 = FieldsOf<typeof VERSION_1>;
 export type FileV2 = FieldsOf<typeof VERSION_2>;
 /** Names a kind of value for which a policy's `unknown` object can set the handling. */
-export type Subject = keyof typeof VERSION_2.unknown.fields;
+export type UnknownValueKind = keyof typeof VERSION_2.unknown.fields;

@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import { JsonError, readJson, textOf } from "../../beacon/read-json.js";
 import { isCapabilityName } from "../../beacon/records/capabilities.js";
-import { contradictionsIn, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
+import { findFieldConflicts, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
 import { type FileV1, type FileV2, VERSION_1, VERSION_2 } from "./policy-fields.js";
-import { type Findings, isObject, type Problem, readFields } from "./read-fields.js";
+import { type ValidationResult, isObject, type Problem, readFields } from "./read-fields.js";
 import { isDecidingField, isStrayRule } from "./stray-rules.js";
 
 /** The size is limited because every decision record contains the file. */
@@ -23,26 +23,26 @@ export interface PolicyFile {
   ineffectiveRules: readonly Problem[];
 }
 
-export type ReadPolicy = { ok: true; file: PolicyFile } | { ok: false; problems: readonly Problem[] };
+export type PolicyParseResult = { ok: true; file: PolicyFile } | { ok: false; problems: readonly Problem[] };
 
 /** At most this many problems are listed, and the rest are only counted. */
 const MAX_PROBLEMS = 20;
 
-export function readPolicy(bytes: Uint8Array): ReadPolicy {
-  return readAs(bytes, fieldsOf);
+export function readPolicy(bytes: Uint8Array): PolicyParseResult {
+  return readPolicyWith(bytes, readAnyVersion);
 }
 
-type Read = Findings & { ineffectiveRules: Problem[]; policy: () => Policy };
+type ValidatedFile = ValidationResult & { ineffectiveRules: Problem[]; policy: () => Policy };
 
 /** Applies the size limit, runs `read` on the text, and turns syntax errors into problems. */
-export function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPolicy {
+export function readPolicyWith(bytes: Uint8Array, read: (text: string) => ValidatedFile): PolicyParseResult {
   if (bytes.length > MAX_POLICY_BYTES)
     return failed("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
     const { problems, unknown, ineffectiveRules, policy } = read(textOf(bytes));
-    if (problems.length > 0) return { ok: false, problems: firstOf(problems) };
+    if (problems.length > 0) return { ok: false, problems: truncateProblems(problems) };
     const hash = createHash("sha256").update(bytes).digest("hex");
-    const found = { warnings: firstOf(unknown), ineffectiveRules: firstOf(ineffectiveRules) };
+    const found = { warnings: truncateProblems(unknown), ineffectiveRules: truncateProblems(ineffectiveRules) };
     return { ok: true, file: { policy: policy(), bytes: Uint8Array.from(bytes), hash, ...found } };
   } catch (error) {
     if (error instanceof JsonError) return failed(error.where, error.fault);
@@ -51,7 +51,7 @@ export function readAs(bytes: Uint8Array, read: (text: string) => Read): ReadPol
   }
 }
 
-function fieldsOf(text: string): Read {
+function readAnyVersion(text: string): ValidatedFile {
   const repeated: Problem[] = [];
   const overridden: Problem[] = [];
   const value = readJson(text, {
@@ -60,7 +60,7 @@ function fieldsOf(text: string): Read {
       repeated.push({ path, message: `is there twice (${where}). Both count, and the later value of each field` });
       if (isDecidingField(path) && overrides(earlier, later))
         overridden.push({ path, message: `is there twice (${where}), so an earlier value has no effect. Keep one` });
-      return merged(earlier, later);
+      return mergeDuplicate(earlier, later);
     },
   });
   const version = isObject(value) ? value["version"] : undefined;
@@ -77,7 +77,7 @@ function fieldsOf(text: string): Read {
 }
 
 /** Validates a version 1 file, which is the format of Vistara Hypercore. */
-export function readV1(value: unknown): Read {
+export function readV1(value: unknown): ValidatedFile {
   const file = withoutNulls(value);
   const { problems, unknown } = readFields(VERSION_1, file);
   const unknownIn2 = new Set(readFields(VERSION_2, value).unknown.map(({ path }) => path));
@@ -111,11 +111,11 @@ function impossibleCapabilities({ rules }: FileV1): Problem[] {
 }
 
 /** Validates a version 2 file, in which unknown and conflicting fields are errors. */
-export function readV2(file: unknown): Read {
+export function readV2(file: unknown): ValidatedFile {
   const { problems, unknown } = readFields(VERSION_2, file);
   const all = [...problems, ...unknown];
   return {
-    problems: all.length > 0 ? all : contradictionsIn(file as FileV2),
+    problems: all.length > 0 ? all : findFieldConflicts(file as FileV2),
     unknown: [],
     ineffectiveRules: [],
     policy: () => policyOfV2(file as FileV2),
@@ -136,11 +136,11 @@ function withoutNulls(value: unknown): unknown {
  * Merges the two values of a duplicate name as Go's encoding/json does, where a later null clears only a list. Modifies
  * `earlier`.
  */
-function merged(earlier: unknown, later: unknown): unknown {
+function mergeDuplicate(earlier: unknown, later: unknown): unknown {
   if (later === null) return Array.isArray(earlier) ? null : earlier;
   if (!isObject(earlier) || !isObject(later)) return later;
   for (const [key, item] of Object.entries(later)) {
-    const value = Object.hasOwn(earlier, key) ? merged(earlier[key], item) : item;
+    const value = Object.hasOwn(earlier, key) ? mergeDuplicate(earlier[key], item) : item;
     // This also works for __proto__.
     Object.defineProperty(earlier, key, { value, enumerable: true, configurable: true, writable: true });
   }
@@ -155,13 +155,13 @@ function overrides(earlier: unknown, later: unknown): boolean {
   return Object.entries(later).some(([key, item]) => Object.hasOwn(earlier, key) && overrides(earlier[key], item));
 }
 
-function firstOf(problems: readonly Problem[]): readonly Problem[] {
+function truncateProblems(problems: readonly Problem[]): readonly Problem[] {
   const more = problems.length - MAX_PROBLEMS;
   return more <= 0
     ? problems
     : [...problems.slice(0, MAX_PROBLEMS), { path: "", message: `has ${more} more problems` }];
 }
 
-function failed(path: string, message: string): ReadPolicy {
+function failed(path: string, message: string): PolicyParseResult {
   return { ok: false, problems: [{ path, message }] };
 }

@@ -1,5 +1,5 @@
 /** Generates schemas/policy.schema.json from the table of fields, so that editors can check policy files. */
-import { type FieldSpec, isUnique, object } from "./field-spec.js";
+import { type FieldSpec, requiresUniqueItems, object } from "./field-spec.js";
 import { VERSION_1, VERSION_2 } from "./policy-fields.js";
 
 type Schema = Record<string, unknown>;
@@ -31,7 +31,7 @@ function bareSchema(spec: FieldSpec, strict: boolean): Schema {
       description,
       type: "array",
       maxItems: spec.maxItems,
-      ...(isUnique(spec) && { uniqueItems: true }),
+      ...(requiresUniqueItems(spec) && { uniqueItems: true }),
       items: bareSchema(spec.of, strict),
     };
   const fields = Object.entries(spec.fields);

@@ -2,26 +2,26 @@
  * Converts a policy file of either version into the Policy that the evaluation uses. A Policy has all defaults filled
  * in and uses the units of the signed records. Limits are rounded to those units: 1 µs, 1 ppm, a millionth of a dollar.
  */
-import { type FileV1, type FileV2, type Subject, VERSION_1, VERSION_2 } from "./policy-fields.js";
+import { type FileV1, type FileV2, type UnknownValueKind, VERSION_1, VERSION_2 } from "./policy-fields.js";
 import type { Problem } from "./read-fields.js";
 import {
   LIMIT_NAMES,
   type LimitName,
   LIMITS,
-  PER_SHOWN,
+  UNITS_PER_DISPLAY_UNIT,
   TERM_NAMES,
   type TermName,
   TERMS,
   type Unit,
-  VALUES,
+  CANDIDATE_VALUES,
 } from "./values.js";
 
-export type Mode = FileV2["mode"];
+export type PolicyMode = FileV2["mode"];
 /** With `reject`, an unknown value breaks its rule and scores 0. With `neutral`, it passes and scores 0.5. */
-export type Handling = "reject" | "neutral";
+export type UnknownHandling = "reject" | "neutral";
 
 /** A term scores 1 at `best` and 0 at `worst`. Both are in the value's unit, such as µs or ppm. */
-export interface Range {
+export interface ScoreRange {
   best: number;
   worst: number;
 }
@@ -41,7 +41,7 @@ export interface TrafficPart {
 /**
  * Says which jobs' copies are counted, and in which group of nodes. An empty `jobs` list means the workload's own job.
  */
-export interface Copies {
+export interface CopyGroup {
   by: "node" | "datacenter" | "link";
   /** If `by` is `link`, the group is the nodes whose latency to the candidate is below this value. */
   nearerThanUs?: number | undefined;
@@ -49,7 +49,7 @@ export interface Copies {
 }
 
 /** Scores within 0.02 of the best one are tied, unless the policy sets `decimals`. */
-export const EQUAL_WITHIN_PPM = 20_000;
+export const DEFAULT_SCORE_TOLERANCE_PPM = 20_000;
 
 export const DEFAULT_GRACE_MS = 60_000;
 
@@ -115,17 +115,17 @@ export function policyOfV2(file: FileV2) {
      * reputations. Setting `unknown.reputation` turns it off.
      */
     allowsUnrated: file.unknown?.reputation === undefined,
-    unknown: { ...handlingByMode(file.mode), ...(file.unknown as Partial<Record<Subject, Handling>>) },
+    unknown: { ...handlingByMode(file.mode), ...(file.unknown as Partial<Record<UnknownValueKind, UnknownHandling>>) },
     requiredCapabilities: rules.required_capabilities ?? [],
     /** The limits are keyed by the name of the candidate's value, such as `latencyUs`. */
     limits: Object.fromEntries(
-      LIMIT_NAMES.map((name) => [LIMITS[name], scaled(rules[name], VALUES[LIMITS[name]].unit)]),
+      LIMIT_NAMES.map((name) => [LIMITS[name], toRecordUnit(rules[name], CANDIDATE_VALUES[LIMITS[name]].unit)]),
     ) as Partial<Record<(typeof LIMITS)[LimitName], number | undefined>>,
-    budget: budget && { expectedGb: budget.expected_gb, maxMicroUsd: scaled(budget.max_usd, "microusd") },
+    budget: budget && { expectedGb: budget.expected_gb, maxMicroUsd: toRecordUnit(budget.max_usd, "microusd") },
     links: (rules.links ?? []).map(({ node, service = "", max_latency_ms, max_packet_loss }) => ({
       target: (node === undefined ? { service } : { node }) as LinkTarget,
-      maxLatencyUs: scaled(max_latency_ms, "us"),
-      maxLossPpm: scaled(max_packet_loss, "ppm"),
+      maxLatencyUs: toRecordUnit(max_latency_ms, "us"),
+      maxLossPpm: toRecordUnit(max_packet_loss, "ppm"),
     })),
     /** If the list is empty, each node's general price is used. */
     traffic: (file.traffic ?? []).map(({ to, service, node, share }): TrafficPart => ({
@@ -144,7 +144,7 @@ export function policyOfV2(file: FileV2) {
 }
 
 /** Finds conflicts between fields, which the table of fields cannot express. */
-export function contradictionsIn(file: FileV2): Problem[] {
+export function findFieldConflicts(file: FileV2): Problem[] {
   const problems: Problem[] = [];
   const { spread, links = [], budget } = file.rules ?? {};
   const { link_weight: linkWeight = 0, spread_weight: spreadWeight = 0, prefer = [], ranges = {} } = file.scoring ?? {};
@@ -181,14 +181,17 @@ export function contradictionsIn(file: FileV2): Problem[] {
   return problems;
 }
 
-function handlingByMode(mode: Mode) {
+function handlingByMode(mode: PolicyMode) {
   const handling = mode === "enforce" ? "reject" : "neutral";
   const subjects = Object.keys(VERSION_2.unknown.fields);
-  return Object.fromEntries(subjects.map((subject) => [subject, handling])) as Record<Subject, Handling>;
+  return Object.fromEntries(subjects.map((subject) => [subject, handling])) as Record<
+    UnknownValueKind,
+    UnknownHandling
+  >;
 }
 
-function copies(by: Copies["by"], jobs: Copies["jobs"] = [], nearerThanMs?: number): Copies {
-  return { by, jobs, nearerThanUs: scaled(nearerThanMs, "us") };
+function copies(by: CopyGroup["by"], jobs: CopyGroup["jobs"] = [], nearerThanMs?: number): CopyGroup {
+  return { by, jobs, nearerThanUs: toRecordUnit(nearerThanMs, "us") };
 }
 
 function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable<FileV2["scoring"]>) {
@@ -197,11 +200,11 @@ function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable
   return {
     weights: hasWeight ? weights : { ...weights, latency: 0.25, price: 0.25, reputation: 0.25, queue: 0.25 },
     /** A term without a range is scaled over the candidates. */
-    ranges: eachTerm((term): Range | undefined => {
+    ranges: eachTerm((term): ScoreRange | undefined => {
       const { range, of } = TERMS[term];
-      const { unit } = VALUES[of];
+      const { unit } = CANDIDATE_VALUES[of];
       const asked = ranges[range];
-      return asked && { best: scaled(asked.best, unit), worst: scaled(asked.worst, unit) };
+      return asked && { best: toRecordUnit(asked.best, unit), worst: toRecordUnit(asked.worst, unit) };
     }),
     /**
      * If this is true, the score is the weighted mean of the terms. Otherwise it is their weighted sum, as in Vistara
@@ -212,7 +215,7 @@ function scoringOf({ ranges = {}, prefer = [], decimals, ...given }: NonNullable
     withoutBeaconPpm: undefined as number | undefined,
     prefer,
     /** Scores within this many millionths of the best one are tied. */
-    equalWithinPpm: decimals === undefined ? EQUAL_WITHIN_PPM : 10 ** (6 - decimals),
+    equalWithinPpm: decimals === undefined ? DEFAULT_SCORE_TOLERANCE_PPM : 10 ** (6 - decimals),
   };
 }
 
@@ -232,7 +235,7 @@ function rebalanceOf(
   expectedGb: number | undefined,
 ) {
   return {
-    minGainPpm: scaled(min_gain, "score"),
+    minGainPpm: toRecordUnit(min_gain, "score"),
     holdMs: Math.round(hold_s * 1_000),
     cooldownMs: Math.round(cooldown_s * 1_000),
     maxParallel: max_parallel,
@@ -241,7 +244,7 @@ function rebalanceOf(
     minSaving:
       saving === undefined || expectedGb === undefined
         ? undefined
-        : { microUsd: scaled(saving, "microusd"), expectedGb },
+        : { microUsd: toRecordUnit(saving, "microusd"), expectedGb },
   };
 }
 
@@ -249,8 +252,10 @@ function rebalanceOf(
  * Converts a value from the file's unit to the record's integer unit. It is capped at the largest safe integer, which
  * no real value reaches.
  */
-function scaled<T extends number | undefined>(value: T, unit: Unit): T {
+function toRecordUnit<T extends number | undefined>(value: T, unit: Unit): T {
   return (
-    value === undefined ? undefined : Math.min(Number.MAX_SAFE_INTEGER, Math.round(value * PER_SHOWN[unit]))
+    value === undefined
+      ? undefined
+      : Math.min(Number.MAX_SAFE_INTEGER, Math.round(value * UNITS_PER_DISPLAY_UNIT[unit]))
   ) as T;
 }

@@ -3,7 +3,7 @@
  * valid values.
  */
 import { nearest } from "../../beacon/nearest-name.js";
-import { expected, type FieldSpec, isUnique, object, type ObjectSpec } from "./field-spec.js";
+import { describeValidValues, type FieldSpec, requiresUniqueItems, object, type ObjectSpec } from "./field-spec.js";
 
 export interface Problem {
   /** The path looks like `rules.links[0].node`. It is empty if the problem concerns the whole file. */
@@ -11,14 +11,14 @@ export interface Problem {
   message: string;
 }
 
-export interface Findings {
+export interface ValidationResult {
   problems: Problem[];
   /** Unknown fields are listed separately, because they are errors in version 2 but warnings in version 1. */
   unknown: Problem[];
 }
 
 /** Validates the file. If there are no problems, the caller can cast it to the `FieldsOf` type of these fields. */
-export function readFields(fields: ObjectSpec["fields"], file: unknown): Findings {
+export function readFields(fields: ObjectSpec["fields"], file: unknown): ValidationResult {
   const problems: Problem[] = [];
   const unknown: Problem[] = [];
 
@@ -26,17 +26,20 @@ export function readFields(fields: ObjectSpec["fields"], file: unknown): Finding
     const wrong = (found: string) =>
       problems.push({
         path,
-        message: path === "" ? `must contain ${expected(spec)}` : `${found} is not valid. Use ${expected(spec)}`,
+        message:
+          path === ""
+            ? `must contain ${describeValidValues(spec)}`
+            : `${found} is not valid. Use ${describeValidValues(spec)}`,
       });
     if (spec.kind === "object" && isObject(value)) readObject(spec, value, path);
     else if (spec.kind === "list" && Array.isArray(value)) {
       if (value.length > spec.maxItems) wrong(`a list of ${value.length} entries`);
       value.forEach((item, i) => read(spec.of, item, `${path}[${i}]`));
       value.forEach((item, i) => {
-        if (isUnique(spec) && value.indexOf(item) < i)
-          problems.push({ path: `${path}[${i}]`, message: `${shown(item)} is listed twice` });
+        if (requiresUniqueItems(spec) && value.indexOf(item) < i)
+          problems.push({ path: `${path}[${i}]`, message: `${formatValue(item)} is listed twice` });
       });
-    } else if (spec.kind !== "value" || !spec.fits(value)) wrong(shown(value));
+    } else if (spec.kind !== "value" || !spec.fits(value)) wrong(formatValue(value));
   }
 
   function readObject({ fields: known, oneOf }: ObjectSpec, value: object, path: string): void {
@@ -48,7 +51,7 @@ export function readFields(fields: ObjectSpec["fields"], file: unknown): Finding
     }
     for (const [key, field] of Object.entries(known))
       if (field.required === true && !Object.hasOwn(value, key))
-        problems.push({ path: at(key), message: `is missing. Use ${expected(field)}` });
+        problems.push({ path: at(key), message: `is missing. Use ${describeValidValues(field)}` });
     if (oneOf !== undefined && oneOf.filter((key) => Object.hasOwn(value, key)).length !== 1)
       problems.push({ path, message: `must have exactly one of ${oneOf.join(", ")}` });
   }
@@ -66,7 +69,7 @@ function unknownField(key: string, known: readonly string[]): string {
   return `unknown field. ${meant === undefined ? `Use one of ${known.join(", ")}` : `Did you mean ${meant}?`}`;
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   // JSON.stringify would show NaN and Infinity as null.
   if (typeof value === "number" || value === undefined) return String(value);
   const text = JSON.stringify(value);

@@ -6,12 +6,12 @@ import { VERSION_1, VERSION_2 } from "./policy-fields.js";
 import { nearest } from "../../beacon/nearest-name.js";
 import { isObject } from "./read-fields.js";
 
-const LABELS = ["$schema", "name", "description", "tags"];
+const DESCRIPTIVE_FIELDS = ["$schema", "name", "description", "tags"];
 
 /** These fields of either version affect which node is chosen. */
 const DECIDING_FIELDS = [VERSION_2, VERSION_1.rules.fields, VERSION_2.rules.fields, VERSION_2.scoring.fields]
   .flatMap((fields) => Object.keys(fields))
-  .filter((name) => !LABELS.includes(name));
+  .filter((name) => !DESCRIPTIVE_FIELDS.includes(name));
 
 /** A field whose name contains one of these words is probably meant as a rule or a weight. */
 const RULE_WORDS =

@@ -8,7 +8,7 @@ export const UNITS = ["us", "ppm", "microusd", "microusd-per-gb", "count", "yes-
 export type Unit = (typeof UNITS)[number];
 
 /** Each factor converts a displayed value (ms, percent, dollars, Mbit/s) to the internal unit. */
-export const PER_SHOWN: Readonly<Record<Unit, number>> = {
+export const UNITS_PER_DISPLAY_UNIT: Readonly<Record<Unit, number>> = {
   us: 1_000,
   ppm: 10_000,
   microusd: 1_000_000,
@@ -20,7 +20,7 @@ export const PER_SHOWN: Readonly<Record<Unit, number>> = {
 };
 
 /** The table gives the unit of each candidate value. `subject` is the value's key in a policy's `unknown` object. */
-export const VALUES = {
+export const CANDIDATE_VALUES = {
   latencyUs: { unit: "us", subject: "latency" },
   jitterUs: { unit: "us", subject: "jitter" },
   lossPpm: { unit: "ppm", subject: "packet_loss" },
@@ -33,10 +33,10 @@ export const VALUES = {
   link: { unit: "us", subject: "link" },
   copies: { unit: "count", subject: "workloads" },
 } as const satisfies Record<string, { unit: Unit; subject: string }>;
-export type ValueName = keyof typeof VALUES;
+export type ValueName = keyof typeof CANDIDATE_VALUES;
 
 /** Returns true if a higher value is better, and false if a lower one is. */
-export function isMoreBetter(value: ValueName): boolean {
+export function isHigherBetter(value: ValueName): boolean {
   return value === "reputationPpm" || value === "freeBandwidthKbit";
 }
 
@@ -61,21 +61,21 @@ export const LIMIT_NAMES = Object.keys(LIMITS) as LimitName[];
  */
 export const TERMS = {
   // Within a datacenter, latency varies by up to 0.5 ms from one measurement to the next.
-  latency: { of: "latencyUs", range: "latency_ms", prefer: "low_latency", felt: 500 },
+  latency: { of: "latencyUs", range: "latency_ms", prefer: "low_latency", minDifference: 500 },
   // A price is exact, so every difference counts.
-  price: { of: "priceMicroUsdPerGb", range: "price_per_gb", prefer: "low_price", felt: 0 },
+  price: { of: "priceMicroUsdPerGb", range: "price_per_gb", prefer: "low_price", minDifference: 0 },
   // A few lost probes change a reputation by 0.01.
-  reputation: { of: "reputationPpm", range: "reputation", prefer: "high_reputation", felt: 10_000 },
+  reputation: { of: "reputationPpm", range: "reputation", prefer: "high_reputation", minDifference: 10_000 },
   // One or two queued events are usually gone a moment later.
-  queue: { of: "queueDepth", range: "queue_depth", prefer: "short_queue", felt: 2 },
-  jitter: { of: "jitterUs", range: "jitter_ms", prefer: "low_jitter", felt: 500 },
+  queue: { of: "queueDepth", range: "queue_depth", prefer: "short_queue", minDifference: 2 },
+  jitter: { of: "jitterUs", range: "jitter_ms", prefer: "low_jitter", minDifference: 500 },
   // Loss differences below 0.1 % do not count.
-  loss: { of: "lossPpm", range: "packet_loss", prefer: "low_loss", felt: 1_000 },
+  loss: { of: "lossPpm", range: "packet_loss", prefer: "low_loss", minDifference: 1_000 },
   // Even 0.1 ms counts, because one request can need several round trips to a database.
-  link: { of: "link", range: "link_ms", prefer: "near_link", felt: 100 },
-  spread: { of: "copies", range: "copies", prefer: "few_copies", felt: 0 },
+  link: { of: "link", range: "link_ms", prefer: "near_link", minDifference: 100 },
+  spread: { of: "copies", range: "copies", prefer: "few_copies", minDifference: 0 },
   // The bandwidth in use varies by more than 10 Mbit/s within an hour.
-  bandwidth: { of: "freeBandwidthKbit", range: "bandwidth_mbit", prefer: "more_bandwidth", felt: 10_000 },
+  bandwidth: { of: "freeBandwidthKbit", range: "bandwidth_mbit", prefer: "more_bandwidth", minDifference: 10_000 },
 } as const;
 export type TermName = keyof typeof TERMS;
 export const TERM_NAMES = Object.keys(TERMS) as TermName[];

@@ -13,7 +13,7 @@ import type { LatencySource } from "../../beacon/records/record.js";
 import type { Candidate } from "../evaluate/candidate.js";
 
 /** Each record of a batch starts with these values, in this order. */
-export const FIGURES = [
+export const NUMERIC_FIELDS = [
   "latencyUs",
   "jitterUs",
   "lossPpm",
@@ -28,7 +28,7 @@ export const FIGURES = [
  * A node as a module sees it, in the units of the signed records. An unknown value is undefined, and absent in Rego's
  * input.
  */
-export interface WasmCandidate extends Partial<Pick<Candidate, (typeof FIGURES)[number] | "alive">> {
+export interface WasmCandidate extends Partial<Pick<Candidate, (typeof NUMERIC_FIELDS)[number] | "alive">> {
   node: string;
   datacenter: string;
   /** This is true if the node has a record that is signed with a trusted key. */
@@ -67,7 +67,7 @@ export function encodeBatch(candidates: readonly WasmCandidate[]): Uint8Array {
   let textAt = HEADER_BYTES + candidates.length * RECORD_BYTES;
   candidates.forEach((candidate, index) => {
     let at = HEADER_BYTES + index * RECORD_BYTES;
-    for (const value of figuresOf(candidate)) at = batch.writeBigInt64LE(value, at);
+    for (const value of numericValuesOf(candidate)) at = batch.writeBigInt64LE(value, at);
     for (const text of texts[index] ?? []) {
       at = batch.writeUInt32LE(textAt, at);
       at = batch.writeUInt32LE(text.length, at);
@@ -77,13 +77,13 @@ export function encodeBatch(candidates: readonly WasmCandidate[]): Uint8Array {
   return batch;
 }
 
-function figuresOf(candidate: WasmCandidate): bigint[] {
+function numericValuesOf(candidate: WasmCandidate): bigint[] {
   const flags =
     (candidate.verified ? FLAG.verified : 0) |
     (candidate.alive === true ? FLAG.alive : 0) |
     (candidate.latencySource === "measured" ? FLAG.latencyMeasured : 0);
   return [
-    ...FIGURES.map((name) => BigInt(candidate[name] ?? -1)),
+    ...NUMERIC_FIELDS.map((name) => BigInt(candidate[name] ?? -1)),
     BigInt(toBits(candidate.capabilities).bits),
     BigInt(flags),
     0n,

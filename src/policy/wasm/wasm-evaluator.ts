@@ -7,18 +7,18 @@ import { recordable } from "../../beacon/records/fields.js";
 import { applyRules } from "../evaluate/apply-rules.js";
 import { type Candidate, isVerified } from "../evaluate/candidate.js";
 import {
-  type Batch,
+  type EvaluationInput,
   type Evaluation,
   type Evaluator,
   type PolicyIdentity,
-  type Reasons,
+  type CandidateReasons,
   recordableName,
   type TermStatement,
 } from "../evaluate/evaluator.js";
-import { ALIVE, mustHold, type Rule, VERIFIED } from "../evaluate/rules.js";
+import { ALIVE_RULE, booleanRuleStatement, type Rule, VERIFIED_RULE } from "../evaluate/rules.js";
 
-import { EQUAL_WITHIN_PPM } from "../file/policy.js";
-import { FIGURES, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
+import { DEFAULT_SCORE_TOLERANCE_PPM } from "../file/policy.js";
+import { NUMERIC_FIELDS, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import { WasmHost, type WasmHostOptions } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
 import { PPM } from "../../beacon/records/fields.js";
@@ -26,7 +26,14 @@ import { PPM } from "../../beacon/records/fields.js";
 /**
  * The module's score is recorded as a single term, so that decision records have the same form as for a policy file.
  */
-const TERM: TermStatement = { name: "module", unit: "score", weight: 1, unknown: "reject", best: PPM, worst: 0 };
+const MODULE_SCORE_TERM: TermStatement = {
+  name: "module",
+  unit: "score",
+  weight: 1,
+  unknown: "reject",
+  best: PPM,
+  worst: 0,
+};
 
 export class WasmEvaluator implements Evaluator {
   readonly identity: PolicyIdentity;
@@ -49,29 +56,29 @@ export class WasmEvaluator implements Evaluator {
   }
 
   /** Rejects with WasmPolicyError if the module fails. */
-  async evaluate({ table, job }: Batch): Promise<Evaluation> {
+  async evaluate({ table, job }: EvaluationInput): Promise<Evaluation> {
     const verdicts = (await this.#host.evaluate(table.candidates.map(wasmCandidateOf))).map((verdict) => ({
       ...verdict,
       reason: recordable(verdict.reason),
     }));
-    const said = (index: number): WasmVerdict => verdicts[index] as WasmVerdict;
+    const verdictAt = (index: number): WasmVerdict => verdicts[index] as WasmVerdict;
     const passes: Rule = {
-      statement: mustHold("module"),
+      statement: booleanRuleStatement("module"),
       column: () => Float64Array.from(verdicts, ({ pass }) => Number(pass)),
-      note: (_, index) => said(index).reason || undefined,
+      note: (_, index) => verdictAt(index).reason || undefined,
     };
-    const applied = applyRules([ALIVE, VERIFIED, passes], this.identity.mode, table, job);
+    const applied = applyRules([ALIVE_RULE, VERIFIED_RULE, passes], this.identity.mode, table, job);
     const scores = Float64Array.from(verdicts, ({ scorePpm }) => scorePpm);
     return {
       ...applied,
-      equalWithinPpm: EQUAL_WITHIN_PPM,
+      equalWithinPpm: DEFAULT_SCORE_TOLERANCE_PPM,
       preferences: [],
       scoresPpm: () => scores,
-      reasonsFor: (index): Reasons => {
-        const { scorePpm, reason } = said(index);
+      reasonsFor: (index): CandidateReasons => {
+        const { scorePpm, reason } = verdictAt(index);
         return {
           rules: applied.resultsFor(index),
-          terms: [{ term: TERM, value: scorePpm, score: scorePpm / PPM }],
+          terms: [{ term: MODULE_SCORE_TERM, value: scorePpm, score: scorePpm / PPM }],
           said: reason === "" ? [] : [reason],
         };
       },
@@ -92,7 +99,7 @@ function wasmCandidateOf(candidate: Candidate): WasmCandidate {
     verified: isVerified(candidate),
     alive,
     latencySource: latencyUs === undefined ? undefined : latencyEstimated ? "estimated" : "measured",
-    ...Object.fromEntries(FIGURES.map((name) => [name, candidate[name]])),
+    ...Object.fromEntries(NUMERIC_FIELDS.map((name) => [name, candidate[name]])),
     capabilities,
   };
 }

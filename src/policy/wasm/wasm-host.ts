@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import type { WasmCandidate, WasmVerdict } from "./wasm-abi.js";
-import type { WasmAnswer, WasmFault } from "./wasm-messages.js";
+import type { WasmWorkerResponse, WasmFault } from "./wasm-messages.js";
 import { inspectModule, WASM_LIMITS, type WasmProfile } from "./wasm-module.js";
 
 export type { WasmFault };
@@ -41,7 +41,7 @@ export class WasmHost {
   readonly hash: string;
   readonly profile: WasmProfile;
   #worker: Worker | undefined;
-  #last: Promise<unknown> = Promise.resolve();
+  #queueTail: Promise<unknown> = Promise.resolve();
 
   /** Checks the module without starting a worker, and throws WasmPolicyError `refused` if it is not allowed. */
   constructor(
@@ -56,9 +56,9 @@ export class WasmHost {
 
   /** Returns one verdict per candidate, in order. Concurrent calls run one at a time. Rejects with WasmPolicyError. */
   evaluate(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
-    const turn = this.#last.then(() => this.#run(candidates));
-    this.#last = turn.catch(() => undefined);
-    return turn;
+    const result = this.#queueTail.then(() => this.#run(candidates));
+    this.#queueTail = result.catch(() => undefined);
+    return result;
   }
 
   async close(): Promise<void> {
@@ -71,7 +71,7 @@ export class WasmHost {
     const startedMs = performance.now();
     const ended = (fault?: WasmFault) => this.options.observer?.evaluated(performance.now() - startedMs, fault);
     try {
-      const verdicts = await this.#ask(candidates);
+      const verdicts = await this.#sendToWorker(candidates);
       ended();
       return verdicts;
     } catch (error) {
@@ -80,7 +80,7 @@ export class WasmHost {
     }
   }
 
-  #ask(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
+  #sendToWorker(candidates: readonly WasmCandidate[]): Promise<WasmVerdict[]> {
     const { deadlineMs = 1_000, observer } = this.options;
     const worker = (this.#worker ??= this.#start());
     worker.ref();
@@ -90,23 +90,23 @@ export class WasmHost {
         worker.off("message", onMessage).off("error", onError).off("exit", onExit);
         worker.unref();
       };
-      const lose = (fault: WasmFault, detail: string): void => {
+      const discardWorker = (fault: WasmFault, detail: string): void => {
         settle();
         this.#worker = undefined; // The next call starts a new worker.
         worker.on("error", () => {}); // Later errors of the discarded worker are ignored.
         void worker.terminate();
         reject(new WasmPolicyError(fault, detail));
       };
-      const onError = (error: Error): void => lose("trap", error.message);
-      const onExit = (code: number): void => lose("trap", `its worker ended with code ${code}`);
-      const onMessage = (answer: WasmAnswer): void => {
-        if (!answer.ok) return lose(answer.fault, answer.detail);
+      const onError = (error: Error): void => discardWorker("trap", error.message);
+      const onExit = (code: number): void => discardWorker("trap", `its worker ended with code ${code}`);
+      const onMessage = (answer: WasmWorkerResponse): void => {
+        if (!answer.ok) return discardWorker(answer.fault, answer.detail);
         settle();
         resolve(answer.verdicts);
       };
       const timer = setTimeout(() => {
         observer?.killed();
-        lose("deadline", `no answer within ${deadlineMs} ms`);
+        discardWorker("deadline", `no answer within ${deadlineMs} ms`);
       }, deadlineMs);
       worker.once("message", onMessage).once("error", onError).once("exit", onExit);
       worker.postMessage(candidates);

@@ -8,4 +8,6 @@ export type WasmFault =
   | "trap" // The module crashed: unreachable, out of memory or stack overflow.
   | "bad-answer"; // The module returned an invalid pointer, count or verdict, or called opa_abort.
 
-export type WasmAnswer = { ok: true; verdicts: WasmVerdict[] } | { ok: false; fault: WasmFault; detail: string };
+export type WasmWorkerResponse =
+  | { ok: true; verdicts: WasmVerdict[] }
+  | { ok: false; fault: WasmFault; detail: string };

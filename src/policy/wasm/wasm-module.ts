@@ -28,9 +28,9 @@ export const OPA_IMPORTS = [
   "opa_builtin4",
 ];
 
-export type ModuleVerdict = { ok: true; profile: WasmProfile } | { ok: false; detail: string };
+export type ModuleCheckResult = { ok: true; profile: WasmProfile } | { ok: false; detail: string };
 
-interface Declared {
+interface ModuleDeclarations {
   imports: { module: string; name: string }[];
   /** The lists have the maximum size of each memory and table, or undefined for one that declares none. */
   memories: (number | undefined)[];
@@ -38,54 +38,56 @@ interface Declared {
 }
 
 /** Returns the module's profile, or the reason why it is not allowed. The function never throws. */
-export function inspectModule(bytes: Uint8Array): ModuleVerdict {
+export function inspectModule(bytes: Uint8Array): ModuleCheckResult {
   try {
     if (bytes.length > WASM_LIMITS.moduleBytes)
-      throw new Refusal(`is too large: ${bytes.length} bytes, limit ${WASM_LIMITS.moduleBytes}`);
+      throw new ModuleRefusedError(`is too large: ${bytes.length} bytes, limit ${WASM_LIMITS.moduleBytes}`);
     return { ok: true, profile: profileOf(readSections(new Reader(bytes))) };
   } catch (error) {
     return {
       ok: false,
-      detail: `the module ${error instanceof Refusal ? error.message : `cannot be read: ${error}`}`,
+      detail: `the module ${error instanceof ModuleRefusedError ? error.message : `cannot be read: ${error}`}`,
     };
   }
 }
 
-function profileOf({ imports, memories, tables }: Declared): WasmProfile {
+function profileOf({ imports, memories, tables }: ModuleDeclarations): WasmProfile {
   const isOpa =
     imports.length > 0 && imports.every(({ module, name }) => module === "env" && OPA_IMPORTS.includes(name));
   if (imports.length > 0 && !isOpa) {
     const named = imports.map(({ module, name }) => `${module}.${name}`).join(", ");
-    throw new Refusal(
+    throw new ModuleRefusedError(
       `imports ${named}. A policy must not import anything, except what opa build needs (AssemblyScript: --use abort=)`,
     );
   }
   for (const maximum of tables) {
-    if (maximum === undefined) throw new Refusal("has a table without a maximum");
+    if (maximum === undefined) throw new ModuleRefusedError("has a table without a maximum");
     if (maximum > WASM_LIMITS.tableElements)
-      throw new Refusal(`has a table of up to ${maximum} elements, limit ${WASM_LIMITS.tableElements}`);
+      throw new ModuleRefusedError(`has a table of up to ${maximum} elements, limit ${WASM_LIMITS.tableElements}`);
   }
-  if (isOpa && memories.length > 0) throw new Refusal("has its own memory beside the imported one");
+  if (isOpa && memories.length > 0) throw new ModuleRefusedError("has its own memory beside the imported one");
   if (isOpa) return "opa";
-  if (memories.length !== 1) throw new Refusal(`has ${memories.length} memories, but must have one`);
+  if (memories.length !== 1) throw new ModuleRefusedError(`has ${memories.length} memories, but must have one`);
   const [pages] = memories;
   if (pages === undefined)
-    throw new Refusal("has a memory without a maximum (AssemblyScript: --maximumMemory 64; lld: --max-memory=4194304)");
+    throw new ModuleRefusedError(
+      "has a memory without a maximum (AssemblyScript: --maximumMemory 64; lld: --max-memory=4194304)",
+    );
   if (pages > WASM_LIMITS.memoryPages)
-    throw new Refusal(`has a memory of up to ${pages} pages of 64 KiB, limit ${WASM_LIMITS.memoryPages}`);
+    throw new ModuleRefusedError(`has a memory of up to ${pages} pages of 64 KiB, limit ${WASM_LIMITS.memoryPages}`);
   return "ibrl";
 }
 
 /** The message of this error completes a sentence that starts with "the module". */
-class Refusal extends Error {}
+class ModuleRefusedError extends Error {}
 
 const SECTION = { import: 2, table: 4, memory: 5 } as const;
 const EXTERNAL = { function: 0, table: 1, memory: 2, global: 3 } as const;
 
-function readSections(reader: Reader): Declared {
+function readSections(reader: Reader): ModuleDeclarations {
   if (reader.text(4) !== "\0asm" || reader.text(4) !== "\x01\0\0\0")
-    throw new Refusal("is not WebAssembly of version 1");
-  const declared: Declared = { imports: [], memories: [], tables: [] };
+    throw new ModuleRefusedError("is not WebAssembly of version 1");
+  const declared: ModuleDeclarations = { imports: [], memories: [], tables: [] };
   while (!reader.atEnd) {
     const id = reader.byte();
     const section = reader.part(reader.u32());
@@ -100,19 +102,19 @@ function readSections(reader: Reader): Declared {
   return declared;
 }
 
-function readImport(section: Reader, declared: Declared): void {
+function readImport(section: Reader, declared: ModuleDeclarations): void {
   declared.imports.push({ module: section.text(section.u32()), name: section.text(section.u32()) });
   const kind = section.byte();
   if (kind === EXTERNAL.function) section.u32();
   else if (kind === EXTERNAL.table) declared.tables.push(readTable(section));
   else if (kind === EXTERNAL.memory) readMaximum(section); // The host creates an imported memory and sets its maximum.
   else if (kind === EXTERNAL.global) section.part(2);
-  else throw new Refusal(`imports something of kind ${kind}`);
+  else throw new ModuleRefusedError(`imports something of kind ${kind}`);
 }
 
 function readTable(section: Reader): number | undefined {
   const type = section.byte();
-  if (type !== 0x70 && type !== 0x6f) throw new Refusal("has a table of a kind that policies do not need");
+  if (type !== 0x70 && type !== 0x6f) throw new ModuleRefusedError("has a table of a kind that policies do not need");
   return readMaximum(section);
 }
 
@@ -122,18 +124,18 @@ function readTable(section: Reader): number | undefined {
  */
 function readMaximum(section: Reader): number | undefined {
   const flags = section.byte();
-  if (flags > 1) throw new Refusal("has a shared or 64-bit memory");
+  if (flags > 1) throw new ModuleRefusedError("has a shared or 64-bit memory");
   section.u32(); // The minimum is skipped.
   return flags === 1 ? section.u32() : undefined;
 }
 
 class Reader {
-  #at = 0;
+  #offset = 0;
 
   constructor(private readonly bytes: Uint8Array) {}
 
   get atEnd(): boolean {
-    return this.#at >= this.bytes.length;
+    return this.#offset >= this.bytes.length;
   }
 
   byte(): number {
@@ -151,7 +153,7 @@ class Reader {
         return value;
       }
     }
-    throw new Refusal("has a number of more than 32 bits");
+    throw new ModuleRefusedError("has a number of more than 32 bits");
   }
 
   part(length: number): Reader {
@@ -159,9 +161,9 @@ class Reader {
   }
 
   #take(length: number): Uint8Array {
-    if (this.#at + length > this.bytes.length) throw new Refusal("ends within a section");
-    this.#at += length;
-    return this.bytes.subarray(this.#at - length, this.#at);
+    if (this.#offset + length > this.bytes.length) throw new ModuleRefusedError("ends within a section");
+    this.#offset += length;
+    return this.bytes.subarray(this.#offset - length, this.#offset);
   }
 
   text(length: number): string {

@@ -7,7 +7,7 @@
 import { ABI_VERSION, AbiError, MAX_SCORE_PPM, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 
 /** The module must export these functions. Their arguments and results are numbers or pointers. */
-const NEEDED = [
+const REQUIRED_EXPORTS = [
   "opa_malloc",
   "opa_json_parse",
   "opa_json_dump",
@@ -16,7 +16,7 @@ const NEEDED = [
   "builtins",
   "entrypoints",
 ] as const;
-type OpaExports = Readonly<Record<(typeof NEEDED)[number], (...numbers: number[]) => number>>;
+type OpaExports = Readonly<Record<(typeof REQUIRED_EXPORTS)[number], (...numbers: number[]) => number>>;
 /** This bounds the search for the NUL that ends a string in the module's memory. */
 const MAX_TEXT_BYTES = 8 * 1024 * 1024;
 const INITIAL_PAGES = 32;
@@ -38,7 +38,7 @@ export function opaPolicy(
     ),
   };
   const found = new WebAssembly.Instance(module, { env }).exports;
-  for (const name of NEEDED)
+  for (const name of REQUIRED_EXPORTS)
     if (typeof found[name] !== "function")
       throw new Error(`exports no function \`${name}\`, so it was not made by opa build`);
   const opa = found as unknown as OpaExports;
@@ -60,11 +60,11 @@ export function opaPolicy(
     const input = put(JSON.stringify({ version: ABI_VERSION, candidates }));
     // The arguments are: reserved, entrypoint, data, input address, input length, heap pointer, and format (0 is JSON).
     const answer = text(opa.opa_eval(0, entrypoint, data, input.at, input.length, opa.opa_heap_ptr_get(), 0));
-    return readAnswer(answer, candidates.length);
+    return parseVerdicts(answer, candidates.length);
   };
 }
 
-function readAnswer(json: string, count: number): WasmVerdict[] {
+function parseVerdicts(json: string, count: number): WasmVerdict[] {
   const results = JSON.parse(json) as { result: unknown }[];
   const verdicts = results[0]?.result;
   if (!Array.isArray(verdicts)) throw new AbiError(`${ENTRYPOINT} is undefined or not an array for this input`);

@@ -1,7 +1,7 @@
 /** This is the worker thread of wasm-host.ts. It compiles one module and then evaluates batches of candidates. */
 import { parentPort, workerData } from "node:worker_threads";
 import { AbiError, decodeVerdicts, encodeBatch, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
-import type { WasmAnswer, WasmFault } from "./wasm-messages.js";
+import type { WasmWorkerResponse, WasmFault } from "./wasm-messages.js";
 import type { WasmProfile } from "./wasm-module.js";
 import { opaPolicy } from "./wasm-opa.js";
 
@@ -12,9 +12,9 @@ const {
 } = workerData as { module: Uint8Array<ArrayBuffer>; profile: WasmProfile; memoryPages: number };
 let compiled: WebAssembly.Module | undefined;
 
-parentPort?.on("message", (candidates: readonly WasmCandidate[]) => parentPort?.postMessage(answer(candidates)));
+parentPort?.on("message", (candidates: readonly WasmCandidate[]) => parentPort?.postMessage(evaluateBatch(candidates)));
 
-function answer(candidates: readonly WasmCandidate[]): WasmAnswer {
+function evaluateBatch(candidates: readonly WasmCandidate[]): WasmWorkerResponse {
   let fault: WasmFault = "no-start";
   try {
     compiled ??= new WebAssembly.Module(bytes);

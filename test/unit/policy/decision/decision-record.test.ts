@@ -9,7 +9,11 @@ import { type Candidate, LINK_FACT_STATES } from "../../../../src/policy/evaluat
 import { decide } from "../../../../src/policy/decide.js";
 import { DECISION, fitRecord } from "../../../../src/policy/decision/decision-codec.js";
 import { verifyDecision, signDecision } from "../../../../src/policy/decision/decision-document.js";
-import { type DecisionRecord, recordOf, RULES } from "../../../../src/policy/decision/decision-record.js";
+import {
+  type DecisionRecord,
+  buildDecisionRecord,
+  DECISION_RULES_VERSION,
+} from "../../../../src/policy/decision/decision-record.js";
 import type { Evaluator } from "../../../../src/policy/evaluate/evaluator.js";
 import { replay } from "../../../../src/policy/decision/replay.js";
 import { bareCandidate, candidate, decideOver, evaluator } from "../../../harness/candidates.js";
@@ -71,7 +75,7 @@ const unknownOr = (max: number) => fc.option(fc.integer({ min: 0, max }), { nil:
 const distinct = (all: Candidate[]) => [...new Map(all.map((one) => [one.node, one])).values()];
 
 async function record(candidates: Candidate[], content: object = STRICT): Promise<DecisionRecord> {
-  return recordOf(
+  return buildDecisionRecord(
     await decideOver(
       candidates,
       { cluster: evaluator({ name: "base", rules: { max_queue_depth: 250 } }), spawn: evaluator(content) },
@@ -106,7 +110,10 @@ test("the record holds policies, rules, limits, each verdict, each term, the ord
     bareView("node-3"),
   ];
   const spawn = evaluator({ name: "near", rules: { max_latency_ms: 100 }, scoring: { latency_weight: 1 } });
-  const made = recordOf(await decide({ nodes, policies: { spawn }, nowMs: NOW_MS, request: { job: "web" } }), by);
+  const made = buildDecisionRecord(
+    await decide({ nodes, policies: { spawn }, nowMs: NOW_MS, request: { job: "web" } }),
+    by,
+  );
   expect(made).toMatchObject({
     node: "node-1",
     datacenter: "dc1",
@@ -175,7 +182,7 @@ test("why a workload had to move is signed with the decision that moves it, deci
     const { move: kept, ...rest } = signed.record;
     expect(kept).toEqual(reason);
     const without = await decideOver([candidate(1), candidate(2)], { spawn: evaluator() }, { job: "web" });
-    expect(recordOf(without, by)).toEqual(rest);
+    expect(buildDecisionRecord(without, by)).toEqual(rest);
   }
 });
 
@@ -307,14 +314,14 @@ describe("by the version of its rules", () => {
       expect(kept.rules).toBe(1);
       const replayed = await replay(kept);
       expect(replayed).toMatchObject({ ok: true, same: true });
-      const again = replayed.ok ? { ...recordOf(replayed.decision, by), rules: 1 } : kept;
+      const again = replayed.ok ? { ...buildDecisionRecord(replayed.decision, by), rules: 1 } : kept;
       expect(Buffer.from(signRecord(DECISION, again, identity(1)))).toEqual(Buffer.from(sealed));
     },
   );
   test("a new one names its version, and one of a later release is not called wrong", async () => {
     const made = DECISION.decode(DECISION.encode(await record([])));
-    expect(made.rules).toBe(RULES);
-    expect(await replay({ ...made, rules: RULES + 1 })).toMatchObject({
+    expect(made.rules).toBe(DECISION_RULES_VERSION);
+    expect(await replay({ ...made, rules: DECISION_RULES_VERSION + 1 })).toMatchObject({
       ok: false,
       reason: expect.stringContaining("Use a newer one") as string,
     });

@@ -6,7 +6,7 @@ import { projectRoot } from "../../../../src/dev/project-root.js";
 import type { Candidate, LinkFact } from "../../../../src/policy/evaluate/candidate.js";
 import { decide, type Decision, type Policies } from "../../../../src/policy/decide.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
-import { recordOf } from "../../../../src/policy/decision/decision-record.js";
+import { buildDecisionRecord } from "../../../../src/policy/decision/decision-record.js";
 import { replay } from "../../../../src/policy/decision/replay.js";
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
 import { NoMatchError, requireMatch } from "../../../../src/policy/no-match.js";
@@ -424,7 +424,7 @@ describe("as long as not every node can have a reputation", () => {
     }
   });
   test("the record says so, and replays", async () => {
-    const record = recordOf(await of(0), { node: "node-1", datacenter: "dc1" });
+    const record = buildDecisionRecord(await of(0), { node: "node-1", datacenter: "dc1" });
     expect(await replay(DECISION.decode(DECISION.encode(record)))).toMatchObject({ ok: true, same: true });
   });
 });
@@ -461,7 +461,7 @@ describe("after a failure", () => {
       { cluster: evaluator(), spawn: evaluator({ rules }) },
       { job: "web", limits: "rank", move: { from: "node-9", cause: "failed", broken: [] } },
     );
-    const record = recordOf(decision, { node: "node-1", datacenter: "dc1" });
+    const record = buildDecisionRecord(decision, { node: "node-1", datacenter: "dc1" });
     expect(record.counts).toEqual({ eligible: 0, violating: 2, excluded: 3 });
     expect(await replay(DECISION.decode(DECISION.encode(record)))).toMatchObject({ ok: true, same: true });
   });
