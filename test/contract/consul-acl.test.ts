@@ -1,4 +1,6 @@
-/** A real agent with ACLs that deny by default: tokens, their file, and the permission that is missing. */
+/**
+ * Tests the Consul client against a real agent whose ACLs deny by default: tokens, token files and missing permissions.
+ */
 import { randomUUID } from "node:crypto";
 import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,11 +10,11 @@ import { UsagePublisher } from "../../src/features/run-records/usage-publisher.j
 import { runCli } from "../harness/built-cli.js";
 import { policyOf } from "../harness/cluster.js";
 import { PERIOD_MS, START_MS, statement } from "../harness/usage.js";
-import { type OneAgent, START_WITHIN_MS, startOneAgent } from "./one-agent.js";
+import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
 
 const MANAGEMENT = randomUUID();
 
-describe("ACL tokens on a real agent", () => {
+describe("connectConsul with ACLs on a real agent", () => {
   let one: OneAgent;
   let serial = 0;
 
@@ -20,10 +22,10 @@ describe("ACL tokens on a real agent", () => {
     one = await startOneAgent(() => ({
       acl: { enabled: true, default_policy: "deny", tokens: { initial_management: MANAGEMENT, agent: MANAGEMENT } },
     }));
-  }, START_WITHIN_MS);
+  }, AGENT_START_TIMEOUT_MS);
   afterAll(() => one?.stop(), 60_000);
 
-  /** The secret of a new token that has these rules. */
+  /** Creates a token with these ACL rules and returns its secret. */
   async function tokenWith(rules: string): Promise<string> {
     const access = ["-http-addr", one.agent.httpAddr, "-token", MANAGEMENT];
     const name = `policy-${(serial += 1)}`;
@@ -71,7 +73,7 @@ describe("ACL tokens on a real agent", () => {
     );
   });
 
-  it("works with exactly the rules that it names", async () => {
+  it("succeeds with a token that has exactly the permissions that the errors name", async () => {
     const read = 'agent_prefix "" { policy = "read" } node_prefix "" { policy = "read" }';
     const write =
       'service "ibrl-beacon" { policy = "write" } key_prefix "ibrl/" { policy = "write" } event "ibrl" { policy = "write" }';
@@ -82,16 +84,16 @@ describe("ACL tokens on a real agent", () => {
     await expect(api.events("ibrl")).resolves.toMatchObject({ value: [expect.objectContaining({ name: "ibrl" })] });
   });
 
-  it("statements of usage wait for the rule that they need, which is named, and are written once it is there", async () => {
+  it("UsagePublisher reports the missing ACL rule, and writes its statements once the token has it", async () => {
     const rules = policyOf("sidecar", "node-1").split("\n");
     const without = rules.filter((line) => !line.includes("ibrl/v1/usage/"));
     expect(without).toHaveLength(rules.length - 1);
-    const [poor, rich] = [
+    const [withoutRule, withRule] = [
       connectWith(await tokenWith(without.join("\n"))),
       connectWith(await tokenWith(rules.join("\n"))),
     ];
-    let api = poor;
-    const told: unknown[] = [];
+    let api = withoutRule;
+    const healthReports: unknown[] = [];
     const publisher = new UsagePublisher({
       consul: {
         kvList: (...args) => api.kvList(...args),
@@ -102,32 +104,32 @@ describe("ACL tokens on a real agent", () => {
       everyMs: () => 0,
       mayWrite: () => true,
       keep: () => 2,
-      health: { up: () => told.push("up"), down: (error) => told.push(error) },
+      health: { up: () => healthReports.push("up"), down: (error) => healthReports.push(error) },
     });
     const of = (n: number) =>
       statement({ periodStartMs: START_MS + n * PERIOD_MS, untilMs: START_MS + (n + 1) * PERIOD_MS });
-    const keys = async (): Promise<string[]> => (await rich.kvList("ibrl/v1/usage/")).value.map(({ key }) => key);
+    const keys = async (): Promise<string[]> => (await withRule.kvList("ibrl/v1/usage/")).value.map(({ key }) => key);
     const offer = () => publisher.offer({ node: "node-1", datacenter: "dc1" }, new AbortController().signal);
     publisher.take(of(0));
     await offer();
-    expect(told).toEqual([
+    expect(healthReports).toEqual([
       expect.objectContaining({
         code: "permission",
         fields: expect.objectContaining({ permission: `key:write on "${usageKey(of(0).record)}"` }) as unknown,
       }),
     ]);
     expect(await keys()).toEqual([]);
-    api = rich;
+    api = withRule;
     await offer();
-    expect(told.at(-1)).toBe("up");
-    // The newest periods stay, older ones go.
+    expect(healthReports.at(-1)).toBe("up");
+    // The two newest periods are kept, and older ones are deleted.
     publisher.take(of(1));
     publisher.take(of(2));
     await offer();
     expect(await keys()).toEqual([of(1), of(2)].map(({ record }) => usageKey(record)));
   });
 
-  it("does not let events that were withheld pass for none", async () => {
+  it("fails with `permission` if ACLs filter out the requested events", async () => {
     await connectWith(MANAGEMENT).fireEvent("secret", new Uint8Array(1));
     const api = connectWith(await tokenWith('event "other" { policy = "read" }'));
     await expect(api.events("secret")).rejects.toMatchObject({
@@ -137,15 +139,15 @@ describe("ACL tokens on a real agent", () => {
     await expect(api.events("")).resolves.toMatchObject({ value: [], filteredByAcl: true });
   });
 
-  it("marks a catalog that the token sees in part", async () => {
+  it("sets filteredByAcl if the token can read only part of the catalog", async () => {
     const api = connectWith(await tokenWith('key_prefix "other/" { policy = "read" }'));
     await expect(api.nodes()).resolves.toMatchObject({ value: [], filteredByAcl: true });
     expect((await connectWith(MANAGEMENT).nodes()).filteredByAcl).toBeUndefined();
-    // Consul does not say that itself to callers without a token.
+    // Consul does not flag filtered results for callers without a token.
     await expect(one.connect().nodes()).resolves.toMatchObject({ value: [], filteredByAcl: true });
   });
 
-  it("says that a token is unknown, without repeating it", async () => {
+  it("reports an unknown token without quoting it", async () => {
     const token = randomUUID();
     const error = await connectWith(token)
       .nodes()
@@ -157,10 +159,10 @@ describe("ACL tokens on a real agent", () => {
     expect(`${String(error)} ${JSON.stringify(error)}`).not.toContain(token);
   });
 
-  describe("the policies that `hypercore acl render` prints", () => {
+  describe("hypercore acl render", () => {
     const render = (...args: string[]) => runCli(["acl", "render", ...args]);
 
-    it("let a placer hold the lock of placement and keep decisions and policies, and no other sidecar", async () => {
+    it("lets the placer role, but not the sidecar role, take the placement lock and write decisions and policies", async () => {
       const session = async (token: string) =>
         fetch(`${one.agent.httpUrl}/v1/session/create`, { method: "PUT", headers: { "X-Consul-Token": token } });
       const [placer, sidecar] = await Promise.all(
@@ -182,7 +184,7 @@ describe("ACL tokens on a real agent", () => {
       expect([taken.status, await taken.text()]).toEqual([200, "true"]);
     }, 60_000);
 
-    it("let a reader read, and write nothing", async () => {
+    it("lets the reader role read but not write", async () => {
       const api = connectWith(await tokenWith((await render("--role", "reader")).stdout));
       await expect(api.nodes()).resolves.toMatchObject({ value: [{ node: "contract-1" }] });
       await expect(api.kvList("ibrl/v1/")).resolves.not.toThrow();
@@ -196,7 +198,7 @@ describe("ACL tokens on a real agent", () => {
       [["--role", "sidecar"], "Missing flag --node"],
       [["--node", 'x" {'], '--node: "x\\" {" is not a valid name'],
       [["--node", "x", "--datacenter", "a/b"], '--datacenter: "a/b" is not a valid name'],
-    ])("ask for names: %j exits 2", async (args, message) => {
+    ])("exits with code 2 for the missing or invalid name in %j", async (args, message) => {
       const { code, stdout, stderr } = await render(...args);
       expect({ code, stdout, stderr: stderr.replace(/\s+(›\s+)?/g, " ") }).toEqual({
         code: 2,
@@ -206,25 +208,25 @@ describe("ACL tokens on a real agent", () => {
     });
   });
 
-  describe("from a file", () => {
+  describe("CONSUL_HTTP_TOKEN_FILE", () => {
     const rules = 'key_prefix "ibrl/" { policy = "write" }';
     const path = () => join(one.folder, `token-${serial}`);
 
-    it("is read, with its newline, and wins over CONSUL_HTTP_TOKEN", async () => {
+    it("overrides CONSUL_HTTP_TOKEN, and its trailing newline is ignored", async () => {
       const file = path();
       await writeFile(file, `${await tokenWith(rules)}\n`);
       const api = one.connect({ CONSUL_HTTP_TOKEN: randomUUID(), CONSUL_HTTP_TOKEN_FILE: file });
       await expect(api.kvPut("ibrl/file", "1")).resolves.toBe(true);
     });
 
-    it("leaves the word to CONSUL_HTTP_TOKEN where it is empty", async () => {
+    it("falls back to CONSUL_HTTP_TOKEN if the file is empty", async () => {
       const file = path();
       await writeFile(file, "\n");
       const api = one.connect({ CONSUL_HTTP_TOKEN: MANAGEMENT, CONSUL_HTTP_TOKEN_FILE: file });
       await expect(api.kvPut("ibrl/file", "2")).resolves.toBe(true);
     });
 
-    it("is read again when it is replaced, and kept while it is gone", async () => {
+    it("is read again after it is replaced, and its last token stays in use while it is missing", async () => {
       const file = path();
       const [weak, strong] = [await tokenWith('key_prefix "other/" { policy = "read" }'), await tokenWith(rules)];
       await writeFile(file, weak);
@@ -237,7 +239,7 @@ describe("ACL tokens on a real agent", () => {
       await expect(api.kvPut("ibrl/file", "5")).resolves.toBe(true);
     });
 
-    it("is named where it cannot be read, and used once it is there", async () => {
+    it("is named in the error while it is missing, and is used once it exists", async () => {
       const file = join(one.folder, "later");
       const api = one.connect({ CONSUL_HTTP_TOKEN_FILE: file });
       await expect(api.self()).rejects.toMatchObject({
@@ -248,7 +250,7 @@ describe("ACL tokens on a real agent", () => {
       await expect(api.self()).resolves.toMatchObject({ nodeName: "contract-1" });
     });
 
-    it("is named where it holds something else, which is not repeated", async () => {
+    it("is named in the error if it holds an invalid token, which is not quoted", async () => {
       const file = join(one.folder, "odd");
       await writeFile(file, "two words");
       const error = await one

@@ -7,28 +7,28 @@ import { LeaderLock } from "../../src/features/placement/move/leader-lock.js";
 import { eventually } from "../harness/cluster.js";
 import { consulApiContract } from "./consul-api.contract.js";
 import { kvTransactionsContract } from "./kv-transactions.contract.js";
-import { type OneAgent, START_WITHIN_MS, startOneAgent } from "./one-agent.js";
+import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
 import { someParts } from "../harness/selection.js";
 
-describe("the adapter on a real agent", () => {
+describe("connectConsul on a real agent", () => {
   let one: OneAgent;
   let api: ConsulConnection;
 
   beforeAll(async () => {
     one = await startOneAgent();
     api = one.connect();
-  }, START_WITHIN_MS);
+  }, AGENT_START_TIMEOUT_MS);
   afterAll(() => one?.stop(), 60_000);
 
   consulApiContract(() => api);
   kvTransactionsContract(() => api);
 
-  it("gives up a blocking read after its wait, by itself", async () => {
+  it("returns from a blocking query when its wait time is over", async () => {
     const { index } = await api.kvGet("quiet");
     expect((await api.kvGet("quiet", { index, waitMs: 50 })).value).toBeNull();
   });
 
-  it("lets one session hold a lock, deletes the lock with the session, and says that an ended one is not renewed", async () => {
+  it("gives a lock to one session at a time, deletes it with the session, and does not renew an ended session", async () => {
     const sessions = await Promise.all(
       ["one", "two"].map((name) => api.createSession({ name, ttlMs: 10_000, lockDelayMs: 0 })),
     );
@@ -45,7 +45,7 @@ describe("the adapter on a real agent", () => {
     await api.destroySession(second);
   });
 
-  it("names the nodes that Consul has lost, and no other critical check", async () => {
+  it("failedNodes lists nodes with a critical serfHealth check and ignores other checks", async () => {
     expect((await api.failedNodes()).value).toEqual([]);
     const register = async (Node: string, CheckID: string) => {
       const body = JSON.stringify({
@@ -60,7 +60,7 @@ describe("the adapter on a real agent", () => {
     expect((await api.failedNodes()).value).toEqual(["lost"]);
   });
 
-  it("a node's entry has its ID, and a higher index after a change; an unknown node has none", async () => {
+  it("nodeEntry returns the node's ID and an index that rises with a change, or null for an unknown node", async () => {
     const ID = "0f3c2d1e-0a9b-4c8d-8e7f-112233445566";
     const at = async (Address: string) => {
       const body = JSON.stringify({ Node: "entry", ID, Address });
@@ -74,7 +74,7 @@ describe("the adapter on a real agent", () => {
     expect((await at("127.0.0.10"))?.modifyIndex).toBeGreaterThan(first?.modifyIndex ?? Infinity);
   });
 
-  it("a job's lock that is taken is waited for without a write", async () => {
+  it("JobLocks waits for a held lock without further writes", async () => {
     let asked = 0;
     const counted: ConsulConnection = { ...api, acquireLock: (...call) => ((asked += 1), api.acquireLock(...call)) };
     const locks = new JobLocks(
@@ -95,7 +95,7 @@ describe("the adapter on a real agent", () => {
     expect([asked, order]).toEqual([3, ["first", "second"]]);
   });
 
-  it("a restored lock of the placement leader is free, and a leader that lost it to a restore is none any more", async () => {
+  it("LeaderLock can be acquired after a KV restore, and the previous leader steps down", async () => {
     const { signal } = new AbortController();
     const leader = () => {
       const of = { consul: api, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } };
@@ -117,7 +117,7 @@ describe("the adapter on a real agent", () => {
     await second.release(signal);
   });
 
-  it("reports an agent that is gone as unreachable, and finds it again when it is back", async () => {
+  it("reports a stopped agent as unreachable, and reconnects after it restarts", async () => {
     await one.agent.stop();
     await expect(api.self()).rejects.toMatchObject({ code: "unreachable", transient: true });
     await one.agent.start();

@@ -1,6 +1,6 @@
 /**
- * What every implementation of ConsulApi does, against a Consul with this one node, or one that
- * behaves like it. Names are made anew for each run, so that implementations may share a Consul.
+ * The contract that every implementation of ConsulApi must meet, against a one-node Consul or a model of it. Each run
+ * uses unique names, so that implementations can share a Consul.
  */
 import { randomUUID } from "node:crypto";
 import { type ConsulApi, ConsulError, type ServiceRegistration } from "../../src/agents/consul/api.js";
@@ -16,7 +16,9 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
   return (error as ConsulError).code;
 }
 
-/** Blocking reads may return early; asks until the condition holds, bounded by the test's own deadline. */
+/**
+ * Polls until the condition holds, because a blocking query can return early. The test's own timeout bounds the loop.
+ */
 async function until<T>(ask: () => Promise<T>, holds: (value: T) => boolean): Promise<T> {
   for (;;) {
     const value = await ask();
@@ -42,8 +44,8 @@ export function consulApiContract(subject: () => ConsulApi): void {
     };
   });
 
-  describe("the local agent", () => {
-    it("says who it is and how many members it sees", async () => {
+  describe("self and members", () => {
+    it("self returns the agent's identity and its member count", async () => {
       const self = await api.self();
       expect(self).toMatchObject({
         nodeName: expect.any(String),
@@ -56,7 +58,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(self.lanMembers).toBeGreaterThanOrEqual(1);
     });
 
-    it("lists itself among its members, alive", async () => {
+    it("members lists the agent itself as alive", async () => {
       const self = await api.self();
       expect(await api.members()).toContainEqual({
         name: self.nodeName,
@@ -68,12 +70,12 @@ export function consulApiContract(subject: () => ConsulApi): void {
     });
   });
 
-  describe("a service with a TTL check", () => {
-    it("is unknown before it is registered", async () => {
+  describe("registerService with a TTL check", () => {
+    it("passTtl fails with not-found before the service is registered", async () => {
       expect(await codeOf(api.passTtl(service.check.id))).toBe("not-found");
     });
 
-    it("is registered with all of its fields, and passes from the first moment", async () => {
+    it("stores all fields, and the check starts as passing", async () => {
       await api.registerService(service);
       const first = await until(
         () => api.serviceInstances(service.name),
@@ -95,7 +97,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(first.value[0]?.checks).toContainEqual({ id: "serfHealth", status: "passing" });
     });
 
-    it("passes again after it was critical, not by being registered again", async () => {
+    it("a critical check passes again after passTtl, but not after a second registration", async () => {
       const short = {
         ...service,
         id: `${service.id}-short`,
@@ -114,7 +116,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       await api.deregisterService(short.id);
     });
 
-    it("is read by its ID and its node alone, and no further than was asked for", async () => {
+    it("serviceInstances filters by service ID and node, and respects the size limit", async () => {
       const { nodeName } = await api.self();
       expect(await api.localService(service.id)).toEqual(service.meta);
       expect(await api.localService("another")).toBeNull();
@@ -126,7 +128,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(await codeOf(api.serviceInstances(service.name, { maxAnswerBytes: 20 }))).toBe("too-large");
     });
 
-    it("wakes a blocking read when it changes", async () => {
+    it("a change of the service ends a blocking query", async () => {
       const { index } = await api.serviceInstances(service.name);
       const blocked = api.serviceInstances(service.name, { index, waitMs: 30_000 });
       await api.registerService({ ...service, meta: { "ibrl-v": "2" } });
@@ -139,7 +141,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(changed.value[0]?.meta).toEqual({ "ibrl-v": "2" });
     });
 
-    it("is gone after deregistration, which may be repeated", async () => {
+    it("deregisterService removes the service and is idempotent", async () => {
       await api.deregisterService(service.id);
       await api.deregisterService(service.id);
       const gone = await until(
@@ -150,8 +152,8 @@ export function consulApiContract(subject: () => ConsulApi): void {
     });
   });
 
-  describe("the catalog", () => {
-    it("has the agent's node, and says how fresh it is", async () => {
+  describe("catalog reads", () => {
+    it("nodes lists the agent's node with the index and staleness headers", async () => {
       const self = await api.self();
       const nodes = await api.nodes({ consistency: "stale" });
       expect(nodes.value).toContainEqual({
@@ -165,22 +167,22 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(nodes.lastContactMs).toBeGreaterThanOrEqual(0);
     });
 
-    it("has a node's coordinate, or none before the agent has measured any", async () => {
+    it("coordinate returns finite numbers, or null for a node without a coordinate", async () => {
       const { nodeName } = await api.self();
       const own = await api.coordinate(nodeName);
       expect(own === null || own.vector.every(Number.isFinite)).toBe(true);
       expect(await api.coordinate("no-such-node")).toBeNull();
     });
 
-    it("answers a datacenter that does not exist with an error", async () => {
+    it("nodes fails for an unknown datacenter", async () => {
       expect(await codeOf(api.nodes({ datacenter: "nowhere" }))).not.toBe("protocol");
     });
   });
 
-  describe("keys and values", () => {
+  describe("KV calls", () => {
     const key = (name: string) => `contract/${unique}/${name}`;
 
-    it("reads nothing where nothing is, with an index to wait on", async () => {
+    it("kvGet returns null and an index for a missing key", async () => {
       const nothing = await api.kvGet(key("none"));
       expect(nothing.value).toBeNull();
       expect(nothing.index).toMatch(/^[1-9]\d*$/);
@@ -188,7 +190,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
     });
 
     it.each(["plain", "with space", "a//b", "/lead", "a/../b", "q?x#y%z+w&v=1", "é€𝄞", "tail/", "{key}", "quote\"s'"])(
-      "carries a value under %p",
+      "writes, reads and deletes the key %p",
       async (name) => {
         const bytes = Uint8Array.from({ length: 256 }, (_, i) => i);
         expect(await api.kvPut(key(name), bytes)).toBe(true);
@@ -206,14 +208,14 @@ export function consulApiContract(subject: () => ConsulApi): void {
       await api.kvDelete(name);
     });
 
-    it("carries empty values and text", async () => {
+    it("stores empty values and UTF-8 text", async () => {
       await api.kvPut(key("empty"), "");
       await api.kvPut(key("text"), "größer");
       expect((await api.kvGet(key("empty"))).value?.value).toHaveLength(0);
       expect(text((await api.kvGet(key("text"))).value?.value)).toBe("größer");
     });
 
-    it("tells a lost compare-and-set from a won one", async () => {
+    it("kvPut returns whether a check-and-set succeeded", async () => {
       expect(await api.kvPut(key("cas"), "first", { cas: "0" })).toBe(true);
       expect(await api.kvPut(key("cas"), "second", { cas: "0" })).toBe(false);
       const entry = (await api.kvGet(key("cas"))).value;
@@ -223,7 +225,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(text((await api.kvGet(key("cas"))).value?.value)).toBe("third");
     });
 
-    it("lists a prefix and leaves large values alone", async () => {
+    it("kvList returns the entries under a prefix, and empties oversized values", async () => {
       await api.kvPut(key("list/small"), "s".repeat(100));
       await api.kvPut(key("list/large"), new Uint8Array(512 * 1024));
       await api.kvPut(key("lister"), "outside the prefix");
@@ -236,7 +238,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect((await api.kvList(key("list/"))).oversized).toEqual([]);
     });
 
-    it("says an answer is too large where it is, and names the keys below a prefix", async () => {
+    it("kvKeys lists the keys under a prefix, and kvList fails with too-large over its size limit", async () => {
       for (const name of ["b/1", "b/2", "a/deeper/1", "c"]) await api.kvPut(key(`folders/${name}`), "v".repeat(1_000));
       const keysBelow = async (options = {}) => (await api.kvKeys(key("folders/"), options)).value;
       expect(await keysBelow()).toEqual(["a/deeper/1", "b/1", "b/2", "c"].map((name) => key(`folders/${name}`)));
@@ -249,11 +251,11 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect((await api.kvList(key("folders/"), { maxAnswerBytes: 40_000 })).value).toHaveLength(4);
     });
 
-    it("refuses a value that Consul does not take", async () => {
+    it("kvPut fails with `rejected` for a value over Consul's limit", async () => {
       expect(await codeOf(api.kvPut(key("huge"), new Uint8Array(600 * 1024)))).toBe("rejected");
     });
 
-    it("wakes a blocking read of a key that appears", async () => {
+    it("a new key ends a blocking query for it", async () => {
       const { index } = await api.kvGet(key("later"));
       const blocked = api.kvGet(key("later"), { index, waitMs: 30_000 });
       await api.kvPut(key("later"), "now");
@@ -265,8 +267,8 @@ export function consulApiContract(subject: () => ConsulApi): void {
     });
   });
 
-  describe("user events", () => {
-    it("are read back from the ring, by name or all, the payload byte for byte", async () => {
+  describe("fireEvent and events", () => {
+    it("return the exact payload, with or without a name filter", async () => {
       const name = `e-${unique.slice(0, 8)}`;
       const payload = Uint8Array.from({ length: 200 }, (_, i) => 255 - i);
       await api.fireEvent(name, payload);
@@ -284,7 +286,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(all.value.map(({ id }) => id)).toContain(named.value[0]?.id);
     });
 
-    it("have an opaque index: the same until the ring changes", async () => {
+    it("keep the same index until a new event arrives", async () => {
       const name = `i-${unique.slice(0, 8)}`;
       await api.fireEvent(name, new Uint8Array(1));
       const before = await until(
@@ -297,13 +299,13 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect((await blocked).index).not.toBe(before.index);
     });
 
-    it("are refused where they are too long, for good", async () => {
+    it("fail with `rejected` for an event that is too large", async () => {
       expect(await codeOf(api.fireEvent("long", new Uint8Array(600)))).toBe("rejected");
     });
   });
 
-  describe("ending a call", () => {
-    it("rejects at once when its signal aborts, before or during", async () => {
+  describe("abort signal", () => {
+    it("rejects the call at once, whether it aborts before or during the call", async () => {
       expect(await codeOf(api.self({ signal: AbortSignal.abort() }))).toBe("aborted");
       const { index } = await api.nodes();
       const controller = new AbortController();

@@ -1,11 +1,13 @@
-/** Every way to reach an agent: unix socket, TLS with client certificates and another server name, and a proxy. */
+/**
+ * Tests each way to reach a real Consul agent: Unix socket, TLS with client certificates and server names, and a proxy.
+ */
 import { copyFile, mkdir } from "node:fs/promises";
 import { createServer, request } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { join } from "node:path";
-import { type OneAgent, START_WITHIN_MS, startOneAgent } from "./one-agent.js";
+import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
 
-describe("connecting to a real agent", () => {
+describe("connectConsul transports on a real agent", () => {
   let one: OneAgent;
   let https: string;
   const file = (name: string) => join(one.folder, name);
@@ -25,13 +27,13 @@ describe("connecting to a real agent", () => {
             key_file: join(folder, "dc1-server-consul-0-key.pem"),
           },
           https: { verify_incoming: true },
-          // The plain listener stays, for the unix socket and for asking whether the agent is ready.
+          // The plain HTTP listener stays on, for the Unix socket and for the readiness check.
           internal_rpc: { verify_incoming: false },
         },
       };
     });
     https = `https://127.0.0.1:${one.httpsPort}`;
-  }, START_WITHIN_MS);
+  }, AGENT_START_TIMEOUT_MS);
   afterAll(() => one?.stop(), 60_000);
 
   const clientCertificate = () => ({
@@ -40,13 +42,13 @@ describe("connecting to a real agent", () => {
   });
   const authority = () => ({ CONSUL_CACERT: file("consul-agent-ca.pem") });
 
-  it("reaches it over a unix socket", async () => {
+  it("connects over a Unix socket", async () => {
     const api = one.connect({ CONSUL_HTTP_ADDR: `unix://${file("http.sock")}` });
     await expect(api.self()).resolves.toMatchObject({ nodeName: "contract-1" });
     expect(await api.kvPut("over/unix", "socket")).toBe(true);
   });
 
-  it("names the socket that is not there", async () => {
+  it("names a missing socket in the error", async () => {
     const api = one.connect({ CONSUL_HTTP_ADDR: "unix:///nowhere/consul.sock" });
     await expect(api.self()).rejects.toMatchObject({
       code: "unreachable",
@@ -54,12 +56,12 @@ describe("connecting to a real agent", () => {
     });
   });
 
-  it("reaches it over TLS with its CA and a client certificate", async () => {
+  it("connects over TLS with the agent's CA and a client certificate", async () => {
     const api = one.connect({ CONSUL_HTTP_ADDR: https, ...authority(), ...clientCertificate() });
     await expect(api.self()).resolves.toMatchObject({ nodeName: "contract-1" });
   });
 
-  it("turns an address without a scheme to TLS with CONSUL_HTTP_SSL", async () => {
+  it("uses TLS for an address without a scheme if CONSUL_HTTP_SSL is true", async () => {
     const api = one.connect({
       CONSUL_HTTP_ADDR: `127.0.0.1:${one.httpsPort}`,
       CONSUL_HTTP_SSL: "true",
@@ -69,7 +71,7 @@ describe("connecting to a real agent", () => {
     await expect(api.self()).resolves.toMatchObject({ nodeName: "contract-1" });
   });
 
-  it("takes the CA from a folder", async () => {
+  it("reads the CA from the directory CONSUL_CAPATH", async () => {
     await mkdir(file("authorities/nested"), { recursive: true });
     await copyFile(file("consul-agent-ca.pem"), file("authorities/nested/ca.pem"));
     const api = one.connect({ CONSUL_HTTP_ADDR: https, CONSUL_CAPATH: file("authorities"), ...clientCertificate() });
@@ -80,16 +82,16 @@ describe("connecting to a real agent", () => {
     ["SSL_CERT_FILE", "consul-agent-ca.pem"],
     ["SSL_CERT_DIR", "authorities/nested"],
     ["NODE_EXTRA_CA_CERTS", "consul-agent-ca.pem"],
-  ])("trusts the authorities of %s, as all programs do", async (variable, path) => {
+  ])("trusts the CAs that %s names", async (variable, path) => {
     await mkdir(file("authorities/nested"), { recursive: true });
     await copyFile(file("consul-agent-ca.pem"), file("authorities/nested/ca.pem"));
     const api = one.connect({ CONSUL_HTTP_ADDR: https, [variable]: file(path), ...clientCertificate() });
     await expect(api.self()).resolves.toMatchObject({ nodeName: "contract-1" });
   });
 
-  describe("by a proxy", () => {
+  describe("through an HTTP proxy", () => {
     const asked: string[] = [];
-    // It reaches the agent under a name that only it knows.
+    // Only the proxy can resolve the name consul.example, so a direct connection would fail.
     const here = (url: string) => new URL(url.replace("consul.example", "127.0.0.1"));
     const proxy = createServer((incoming, answer) => {
       asked.push(`${String(incoming.method)} ${String(incoming.headers["proxy-authorization"])}`);
@@ -115,7 +117,7 @@ describe("connecting to a real agent", () => {
       proxy.closeAllConnections();
     });
 
-    it("reaches it over HTTP, with the user's name", async () => {
+    it("connects over HTTP and sends the proxy's credentials", async () => {
       const api = one.connect({
         CONSUL_HTTP_ADDR: one.agent.httpAddr.replace("127.0.0.1", "consul.example"),
         HTTP_PROXY: `http://me:word@${address()}`,
@@ -124,7 +126,7 @@ describe("connecting to a real agent", () => {
       expect(asked).toEqual([`GET Basic ${Buffer.from("me:word").toString("base64")}`]);
     });
 
-    it("reaches it over TLS, which is with the agent", async () => {
+    it("tunnels TLS to the agent with CONNECT", async () => {
       const api = one.connect({
         CONSUL_HTTP_ADDR: `https://consul.example:${one.httpsPort}`,
         CONSUL_TLS_SERVER_NAME: "server.dc1.consul",
@@ -136,7 +138,7 @@ describe("connecting to a real agent", () => {
       expect(asked).toEqual(["CONNECT"]);
     });
 
-    it("does not use it for this host", async () => {
+    it("bypasses the proxy for a loopback address", async () => {
       const api = one.connect({ HTTP_PROXY: address(), HTTPS_PROXY: address() });
       await expect(api.self()).resolves.toMatchObject({ nodeName: "contract-1" });
       expect(asked).toEqual([]);
@@ -178,12 +180,12 @@ describe("connecting to a real agent", () => {
     await expect(unverified.self()).resolves.toMatchObject({ nodeName: "contract-1" });
   });
 
-  it("reports being refused for want of a client certificate", async () => {
+  it("fails as unreachable if the agent requires a client certificate and none is set", async () => {
     const api = one.connect({ CONSUL_HTTP_ADDR: https, ...authority() });
     await expect(api.self()).rejects.toMatchObject({ code: "unreachable" });
   });
 
-  it("says so when plain HTTP meets a TLS port, and TLS a plain one", async () => {
+  it("fails for plain HTTP to a TLS port, and for TLS to a plain port", async () => {
     await expect(one.connect({ CONSUL_HTTP_ADDR: `http://127.0.0.1:${one.httpsPort}` }).self()).rejects.toMatchObject({
       name: "ConsulError",
     });
@@ -192,7 +194,7 @@ describe("connecting to a real agent", () => {
     ).rejects.toMatchObject({ code: "unreachable" });
   });
 
-  it("reads another datacenter only where it is asked to", async () => {
+  it("sends catalog reads to CONSUL_DATACENTER, unless the call names another datacenter", async () => {
     const api = one.connect({ CONSUL_DATACENTER: "elsewhere" });
     await expect(api.nodes()).rejects.toMatchObject({
       code: "server",
@@ -207,7 +209,7 @@ describe("connecting to a real agent", () => {
     ["CONSUL_CAPATH", "nowhere"],
     ["CONSUL_CLIENT_CERT", "nowhere.pem"],
     ["CONSUL_CLIENT_KEY", "dc1-server-consul-0-key.pem"],
-  ])("names %s where its file cannot be used", (variable, name) => {
+  ])("names %s if its file cannot be used", (variable, name) => {
     const env = { CONSUL_HTTP_ADDR: https, ...clientCertificate(), [variable]: file(name) };
     expect(() => one.connect(env)).toThrow(expect.objectContaining({ name: "SettingsError", where: variable }));
   });

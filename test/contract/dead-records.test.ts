@@ -1,11 +1,11 @@
-/** On real agents: the hourly removal of what hosts left in KV that are gone, and the command that does it at once. */
+/** Tests on real agents that the KV records of departed nodes are removed, both hourly and by `cluster prune`. */
 import { randomUUID } from "node:crypto";
 import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import type { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import { removeAsLeader } from "../../src/sidecar/watch/dead-records.js";
 import { runCli } from "../harness/built-cli.js";
 import { identity, verifiedState } from "../harness/records.js";
-import { type OneAgent, START_WITHIN_MS, startOneAgent } from "./one-agent.js";
+import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
 
 const DAY_MS = 86_400_000;
 const MANAGEMENT = randomUUID();
@@ -15,15 +15,15 @@ const left = [stateKey("dead"), stateKey("away"), pinKey("dc1", "dead")].sort();
 describe.each([
   ["without ACLs", {}, left.filter((key) => key !== stateKey("dead"))],
   ["with ACLs, also if the token may delete everything", { acl }, left],
-])("a Consul %s", (_, config, afterAnHour) => {
+])("removeAsLeader and cluster prune on a Consul %s", (_, config, afterAnHour) => {
   let one: OneAgent;
-  beforeAll(async () => void (one = await startOneAgent(() => config)), START_WITHIN_MS);
+  beforeAll(async () => void (one = await startOneAgent(() => config)), AGENT_START_TIMEOUT_MS);
   afterAll(() => one?.stop(), 60_000);
 
   const env = { CONSUL_HTTP_TOKEN: MANAGEMENT };
   const keys = async () => (await one.connect(env).kvKeys("ibrl/")).value.toSorted();
-  /** As the sidecar that leads does it, or one that does not. */
-  async function hour({ isLeader = true, isClockWrong = false } = {}): Promise<void> {
+  /** Runs one hourly cleanup, as the leader or as another sidecar. */
+  async function runHourlyCleanup({ isLeader = true, isClockWrong = false } = {}): Promise<void> {
     const logged: unknown[] = [];
     const log = (fields: object) => void logged.push(fields);
     await removeAsLeader(
@@ -42,17 +42,17 @@ describe.each([
     expect(logged).toEqual((await keys()).includes(stateKey("dead")) ? [] : [{ nodes: ["dead"] }]);
   }
 
-  test("keeps records of hosts that left less than a week ago, all pins, and what only an operator may delete", async () => {
+  test("keep all pins and the records of nodes that left within a week; with ACLs, only the command deletes", async () => {
     const consul = one.connect(env);
     for (const [node, days] of [["dead", 8] as const, ["away", 6] as const]) {
       const state = verifiedState({ node, issuedAtMs: Date.now() - days * DAY_MS }, identity(1));
       await consul.kvPut(stateKey(node), stateDocument(state));
     }
     await consul.kvPut(pinKey("dc1", "dead"), "its key");
-    await hour({ isLeader: false });
-    await hour({ isClockWrong: true });
+    await runHourlyCleanup({ isLeader: false });
+    await runHourlyCleanup({ isClockWrong: true });
     expect(await keys()).toEqual(left);
-    await hour();
+    await runHourlyCleanup();
     expect(await keys()).toEqual(afterAnHour);
 
     await runCli(["cluster", "prune"], { ...env, CONSUL_HTTP_ADDR: one.agent.httpAddr });

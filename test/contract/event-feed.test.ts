@@ -1,9 +1,9 @@
-/** Fault 10 on a real agent: its own ring, its own index. */
+/** Tests the event feed against a real agent's ring buffer and index, including overflow and restart. */
 import { Backoff } from "../../src/runtime/backoff.js";
 import type { ConsulApi, Read, UserEvent } from "../../src/agents/consul/api.js";
 import { eventFeed } from "../../src/sidecar/watch/event-feed.js";
 import { systemClock } from "../../src/runtime/clock.js";
-import { type OneAgent, START_WITHIN_MS, startOneAgent } from "./one-agent.js";
+import { type OneAgent, AGENT_START_TIMEOUT_MS, startOneAgent } from "./one-agent.js";
 
 /** Lets the test decide when the feed's next request starts. */
 class Gate {
@@ -20,20 +20,20 @@ class Gate {
   }
 }
 
-describe("the event feed on a real agent", () => {
+describe("eventFeed on a real agent", () => {
   let one: OneAgent;
   let api: ConsulApi;
   beforeAll(async () => {
     one = await startOneAgent();
     api = one.connect();
-  }, START_WITHIN_MS);
+  }, AGENT_START_TIMEOUT_MS);
   afterAll(() => one?.stop(), 60_000);
 
   async function fire(from: number, to: number): Promise<void> {
     for (let i = from; i < to; i += 1) await api.fireEvent("ibrl", Buffer.from(`n${i}`));
   }
 
-  it("gives every event once, and counts a gap when 300 came between two reads", async () => {
+  it("delivers every event once, and reports a gap if 300 events arrive between two reads", async () => {
     const controller = new AbortController();
     const gate = new Gate();
     const effects: string[] = [];
@@ -79,7 +79,7 @@ describe("the event feed on a real agent", () => {
 
     while (!pending) await new Promise<void>((resolve) => (asked = resolve));
     gate.close();
-    await fire(10, 11); // ends the read that is under way
+    await fire(10, 11); // This event ends the blocking query that is in progress.
     await effect("n10");
     await fire(11, 311);
     gate.open();
@@ -98,7 +98,7 @@ describe("the event feed on a real agent", () => {
     expect(indexes.some((index) => BigInt(index) > 2n ** 53n)).toBe(true);
   }, 60_000);
 
-  it("sees the ring of a restarted agent as a gap, and goes on", async () => {
+  it("reports a gap after the agent restarts, and continues", async () => {
     const controller = new AbortController();
     const seen: string[] = [];
     let wake: () => void = () => {};

@@ -1,6 +1,4 @@
-/**
- * What transactions do in every KV that is written to by them: Consul's own, and the one in memory that unit tests use.
- */
+/** The contract for KV transactions, which both Consul and the in-memory model of the unit tests must meet. */
 import { randomUUID } from "node:crypto";
 import { type ConsulApi, ConsulError, type KvOperation } from "../../src/agents/consul/api.js";
 import { applyInOrder, splitIntoTransactions } from "../../src/agents/consul/kv-transactions.js";
@@ -8,7 +6,7 @@ import { applyInOrder, splitIntoTransactions } from "../../src/agents/consul/kv-
 type Kv = Pick<ConsulApi, "kvGet" | "kvList" | "kvPut" | "kvDelete" | "kvTxn">;
 
 export function kvTransactionsContract(subject: () => Kv): void {
-  describe("transactions on keys and values", () => {
+  describe("kvTxn", () => {
     const prefix = `transactions/${randomUUID()}/`;
     const under = async (name: string) =>
       new Map(
@@ -18,7 +16,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
         ]),
       );
 
-    it("are applied as one: what is set is there, under one index, and what is deleted is gone", async () => {
+    it("applies all sets and deletes under one index", async () => {
       await subject().kvPut(`${prefix}one/old`, "old");
       await subject().kvTxn([
         { set: `${prefix}one/ä "b"`, value: "größer" },
@@ -41,7 +39,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
       expect(new Set(indexes).size).toBe(1);
     });
 
-    it("are applied in their order: of one key the last counts", async () => {
+    it("applies operations in order, so the last one on a key wins", async () => {
       await subject().kvTxn([
         { set: `${prefix}twice`, value: "1" },
         { delete: `${prefix}twice` },
@@ -60,7 +58,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
           { set: `${prefix}many/small`, value: "x" },
         ],
       ],
-    ])("of %s are refused, and nothing of them is applied", async (_, operations) => {
+    ])("rejects a transaction of %s and applies none of it", async (_, operations) => {
       const refused = await subject()
         .kvTxn(operations)
         .catch((error: unknown) => error);
@@ -69,7 +67,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
       expect(await under("many/")).toEqual(new Map());
     });
 
-    it("cut to what fits are taken, filled to the last byte and operation; too large for any, an operation is taken alone", async () => {
+    it("accepts every transaction from splitIntoTransactions, including full ones and a single oversized operation", async () => {
       const values = Array.from({ length: 200 }, (_, i): KvOperation => ({
         set: `${prefix}cut/${String(i).padStart(3, "0")}`,
         value: Buffer.alloc(i < 70 ? 10 : 9_000, "x"),
@@ -83,7 +81,7 @@ export function kvTransactionsContract(subject: () => Kv): void {
       expect([...(await under("cut/")).keys()]).toEqual(
         [...values.slice(1), large].map((each) => ("set" in each ? each.set.slice(prefix.length) : "")),
       );
-      // The largest that is put into a transaction of two is taken.
+      // Consul accepts the largest value that splitIntoTransactions still puts into a transaction of two.
       const key = `${prefix}full/a`;
       const fits = (bytes: number) =>
         splitIntoTransactions([{ delete: `${prefix}full/b` }, { set: key, value: Buffer.alloc(bytes) }]).length === 1;

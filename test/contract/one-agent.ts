@@ -1,4 +1,4 @@
-/** One real Consul server with production timings on ports of its own, for the tests of the adapter. */
+/** Starts one real Consul server for the contract tests, with production timings and its own ports. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -11,30 +11,35 @@ import { RunFolder } from "../../src/dev/run-folder.js";
 import { type ConnectOptions, type ConsulConnection, connectConsul } from "../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../src/agents/consul/settings.js";
 
-/** Building Consul, where there is none, takes minutes. */
-export const START_WITHIN_MS = 900_000;
+/** This timeout is long because Consul may have to be built first, which takes minutes. */
+export const AGENT_START_TIMEOUT_MS = 900_000;
 
 const SILENT: Progress = { note: () => {}, step: () => ({ update: () => {}, done: () => {}, fail: () => {} }) };
 
 export interface OneAgent {
   agent: ConsulAgent;
   folder: string;
-  /** A port of the set for an HTTPS listener. */
+  /** This port is reserved for an HTTPS listener that a test can configure. */
   httpsPort: number;
-  /** By CONSUL_* variables; closed with the agent. CONSUL_HTTP_ADDR is the agent's where it is not given. */
+  /**
+   * Creates a client from CONSUL_* variables. CONSUL_HTTP_ADDR defaults to this agent, and stop() closes the client.
+   */
   connect(env?: Record<string, string>, options?: ConnectOptions): ConsulConnection;
   consul(...args: string[]): Promise<string>;
   stop(): Promise<void>;
 }
 
-/** What a test adds to the configuration may need the folder, a port, or files made with the program. */
+/**
+ * Returns a test's additions to the agent's configuration. It can use the directory, the HTTPS port and the `consul`
+ * command.
+ */
 export type ExtraConfig = (
   place: Pick<OneAgent, "folder" | "httpsPort" | "consul">,
 ) => Promise<Record<string, unknown>> | Record<string, unknown>;
 
 export async function startOneAgent(extra: ExtraConfig = () => ({})): Promise<OneAgent> {
   const binary = await findBinary("consul", { env: process.env, progress: SILENT });
-  // Far from the sets that `hypercore dev` takes first.
+  // The ports are far from those that `hypercore dev` tries first.
   const ports = await reservePorts(1, "addresses", 14);
   const run = RunFolder.create("ibrl-consul-test");
   const [endpoint] = ports.endpoints;

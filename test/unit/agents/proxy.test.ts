@@ -1,43 +1,45 @@
-/** Which agents are reached by a proxy: the rules of Go's HTTP clients, so the same as for `consul` and `nomad`. */
+/** Tests that the proxy is selected by the rules of Go's HTTP clients, as in `consul` and `nomad`. */
 import { proxyFromEnv } from "../../../src/agents/proxy.js";
 
 const PROXY = { host: "proxy.example", port: 3128, headers: {} };
 const AGENT = { secure: false, host: "consul.corp.example", port: 8500 };
 
-test.each<[object, object | undefined]>([
-  [{}, undefined],
-  [{ HTTP_PROXY: "http://proxy.example:3128" }, PROXY],
-  [{ http_proxy: "proxy.example:3128" }, PROXY],
-  [{ HTTP_PROXY: "proxy.example" }, { ...PROXY, port: 80 }],
-  [{ HTTP_PROXY: "http://[2001:db8::1]:8080" }, { ...PROXY, host: "2001:db8::1", port: 8080 }],
-  [{ HTTPS_PROXY: "proxy.example:3128" }, undefined],
-  [{ HTTP_PROXY: "socks5://proxy.example:3128" }, undefined],
-])("%j", (env, expected) => {
-  expect(proxyFromEnv(env as Record<string, string>, AGENT)).toEqual(expected);
-});
+describe("proxyFromEnv", () => {
+  test.each<[object, object | undefined]>([
+    [{}, undefined],
+    [{ HTTP_PROXY: "http://proxy.example:3128" }, PROXY],
+    [{ http_proxy: "proxy.example:3128" }, PROXY],
+    [{ HTTP_PROXY: "proxy.example" }, { ...PROXY, port: 80 }],
+    [{ HTTP_PROXY: "http://[2001:db8::1]:8080" }, { ...PROXY, host: "2001:db8::1", port: 8080 }],
+    [{ HTTPS_PROXY: "proxy.example:3128" }, undefined],
+    [{ HTTP_PROXY: "socks5://proxy.example:3128" }, undefined],
+  ])("selects the expected proxy, or none, for %j", (env, expected) => {
+    expect(proxyFromEnv(env as Record<string, string>, AGENT)).toEqual(expected);
+  });
 
-test.each([
-  ["*", "consul.corp.example", false],
-  ["corp.example", "consul.corp.example", false],
-  ["other.example, .corp.example", "consul.corp.example", false],
-  ["*.corp.example", "CONSUL.corp.example.", false],
-  [".corp.example", "corp.example", true],
-  ["orp.example", "consul.corp.example", true],
-  ["corp.example:8500", "consul.corp.example", false],
-  ["corp.example:8501", "consul.corp.example", true],
-  ["10.0.0.5", "10.0.0.5", false],
-  ["10.0.0.5", "10.0.0.50", true],
-  ["10.0.0.0/8", "10.9.8.7", false],
-  ["10.0.0.0/8", "11.9.8.7", true],
-  ["2001:db8::/32", "2001:db8::7", false],
-  ["[2001:db8::7]:8500", "2001:db8::7", false],
-  ["2001:db8::7", "2001:db8::8", true],
-  ["", "localhost", false],
-  ["", "127.0.0.9", false],
-  ["", "::1", false],
-  ["", "10.0.0.5", true],
-])("with NO_PROXY=%s, %s is reached by the proxy: %s", (rules, host, isByProxy) => {
-  const env = { HTTP_PROXY: "proxy.example:3128", HTTPS_PROXY: "proxy.example:3128", NO_PROXY: rules };
-  for (const secure of [false, true])
-    expect(proxyFromEnv(env, { secure, host, port: 8500 })).toEqual(isByProxy ? PROXY : undefined);
+  test.each([
+    ["*", "consul.corp.example", false],
+    ["corp.example", "consul.corp.example", false],
+    ["other.example, .corp.example", "consul.corp.example", false],
+    ["*.corp.example", "CONSUL.corp.example.", false],
+    [".corp.example", "corp.example", true],
+    ["orp.example", "consul.corp.example", true],
+    ["corp.example:8500", "consul.corp.example", false],
+    ["corp.example:8501", "consul.corp.example", true],
+    ["10.0.0.5", "10.0.0.5", false],
+    ["10.0.0.5", "10.0.0.50", true],
+    ["10.0.0.0/8", "10.9.8.7", false],
+    ["10.0.0.0/8", "11.9.8.7", true],
+    ["2001:db8::/32", "2001:db8::7", false],
+    ["[2001:db8::7]:8500", "2001:db8::7", false],
+    ["2001:db8::7", "2001:db8::8", true],
+    ["", "localhost", false],
+    ["", "127.0.0.9", false],
+    ["", "::1", false],
+    ["", "10.0.0.5", true],
+  ])("with NO_PROXY=%s, uses the proxy for %s: %s", (rules, host, isByProxy) => {
+    const env = { HTTP_PROXY: "proxy.example:3128", HTTPS_PROXY: "proxy.example:3128", NO_PROXY: rules };
+    for (const secure of [false, true])
+      expect(proxyFromEnv(env, { secure, host, port: 8500 })).toEqual(isByProxy ? PROXY : undefined);
+  });
 });

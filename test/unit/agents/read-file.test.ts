@@ -1,4 +1,4 @@
-/** Files that somebody names are read up to a limit, also from a pipe, and what is wrong is said with their name. */
+/** Tests that files and pipes are read up to a size limit, and that errors name the file. */
 import { execFileSync, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,41 +16,45 @@ const file = (content: string | Uint8Array): string => {
   return path;
 };
 
-test("a file is read whole up to the limit, and not at all above it", () => {
-  const path = file("x".repeat(200_000));
-  expect(readUpTo(path, 200_000).toString()).toBe("x".repeat(200_000));
-  expect(readUpTo(file(""), 10)).toEqual(Buffer.alloc(0));
-  truncateSync(path, 2 ** 40); // more than there is memory
-  expect(() => readUpTo(path, 200_000)).toThrow(`${path}: is too large. The limit is 0.2 MB`);
+describe("readFileUpTo", () => {
+  test("reads a file of up to the limit, and rejects a larger one without reading it", () => {
+    const path = file("x".repeat(200_000));
+    expect(readUpTo(path, 200_000).toString()).toBe("x".repeat(200_000));
+    expect(readUpTo(file(""), 10)).toEqual(Buffer.alloc(0));
+    truncateSync(path, 2 ** 40); // The file is larger than the machine's memory.
+    expect(() => readUpTo(path, 200_000)).toThrow(`${path}: is too large. The limit is 0.2 MB`);
+  });
+
+  test("limits the size of token, key, certificate and settings files", () => {
+    const path = file("");
+    truncateSync(path, 2 ** 40);
+    for (const read of [
+      () => tokenAt("--f", path),
+      () => pemAt("--f", path, "certificate"),
+      () => readPublicKeys("--f", [path]),
+      () => settingsAt(path, "--f"),
+    ])
+      expect(read).toThrow(`--f: ${path}: is too large. The limit is 4 MB`);
+  });
+
+  test("applies the limit to a pipe, whose size is unknown", () => {
+    const pipe = join(folder, "pipe");
+    execFileSync("sh", ["-c", `mkfifo '${pipe}'`]);
+    const from = (bytes: number) =>
+      spawn("sh", ["-c", `head -c ${String(bytes)} /dev/zero > '${pipe}'`], { stdio: "ignore" });
+    from(150_000);
+    expect(readUpTo(pipe, 200_000)).toHaveLength(150_000);
+    from(1_000_000_000);
+    expect(() => readUpTo(pipe, 200_000)).toThrow("is too large");
+  });
 });
 
-test("tokens, keys and certificates have a limit too", () => {
-  const path = file("");
-  truncateSync(path, 2 ** 40);
-  for (const read of [
-    () => tokenAt("--f", path),
-    () => pemAt("--f", path, "certificate"),
-    () => readPublicKeys("--f", [path]),
-    () => settingsAt(path, "--f"),
-  ])
-    expect(read).toThrow(`--f: ${path}: is too large. The limit is 4 MB`);
-});
-
-test("a pipe, which has no size, is read up to the limit too", () => {
-  const pipe = join(folder, "pipe");
-  execFileSync("sh", ["-c", `mkfifo '${pipe}'`]);
-  const from = (bytes: number) =>
-    spawn("sh", ["-c", `head -c ${String(bytes)} /dev/zero > '${pipe}'`], { stdio: "ignore" });
-  from(150_000);
-  expect(readUpTo(pipe, 200_000)).toHaveLength(150_000);
-  from(1_000_000_000);
-  expect(() => readUpTo(pipe, 200_000)).toThrow("is too large");
-});
-
-test("what is not a file, and what is not JSON, is named", () => {
-  expect(() => readJsonFile(folder)).toThrow(`${folder}: is a folder. Name a file in it`);
-  expect(() => readJsonFile(join(folder, "none"))).toThrow(`${join(folder, "none")}: does not exist`);
-  const path = file('{"a": 1,\n}');
-  expect(() => readJsonFile(path)).toThrow(`${path}: line 2: there is a comma before the closing bracket. Delete it`);
-  expect(readJsonFile(file('\ufeff{"a": 1}'))).toEqual({ a: 1 });
+describe("readJsonFile", () => {
+  test("names the file if it is a directory, missing or invalid JSON, and accepts a byte order mark", () => {
+    expect(() => readJsonFile(folder)).toThrow(`${folder}: is a folder. Name a file in it`);
+    expect(() => readJsonFile(join(folder, "none"))).toThrow(`${join(folder, "none")}: does not exist`);
+    const path = file('{"a": 1,\n}');
+    expect(() => readJsonFile(path)).toThrow(`${path}: line 2: there is a comma before the closing bracket. Delete it`);
+    expect(readJsonFile(file('\ufeff{"a": 1}'))).toEqual({ a: 1 });
+  });
 });

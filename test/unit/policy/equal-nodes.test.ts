@@ -1,4 +1,4 @@
-/** Equal workloads spread over equal nodes, if each decision sees what was placed before it. */
+/** Tests that equal workloads spread evenly over equal nodes if each decision sees the earlier placements. */
 import { decide } from "../../../src/policy/decide.js";
 import type { NodeLoad } from "../../../src/policy/evaluate/candidates.js";
 import { requireMatch } from "../../../src/policy/no-match.js";
@@ -6,10 +6,10 @@ import { evaluator } from "../../harness/candidates.js";
 import { fullView } from "../../harness/node-views.js";
 import { NOW_MS } from "../../harness/records.js";
 
-const NOISE = 3;
-/** Values as measured within one rack: they differ from node to node, and each time. */
+const NOISE_LEVELS = 3;
+/** The values have the noise of measurements within one rack: they vary between nodes and between decisions. */
 const VIEWS = Array.from({ length: 10 }, (_, i) =>
-  Array.from({ length: NOISE }, (_, noise) =>
+  Array.from({ length: NOISE_LEVELS }, (_, noise) =>
     fullView({
       name: `node-${String(i + 1)}`,
       key: i + 1,
@@ -18,9 +18,9 @@ const VIEWS = Array.from({ length: 10 }, (_, i) =>
   ),
 );
 const nodes = (count: number, at: number) =>
-  VIEWS.slice(0, count).flatMap((views, i) => views[(i * 7 + at * 5) % NOISE] ?? []);
+  VIEWS.slice(0, count).flatMap((views, i) => views[(i * 7 + at * 5) % NOISE_LEVELS] ?? []);
 
-/** The number of workloads on each node, the largest first. */
+/** Places `count` workloads on `over` nodes, and returns the number on each node, largest first. */
 async function spread(
   count: number,
   over: number,
@@ -48,21 +48,23 @@ const reserved = (jobs: readonly string[]): NodeLoad => ({
   freeMemoryPpm: 1_000_000 - jobs.length * 10_000,
 });
 
-test.each([
-  ["without a policy", { mode: "permissive" }],
-  ["by low latency", { scoring: { latency_weight: 3, jitter_weight: 1, prefer: ["low_latency"] } }],
-])("12 on 5 nodes %s", async (_, content) => {
-  expect(await spread(12, 5, content, counted)).toEqual([3, 3, 2, 2, 2]);
-  expect(await spread(12, 5, content, reserved)).toEqual([3, 3, 2, 2, 2]);
-});
+describe("decide among equal nodes", () => {
+  test.each([
+    ["without a policy", { mode: "permissive" }],
+    ["by low latency", { scoring: { latency_weight: 3, jitter_weight: 1, prefer: ["low_latency"] } }],
+  ])("spreads 12 workloads evenly over 5 nodes %s", async (_, content) => {
+    expect(await spread(12, 5, content, counted)).toEqual([3, 3, 2, 2, 2]);
+    expect(await spread(12, 5, content, reserved)).toEqual([3, 3, 2, 2, 2]);
+  });
 
-test("2,000 on 10 nodes", async () => {
-  expect(await spread(2_000, 10, { mode: "permissive" }, counted)).toEqual(Array(10).fill(200));
-}, 60_000);
+  test("spreads 2,000 workloads evenly over 10 nodes", async () => {
+    expect(await spread(2_000, 10, { mode: "permissive" }, counted)).toEqual(Array(10).fill(200));
+  }, 60_000);
 
-test("anti-affinity counts what was just placed, not only what the signed records have", async () => {
-  expect(await spread(5, 5, { rules: { anti_affinity: { jobs: ["ibrl-*"] } } }, counted)).toEqual([1, 1, 1, 1, 1]);
-  await expect(spread(6, 5, { rules: { anti_affinity: { jobs: ["ibrl-*"] } } }, counted)).rejects.toThrow(
-    /all 5 nodes: anti_affinity: 1 of the workloads to keep apart from on it[^]*This needs 6 nodes/,
-  );
+  test("counts workloads that were just placed for anti_affinity, although no signed record has them", async () => {
+    expect(await spread(5, 5, { rules: { anti_affinity: { jobs: ["ibrl-*"] } } }, counted)).toEqual([1, 1, 1, 1, 1]);
+    await expect(spread(6, 5, { rules: { anti_affinity: { jobs: ["ibrl-*"] } } }, counted)).rejects.toThrow(
+      /all 5 nodes: anti_affinity: 1 of the workloads to keep apart from on it[^]*This needs 6 nodes/,
+    );
+  });
 });

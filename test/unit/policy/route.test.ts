@@ -1,4 +1,4 @@
-/** The instances of a service in the order of a policy. */
+/** Tests that the instances of a service are ordered by a policy. */
 import { routeDocument, routeLine } from "../../../src/cli/views/work/ranking.js";
 import { type Instance, route } from "../../../src/policy/route.js";
 import { evaluator } from "../../harness/candidates.js";
@@ -26,42 +26,47 @@ const near = (mode: string) => ({
   spawn: evaluator({ mode, rules: { max_latency_ms: 50 }, scoring: { latency_weight: 1 } }),
 });
 
-test("best node first, instances of one node by ID; excluded, unverified and unknown nodes are left out, and say why", async () => {
-  const found = await route(INSTANCES, { nodes, policies: near("enforce"), nowMs: NOW_MS });
-  expect(routeLine(found)).toBe("[2001:db8::2]:8080 192.0.2.1:8080 192.0.2.1:8081");
-  // Scaled over who runs it: node-3, which is nearer than both, does not.
-  expect(found.instances.map(({ node, id, scorePpm }) => [node, id, scorePpm])).toEqual([
-    ["node-2", "web", 1_000_000],
-    ["node-1", "web-a", 0],
-    ["node-1", "web-b", 0],
-  ]);
-  expect(routeDocument("web", found)).toMatchObject({
-    service: "web",
-    policies: [{ role: "spawn", mode: "enforce" }],
-    instances: [
-      { node: "node-2", asGoodAsFirst: true },
-      { node: "node-1", asGoodAsFirst: false },
-      { node: "node-1", asGoodAsFirst: false },
-    ],
-    turnedAway: expect.arrayContaining([
-      { node: "node-4", failures: [{ policy: "test", rule: "max_latency_ms", said: "max_latency_ms: 90 ms > 50 ms" }] },
-      { node: "node-5", failures: [expect.objectContaining({ rule: "verified_only" }), expect.anything()] },
-    ]),
+describe("route", () => {
+  test("orders instances by node rank and ID, and omits excluded, unverified and unknown nodes with reasons", async () => {
+    const found = await route(INSTANCES, { nodes, policies: near("enforce"), nowMs: NOW_MS });
+    expect(routeLine(found)).toBe("[2001:db8::2]:8080 192.0.2.1:8080 192.0.2.1:8081");
+    // The scale covers only nodes that run the service, so it ignores the lower latency of node-3.
+    expect(found.instances.map(({ node, id, scorePpm }) => [node, id, scorePpm])).toEqual([
+      ["node-2", "web", 1_000_000],
+      ["node-1", "web-a", 0],
+      ["node-1", "web-b", 0],
+    ]);
+    expect(routeDocument("web", found)).toMatchObject({
+      service: "web",
+      policies: [{ role: "spawn", mode: "enforce" }],
+      instances: [
+        { node: "node-2", asGoodAsFirst: true },
+        { node: "node-1", asGoodAsFirst: false },
+        { node: "node-1", asGoodAsFirst: false },
+      ],
+      turnedAway: expect.arrayContaining([
+        {
+          node: "node-4",
+          failures: [{ policy: "test", rule: "max_latency_ms", said: "max_latency_ms: 90 ms > 50 ms" }],
+        },
+        { node: "node-5", failures: [expect.objectContaining({ rule: "verified_only" }), expect.anything()] },
+      ]),
+    });
   });
-});
 
-test("permissive: instances on nodes that break a rule come last", async () => {
-  const found = await route(INSTANCES, { nodes, policies: near("permissive"), nowMs: NOW_MS });
-  expect(found.instances.map(({ node, status }) => [node, status])).toEqual([
-    ["node-2", "eligible"],
-    ["node-5", "eligible"],
-    ["node-1", "eligible"],
-    ["node-1", "eligible"],
-    ["node-4", "violating"],
-  ]);
-});
+  test("puts instances on nodes that break a permissive policy last", async () => {
+    const found = await route(INSTANCES, { nodes, policies: near("permissive"), nowMs: NOW_MS });
+    expect(found.instances.map(({ node, status }) => [node, status])).toEqual([
+      ["node-2", "eligible"],
+      ["node-5", "eligible"],
+      ["node-1", "eligible"],
+      ["node-1", "eligible"],
+      ["node-4", "violating"],
+    ]);
+  });
 
-test("nobody runs it: no instance, and an empty line", async () => {
-  const found = await route([], { nodes, policies: near("enforce"), nowMs: NOW_MS });
-  expect([found.instances, routeLine(found), found.decision.table.size]).toEqual([[], "", 0]);
+  test("returns no instance and an empty line if no node runs the service", async () => {
+    const found = await route([], { nodes, policies: near("enforce"), nowMs: NOW_MS });
+    expect([found.instances, routeLine(found), found.decision.table.size]).toEqual([[], "", 0]);
+  });
 });

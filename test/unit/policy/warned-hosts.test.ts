@@ -1,4 +1,6 @@
-/** Work goes to hosts that the page calls good, and the reason why another one was left out has the page's words. */
+/**
+ * Tests that workloads avoid nodes that the status line warns about, and that the reason uses the status line's words.
+ */
 import { withNetworks } from "../../../src/beacon/quality/judged.js";
 import { verdictOf } from "../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../src/beacon/records/record.js";
@@ -11,7 +13,7 @@ import { evaluator } from "../../harness/candidates.js";
 import { halfAbout, linkedView } from "../../harness/links.js";
 import { NOW_MS } from "../../harness/records.js";
 
-const ALL = [1, 2, 3, 4, 5];
+const NODE_NUMBERS = [1, 2, 3, 4, 5];
 const SINCE_MS = NOW_MS - 120_000;
 
 function faultOf(what: LinkFault["what"], endedBeforeMs: number | undefined): LinkFault {
@@ -20,18 +22,18 @@ function faultOf(what: LinkFault["what"], endedBeforeMs: number | undefined): Li
 }
 
 /**
- * Five hosts that measure each other. All links of host `bad` have this fault, and it says of itself that all is well.
- * `endedBefore`: how long ago the fault ended on the link with this peer, in milliseconds.
+ * Builds five nodes that measure each other. All links of node `bad` have the fault, although it self-reports good
+ * values. `endedBefore` gives the milliseconds since the fault ended on the link to a peer.
  */
 function cluster(
   bad?: number,
   what: LinkFault["what"] = "loss",
   endedBefore: (peer: number) => number | undefined = () => undefined,
 ): NodeView[] {
-  const views = ALL.map((own) =>
+  const views = NODE_NUMBERS.map((own) =>
     linkedView(
       own,
-      ALL.filter((peer) => peer !== own).map((peer) =>
+      NODE_NUMBERS.filter((peer) => peer !== own).map((peer) =>
         own === bad || peer === bad
           ? halfAbout(peer, { received: 48, faults: [faultOf(what, endedBefore(own === bad ? peer : own))] })
           : halfAbout(peer, { faults: [] }),
@@ -45,59 +47,68 @@ const first = async (nodes: NodeView[], more: Partial<DecideInput> = {}) => {
   return { decision, order: decision.all().map(({ candidate }) => candidate.node) };
 };
 
-test.each<LinkFault["what"]>(["loss", "slow", "no-answer"])("a host with %s: the page's words", (what) => {
-  const nodes = cluster(3, what);
-  const { suspect } = sentenceOf(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
-  const [[node = "", reason = ""] = []] = warnedHosts(nodes, NOW_MS);
-  expect(`${node} ${reason}`).toContain(suspect.slice(0, -1));
-  expect(reason).toContain(new Date(SINCE_MS).toISOString().slice(11, 19));
+describe("nodesWithWarnings", () => {
+  test.each<LinkFault["what"]>(["loss", "slow", "no-answer"])(
+    "describes a node with the fault %s in the words of the status line",
+    (what) => {
+      const nodes = cluster(3, what);
+      const { suspect } = sentenceOf(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
+      const [[node = "", reason = ""] = []] = warnedHosts(nodes, NOW_MS);
+      expect(`${node} ${reason}`).toContain(suspect.slice(0, -1));
+      expect(reason).toContain(new Date(SINCE_MS).toISOString().slice(11, 19));
+    },
+  );
 });
 
-test("nothing goes to a host that the page warns of, and the decision says why", async () => {
-  const { decision, order } = await first(cluster(3));
-  expect(order.toSorted()).toEqual(["node-1", "node-2", "node-4", "node-5"]);
-  expect(decision.request.leftOut).toMatchObject([{ node: "node-3", reason: expect.stringMatching(/^loses packets/) }]);
-  expect((await first(cluster())).order).toHaveLength(5);
-});
+describe("decide and route with a faulty node", () => {
+  test("decide leaves out a node with a warning, and records the reason", async () => {
+    const { decision, order } = await first(cluster(3));
+    expect(order.toSorted()).toEqual(["node-1", "node-2", "node-4", "node-5"]);
+    expect(decision.request.leftOut).toMatchObject([
+      { node: "node-3", reason: expect.stringMatching(/^loses packets/) },
+    ]);
+    expect((await first(cluster())).order).toHaveLength(5);
+  });
 
-test("a fault that pauses on some links or on all keeps work away for two minutes", async () => {
-  for (const endedBefore of [(peer: number) => (peer > 2 ? 40_000 : undefined), () => 119_000])
-    expect((await first(cluster(3, "loss", endedBefore))).order).toHaveLength(4);
-  expect((await first(cluster(3, "loss", () => 120_000))).order).toHaveLength(5);
-});
+  test("decide avoids the node for two minutes after its fault pauses on some or all links", async () => {
+    for (const endedBefore of [(peer: number) => (peer > 2 ? 40_000 : undefined), () => 119_000])
+      expect((await first(cluster(3, "loss", endedBefore))).order).toHaveLength(4);
+    expect((await first(cluster(3, "loss", () => 120_000))).order).toHaveLength(5);
+  });
 
-test("if no other host can run it, it may go there all the same", async () => {
-  const nodes = cluster(3);
-  const tried = await first(nodes, { mayTake: (node) => node === "node-3" });
-  expect(tried.order).toContain("node-3");
-  const only = await first(nodes, { among: new Set(["node-3"]) });
-  expect(only.order).toEqual(["node-3"]);
-  const near = evaluator({ rules: { links: [{ node: "node-3", max_latency_ms: 1 }] } });
-  expect((await first(nodes, { policies: { spawn: near } })).order).toContain("node-3");
-});
+  test("decide uses the node if no other can run the workload", async () => {
+    const nodes = cluster(3);
+    const tried = await first(nodes, { mayTake: (node) => node === "node-3" });
+    expect(tried.order).toContain("node-3");
+    const only = await first(nodes, { among: new Set(["node-3"]) });
+    expect(only.order).toEqual(["node-3"]);
+    const near = evaluator({ rules: { links: [{ node: "node-3", max_latency_ms: 1 }] } });
+    expect((await first(nodes, { policies: { spawn: near } })).order).toContain("node-3");
+  });
 
-test.each<LinkFault["what"]>(["loss", "slow"])(
-  "route leaves out a host with %s, unless it has the only instance",
-  async (what) => {
-    const routed = async (...hosts: string[]): Promise<string[]> => {
-      const instances = hosts.map((node) => ({ node, id: "web", address: "192.0.2.1", port: 80 }));
-      const found = await route(instances, {
-        nodes: cluster(3, what),
-        policies: { spawn: evaluator() },
-        nowMs: NOW_MS,
-      });
-      return found.instances.map(({ node }) => node);
-    };
-    expect(await routed("node-3", "node-1")).toEqual(["node-1"]);
-    expect(await routed("node-3")).toEqual(["node-3"]);
-  },
-);
+  test.each<LinkFault["what"]>(["loss", "slow"])(
+    "route leaves out a node with the fault %s, unless it has the only instance",
+    async (what) => {
+      const routed = async (...hosts: string[]): Promise<string[]> => {
+        const instances = hosts.map((node) => ({ node, id: "web", address: "192.0.2.1", port: 80 }));
+        const found = await route(instances, {
+          nodes: cluster(3, what),
+          policies: { spawn: evaluator() },
+          nowMs: NOW_MS,
+        });
+        return found.instances.map(({ node }) => node);
+      };
+      expect(await routed("node-3", "node-1")).toEqual(["node-1"]);
+      expect(await routed("node-3")).toEqual(["node-3"]);
+    },
+  );
 
-test("a policy judges a host by its links, not by its own word", async () => {
-  const strict = evaluator({ rules: { max_packet_loss: 0.5 } });
-  const { decision } = await first(cluster(3), { policies: { spawn: strict }, warned: new Map() });
-  const facts = new Map(decision.table.candidates.map((candidate) => [candidate.node, candidate]));
-  expect(facts.get("node-3")).toMatchObject({ lossPpm: 250_000, latencyUs: 10_000 });
-  expect(facts.get("node-1")?.lossPpm).toBe(0);
-  expect(decision.count("excluded")).toBe(1);
+  test("a policy judges the node by its links, not by its self-reported values", async () => {
+    const strict = evaluator({ rules: { max_packet_loss: 0.5 } });
+    const { decision } = await first(cluster(3), { policies: { spawn: strict }, warned: new Map() });
+    const facts = new Map(decision.table.candidates.map((candidate) => [candidate.node, candidate]));
+    expect(facts.get("node-3")).toMatchObject({ lossPpm: 250_000, latencyUs: 10_000 });
+    expect(facts.get("node-1")?.lossPpm).toBe(0);
+    expect(decision.count("excluded")).toBe(1);
+  });
 });

@@ -1,4 +1,4 @@
-/** Each wrong setting of the connection to Consul is named in the log, in /readyz, in listings and by commands. */
+/** Tests that the log, /readyz, listings and commands all name the setting that breaks the connection to Consul. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer as createHttpServer, type RequestListener, type Server } from "node:http";
@@ -21,14 +21,14 @@ const folder = mkdtempSync(join(tmpdir(), "ibrl-advice-"));
 const [ca, otherCa] = [new TestCa(folder, "ca"), new TestCa(folder, "other")];
 const tls = ca.issue("IP:127.0.0.1");
 const { signal } = new AbortController();
-const answering =
+const respondWith =
   (status: number, text: string): RequestListener =>
   (_, response) =>
     response.writeHead(status).end(text);
 const servers = {
-  web: createHttpServer(answering(200, "<html>")),
-  // What Consul's HTTPS port answers to plain text.
-  httpsOnly: createHttpServer(answering(400, "Client sent an HTTP request to an HTTPS server.\n")),
+  web: createHttpServer(respondWith(200, "<html>")),
+  // Consul's HTTPS port sends this response to a plain HTTP request.
+  httpsOnly: createHttpServer(respondWith(400, "Client sent an HTTP request to an HTTPS server.\n")),
   tls: createHttpsServer(tls),
   mutualTls: createHttpsServer({ ...tls, ca: ca.ca, requestCert: true }),
 };
@@ -50,59 +50,61 @@ function sourcesOf(consul: ConsulHealthDeps["consul"]) {
   };
 }
 
-test.each<[string, () => Record<string, string>, RegExp]>([
-  [
-    "a closed port",
-    () => ({ CONSUL_HTTP_ADDR: "127.0.0.1:1" }),
-    /Nothing listens on http:\/\/127.0.0.1:1\. Start the Consul agent, or set CONSUL_HTTP_ADDR/,
-  ],
-  ["a missing socket", () => ({ CONSUL_HTTP_ADDR: `unix://${folder}/none` }), /Nothing listens on unix:/],
-  ["a web server", () => ({ CONSUL_HTTP_ADDR: at(servers.web) }), /CONSUL_HTTP_ADDR must be the HTTP address/],
-  [
-    "HTTP to an HTTPS port",
-    () => ({ CONSUL_HTTP_ADDR: at(servers.httpsOnly) }),
-    /Set CONSUL_HTTP_ADDR to https:\/\/127.0.0.1:\d+\./,
-  ],
-  [
-    "HTTPS to an HTTP port",
-    () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.web)}` }),
-    /does not use TLS\. Set CONSUL_HTTP_ADDR .* http:\/\/127/,
-  ],
-  ["no CA", () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.tls)}` }), /Set CONSUL_CACERT/],
-  [
-    "another CA",
-    () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.tls)}`, CONSUL_CACERT: otherCa.caFile }),
-    /Set CONSUL_CACERT/,
-  ],
-  [
-    "another name",
-    () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.tls)}`, CONSUL_CACERT: ca.caFile, CONSUL_TLS_SERVER_NAME: "x" }),
-    /Set CONSUL_TLS_SERVER_NAME/,
-  ],
-  [
-    "no client certificate",
-    () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.mutualTls)}`, CONSUL_CACERT: ca.caFile }),
-    /Set CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY/,
-  ],
-])("every output names the variable for %s", async (_, env, advice) => {
-  const consul = connectConsul(consulSettingsFrom(env()));
-  const { sources, logged } = sourcesOf(consul);
-  await sources.look(signal);
-  const error = await consul.self().catch((thrown: unknown) => thrown);
-  consul.close();
-  const [silent, nowMs] = [sources.silent(), Date.now()];
-  expect(logged[0]).toMatch(advice);
-  expect(silent[0]?.detail).toMatch(advice);
-  expect(sentenceOf(verdictOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
-  expect(silenceLines(silent, nowMs)[0]).toMatch(advice);
-  expect(failureOf(error, { flags: {}, baseFlags: {} }).message).toMatch(advice);
-});
+describe("connectionAdvice", () => {
+  test.each<[string, () => Record<string, string>, RegExp]>([
+    [
+      "a closed port",
+      () => ({ CONSUL_HTTP_ADDR: "127.0.0.1:1" }),
+      /Nothing listens on http:\/\/127.0.0.1:1\. Start the Consul agent, or set CONSUL_HTTP_ADDR/,
+    ],
+    ["a missing socket", () => ({ CONSUL_HTTP_ADDR: `unix://${folder}/none` }), /Nothing listens on unix:/],
+    ["a web server", () => ({ CONSUL_HTTP_ADDR: at(servers.web) }), /CONSUL_HTTP_ADDR must be the HTTP address/],
+    [
+      "HTTP to an HTTPS port",
+      () => ({ CONSUL_HTTP_ADDR: at(servers.httpsOnly) }),
+      /Set CONSUL_HTTP_ADDR to https:\/\/127.0.0.1:\d+\./,
+    ],
+    [
+      "HTTPS to an HTTP port",
+      () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.web)}` }),
+      /does not use TLS\. Set CONSUL_HTTP_ADDR .* http:\/\/127/,
+    ],
+    ["no CA", () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.tls)}` }), /Set CONSUL_CACERT/],
+    [
+      "another CA",
+      () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.tls)}`, CONSUL_CACERT: otherCa.caFile }),
+      /Set CONSUL_CACERT/,
+    ],
+    [
+      "another name",
+      () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.tls)}`, CONSUL_CACERT: ca.caFile, CONSUL_TLS_SERVER_NAME: "x" }),
+      /Set CONSUL_TLS_SERVER_NAME/,
+    ],
+    [
+      "no client certificate",
+      () => ({ CONSUL_HTTP_ADDR: `https://${at(servers.mutualTls)}`, CONSUL_CACERT: ca.caFile }),
+      /Set CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY/,
+    ],
+  ])("names the variable to set in every output, given %s", async (_, env, advice) => {
+    const consul = connectConsul(consulSettingsFrom(env()));
+    const { sources, logged } = sourcesOf(consul);
+    await sources.look(signal);
+    const error = await consul.self().catch((thrown: unknown) => thrown);
+    consul.close();
+    const [silent, nowMs] = [sources.silent(), Date.now()];
+    expect(logged[0]).toMatch(advice);
+    expect(silent[0]?.detail).toMatch(advice);
+    expect(sentenceOf(verdictOf({ nodes: [], silent, nowMs }), nowMs).advice).toMatch(advice);
+    expect(silenceLines(silent, nowMs)[0]).toMatch(advice);
+    expect(failureOf(error, { flags: {}, baseFlags: {} }).message).toMatch(advice);
+  });
 
-test("Sources logs a wrong CA once, also if the agent was down before, and an outage once", async () => {
-  let errno = "";
-  const fail = () => Promise.reject(new ConsulError("unreachable", "agent.self", "failed", { errno }));
-  const { sources, logged } = sourcesOf({ self: fail, serviceInstances: fail });
-  const untrusted = "SELF_SIGNED_CERT_IN_CHAIN";
-  for (errno of ["ECONNREFUSED", "ECONNRESET", untrusted, "ECONNRESET", untrusted]) await sources.look(signal);
-  expect(logged).toEqual([expect.stringContaining("Nothing listens"), expect.stringContaining("CONSUL_CACERT")]);
+  test("is logged by ConsulHealth once for an outage, and once more for an untrusted CA that follows it", async () => {
+    let errno = "";
+    const fail = () => Promise.reject(new ConsulError("unreachable", "agent.self", "failed", { errno }));
+    const { sources, logged } = sourcesOf({ self: fail, serviceInstances: fail });
+    const untrusted = "SELF_SIGNED_CERT_IN_CHAIN";
+    for (errno of ["ECONNREFUSED", "ECONNRESET", untrusted, "ECONNRESET", untrusted]) await sources.look(signal);
+    expect(logged).toEqual([expect.stringContaining("Nothing listens"), expect.stringContaining("CONSUL_CACERT")]);
+  });
 });

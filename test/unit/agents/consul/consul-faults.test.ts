@@ -1,4 +1,4 @@
-/** Fault 8: a Consul, or something in its place, that misbehaves. */
+/** Tests the Consul client against a server that misbehaves, or that is not Consul at all. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.js";
 import type { ConsulSessions } from "../../../../src/agents/consul/api.js";
@@ -16,7 +16,7 @@ const SERVICE = {
   meta: {},
   check: { id: "c", name: "c", notes: "", ttlMs: 1, deregisterAfterMs: 1 },
 };
-/** Every call there is. */
+/** Each entry makes one call of the client with valid arguments. */
 const CALLS: [keyof ConsulApi | keyof ConsulSessions, (api: ConsulApi & ConsulSessions) => Promise<unknown>][] = [
   ["self", (api) => api.self()],
   ["members", (api) => api.members()],
@@ -40,7 +40,7 @@ const CALLS: [keyof ConsulApi | keyof ConsulSessions, (api: ConsulApi & ConsulSe
   ["acquireLock", (api) => api.acquireLock("k", "s", "v")],
 ];
 
-describe("a Consul that misbehaves", () => {
+describe("connectConsul against a misbehaving server", () => {
   let server: MisbehavingServer;
   let api: ConsulConnection;
   let skipped: [string, string][];
@@ -84,13 +84,13 @@ describe("a Consul that misbehaves", () => {
     [404, 'Unknown check ID "c". Ensure that the check ID is passed, not the check name.', "not-found", false],
     [500, 'CheckID "c" does not have associated TTL', "not-found", false],
     [307, "", "protocol", true],
-  ])("maps %i %p to %s", async (status, text, code, transient) => {
+  ])("maps status %i with body %p to the error code %s", async (status, text, code, transient) => {
     const error = await failure(answerText(status, text));
     expect(error).toMatchObject({ code, transient, operation: "agent.self", fields: { status } });
     expect(server.requests).toHaveLength(1);
   });
 
-  it("repeats a command's call after a rate limit, and after no other error", async () => {
+  it("retries after a rate limit if retriesRateLimit is set, but after no other error", async () => {
     const answers = [
       answerText(429, "slow down"),
       answerText(503, LEADER_LIMIT),
@@ -104,7 +104,7 @@ describe("a Consul that misbehaves", () => {
     expect(server.requests).toHaveLength(4);
   });
 
-  it("asks for the members of all network segments", async () => {
+  it("requests the members of all network segments", async () => {
     server.behave = answerJson("[]");
     await api.members();
     expect(server.requests.map(({ url }) => url)).toEqual(["/v1/agent/members?segment=_all"]);
@@ -119,7 +119,7 @@ describe("a Consul that misbehaves", () => {
     });
   });
 
-  it.each(CALLS)("takes a 200 page of HTML for no answer to %s", async (_name, call) => {
+  it.each(CALLS)("fails %s with `protocol` if the response is an HTML page", async (_name, call) => {
     const error = await failure(answerText(200, PAGE, "text/html"), call);
     expect(error.code).toBe("protocol");
     expect(error.message.length).toBeLessThan(400);
@@ -140,7 +140,7 @@ describe("a Consul that misbehaves", () => {
     "\u0000",
     '[{"Node":{"Node":null}}]',
   ];
-  it.each(WRONG_SHAPES)("does not accept %p where Consul sends something else", async (body) => {
+  it.each(WRONG_SHAPES)("fails every call with `protocol` for the body %p", async (body) => {
     const mayBeEmpty: (typeof CALLS)[number][0][] = ["registerService", "deregisterService", "passTtl", "updateTtl"];
     for (const [name, call] of CALLS) {
       if (mayBeEmpty.includes(name) && (body === "" || body === "null")) continue;
@@ -158,7 +158,7 @@ describe("a Consul that misbehaves", () => {
     ]);
   });
 
-  it("leaves out an instance one of whose checks is not understood", async () => {
+  it("skips a service instance that has a malformed check", async () => {
     const instance = (status: string) => ({
       Node: { ID: "i", Node: status, Address: "10.0.0.1", Datacenter: "dc1" },
       Service: { ID: "s", Address: "", Tags: null, Meta: null },
@@ -177,7 +177,7 @@ describe("a Consul that misbehaves", () => {
     ]);
   });
 
-  it("reads coordinates of the LAN segment, finite numbers only", async () => {
+  it("reads only the LAN segment's coordinate, and skips one that is not finite", async () => {
     const at = (Node: string, Segment: string, Height = "1e-5") =>
       `{"Node":"${Node}","Segment":"${Segment}","Coord":{"Vec":[0.1,-2e-3],"Error":1.5,"Adjustment":-1e-4,"Height":${Height}}}`;
     server.behave = answerJson(`[${at("a", "other")},${at("a", "")},${at("a", "", "1e999")}]`);
@@ -191,7 +191,7 @@ describe("a Consul that misbehaves", () => {
     expect(skipped).toEqual([["coordinate.node", "a"]]);
   });
 
-  it("keeps indexes above 2^53 digit for digit", async () => {
+  it("keeps indexes above 2^53 exact", async () => {
     const index = "18446744073709551615";
     server.behave = answerJson(`[{"Key":"k","Value":null,"ModifyIndex":9007199254740993}]`, { index });
     await expect(api.kvGet("k")).resolves.toMatchObject({ index, value: { modifyIndex: "9007199254740993" } });
@@ -200,11 +200,14 @@ describe("a Consul that misbehaves", () => {
     expect(server.requests.at(-1)?.url).toContain(`index=${index}`);
   });
 
-  it.each(["", "-1", "1e3", "0x10", "123456789012345678901"])("takes %p for no index", async (index) => {
-    expect((await failure(answerJson("[]", { index }), (consul) => consul.nodes())).code).toBe("protocol");
-  });
+  it.each(["", "-1", "1e3", "0x10", "123456789012345678901"])(
+    "fails with `protocol` for the index %p",
+    async (index) => {
+      expect((await failure(answerJson("[]", { index }), (consul) => consul.nodes())).code).toBe("protocol");
+    },
+  );
 
-  it("does not take the 404 of something else for a key that is not there", async () => {
+  it("does not mistake another server's 404 for a missing key", async () => {
     expect((await failure(answerText(404, "404 page not found"), (consul) => consul.kvGet("k"))).code).toBe("protocol");
     expect((await failure(answerText(404, PAGE, "text/html"), (consul) => consul.deregisterService("k"))).code).toBe(
       "protocol",
@@ -213,7 +216,7 @@ describe("a Consul that misbehaves", () => {
     await expect(api.kvGet("k")).resolves.toMatchObject({ value: null, index: "7" });
   });
 
-  it("gives up on an answer that never comes, and closes the connection", async () => {
+  it("times out and closes the connection if no response arrives", async () => {
     const error = await failure(
       () => {},
       (consul) => consul.self({ timeoutMs: 30 }),
@@ -223,7 +226,7 @@ describe("a Consul that misbehaves", () => {
     expect(server.openSockets).toBe(0);
   });
 
-  it("gives up on an answer that trickles, at the deadline of the whole call", async () => {
+  it("applies the timeout to the whole call if the response trickles", async () => {
     const trickle: Behaviour = (_request, response, socket) => {
       response.writeHead(200, { "Content-Type": "application/json" });
       void (async () => {
@@ -234,7 +237,7 @@ describe("a Consul that misbehaves", () => {
     await server.socketsClosed();
   });
 
-  it("waits for a blocking read as long as it asked Consul to wait, and not longer", async () => {
+  it("times out a blocking query after its wait time plus the timeout", async () => {
     const error = await failure(
       () => {},
       (consul) => consul.nodes({ index: "1", waitMs: 20, timeoutMs: 10 }),
@@ -254,7 +257,7 @@ describe("a Consul that misbehaves", () => {
       (socket: { end(data: string): void }) =>
         socket.end("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n["),
     ],
-  ])("does not wait for its deadline when the server closes its half of the connection %s", async (_when, close) => {
+  ])("fails before its timeout if the server half-closes the connection %s", async (_when, close) => {
     const error = await failure(
       (_request, _response, socket) => close(socket),
       (consul) => consul.self({ timeoutMs: 600_000 }),
@@ -262,7 +265,7 @@ describe("a Consul that misbehaves", () => {
     expect(error).toMatchObject({ code: "unreachable", transient: true });
   });
 
-  it("stops reading an answer without end", async () => {
+  it("stops reading an endless response at the size limit", async () => {
     const endless: Behaviour = (_request, response) => {
       response.writeHead(200, { "Content-Type": "application/json" });
       const chunk = Buffer.alloc(64 * 1024, " ");
@@ -275,11 +278,11 @@ describe("a Consul that misbehaves", () => {
     const error = await failure(endless, (consul) => consul.events("e"));
     expect(error).toMatchObject({ code: "too-large", transient: false });
     await server.socketsClosed();
-    // What is on its way when we stop is bounded by the buffers of the two sockets.
+    // The two socket buffers bound the data that is in flight when the client stops.
     expect(server.sentBytes).toBeLessThan(32 * 1024 * 1024);
   });
 
-  it("reads no more of an error than its reason", async () => {
+  it("reads only the start of a long error response", async () => {
     const endless: Behaviour = (_request, response) => {
       response.writeHead(500, { "Content-Type": "text/plain" });
       response.write("No cluster leader ");
@@ -290,13 +293,13 @@ describe("a Consul that misbehaves", () => {
     expect(error.message.length).toBeLessThan(400);
   });
 
-  it("says that something else than HTTP answers", async () => {
+  it("fails with `protocol` if the server does not speak HTTP", async () => {
     expect((await failure((_request, _response, socket) => socket.end("SSH-2.0-OpenSSH_9.2\r\n"))).code).toBe(
       "protocol",
     );
   });
 
-  it("is unreachable once it is gone", async () => {
+  it("fails with `unreachable` after the server has stopped", async () => {
     const gone = new MisbehavingServer();
     await gone.start();
     const connection = gone.connect();
@@ -307,7 +310,7 @@ describe("a Consul that misbehaves", () => {
     });
   });
 
-  it("has no secret in what it reports", async () => {
+  it("keeps the token and the password out of its errors", async () => {
     const secrets = { CONSUL_HTTP_TOKEN: "token-secret", CONSUL_HTTP_AUTH: "user:password-secret" };
     const connection = server.connect(secrets);
     server.behave = answerText(500, "boom");
@@ -320,14 +323,14 @@ describe("a Consul that misbehaves", () => {
     expect(inspect(error, { depth: 20, showHidden: true })).not.toMatch(/token-secret|password-secret/);
   });
 
-  it("keeps the prefix of a reverse proxy", async () => {
+  it("keeps the path prefix of a reverse proxy", async () => {
     const connection = server.connect({ CONSUL_HTTP_ADDR: `http://127.0.0.1:${server.port}/behind/proxy/` });
     server.behave = answerJson("[]");
     await connection.nodes();
     expect(server.requests[0]?.url).toBe("/behind/proxy/v1/catalog/nodes");
   });
 
-  it("is found at an IPv6 address", async () => {
+  it("connects to an IPv6 address", async () => {
     const six = new MisbehavingServer();
     await six.start("::1");
     six.behave = answerJson("[]");
@@ -336,7 +339,7 @@ describe("a Consul that misbehaves", () => {
     await six.stop();
   });
 
-  it("refuses to ask for what cannot be asked", async () => {
+  it("rejects an empty or malformed key without sending a request", async () => {
     await expect(api.kvGet("")).rejects.toMatchObject({ code: "rejected" });
     await expect(api.kvGet("\ud800")).rejects.toMatchObject({ code: "rejected" });
     expect(server.requests).toHaveLength(0);

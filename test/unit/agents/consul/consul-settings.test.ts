@@ -16,7 +16,7 @@ const DEFAULTS: ConsulSettings = {
 };
 
 describe("consulSettingsFrom", () => {
-  it("has the CLI's defaults, for empty variables too", () => {
+  it("uses the defaults of the consul command for unset and empty variables", () => {
     expect(consulSettingsFrom({})).toEqual(DEFAULTS);
     const names =
       "HTTP_ADDR HTTP_SSL HTTP_SSL_VERIFY CACERT CAPATH CLIENT_CERT CLIENT_KEY TLS_SERVER_NAME " +
@@ -46,7 +46,7 @@ describe("consulSettingsFrom", () => {
     expect(displayAddress(consulSettingsFrom({ CONSUL_HTTP_ADDR: addr, CONSUL_HTTP_SSL: ssl }).address)).toBe(expected);
   });
 
-  it("keeps TLS for a unix socket where it is asked for", () => {
+  it("uses TLS on a Unix socket if CONSUL_HTTP_SSL is set", () => {
     const { address } = consulSettingsFrom({ CONSUL_HTTP_ADDR: "unix:///run/s", CONSUL_HTTP_SSL: "t" });
     expect(address).toMatchObject({ secure: true, socketPath: "/run/s" });
   });
@@ -109,7 +109,7 @@ describe("consulSettingsFrom", () => {
     }
     expect(error).toBeInstanceOf(SettingsError);
     expect((error as SettingsError).message).toContain(hint);
-    // Of a pair, the half that is missing is the one to set.
+    // If only the certificate or only the key is set, the error names the missing variable.
     const missing: Record<string, string> = {
       CONSUL_CLIENT_CERT: "CONSUL_CLIENT_KEY",
       CONSUL_CLIENT_KEY: "CONSUL_CLIENT_CERT",
@@ -120,7 +120,7 @@ describe("consulSettingsFrom", () => {
 });
 
 describe("TokenSource", () => {
-  it("reads the file again after a refusal, though its size and time stamp are the same", async () => {
+  it("reads the file again after a refusal, even if its size and timestamp are unchanged", async () => {
     const folder = mkdtempSync(join(tmpdir(), "ibrl-token-"));
     const file = join(folder, "token");
     try {

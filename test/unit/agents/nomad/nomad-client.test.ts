@@ -1,4 +1,4 @@
-/** The Nomad client against a server that misbehaves in every way, over TCP and over a unix socket. */
+/** Tests the Nomad client against a local server that misbehaves in many ways, over TCP and over a Unix socket. */
 import { getEventListeners } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type RequestListener } from "node:http";
@@ -25,7 +25,7 @@ const ALLOCATION = {
   TaskGroup: "front",
   ClientStatus: "running",
   DesiredStatus: "run",
-  CreateTime: Number("1795466308030704466"), // nanoseconds, as JSON.parse would round them
+  CreateTime: Number("1795466308030704466"), // The time is in nanoseconds, rounded as JSON.parse would round it.
   ModifyTime: Number("1795466309030704466"),
   Job: {
     Version: 3,
@@ -42,7 +42,10 @@ afterEach(async () => {
   await Promise.all(closing.splice(0).map((close) => close()));
 });
 
-/** Ends connections too: half of these tests leave one hanging. */
+/**
+ * Starts the server and returns its address. The cleanup also destroys open connections, which many tests leave
+ * hanging.
+ */
 async function listen(server: Server, path?: string): Promise<string> {
   const sockets = new Set<Socket>();
   server.on("connection", (socket: Socket) => {
@@ -62,7 +65,7 @@ function client(address: string, env: Record<string, string> = {}, limits: Optio
   return connectNomad(nomadSettingsFrom({ NOMAD_ADDR: address, NOMAD_TOKEN: TOKEN, ...env }), { ...LIMITS, ...limits });
 }
 
-async function answering(listener: RequestListener, limits: Options = {}): Promise<NomadConnection> {
+async function clientOfServer(listener: RequestListener, limits: Options = {}): Promise<NomadConnection> {
   return client(await listen(createServer(listener)), {}, limits);
 }
 
@@ -81,298 +84,307 @@ async function failure(call: Promise<unknown>): Promise<NomadError> {
   return nomad;
 }
 
-test("asks with token, region and namespace, and takes what a stale server knows", async () => {
-  const seen: unknown[] = [];
-  const address = await listen(
-    createServer((request, response) => {
-      seen.push([request.method, request.url, request.headers["x-nomad-token"]]);
-      json(SELF)(request, response);
-    }),
+describe("connectNomad", () => {
+  test("sends the token, region and namespace, and allows a stale read", async () => {
+    const seen: unknown[] = [];
+    const address = await listen(
+      createServer((request, response) => {
+        seen.push([request.method, request.url, request.headers["x-nomad-token"]]);
+        json(SELF)(request, response);
+      }),
+    );
+    const nomad = client(address, { NOMAD_REGION: "eu west", NOMAD_NAMESPACE: "team" });
+    expect(await nomad.self()).toEqual({ aclEnabled: true, isClient: true, nodeId: "n1", heldAllocations: 2 });
+    expect(seen).toEqual([["GET", "/v1/agent/self?stale=true&region=eu+west&namespace=team", TOKEN]]);
+  });
+
+  test("connects over a Unix socket", async () => {
+    const folder = await mkdtemp(join(tmpdir(), "ibrl-nomad-"));
+    closing.push(() => rm(folder, { recursive: true, force: true }));
+    const nomad = client(await listen(createServer(json(SELF)), join(folder, "nomad.sock")));
+    expect(await nomad.self()).toMatchObject({ nodeId: "n1" });
+  });
+
+  test("self returns no node ID for an agent that is only a server", async () => {
+    const nomad = await clientOfServer(json({ config: {}, stats: { nomad: {} } }));
+    expect(await nomad.self()).toEqual({ aclEnabled: false, isClient: false });
+  });
+
+  test("node decodes drivers and attributes of any name", async () => {
+    const body = `{"ID":"n1","Name":"x","Status":"ready","Drivers":{"__proto__":{"Detected":true,"Healthy":true},"docker":{"Detected":true,"Healthy":false},"odd":{}},"StatusUpdatedAt":1,"Attributes":{"unique.consul.name":"web-1","empty":"","odd":1}}`;
+    const node = await (
+      await clientOfServer((_, response) => response.setHeader("x-nomad-index", "7").end(body))
+    ).node("n1");
+    expect([...node.drivers]).toEqual([
+      ["__proto__", { detected: true, healthy: true }],
+      ["docker", { detected: true, healthy: false }],
+      ["odd", { detected: false, healthy: false }],
+    ]);
+    expect(Object.fromEntries(node.attributes)).toEqual({ "unique.consul.name": "web-1", empty: "" });
+  });
+
+  test("returns index 1 instead of 0, so that the next query blocks", async () => {
+    const nomad = await clientOfServer((_, response) => response.setHeader("x-nomad-index", "0").end("[]"));
+    expect(await nomad.allocations("n1")).toEqual({ index: "1", value: [] });
+  });
+
+  test("allocations lists only the drivers of the allocation's own task group", async () => {
+    const nomad = clientOfServer((_, response) =>
+      response.setHeader("x-nomad-index", "7").end(JSON.stringify([ALLOCATION])),
+    );
+    expect(await (await nomad).allocations("n1")).toEqual({
+      index: "7",
+      value: [
+        {
+          id: "a1",
+          jobId: "web",
+          namespace: "default",
+          nodeId: "n1",
+          nodeName: "nomad-1",
+          taskGroup: "front",
+          jobVersion: 3,
+          clientStatus: "running",
+          desiredStatus: "run",
+          createdAtMs: 1_795_466_308_030,
+          modifiedAtMs: 1_795_466_309_030,
+          tasks: new Map(),
+          job: ALLOCATION.Job,
+          drivers: ["docker", "exec"],
+          meta: new Map([["owner", "web"]]),
+          endpoints: [],
+        },
+      ],
+    });
+  });
+
+  test("waitingEvaluations filters by node in all namespaces, and rejects evaluations of another status", async () => {
+    const queries: URLSearchParams[] = [];
+    const evaluation = { ID: "e1", JobID: "web", Status: "blocked", NodeID: "n1", Type: "system" };
+    const answers = [
+      [evaluation, { ...evaluation, ID: "e2", Status: "pending" }],
+      [{ ...evaluation, Status: "complete" }],
+    ];
+    const nomad = await clientOfServer((request, response) => {
+      queries.push(new URL(request.url ?? "", "http://nomad").searchParams);
+      response.end(JSON.stringify(answers.shift()));
+    });
+    expect(await nomad.waitingEvaluations('n"1')).toEqual([
+      { id: "e1", jobId: "web", status: "blocked" },
+      { id: "e2", jobId: "web", status: "pending" },
+    ]);
+    const filter = 'NodeID == "n\\"1" and (Status == "blocked" or Status == "pending")';
+    expect(Object.fromEntries(queries[0] ?? [])).toEqual({ stale: "true", namespace: "*", filter });
+    expect((await failure(nomad.waitingEvaluations("n1"))).code).toBe("protocol");
+  });
+
+  test("escapes a node ID in the request path", async () => {
+    const urls: (string | undefined)[] = [];
+    const nomad = await clientOfServer((request, response) => {
+      urls.push(request.url);
+      response.writeHead(404).end("node not found");
+    });
+    expect((await failure(nomad.node("../jobs?x#y", { stale: true }))).code).toBe("not-found");
+    expect(urls).toEqual(["/v1/node/..%2Fjobs%3Fx%23y?stale=true"]);
+  });
+
+  test.each<[number, string, AgentErrorCode, boolean]>([
+    [400, "bad", "rejected", false],
+    [403, "Permission denied", "permission", false],
+    [404, "node not found", "not-found", false],
+    [429, "slow down", "rate-limited", true],
+    [500, "No cluster leader", "no-leader", true],
+    [500, "rpc error: No path to region", "no-leader", true],
+    [500, "no servers", "no-leader", true],
+    [500, "boom", "server", true],
+    [503, "", "server", true],
+    [204, "", "protocol", true],
+    [301, "", "protocol", true],
+  ])("maps status %d with body %j to the error code %s", async (status, body, code, transient) => {
+    const nomad = await clientOfServer((_, response) =>
+      response.writeHead(status, { location: "http://127.0.0.1:1/" }).end(body),
+    );
+    const error = await failure(nomad.self());
+    expect([error.code, error.transient, error.fields.status, error.absent]).toEqual([code, transient, status, false]);
+  });
+
+  test("names the ACL rules that a refused call needs", async () => {
+    const nomad = await clientOfServer((_, response) => response.writeHead(403).end("Permission denied"));
+    expect((await failure(nomad.self())).fields.permission).toBe("agent:read");
+    expect((await failure(nomad.node("n1"))).fields.permission).toBe("node:read");
+    expect((await failure(nomad.allocations("n1"))).message).toContain("namespace:read-job");
+  });
+
+  test("maySubmit is true after an index conflict, and false for a token that may only plan jobs", async () => {
+    const nomad = await clientOfServer((request, response) => {
+      if (request.url?.includes("/plan")) return json({ JobModifyIndex: 0 })(request, response);
+      if (request.headers["x-nomad-token"] === "planner") return response.writeHead(403).end("Permission denied");
+      return response.writeHead(500).end("Enforcing job modify index 9007199254740991: job does not exist");
+    });
+    const { signal } = new AbortController();
+    expect(await Promise.all(["planner", "submitter"].map((token) => nomad.maySubmit(token, [], signal)))).toEqual([
+      false,
+      true,
+    ]);
+  });
+
+  test("maySubmit tries the next driver if the namespace forbids one, and fails if it forbids all", async () => {
+    const nomad = await clientOfServer(
+      (request, response) =>
+        void text(request).then((body) => {
+          const [, driver] = /"Driver":"(\w+)"/.exec(body) ?? [];
+          if (driver !== "java")
+            return response.writeHead(500).end(`used task driver "${driver}" is not allowed in namespace "apps"`);
+          if (request.headers["x-nomad-token"] === "reader") return response.writeHead(403).end("Permission denied");
+          return response.writeHead(500).end("Enforcing job modify index 9007199254740991: job does not exist");
+        }),
+    );
+    const { signal } = new AbortController();
+    expect(await nomad.maySubmit("submitter", ["docker", "java"], signal)).toBe(true);
+    expect(await nomad.maySubmit("reader", ["docker", "java"], signal)).toBe(false);
+    const { transient, message } = await failure(nomad.maySubmit("submitter", ["docker"], signal));
+    expect([transient, message]).toEqual([false, expect.stringMatching(/drivers docker, raw_exec.*--job-drivers/)]);
+  });
+
+  test("skips a malformed allocation in a list of many jobs, but fails for the list of its own job", async () => {
+    const skipped: unknown[] = [];
+    const good = { ...ALLOCATION, JobVersion: 3 };
+    const body = JSON.stringify([{ ...good, ID: "a0", CreateTime: -1 }, good]);
+    const nomad = await clientOfServer((_, response) => response.setHeader("x-nomad-index", "7").end(body), {
+      onSkipped: (_, entry) => skipped.push(entry),
+    });
+    expect(await nomad.allocations("n1")).toMatchObject({ value: [{ id: "a1" }], skipped: 1 });
+    expect((await nomad.allocationsOf("w")).value).toMatchObject([{ id: "a1" }]);
+    expect(skipped).toEqual([0, 1].map(() => ({ item: "a0", reason: "CreateTime is not a time" })));
+    expect((await failure(nomad.jobAllocations("web"))).code).toBe("protocol");
+  });
+
+  test("allocations skips only the oversized job if the node's list is too large", async () => {
+    const large = { ...ALLOCATION, ID: "a0", Job: { ...ALLOCATION.Job, Meta: { filler: "x".repeat(5_000) } } };
+    const answers: Record<string, unknown> = {
+      "/v1/node/n1/allocations": [large, ALLOCATION],
+      "/v1/allocations": [large, ALLOCATION].map((one) => ({ ...one, Job: undefined, JobVersion: 3 })),
+      "/v1/allocation/a0": large,
+      "/v1/allocation/a1": ALLOCATION,
+    };
+    const skipped: unknown[] = [];
+    const nomad = await clientOfServer(
+      ({ url = "" }, response) =>
+        response.setHeader("x-nomad-index", "7").end(JSON.stringify(answers[url.replace(/\?.*/, "")])),
+      { onSkipped: (_, entry) => skipped.push(entry) },
+    );
+    expect(await nomad.allocations("n1")).toMatchObject({
+      value: [{ id: "a1", drivers: ["docker", "exec"] }],
+      index: "7",
+      skipped: 1,
+    });
+    expect(skipped).toEqual([{ item: "a0", reason: "allocation: the answer has more than 2048 bytes" }]);
+  });
+
+  test("shortens an error response to one line and redacts the token", async () => {
+    const nomad = await clientOfServer((request, response) => {
+      response.writeHead(500).end(`boom\n\x1b[31m ${String(request.headers["x-nomad-token"])} ${"x".repeat(2_000)}`);
+    });
+    const { message } = await failure(nomad.self());
+    expect(message).toMatch(/^self: Nomad answered 500: boom \[31m <token> x+…$/);
+    expect(message.length).toBeLessThan(450);
+  });
+
+  test.each<[string, string]>([
+    ["HTML", "<html>Welcome</html>"],
+    ["nothing", ""],
+    ["cut JSON", '{"config":'],
+    ["bytes that are no UTF-8", "\xff"],
+    ["a list", "[]"],
+    ["null", "null"],
+    ["no statistics", '{"config":{}}'],
+    ["a node ID that is no text", '{"config":{},"stats":{"client":{"node_id":7,"num_allocations":"0"}}}'],
+    ["a count that is none", '{"config":{},"stats":{"client":{"node_id":"n","num_allocations":"-1"}}}'],
+  ])("self fails with `protocol` if the response is %s", async (_, body) => {
+    const nomad = await clientOfServer((__, response) => response.end(Buffer.from(body, "latin1")));
+    expect((await failure(nomad.self())).code).toBe("protocol");
+  });
+
+  test.each(Object.keys(ALLOCATION))(
+    "allocations fails with `protocol` and names the field if %s is missing",
+    async (field) => {
+      const nomad = await clientOfServer(json([{ ...ALLOCATION, [field]: undefined }]));
+      const error = await failure(nomad.allocations("n1"));
+      expect([error.code, error.message.includes(field)]).toEqual(["protocol", true]);
+    },
   );
-  const nomad = client(address, { NOMAD_REGION: "eu west", NOMAD_NAMESPACE: "team" });
-  expect(await nomad.self()).toEqual({ aclEnabled: true, isClient: true, nodeId: "n1", heldAllocations: 2 });
-  expect(seen).toEqual([["GET", "/v1/agent/self?stale=true&region=eu+west&namespace=team", TOKEN]]);
-});
 
-test("speaks over a unix socket", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "ibrl-nomad-"));
-  closing.push(() => rm(folder, { recursive: true, force: true }));
-  const nomad = client(await listen(createServer(json(SELF)), join(folder, "nomad.sock")));
-  expect(await nomad.self()).toMatchObject({ nodeId: "n1" });
-});
+  test.each([
+    ["announced", { "content-length": "999999999" }],
+    ["sent without end", {}],
+  ])("fails with `too-large` for a response over the limit that is %s", async (_, headers) => {
+    const nomad = await clientOfServer((__, response) => {
+      response.writeHead(200, headers);
+      const pour = (): void => {
+        while (!response.destroyed && response.write("x".repeat(1_024)));
+        if (!response.destroyed) response.once("drain", pour);
+      };
+      pour();
+    });
+    expect((await failure(nomad.self())).code).toBe("too-large");
+  });
 
-test("an agent that is a server only has no node", async () => {
-  const nomad = await answering(json({ config: {}, stats: { nomad: {} } }));
-  expect(await nomad.self()).toEqual({ aclEnabled: false, isClient: false });
-});
-
-test("reads a node, with drivers and attributes of any name", async () => {
-  const body = `{"ID":"n1","Name":"x","Status":"ready","Drivers":{"__proto__":{"Detected":true,"Healthy":true},"docker":{"Detected":true,"Healthy":false},"odd":{}},"StatusUpdatedAt":1,"Attributes":{"unique.consul.name":"web-1","empty":"","odd":1}}`;
-  const node = await (await answering((_, response) => response.setHeader("x-nomad-index", "7").end(body))).node("n1");
-  expect([...node.drivers]).toEqual([
-    ["__proto__", { detected: true, healthy: true }],
-    ["docker", { detected: true, healthy: false }],
-    ["odd", { detected: false, healthy: false }],
-  ]);
-  expect(Object.fromEntries(node.attributes)).toEqual({ "unique.consul.name": "web-1", empty: "" });
-});
-
-test("waits for the first change of a table that was never written", async () => {
-  const nomad = await answering((_, response) => response.setHeader("x-nomad-index", "0").end("[]"));
-  expect(await nomad.allocations("n1")).toEqual({ index: "1", value: [] });
-});
-
-test("reads allocations, with the drivers of their own group", async () => {
-  const nomad = answering((_, response) => response.setHeader("x-nomad-index", "7").end(JSON.stringify([ALLOCATION])));
-  expect(await (await nomad).allocations("n1")).toEqual({
-    index: "7",
-    value: [
-      {
-        id: "a1",
-        jobId: "web",
-        namespace: "default",
-        nodeId: "n1",
-        nodeName: "nomad-1",
-        taskGroup: "front",
-        jobVersion: 3,
-        clientStatus: "running",
-        desiredStatus: "run",
-        createdAtMs: 1_795_466_308_030,
-        modifiedAtMs: 1_795_466_309_030,
-        tasks: new Map(),
-        job: ALLOCATION.Job,
-        drivers: ["docker", "exec"],
-        meta: new Map([["owner", "web"]]),
-        endpoints: [],
+  test.each<[string, RequestListener]>([
+    ["never answers", () => {}],
+    ["stops in the middle of its answer", (_, response) => void response.writeHead(200).write("{")],
+    [
+      "sends a byte now and then",
+      (_, response) => {
+        const drip = setInterval(() => response.write(" "), 5);
+        response.on("close", () => clearInterval(drip));
       },
     ],
+  ])("times out if the server %s", async (_, listener) => {
+    const nomad = await clientOfServer(listener);
+    const error = await failure(nomad.self({ timeoutMs: 50 }));
+    expect([error.code, error.transient]).toEqual(["timeout", true]);
   });
-});
 
-test("asks for the waiting evaluations of one node, of all namespaces, and takes no others for them", async () => {
-  const queries: URLSearchParams[] = [];
-  const evaluation = { ID: "e1", JobID: "web", Status: "blocked", NodeID: "n1", Type: "system" };
-  const answers = [
-    [evaluation, { ...evaluation, ID: "e2", Status: "pending" }],
-    [{ ...evaluation, Status: "complete" }],
-  ];
-  const nomad = await answering((request, response) => {
-    queries.push(new URL(request.url ?? "", "http://nomad").searchParams);
-    response.end(JSON.stringify(answers.shift()));
+  test("fails with `aborted` if the signal aborts during or before the call", async () => {
+    const controller = new AbortController();
+    const nomad = await clientOfServer(() => controller.abort());
+    expect((await failure(nomad.self({ signal: controller.signal }))).code).toBe("aborted");
+    expect((await failure(nomad.self({ signal: controller.signal }))).code).toBe("aborted");
   });
-  expect(await nomad.waitingEvaluations('n"1')).toEqual([
-    { id: "e1", jobId: "web", status: "blocked" },
-    { id: "e2", jobId: "web", status: "pending" },
-  ]);
-  const filter = 'NodeID == "n\\"1" and (Status == "blocked" or Status == "pending")';
-  expect(Object.fromEntries(queries[0] ?? [])).toEqual({ stale: "true", namespace: "*", filter });
-  expect((await failure(nomad.waitingEvaluations("n1"))).code).toBe("protocol");
-});
 
-test("a node ID cannot leave its place in the path", async () => {
-  const urls: (string | undefined)[] = [];
-  const nomad = await answering((request, response) => {
-    urls.push(request.url);
-    response.writeHead(404).end("node not found");
+  test("leaves no listeners on a long-lived abort signal", async () => {
+    const { signal } = new AbortController();
+    const nomad = await clientOfServer(json(SELF));
+    await Promise.all([nomad.self({ signal }), nomad.self({ signal }), failure(nomad.node("n1", { signal }))]);
+    expect(getEventListeners(signal, "abort")).toEqual([]);
   });
-  expect((await failure(nomad.node("../jobs?x#y", { stale: true }))).code).toBe("not-found");
-  expect(urls).toEqual(["/v1/node/..%2Fjobs%3Fx%23y?stale=true"]);
-});
 
-test.each<[number, string, AgentErrorCode, boolean]>([
-  [400, "bad", "rejected", false],
-  [403, "Permission denied", "permission", false],
-  [404, "node not found", "not-found", false],
-  [429, "slow down", "rate-limited", true],
-  [500, "No cluster leader", "no-leader", true],
-  [500, "rpc error: No path to region", "no-leader", true],
-  [500, "no servers", "no-leader", true],
-  [500, "boom", "server", true],
-  [503, "", "server", true],
-  [204, "", "protocol", true],
-  [301, "", "protocol", true],
-])("status %d %j is %s", async (status, body, code, transient) => {
-  const nomad = await answering((_, response) =>
-    response.writeHead(status, { location: "http://127.0.0.1:1/" }).end(body),
-  );
-  const error = await failure(nomad.self());
-  expect([error.code, error.transient, error.fields.status, error.absent]).toEqual([code, transient, status, false]);
-});
+  test("does not report Nomad as absent if the server closes the connection or speaks another protocol", async () => {
+    const closes = client(await listen(createTcpServer((socket) => socket.destroy())));
+    const closed = await failure(closes.self());
+    expect([closed.code, closed.absent]).toEqual(["unreachable", false]);
 
-test("a refusal names the ACL rules that the call needs", async () => {
-  const nomad = await answering((_, response) => response.writeHead(403).end("Permission denied"));
-  expect((await failure(nomad.self())).fields.permission).toBe("agent:read");
-  expect((await failure(nomad.node("n1"))).fields.permission).toBe("node:read");
-  expect((await failure(nomad.allocations("n1"))).message).toContain("namespace:read-job");
-});
+    const babbles = client(await listen(createTcpServer((socket) => socket.end("SSH-2.0-OpenSSH\r\n"))));
+    expect((await failure(babbles.self())).code).toBe("protocol");
 
-test("a token may submit jobs if Nomad refuses one for its index, and not if it may only plan them, as since 1.11.2", async () => {
-  const nomad = await answering((request, response) => {
-    if (request.url?.includes("/plan")) return json({ JobModifyIndex: 0 })(request, response);
-    if (request.headers["x-nomad-token"] === "planner") return response.writeHead(403).end("Permission denied");
-    return response.writeHead(500).end("Enforcing job modify index 9007199254740991: job does not exist");
+    const halfway = await clientOfServer((_, response) => {
+      response.writeHead(200, { "content-length": "100" }).write("{", () => response.destroy());
+    });
+    expect((await failure(halfway.self())).code).toBe("unreachable");
   });
-  const { signal } = new AbortController();
-  expect(await Promise.all(["planner", "submitter"].map((token) => nomad.maySubmit(token, [], signal)))).toEqual([
-    false,
-    true,
-  ]);
-});
 
-test("maySubmit tries the next driver if the namespace forbids one, and says so if it forbids all", async () => {
-  const nomad = await answering(
-    (request, response) =>
-      void text(request).then((body) => {
-        const [, driver] = /"Driver":"(\w+)"/.exec(body) ?? [];
-        if (driver !== "java")
-          return response.writeHead(500).end(`used task driver "${driver}" is not allowed in namespace "apps"`);
-        if (request.headers["x-nomad-token"] === "reader") return response.writeHead(403).end("Permission denied");
-        return response.writeHead(500).end("Enforcing job modify index 9007199254740991: job does not exist");
-      }),
-  );
-  const { signal } = new AbortController();
-  expect(await nomad.maySubmit("submitter", ["docker", "java"], signal)).toBe(true);
-  expect(await nomad.maySubmit("reader", ["docker", "java"], signal)).toBe(false);
-  const { transient, message } = await failure(nomad.maySubmit("submitter", ["docker"], signal));
-  expect([transient, message]).toEqual([false, expect.stringMatching(/drivers docker, raw_exec.*--job-drivers/)]);
-});
-
-test("an allocation of the wrong shape is left out of a list of many jobs, and is an error in its job's own", async () => {
-  const skipped: unknown[] = [];
-  const good = { ...ALLOCATION, JobVersion: 3 };
-  const body = JSON.stringify([{ ...good, ID: "a0", CreateTime: -1 }, good]);
-  const nomad = await answering((_, response) => response.setHeader("x-nomad-index", "7").end(body), {
-    onSkipped: (_, entry) => skipped.push(entry),
+  test("reports Nomad as absent if nothing listens on the port or the socket is missing", async () => {
+    const server = createTcpServer();
+    const address = await listen(server);
+    await Promise.all(closing.splice(0).map((close) => close()));
+    for (const nomad of [client(address), client(`unix://${join(tmpdir(), "ibrl-no-such.sock")}`)]) {
+      const error = await failure(nomad.self());
+      expect([error.code, error.absent, error.transient]).toEqual(["unreachable", true, true]);
+    }
   });
-  expect(await nomad.allocations("n1")).toMatchObject({ value: [{ id: "a1" }], skipped: 1 });
-  expect((await nomad.allocationsOf("w")).value).toMatchObject([{ id: "a1" }]);
-  expect(skipped).toEqual([0, 1].map(() => ({ item: "a0", reason: "CreateTime is not a time" })));
-  expect((await failure(nomad.jobAllocations("web"))).code).toBe("protocol");
-});
 
-test("if one job makes the list of a node's allocations too large, only its allocations are left out", async () => {
-  const large = { ...ALLOCATION, ID: "a0", Job: { ...ALLOCATION.Job, Meta: { filler: "x".repeat(5_000) } } };
-  const answers: Record<string, unknown> = {
-    "/v1/node/n1/allocations": [large, ALLOCATION],
-    "/v1/allocations": [large, ALLOCATION].map((one) => ({ ...one, Job: undefined, JobVersion: 3 })),
-    "/v1/allocation/a0": large,
-    "/v1/allocation/a1": ALLOCATION,
-  };
-  const skipped: unknown[] = [];
-  const nomad = await answering(
-    ({ url = "" }, response) =>
-      response.setHeader("x-nomad-index", "7").end(JSON.stringify(answers[url.replace(/\?.*/, "")])),
-    { onSkipped: (_, entry) => skipped.push(entry) },
-  );
-  expect(await nomad.allocations("n1")).toMatchObject({
-    value: [{ id: "a1", drivers: ["docker", "exec"] }],
-    index: "7",
-    skipped: 1,
+  test("fails with `unreachable` for TLS to a plain HTTP server", async () => {
+    const plain = await listen(createServer(json(SELF)));
+    const error = await failure(client(plain.replace("http:", "https:")).self());
+    expect([error.code, error.absent]).toEqual(["unreachable", false]);
   });
-  expect(skipped).toEqual([{ item: "a0", reason: "allocation: the answer has more than 2048 bytes" }]);
-});
-
-test("an error that echoes the request is shortened to a line without the token", async () => {
-  const nomad = await answering((request, response) => {
-    response.writeHead(500).end(`boom\n\x1b[31m ${String(request.headers["x-nomad-token"])} ${"x".repeat(2_000)}`);
-  });
-  const { message } = await failure(nomad.self());
-  expect(message).toMatch(/^self: Nomad answered 500: boom \[31m <token> x+…$/);
-  expect(message.length).toBeLessThan(450);
-});
-
-test.each<[string, string]>([
-  ["HTML", "<html>Welcome</html>"],
-  ["nothing", ""],
-  ["cut JSON", '{"config":'],
-  ["bytes that are no UTF-8", "\xff"],
-  ["a list", "[]"],
-  ["null", "null"],
-  ["no statistics", '{"config":{}}'],
-  ["a node ID that is no text", '{"config":{},"stats":{"client":{"node_id":7,"num_allocations":"0"}}}'],
-  ["a count that is none", '{"config":{},"stats":{"client":{"node_id":"n","num_allocations":"-1"}}}'],
-])("%s instead of an agent is a protocol error", async (_, body) => {
-  const nomad = await answering((__, response) => response.end(Buffer.from(body, "latin1")));
-  expect((await failure(nomad.self())).code).toBe("protocol");
-});
-
-test.each(Object.keys(ALLOCATION))("an allocation without %s is a protocol error that names it", async (field) => {
-  const nomad = await answering(json([{ ...ALLOCATION, [field]: undefined }]));
-  const error = await failure(nomad.allocations("n1"));
-  expect([error.code, error.message.includes(field)]).toEqual(["protocol", true]);
-});
-
-test.each([
-  ["announced", { "content-length": "999999999" }],
-  ["sent without end", {}],
-])("an answer over the cap, %s, is refused", async (_, headers) => {
-  const nomad = await answering((__, response) => {
-    response.writeHead(200, headers);
-    const pour = (): void => {
-      while (!response.destroyed && response.write("x".repeat(1_024)));
-      if (!response.destroyed) response.once("drain", pour);
-    };
-    pour();
-  });
-  expect((await failure(nomad.self())).code).toBe("too-large");
-});
-
-test.each<[string, RequestListener]>([
-  ["never answers", () => {}],
-  ["stops in the middle of its answer", (_, response) => void response.writeHead(200).write("{")],
-  [
-    "sends a byte now and then",
-    (_, response) => {
-      const drip = setInterval(() => response.write(" "), 5);
-      response.on("close", () => clearInterval(drip));
-    },
-  ],
-])("a server that %s is left at the deadline", async (_, listener) => {
-  const nomad = await answering(listener);
-  const error = await failure(nomad.self({ timeoutMs: 50 }));
-  expect([error.code, error.transient]).toEqual(["timeout", true]);
-});
-
-test("an abort ends a call under way and one not yet begun", async () => {
-  const controller = new AbortController();
-  const nomad = await answering(() => controller.abort());
-  expect((await failure(nomad.self({ signal: controller.signal }))).code).toBe("aborted");
-  expect((await failure(nomad.self({ signal: controller.signal }))).code).toBe("aborted");
-});
-
-test("a signal that lives as long as the sidecar gathers no listeners", async () => {
-  const { signal } = new AbortController();
-  const nomad = await answering(json(SELF));
-  await Promise.all([nomad.self({ signal }), nomad.self({ signal }), failure(nomad.node("n1", { signal }))]);
-  expect(getEventListeners(signal, "abort")).toEqual([]);
-});
-
-test("a server that closes, or speaks another protocol, is told apart from one that is not there", async () => {
-  const closes = client(await listen(createTcpServer((socket) => socket.destroy())));
-  const closed = await failure(closes.self());
-  expect([closed.code, closed.absent]).toEqual(["unreachable", false]);
-
-  const babbles = client(await listen(createTcpServer((socket) => socket.end("SSH-2.0-OpenSSH\r\n"))));
-  expect((await failure(babbles.self())).code).toBe("protocol");
-
-  const halfway = await answering((_, response) => {
-    response.writeHead(200, { "content-length": "100" }).write("{", () => response.destroy());
-  });
-  expect((await failure(halfway.self())).code).toBe("unreachable");
-});
-
-test("no Nomad at all is an expected state: nobody listens, or the socket is not there", async () => {
-  const server = createTcpServer();
-  const address = await listen(server);
-  await Promise.all(closing.splice(0).map((close) => close()));
-  for (const nomad of [client(address), client(`unix://${join(tmpdir(), "ibrl-no-such.sock")}`)]) {
-    const error = await failure(nomad.self());
-    expect([error.code, error.absent, error.transient]).toEqual(["unreachable", true, true]);
-  }
-});
-
-test("TLS asked of a server that has none is no answer", async () => {
-  const plain = await listen(createServer(json(SELF)));
-  const error = await failure(client(plain.replace("http:", "https:")).self());
-  expect([error.code, error.absent]).toEqual(["unreachable", false]);
 });

@@ -1,4 +1,4 @@
-/** Decision records: what is in them, that they replay to the same bytes, and that what was changed is found out. */
+/** Tests the content of decision records, that they replay to the same bytes, and that tampering is detected. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
@@ -20,7 +20,7 @@ import { bareCandidate, candidate, decideOver, evaluator } from "../../../harnes
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 
-const by = { node: "node-1", datacenter: "dc1" };
+const decider = { node: "node-1", datacenter: "dc1" };
 const STRICT = {
   rules: {
     max_latency_ms: 50,
@@ -81,117 +81,119 @@ async function record(candidates: Candidate[], content: object = STRICT): Promis
       { cluster: evaluator({ name: "base", rules: { max_queue_depth: 250 } }), spawn: evaluator(content) },
       { job: "web" },
     ),
-    by,
+    decider,
   );
 }
 
-test("whatever the facts, a record survives its encoding, and replays to the same bytes from those bytes alone", async () => {
-  await fc.assert(
-    fc.asyncProperty(
-      fc.array(facts(), { maxLength: 12 }),
-      fc.constantFrom("enforce", "permissive"),
-      async (candidates, mode) => {
-        const made = await record(distinct(candidates), { ...STRICT, mode });
-        const bytes = DECISION.encode(made);
-        const read = DECISION.decode(bytes);
-        expect(Buffer.compare(DECISION.encode(read), bytes)).toBe(0);
-        expect(read.candidates).toEqual(made.candidates);
-        expect(await replay(read)).toMatchObject({ ok: true, same: true, differences: [] });
-      },
-    ),
-    { numRuns: 60 },
-  );
-});
-
-test("the record holds policies, rules, limits, each verdict, each term, the order, and the hashes of the sealed inputs", async () => {
-  const nodes = [
-    fullView({ name: "node-1", key: 1 }),
-    fullView({ name: "node-2", key: 2, beacon: { latency: { us: 120_000, source: "measured" } } }),
-    bareView("node-3"),
-  ];
-  const spawn = evaluator({ name: "near", rules: { max_latency_ms: 100 }, scoring: { latency_weight: 1 } });
-  const made = buildDecisionRecord(
-    await decide({ nodes, policies: { spawn }, nowMs: NOW_MS, request: { job: "web" } }),
-    by,
-  );
-  expect(made).toMatchObject({
-    node: "node-1",
-    datacenter: "dc1",
-    decidedAtMs: NOW_MS,
-    job: "web",
-    counts: { eligible: 1, violating: 0, excluded: 2 },
+describe("buildDecisionRecord", () => {
+  test("makes a record that decodes unchanged and replays to the same bytes, for any candidates", async () => {
+    await fc.assert(
+      fc.asyncProperty(
+        fc.array(facts(), { maxLength: 12 }),
+        fc.constantFrom("enforce", "permissive"),
+        async (candidates, mode) => {
+          const made = await record(distinct(candidates), { ...STRICT, mode });
+          const bytes = DECISION.encode(made);
+          const read = DECISION.decode(bytes);
+          expect(Buffer.compare(DECISION.encode(read), bytes)).toBe(0);
+          expect(read.candidates).toEqual(made.candidates);
+          expect(await replay(read)).toMatchObject({ ok: true, same: true, differences: [] });
+        },
+      ),
+      { numRuns: 60 },
+    );
   });
-  expect(made.policies).toEqual([
-    {
-      role: "spawn",
-      name: "near",
-      mode: "enforce",
-      hash: spawn.identity.hash,
-      file: spawn.file.bytes,
-      rules: [
-        { name: "alive", unit: "yes-no", sense: "min", limit: 1, unknown: "neutral" },
-        { name: "verified_only", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
-        { name: "max_latency_ms", unit: "us", sense: "max", limit: 100_000, unknown: "reject" },
-      ],
-      terms: [{ name: "latency", unit: "us", weight: 1, best: 12_350, worst: 37_350, unknown: "reject" }],
-    },
-  ]);
-  expect(
-    made.candidates.map(({ facts: { node }, status, verdicts, termScoresPpm, scorePpm }) => ({
-      node,
-      status,
-      verdicts,
-      termScoresPpm,
-      scorePpm,
-    })),
-  ).toEqual(
-    expect.arrayContaining([
-      {
-        node: "node-1",
-        status: "eligible",
-        verdicts: ["pass", "pass", "pass"],
-        termScoresPpm: [1_000_000],
-        scorePpm: 1_000_000,
-      },
-      {
-        node: "node-3",
-        status: "excluded",
-        verdicts: ["unknown-passes", "fail", "unknown-fails"],
-        termScoresPpm: [0],
-        scorePpm: 0,
-      },
-    ]),
-  );
-  expect(made.candidates[0]?.facts).toMatchObject({
-    node: "node-1",
-    beaconHash: nodes[0]?.beacon?.hash,
-    stateHash: nodes[0]?.state?.hash,
-  });
-});
 
-test("why a workload had to move is signed with the decision that moves it, decides nothing, and replays", async () => {
-  const move = { from: "node-9", cause: "policy", broken: ["max_latency_ms: 120 ms > 100 ms"], brokenForMs: 61_000 };
-  for (const reason of [move, { from: "node-9", cause: "failed", broken: [] }]) {
-    const made = await decideOver([candidate(1), candidate(2)], { spawn: evaluator() }, { job: "web", move: reason });
-    const { id, document, signed } = signDecision(made, by, identity(1));
-    expect(verifyDecision(id, Buffer.from(document))).toMatchObject({
-      ok: true,
-      signed: { record: { move: reason } },
+  test("records the policies, rule outcomes, term scores, order, and hashes of the signed inputs", async () => {
+    const nodes = [
+      fullView({ name: "node-1", key: 1 }),
+      fullView({ name: "node-2", key: 2, beacon: { latency: { us: 120_000, source: "measured" } } }),
+      bareView("node-3"),
+    ];
+    const spawn = evaluator({ name: "near", rules: { max_latency_ms: 100 }, scoring: { latency_weight: 1 } });
+    const made = buildDecisionRecord(
+      await decide({ nodes, policies: { spawn }, nowMs: NOW_MS, request: { job: "web" } }),
+      decider,
+    );
+    expect(made).toMatchObject({
+      node: "node-1",
+      datacenter: "dc1",
+      decidedAtMs: NOW_MS,
+      job: "web",
+      counts: { eligible: 1, violating: 0, excluded: 2 },
     });
-    expect(await replay(signed.record)).toMatchObject({ ok: true, same: true });
-    const { move: kept, ...rest } = signed.record;
-    expect(kept).toEqual(reason);
-    const without = await decideOver([candidate(1), candidate(2)], { spawn: evaluator() }, { job: "web" });
-    expect(buildDecisionRecord(without, by)).toEqual(rest);
-  }
+    expect(made.policies).toEqual([
+      {
+        role: "spawn",
+        name: "near",
+        mode: "enforce",
+        hash: spawn.identity.hash,
+        file: spawn.file.bytes,
+        rules: [
+          { name: "alive", unit: "yes-no", sense: "min", limit: 1, unknown: "neutral" },
+          { name: "verified_only", unit: "yes-no", sense: "min", limit: 1, unknown: "reject" },
+          { name: "max_latency_ms", unit: "us", sense: "max", limit: 100_000, unknown: "reject" },
+        ],
+        terms: [{ name: "latency", unit: "us", weight: 1, best: 12_350, worst: 37_350, unknown: "reject" }],
+      },
+    ]);
+    expect(
+      made.candidates.map(({ facts: { node }, status, verdicts, termScoresPpm, scorePpm }) => ({
+        node,
+        status,
+        verdicts,
+        termScoresPpm,
+        scorePpm,
+      })),
+    ).toEqual(
+      expect.arrayContaining([
+        {
+          node: "node-1",
+          status: "eligible",
+          verdicts: ["pass", "pass", "pass"],
+          termScoresPpm: [1_000_000],
+          scorePpm: 1_000_000,
+        },
+        {
+          node: "node-3",
+          status: "excluded",
+          verdicts: ["unknown-passes", "fail", "unknown-fails"],
+          termScoresPpm: [0],
+          scorePpm: 0,
+        },
+      ]),
+    );
+    expect(made.candidates[0]?.facts).toMatchObject({
+      node: "node-1",
+      beaconHash: nodes[0]?.beacon?.hash,
+      stateHash: nodes[0]?.state?.hash,
+    });
+  });
+
+  test("records the reason for a move, which does not affect the decision or its replay", async () => {
+    const move = { from: "node-9", cause: "policy", broken: ["max_latency_ms: 120 ms > 100 ms"], brokenForMs: 61_000 };
+    for (const reason of [move, { from: "node-9", cause: "failed", broken: [] }]) {
+      const made = await decideOver([candidate(1), candidate(2)], { spawn: evaluator() }, { job: "web", move: reason });
+      const { id, document, signed } = signDecision(made, decider, identity(1));
+      expect(verifyDecision(id, Buffer.from(document))).toMatchObject({
+        ok: true,
+        signed: { record: { move: reason } },
+      });
+      expect(await replay(signed.record)).toMatchObject({ ok: true, same: true });
+      const { move: kept, ...rest } = signed.record;
+      expect(kept).toEqual(reason);
+      const without = await decideOver([candidate(1), candidate(2)], { spawn: evaluator() }, { job: "web" });
+      expect(buildDecisionRecord(without, decider)).toEqual(rest);
+    }
+  });
 });
 
-describe("sealed, under its own ID", () => {
+describe("signDecision and verifyDecision", () => {
   const sealed = async () =>
-    signDecision(await decideOver([candidate(1), bareCandidate(2)], { spawn: evaluator() }), by, identity(1));
+    signDecision(await decideOver([candidate(1), bareCandidate(2)], { spawn: evaluator() }), decider, identity(1));
   const bytes = (text: string) => Buffer.from(text);
 
-  test("opens to the same record, and the ID is the hash of what was signed", async () => {
+  test("verify to the same record, whose ID is the hash of the signed bytes", async () => {
     const { id, key, document, signed } = await sealed();
     expect(key).toBe(`ibrl/v1/decisions/${id}`);
     expect(signed.hash.startsWith(id)).toBe(true);
@@ -205,9 +207,9 @@ describe("sealed, under its own ID", () => {
       decision: { id, chosen: "node-1", node: "node-1", policies: [{ name: "test" }] },
     });
   });
-  test("another decision in its place, other readable words, other bytes: each is refused by name", async () => {
+  test("reject a swapped decision, an edited readable copy and corrupt bytes, each with its reason", async () => {
     const { id, document } = await sealed();
-    const other = signDecision(await decideOver([candidate(5)], { spawn: evaluator() }), by, identity(1));
+    const other = signDecision(await decideOver([candidate(5)], { spawn: evaluator() }), decider, identity(1));
     expect(verifyDecision(id, bytes(other.document))).toMatchObject({ ok: false, reason: "wrong-node" });
     expect(verifyDecision(id, bytes(document.replace('"chosen": "node-1"', '"chosen": "node-2"')))).toMatchObject({
       ok: false,
@@ -221,7 +223,7 @@ describe("sealed, under its own ID", () => {
   });
 });
 
-describe("a record that says something else than its policies do does not replay", () => {
+describe("replay of a tampered record", () => {
   const changes: [string, (made: DecisionRecord) => DecisionRecord][] = [
     [
       "a score",
@@ -260,7 +262,7 @@ describe("a record that says something else than its policies do does not replay
       }),
     ],
   ];
-  test.each(changes)("%s", async (_, change) => {
+  test.each(changes)("reports a difference if %s was changed", async (_, change) => {
     const made = await record(
       [1, 2, 3].map((n) =>
         candidate(n, { latencyUs: n * 20_000, links: [{ state: "agreed", latencyUs: 1, lossPpm: 0 }], copies: [0] }),
@@ -271,7 +273,7 @@ describe("a record that says something else than its policies do does not replay
     expect(result).toMatchObject({ ok: true, same: false });
     expect(result.ok && result.differences.length).toBeGreaterThan(0);
   });
-  test("another file than its hash says, or a module that is not at hand", async () => {
+  test("fails if a policy file does not match its hash, or a module is missing", async () => {
     const made = await record([]);
     const swapped = {
       ...made,
@@ -301,10 +303,10 @@ describe("a record that says something else than its policies do does not replay
   });
 });
 
-describe("by the version of its rules", () => {
+describe("replay by version of the decision algorithm", () => {
   const vectors = join(projectRoot(), "test/vectors/decisions");
   test.each(readdirSync(vectors).filter((file) => file.endsWith(".json")))(
-    "%s of the first release replays, and signed again it has the same bytes",
+    "replays %s of release 0.1, and signs it again to the same bytes",
     async (file) => {
       const document = readFileSync(join(vectors, file));
       const { decision } = JSON.parse(document.toString()) as { decision: { id: string } };
@@ -314,11 +316,11 @@ describe("by the version of its rules", () => {
       expect(kept.rules).toBe(1);
       const replayed = await replay(kept);
       expect(replayed).toMatchObject({ ok: true, same: true });
-      const again = replayed.ok ? { ...buildDecisionRecord(replayed.decision, by), rules: 1 } : kept;
+      const again = replayed.ok ? { ...buildDecisionRecord(replayed.decision, decider), rules: 1 } : kept;
       expect(Buffer.from(signRecord(DECISION, again, identity(1)))).toEqual(Buffer.from(sealed));
     },
   );
-  test("a new one names its version, and one of a later release is not called wrong", async () => {
+  test("a new record has the current version, and a later version asks for a newer program", async () => {
     const made = DECISION.decode(DECISION.encode(await record([])));
     expect(made.rules).toBe(DECISION_RULES_VERSION);
     expect(await replay({ ...made, rules: DECISION_RULES_VERSION + 1 })).toMatchObject({
@@ -328,7 +330,7 @@ describe("by the version of its rules", () => {
   });
 });
 
-describe("more candidates than fit", () => {
+describe("fitRecord", () => {
   const many = (count: number) =>
     Array.from({ length: count }, (_, i) =>
       candidate(1, {
@@ -341,7 +343,7 @@ describe("more candidates than fit", () => {
       }),
     );
 
-  test("complete as far as they fit, in order; then brief, by one hash; and still replayed to the same bytes", async () => {
+  test("keeps the best candidates in full, summarizes the rest, and the record still replays", async () => {
     const whole = await record(many(3_000));
     const fitted = fitRecord(whole);
     const sealedBytes = signRecord(DECISION, fitted, identity(1));
@@ -360,7 +362,7 @@ describe("more candidates than fit", () => {
     const opened = verifyStatement(DECISION, sealedBytes);
     expect(opened.ok && (await replay(opened.signed.record))).toMatchObject({ ok: true, same: true, differences: [] });
   });
-  test("one that fits is left as it is", async () => {
+  test("returns a record that fits unchanged", async () => {
     const whole = await record(many(50));
     expect(fitRecord(whole)).toBe(whole);
   });

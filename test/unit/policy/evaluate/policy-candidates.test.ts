@@ -1,7 +1,4 @@
-/**
- * NodeViews to candidates: facts of verified records only, with their hashes; links, copies and disputes of the
- * cluster.
- */
+/** Tests how NodeViews become candidates: values and hashes of verified records, links, copies, disputes and prices. */
 import type { SignedLinkHalf } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { candidatesOf } from "../../../../src/policy/evaluate/candidates.js";
@@ -12,11 +9,11 @@ import { exchange, halfAbout, linkedView, recordOf, reflecting } from "../../../
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState, workload } from "../../../harness/records.js";
 
-const NOTHING: PolicyInputs = { targets: [], copies: [], disputedLinks: false };
+const NO_INPUTS: PolicyInputs = { targets: [], copies: [], disputedLinks: false };
 const at = { nowMs: NOW_MS };
 const keyOf = (key: number) => Buffer.from(identity(key).publicKey).toString("hex");
 
-function half(peer: number, p50Us: number): SignedLinkHalf {
+function linkReport(peer: number, p50Us: number): SignedLinkHalf {
   return {
     peerKey: keyOf(peer),
     peer: `node-${String(peer)}`,
@@ -31,7 +28,7 @@ function half(peer: number, p50Us: number): SignedLinkHalf {
   };
 }
 
-/** A view whose state has these links, and one running allocation of each of these jobs. */
+/** Returns a view whose state has these links, and one running allocation of each of these jobs. */
 function view(
   key: number,
   {
@@ -49,187 +46,199 @@ function view(
   });
 }
 
-test("a believed node's facts are its records', with their hashes", () => {
-  const node = fullView({ without: ["jitterUs"] });
-  expect(candidatesOf([node], NOTHING, at)).toEqual([
-    {
-      node: "node-1",
-      datacenter: "dc1",
-      trust: "pinned",
-      alive: true,
-      publicKey: keyOf(1),
-      beaconHash: node.beacon?.hash,
-      stateHash: node.state?.hash,
-      latencyUs: 12_350,
-      latencyEstimated: false,
-      jitterUs: undefined,
-      lossPpm: 0,
-      queueDepth: 3,
-      priceMicroUsdPerGb: 10_000,
-      reputationPpm: 1_000_000,
-      declaredReputationPpm: 1_000_000,
-      capabilities: ["container", "vm"],
-      workloads: 2,
-      disputedLinks: undefined,
-      links: [],
-      copies: [],
-    },
-  ]);
-});
-
-test.each([bareView("node-9"), fullView({ name: "node-9", view: { trust: "pin-conflict" } })])(
-  "a node that is not believed has no facts, whatever its view holds (%#)",
-  (node) => {
-    const [candidate] = candidatesOf([node], NOTHING, at);
-    const {
-      latencyUs,
-      queueDepth,
-      priceMicroUsdPerGb,
-      reputationPpm,
-      declaredReputationPpm,
-      capabilities,
-      beaconHash,
-      publicKey,
-    } = candidate ?? {};
-    expect([
-      latencyUs,
-      queueDepth,
-      priceMicroUsdPerGb,
-      reputationPpm,
-      declaredReputationPpm,
-      capabilities,
-      beaconHash,
-      publicKey,
-    ]).toEqual(Array(8).fill(undefined));
-  },
-);
-
-test("links lead to a node or to the nearest node of a service; the node itself is at 0, an unprobed one unknown", () => {
-  const nodes = [view(1), view(2), view(3, { links: [half(1, 4_000), half(2, 1_000)] }), view(4)];
-  const inputs: PolicyInputs = { ...NOTHING, targets: [{ node: "node-1" }, { service: "db" }, { service: "nowhere" }] };
-  const [first, , third, fourth] = candidatesOf(nodes, inputs, {
-    ...at,
-    services: new Map([["db", ["node-1", "node-2"]]]),
-  });
-  expect(first?.links[0]).toEqual({ state: "here", latencyUs: 0, lossPpm: 0 });
-  expect(third?.links).toEqual([
-    { state: "unconfirmed", latencyUs: 4_000, lossPpm: 10_000 },
-    { state: "unconfirmed", latencyUs: 1_000, lossPpm: 10_000 },
-    { state: "unknown", latencyUs: undefined, lossPpm: undefined },
-  ]);
-  expect(fourth?.links[0]).toMatchObject({ state: "unknown", latencyUs: undefined });
-});
-
-test("two ends that contradict each other are one dispute of each; medians that only differ are none", () => {
-  const exchanges = Array.from({ length: 64 }, (_, sequence) => exchange(sequence));
-  const other = exchanges.map((one) => (one.sequence === 5 ? { ...one, sent: one.sent + 1n } : one));
-  const nodes = (incoming: typeof exchanges, rttUs: number) => [
-    linkedView(1, [halfAbout(2, { outgoing: recordOf(exchanges, 64) })]),
-    linkedView(2, [reflecting(1, recordOf(incoming, 64))]),
-    linkedView(3, [halfAbout(4)]),
-    linkedView(4, [halfAbout(3, { rtt: { minUs: rttUs, p50Us: rttUs, p95Us: rttUs, p99Us: rttUs } })]),
-  ];
-  const disputes = (views: NodeView[]) =>
-    candidatesOf(views, { ...NOTHING, disputedLinks: true }, at).map(({ disputedLinks }) => disputedLinks);
-  expect(disputes(nodes(other, 10_000))).toEqual([1, 1, 0, 0]);
-  expect(disputes(nodes(exchanges, 90_000))).toEqual([0, 0, 0, 0]);
-});
-
-test("copies are counted on the node, in its datacenter, or within a distance", () => {
-  const nodes = [
-    view(1, { jobs: ["web-1", "db"] }),
-    view(2, { jobs: ["web-2"], links: [half(1, 1_000), half(3, 1_000)] }),
-    view(3, { links: [half(1, 90_000)] }),
-    view(4, { jobs: ["web-1"], datacenter: "dc2" }),
-    fullView({ name: "node-5", key: 5, workloads: null }),
-  ];
-  const inputs: PolicyInputs = {
-    ...NOTHING,
-    copies: [
-      { by: "node", jobs: ["web-*"] },
-      { by: "datacenter", jobs: ["web-*"] },
-      { by: "link", nearerThanUs: 2_000, jobs: ["db"] },
-    ],
-  };
-  expect(candidatesOf(nodes, inputs, at).map(({ copies }) => copies)).toEqual([
-    [1, 2, 1],
-    [1, 2, 1],
-    [0, 2, 0],
-    [1, 1, undefined],
-    [undefined, undefined, undefined],
-  ]);
-});
-
-test("decide: from NodeViews to the best node, near its data and away from its own copies", async () => {
-  const nodes = [
-    view(1, { jobs: ["db"] }),
-    view(2, { links: [half(1, 1_000)], jobs: ["web"] }),
-    view(3, { links: [half(1, 3_000)] }),
-    view(4, { links: [half(1, 90_000)] }),
-  ];
-  const spawn = evaluator({
-    rules: { links: [{ service: "postgres", max_latency_ms: 5 }], anti_affinity: {} },
-    scoring: { link_weight: 1 },
-  });
-  const decision = await decide({
-    nodes,
-    policies: { spawn },
-    nowMs: NOW_MS,
-    request: { job: "web" },
-    services: new Map([["postgres", ["node-1"]]]),
-  });
-  expect(decision.all().map(({ candidate: { node }, place }) => [node, place])).toEqual(
-    [
-      ["node-1", 1],
-      ["node-3", 2],
-      ["node-2", undefined],
-      ["node-4", undefined],
-    ].sort(byPlaceThenKey(nodes)),
-  );
-});
-
-/** The excluded go by key, which is not the order of the names. */
-function byPlaceThenKey(nodes: ReturnType<typeof view>[]) {
-  const key = (name: unknown) => nodes.find((node) => node.name === name)?.beacon?.key.hex ?? "";
-  return ([a, placeA]: unknown[], [b, placeB]: unknown[]) =>
-    Number(placeA ?? 99) - Number(placeB ?? 99) || (key(a) < key(b) ? -1 : 1);
-}
-
-test("the price is that of the workload's traffic, where it depends on the destination", () => {
-  const prices = { "same-zone": 0, "other-zone": 10_000, internet: 90_000 } as const;
-  const at_ = (key: number, zone: string | undefined, more: object = {}) =>
-    fullView({
-      name: `node-${String(key)}`,
-      key,
-      view: {
-        state: verifiedState(
-          { node: `node-${String(key)}`, ...(zone === undefined ? {} : { zone }), prices, ...more },
-          identity(key),
-        ),
-      },
-    });
-  const nodes = [at_(1, "a"), at_(2, "a"), at_(3, "b"), at_(4, undefined), at_(5, "b", { prices: undefined })];
-  const priced = (traffic: PolicyInputs["traffic"]) =>
-    candidatesOf(
-      nodes,
-      { ...NOTHING, traffic },
+describe("candidatesOf", () => {
+  test("copies a trusted node's values and hashes from its records", () => {
+    const node = fullView({ without: ["jitterUs"] });
+    expect(candidatesOf([node], NO_INPUTS, at)).toEqual([
       {
-        ...at,
-        services: new Map([
-          ["db", ["node-1"]],
-          ["dbs", ["node-1", "node-3"]],
-        ]),
+        node: "node-1",
+        datacenter: "dc1",
+        trust: "pinned",
+        alive: true,
+        publicKey: keyOf(1),
+        beaconHash: node.beacon?.hash,
+        stateHash: node.state?.hash,
+        latencyUs: 12_350,
+        latencyEstimated: false,
+        jitterUs: undefined,
+        lossPpm: 0,
+        queueDepth: 3,
+        priceMicroUsdPerGb: 10_000,
+        reputationPpm: 1_000_000,
+        declaredReputationPpm: 1_000_000,
+        capabilities: ["container", "vm"],
+        workloads: 2,
+        disputedLinks: undefined,
+        links: [],
+        copies: [],
       },
-    ).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb);
-  expect(priced(undefined)).toEqual([10_000, 10_000, 10_000, 10_000, 10_000]);
-  expect(priced([{ to: "internet", share: 3 }])).toEqual([90_000, 90_000, 90_000, 90_000, 10_000]);
-  expect(priced([{ to: { service: "db" }, share: 1 }])).toEqual([0, 0, 10_000, 10_000, 10_000]); // on the same node nothing leaves it
-  expect(priced([{ to: { service: "dbs" }, share: 1 }])).toEqual([0, 0, 0, 10_000, 10_000]);
-  expect(
-    priced([
-      { to: { node: "node-1" }, share: 3 },
-      { to: "internet", share: 1 },
-    ]),
-  ).toEqual([22_500, 22_500, 30_000, 30_000, 10_000]);
-  expect(priced([{ to: { service: "nowhere" }, share: 1 }])).toEqual([10_000, 10_000, 10_000, 10_000, 10_000]);
+    ]);
+  });
+
+  test.each([bareView("node-9"), fullView({ name: "node-9", view: { trust: "pin-conflict" } })])(
+    "gives an untrusted node no values, whatever its view contains (%#)",
+    (node) => {
+      const [candidate] = candidatesOf([node], NO_INPUTS, at);
+      const {
+        latencyUs,
+        queueDepth,
+        priceMicroUsdPerGb,
+        reputationPpm,
+        declaredReputationPpm,
+        capabilities,
+        beaconHash,
+        publicKey,
+      } = candidate ?? {};
+      expect([
+        latencyUs,
+        queueDepth,
+        priceMicroUsdPerGb,
+        reputationPpm,
+        declaredReputationPpm,
+        capabilities,
+        beaconHash,
+        publicKey,
+      ]).toEqual(Array(8).fill(undefined));
+    },
+  );
+
+  test("finds the link to a node or a service's nearest node, with 0 for the node itself and unknown if unprobed", () => {
+    const nodes = [view(1), view(2), view(3, { links: [linkReport(1, 4_000), linkReport(2, 1_000)] }), view(4)];
+    const inputs: PolicyInputs = {
+      ...NO_INPUTS,
+      targets: [{ node: "node-1" }, { service: "db" }, { service: "nowhere" }],
+    };
+    const [first, , third, fourth] = candidatesOf(nodes, inputs, {
+      ...at,
+      services: new Map([["db", ["node-1", "node-2"]]]),
+    });
+    expect(first?.links[0]).toEqual({ state: "here", latencyUs: 0, lossPpm: 0 });
+    expect(third?.links).toEqual([
+      { state: "unconfirmed", latencyUs: 4_000, lossPpm: 10_000 },
+      { state: "unconfirmed", latencyUs: 1_000, lossPpm: 10_000 },
+      { state: "unknown", latencyUs: undefined, lossPpm: undefined },
+    ]);
+    expect(fourth?.links[0]).toMatchObject({ state: "unknown", latencyUs: undefined });
+  });
+
+  test("counts a dispute for both ends if their reports conflict, but not if only their medians differ", () => {
+    const exchanges = Array.from({ length: 64 }, (_, sequence) => exchange(sequence));
+    const other = exchanges.map((one) => (one.sequence === 5 ? { ...one, sent: one.sent + 1n } : one));
+    const nodes = (incoming: typeof exchanges, rttUs: number) => [
+      linkedView(1, [halfAbout(2, { outgoing: recordOf(exchanges, 64) })]),
+      linkedView(2, [reflecting(1, recordOf(incoming, 64))]),
+      linkedView(3, [halfAbout(4)]),
+      linkedView(4, [halfAbout(3, { rtt: { minUs: rttUs, p50Us: rttUs, p95Us: rttUs, p99Us: rttUs } })]),
+    ];
+    const disputes = (views: NodeView[]) =>
+      candidatesOf(views, { ...NO_INPUTS, disputedLinks: true }, at).map(({ disputedLinks }) => disputedLinks);
+    expect(disputes(nodes(other, 10_000))).toEqual([1, 1, 0, 0]);
+    expect(disputes(nodes(exchanges, 90_000))).toEqual([0, 0, 0, 0]);
+  });
+
+  test("counts a job's copies per node, per datacenter and within a latency", () => {
+    const nodes = [
+      view(1, { jobs: ["web-1", "db"] }),
+      view(2, { jobs: ["web-2"], links: [linkReport(1, 1_000), linkReport(3, 1_000)] }),
+      view(3, { links: [linkReport(1, 90_000)] }),
+      view(4, { jobs: ["web-1"], datacenter: "dc2" }),
+      fullView({ name: "node-5", key: 5, workloads: null }),
+    ];
+    const inputs: PolicyInputs = {
+      ...NO_INPUTS,
+      copies: [
+        { by: "node", jobs: ["web-*"] },
+        { by: "datacenter", jobs: ["web-*"] },
+        { by: "link", nearerThanUs: 2_000, jobs: ["db"] },
+      ],
+    };
+    expect(candidatesOf(nodes, inputs, at).map(({ copies }) => copies)).toEqual([
+      [1, 2, 1],
+      [1, 2, 1],
+      [0, 2, 0],
+      [1, 1, undefined],
+      [undefined, undefined, undefined],
+    ]);
+  });
+
+  test("lets decide() choose a node near a service and away from the job's own copies", async () => {
+    const nodes = [
+      view(1, { jobs: ["db"] }),
+      view(2, { links: [linkReport(1, 1_000)], jobs: ["web"] }),
+      view(3, { links: [linkReport(1, 3_000)] }),
+      view(4, { links: [linkReport(1, 90_000)] }),
+    ];
+    const spawn = evaluator({
+      rules: { links: [{ service: "postgres", max_latency_ms: 5 }], anti_affinity: {} },
+      scoring: { link_weight: 1 },
+    });
+    const decision = await decide({
+      nodes,
+      policies: { spawn },
+      nowMs: NOW_MS,
+      request: { job: "web" },
+      services: new Map([["postgres", ["node-1"]]]),
+    });
+    expect(decision.all().map(({ candidate: { node }, place }) => [node, place])).toEqual(
+      [
+        ["node-1", 1],
+        ["node-3", 2],
+        ["node-2", undefined],
+        ["node-4", undefined],
+      ].sort(byPlaceThenKey(nodes)),
+    );
+  });
+
+  /** Sorts by rank, and excluded nodes by public key. */
+  function byPlaceThenKey(nodes: ReturnType<typeof view>[]) {
+    const key = (name: unknown) => nodes.find((node) => node.name === name)?.beacon?.key.hex ?? "";
+    return ([a, placeA]: unknown[], [b, placeB]: unknown[]) =>
+      Number(placeA ?? 99) - Number(placeB ?? 99) || (key(a) < key(b) ? -1 : 1);
+  }
+
+  test("computes a node's price from the destinations of the workload's traffic", () => {
+    const prices = { "same-zone": 0, "other-zone": 10_000, internet: 90_000 } as const;
+    const nodeInZone = (key: number, zone: string | undefined, more: object = {}) =>
+      fullView({
+        name: `node-${String(key)}`,
+        key,
+        view: {
+          state: verifiedState(
+            { node: `node-${String(key)}`, ...(zone === undefined ? {} : { zone }), prices, ...more },
+            identity(key),
+          ),
+        },
+      });
+    const nodes = [
+      nodeInZone(1, "a"),
+      nodeInZone(2, "a"),
+      nodeInZone(3, "b"),
+      nodeInZone(4, undefined),
+      nodeInZone(5, "b", { prices: undefined }),
+    ];
+    const priced = (traffic: PolicyInputs["traffic"]) =>
+      candidatesOf(
+        nodes,
+        { ...NO_INPUTS, traffic },
+        {
+          ...at,
+          services: new Map([
+            ["db", ["node-1"]],
+            ["dbs", ["node-1", "node-3"]],
+          ]),
+        },
+      ).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb);
+    expect(priced(undefined)).toEqual([10_000, 10_000, 10_000, 10_000, 10_000]);
+    expect(priced([{ to: "internet", share: 3 }])).toEqual([90_000, 90_000, 90_000, 90_000, 10_000]);
+    // Traffic to the same node is free.
+    expect(priced([{ to: { service: "db" }, share: 1 }])).toEqual([0, 0, 10_000, 10_000, 10_000]);
+    expect(priced([{ to: { service: "dbs" }, share: 1 }])).toEqual([0, 0, 0, 10_000, 10_000]);
+    expect(
+      priced([
+        { to: { node: "node-1" }, share: 3 },
+        { to: "internet", share: 1 },
+      ]),
+    ).toEqual([22_500, 22_500, 30_000, 30_000, 10_000]);
+    expect(priced([{ to: { service: "nowhere" }, share: 1 }])).toEqual([10_000, 10_000, 10_000, 10_000, 10_000]);
+  });
 });

@@ -1,4 +1,7 @@
-/** Filter, score, order: what each rule of version 2 does, what unknown means, and that nothing depends on chance. */
+/**
+ * Tests how version 2 policies filter, score and order nodes, how they treat unknown values, and that the order is
+ * deterministic.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
@@ -15,9 +18,9 @@ import { fullView, unobserved } from "../../../harness/node-views.js";
 import { NOW_MS } from "../../../harness/records.js";
 
 const names = (decision: Decision) => decision.best(100).map(({ candidate: { node } }) => node);
-const standing = (decision: Decision) =>
+const statusByNode = (decision: Decision) =>
   Object.fromEntries(decision.all().map(({ candidate: { node }, status }) => [node, status]));
-const verdict = (decision: Decision, node: string, rule: string) =>
+const outcomeOf = (decision: Decision, node: string, rule: string) =>
   decision
     .reasonsFor(node)
     ?.flatMap(({ reasons }) => reasons.rules)
@@ -29,7 +32,7 @@ const link = (facts: Partial<LinkFact>): LinkFact => ({
   ...facts,
 });
 
-describe("rules", () => {
+describe("JsonEvaluator rules", () => {
   const rules: [string, object, Partial<Candidate>, Partial<Candidate>][] = [
     ["max_latency_ms", { max_latency_ms: 10 }, { latencyUs: 10_000 }, { latencyUs: 10_001 }],
     ["max_jitter_ms", { max_jitter_ms: 0 }, { jitterUs: 0 }, { jitterUs: 1 }],
@@ -67,7 +70,7 @@ describe("rules", () => {
     ["spread", { spread: { by: "datacenter", max: 2, jobs: ["web"] } }, { copies: [2] }, { copies: [3] }],
   ];
   test.each(rules)(
-    "%s is inclusive, and excludes, ranks last or rejects the unknown by mode",
+    "%s has an inclusive limit, and the mode decides what happens to violations and unknown values",
     async (rule, content, passing, failing) => {
       const unknown = Object.fromEntries(
         Object.keys(passing).map((key) => [
@@ -77,74 +80,74 @@ describe("rules", () => {
       );
       const candidates = [candidate(1, unknown), candidate(2, failing), candidate(3, passing)];
       const enforced = await decideOver(candidates, { spawn: evaluator({ rules: content }) });
-      expect(standing(enforced)).toEqual({ "node-1": "excluded", "node-2": "excluded", "node-3": "eligible" });
-      expect(["node-1", "node-2", "node-3"].map((node) => verdict(enforced, node, rule))).toEqual([
+      expect(statusByNode(enforced)).toEqual({ "node-1": "excluded", "node-2": "excluded", "node-3": "eligible" });
+      expect(["node-1", "node-2", "node-3"].map((node) => outcomeOf(enforced, node, rule))).toEqual([
         "unknown-fails",
         "fail",
         "pass",
       ]);
       const permitted = await decideOver(candidates, { spawn: evaluator({ mode: "permissive", rules: content }) });
-      expect(standing(permitted)).toEqual({ "node-1": "eligible", "node-2": "violating", "node-3": "eligible" });
+      expect(statusByNode(permitted)).toEqual({ "node-1": "eligible", "node-2": "violating", "node-3": "eligible" });
       expect(names(permitted).at(-1)).toBe("node-2");
-      expect(verdict(permitted, "node-1", rule)).toBe("unknown-passes");
+      expect(outcomeOf(permitted, "node-1", rule)).toBe("unknown-passes");
       expect(permitted.applied[0]?.evaluation.violations.get(rule)).toBe(1);
       expect(enforced.applied[0]?.evaluation.violations.get(rule)).toBe(2);
     },
   );
 
-  test("unknown is handled by subject", async () => {
+  test("the setting `unknown` applies to each kind of value separately", async () => {
     const spawn = evaluator({ rules: { max_latency_ms: 10, max_jitter_ms: 10 }, unknown: { latency: "neutral" } });
     const decision = await decideOver([candidate(1, { latencyUs: undefined }), candidate(2, { jitterUs: undefined })], {
       spawn,
     });
-    expect(standing(decision)).toEqual({ "node-1": "eligible", "node-2": "excluded" });
+    expect(statusByNode(decision)).toEqual({ "node-1": "eligible", "node-2": "excluded" });
   });
 
-  test("an unknown value without a rule about it excludes nobody", async () => {
+  test("an unknown value excludes no node if no rule limits it", async () => {
     const decision = await decideOver(
       [candidate(1, { latencyUs: undefined, jitterUs: undefined, reputationPpm: undefined })],
       { spawn: evaluator() },
     );
-    expect(standing(decision)).toEqual({ "node-1": "eligible" });
+    expect(statusByNode(decision)).toEqual({ "node-1": "eligible" });
   });
 
-  test("enforce takes verified records only unless told otherwise, permissive the other way round", async () => {
+  test("verified_only defaults to true in enforce mode and to false in permissive mode", async () => {
     const candidates = [candidate(1), bareCandidate(2)];
-    expect(standing(await decideOver(candidates, { spawn: evaluator() }))["node-2"]).toBe("excluded");
-    expect(standing(await decideOver(candidates, { spawn: evaluator({ verified_only: false }) }))["node-2"]).toBe(
+    expect(statusByNode(await decideOver(candidates, { spawn: evaluator() }))["node-2"]).toBe("excluded");
+    expect(statusByNode(await decideOver(candidates, { spawn: evaluator({ verified_only: false }) }))["node-2"]).toBe(
       "eligible",
     );
-    expect(standing(await decideOver(candidates, { spawn: evaluator({ mode: "permissive" }) }))["node-2"]).toBe(
+    expect(statusByNode(await decideOver(candidates, { spawn: evaluator({ mode: "permissive" }) }))["node-2"]).toBe(
       "eligible",
     );
     expect(
-      standing(await decideOver(candidates, { spawn: evaluator({ mode: "permissive", verified_only: true }) }))[
+      statusByNode(await decideOver(candidates, { spawn: evaluator({ mode: "permissive", verified_only: true }) }))[
         "node-2"
       ],
     ).toBe("violating");
   });
 
-  test("a node that was caught lying is no candidate like others in any mode, and a dead one is none at all", async () => {
+  test("in permissive mode, a node with a rejected key is violating and a dead node is excluded", async () => {
     const candidates = [candidate(1, { trust: "pin-conflict" }), candidate(2, { alive: false }), candidate(3)];
     const decision = await decideOver(candidates, { spawn: evaluator({ mode: "permissive" }) });
-    expect(standing(decision)).toEqual({ "node-1": "violating", "node-2": "excluded", "node-3": "eligible" });
+    expect(statusByNode(decision)).toEqual({ "node-1": "violating", "node-2": "excluded", "node-3": "eligible" });
   });
 
-  test("a disputed link is unknown, refused or believed, as the policy says", async () => {
+  test("a disputed link is unknown, rejected or accepted, as the setting `disputed` says", async () => {
     const disputed = [
       candidate(1, { links: [link({ state: "disputed", latencyUs: 1_000 })] }),
       candidate(2, { links: [link({ latencyUs: 2_000 })] }),
     ];
     const links = [{ node: "db", max_latency_ms: 5 }];
     const of = async (content: object) =>
-      standing(await decideOver(disputed, { spawn: evaluator({ rules: { links }, ...content }) }))["node-1"];
+      statusByNode(await decideOver(disputed, { spawn: evaluator({ rules: { links }, ...content }) }))["node-1"];
     expect(await of({})).toBe("excluded");
     expect(await of({ unknown: { link: "neutral" } })).toBe("eligible");
     expect(await of({ unknown: { link: "neutral" }, disputed: "reject" })).toBe("excluded");
     expect(await of({ disputed: "accept" })).toBe("eligible");
   });
 
-  test("the declared reputation counts only where the policy asks for it", async () => {
+  test("the self-reported reputation counts only if the policy asks for it", async () => {
     const claims = [candidate(1, { reputationPpm: undefined, declaredReputationPpm: 1_000_000 })];
     const rules = { min_reputation_score: 0.9 };
     expect(names(await decideOver(claims, { spawn: evaluator({ rules }) }))).toEqual([]);
@@ -154,7 +157,7 @@ describe("rules", () => {
   });
 });
 
-describe("scores", () => {
+describe("JsonEvaluator scores", () => {
   const scores = async (candidates: Candidate[], scoring: object, more: object = {}) =>
     Object.fromEntries(
       (await decideOver(candidates, { spawn: evaluator({ scoring, ...more }) }))
@@ -162,7 +165,7 @@ describe("scores", () => {
         .map((r) => [r.candidate.node, r.scorePpm]),
     );
 
-  test("prices of half a cent and two cents are far apart where they are the best and the worst", async () => {
+  test("scales prices between the cheapest and the most expensive candidate", async () => {
     const candidates = [
       candidate(1, { priceMicroUsdPerGb: 5_000 }),
       candidate(2, { priceMicroUsdPerGb: 20_000 }),
@@ -174,7 +177,7 @@ describe("scores", () => {
       "node-3": 800_000,
     });
   });
-  test("scales are made over those that pass: an outlier that was excluded squeezes nobody", async () => {
+  test("scales over the nodes that pass the rules, so an outlier does not compress the scale", async () => {
     const candidates = [
       candidate(1, { latencyUs: 10_000 }),
       candidate(2, { latencyUs: 40_000 }),
@@ -188,13 +191,13 @@ describe("scores", () => {
       await scores(candidates, { latency_weight: 1 }, { rules: { max_latency_ms: 100 }, mode: "permissive" }),
     ).toMatchObject({ "node-1": 1_000_000, "node-2": 0, "node-3": 0 });
   });
-  test("no workload feels a difference of 0.03 ms: a scale has a least width", async () => {
+  test("gives a scale a minimum width, so 0.03 ms hardly changes the score", async () => {
     const near = [candidate(1, { latencyUs: 344 }), candidate(2, { latencyUs: 373 })];
     expect(await scores(near, { latency_weight: 1 })).toEqual({ "node-1": 1_000_000, "node-2": 998_840 });
     const rated = [candidate(1, { reputationPpm: 110_000 }), candidate(2, { reputationPpm: 100_000 })];
     expect(await scores(rated, { reputation_weight: 1 })).toEqual({ "node-1": 220_000, "node-2": 200_000 });
   });
-  test("a given range is fixed, clamped, and may point the other way", async () => {
+  test("uses a configured range as a fixed, clamped scale, which can be reversed", async () => {
     const candidates = [
       candidate(1, { queueDepth: 5 }),
       candidate(2, { queueDepth: 15 }),
@@ -211,7 +214,7 @@ describe("scores", () => {
       "node-3": 1_000_000,
     });
   });
-  test("the unknown scores 0 where it is rejected and 0.5 where it is neutral", async () => {
+  test("scores an unknown value 0 with `reject` and 0.5 with `neutral`", async () => {
     const candidates = [candidate(1), candidate(2, { latencyUs: undefined })];
     expect(await scores(candidates, { latency_weight: 1 })).toEqual({ "node-1": 1_000_000, "node-2": 0 });
     expect(await scores(candidates, { latency_weight: 1 }, { unknown: { latency: "neutral" } })).toEqual({
@@ -219,7 +222,7 @@ describe("scores", () => {
       "node-2": 500_000,
     });
   });
-  test("jitter, loss, links and spread have weights", async () => {
+  test("applies the weights of jitter, loss, links and spread", async () => {
     const near = {
       jitterUs: 0,
       lossPpm: 0,
@@ -243,9 +246,9 @@ describe("scores", () => {
       (await decideOver([candidate(1, near)], { spawn: evaluator({ rules, scoring: { link_weight: 1 } }) })).reasonsFor(
         "node-1",
       ) ?? [];
-    expect(first?.reasons.terms).toMatchObject([{ value: 2_000 }]); // the farther of the two
+    expect(first?.reasons.terms).toMatchObject([{ value: 2_000 }]); // The farther of the two targets counts.
   });
-  test("preferences decide between equal scores in their order, and fewer decimals make more of them", async () => {
+  test("breaks ties by the preferences in order, and `decimals` sets which scores are tied", async () => {
     const candidates = [
       candidate(1, { priceMicroUsdPerGb: 10_100, jitterUs: 5_000 }),
       candidate(2, { priceMicroUsdPerGb: 10_000, jitterUs: 9_000 }),
@@ -260,8 +263,8 @@ describe("scores", () => {
   });
 });
 
-describe("two policies", () => {
-  test("the candidates satisfy both, and the score is the spawn's", async () => {
+describe("decide with two policies", () => {
+  test("applies the rules of both, and takes the score from the spawn policy", async () => {
     const candidates = [
       candidate(1, { latencyUs: 5_000, priceMicroUsdPerGb: 30_000 }),
       candidate(2, { latencyUs: 9_000, priceMicroUsdPerGb: 20_000 }),
@@ -278,7 +281,7 @@ describe("two policies", () => {
     ]);
   });
 
-  test("a spawn's policy never loosens the cluster's, whatever either says", async () => {
+  test("never lets the spawn policy improve a status from the cluster policy", async () => {
     const content = fc.record({
       mode: fc.constantFrom("enforce", "permissive"),
       rules: fc.record(
@@ -295,8 +298,10 @@ describe("two policies", () => {
     await fc.assert(
       fc.asyncProperty(content, content, fc.array(someFacts(), { maxLength: 8 }), async (cluster, spawn, facts) => {
         const candidates = facts.map((own, i) => candidate(i + 1, own));
-        const alone = standing(await decideOver(candidates, { cluster: evaluator(cluster) }));
-        const both = standing(await decideOver(candidates, { cluster: evaluator(cluster), spawn: evaluator(spawn) }));
+        const alone = statusByNode(await decideOver(candidates, { cluster: evaluator(cluster) }));
+        const both = statusByNode(
+          await decideOver(candidates, { cluster: evaluator(cluster), spawn: evaluator(spawn) }),
+        );
         for (const node of Object.keys(alone)) {
           expect(rank[both[node] ?? "eligible"]).toBeGreaterThanOrEqual(rank[alone[node] ?? "excluded"]);
         }
@@ -305,62 +310,66 @@ describe("two policies", () => {
   });
 });
 
-test("no match under enforce is an error that lists each node's broken rules with value and limit", async () => {
-  const spawn = evaluator({
-    name: "strict",
-    rules: { max_latency_ms: 100, max_price_per_gb: 0.01, required_capabilities: ["gpu"] },
+describe("requireMatch", () => {
+  test("throws an error that lists each node's broken rules with value and limit", async () => {
+    const spawn = evaluator({
+      name: "strict",
+      rules: { max_latency_ms: 100, max_price_per_gb: 0.01, required_capabilities: ["gpu"] },
+    });
+    const decision = await decideOver(
+      [
+        candidate(1, { latencyUs: 120_000, capabilities: ["gpu"] }),
+        candidate(2, { latencyUs: undefined, priceMicroUsdPerGb: 25_000, capabilities: ["vm"] }),
+      ],
+      { spawn },
+    );
+    expect(decision.best(1)).toEqual([]);
+    expect(() => requireMatch(decision)).toThrow(NoMatchError);
+    expect(() => requireMatch(decision)).toThrow(
+      "no node satisfies policy strict; nothing is placed\n" +
+        "node-1: max_latency_ms: 120 ms > 100 ms\n" +
+        "node-2: required_capabilities: missing gpu; max_latency_ms: unknown (at most 100 ms); max_price_per_gb: $0.025/GB > $0.01/GB",
+    );
   });
-  const decision = await decideOver(
-    [
-      candidate(1, { latencyUs: 120_000, capabilities: ["gpu"] }),
-      candidate(2, { latencyUs: undefined, priceMicroUsdPerGb: 25_000, capabilities: ["vm"] }),
-    ],
-    { spawn },
-  );
-  expect(decision.best(1)).toEqual([]);
-  expect(() => requireMatch(decision)).toThrow(NoMatchError);
-  expect(() => requireMatch(decision)).toThrow(
-    "no node satisfies policy strict; nothing is placed\n" +
-      "node-1: max_latency_ms: 120 ms > 100 ms\n" +
-      "node-2: required_capabilities: missing gpu; max_latency_ms: unknown (at most 100 ms); max_price_per_gb: $0.025/GB > $0.01/GB",
-  );
 });
 
-test("the order is the same whatever order the nodes came in, and the best few are its beginning", async () => {
-  await fc.assert(
-    fc.asyncProperty(
-      fc.array(someFacts(), { minLength: 1, maxLength: 12 }),
-      fc.infiniteStream(fc.nat()),
-      fc.nat({ max: 5 }),
-      async (facts, random, count) => {
-        const candidates = facts.map((own, i) => candidate(i + 1, own));
-        const shuffled = candidates
-          .map((own) => ({ own, at: random.next().value as number }))
-          .sort((a, b) => a.at - b.at)
-          .map(({ own }) => own);
-        const spawn = () =>
-          evaluator({
-            mode: "permissive",
-            rules: { max_latency_ms: 15 },
-            scoring: { latency_weight: 1, price_weight: 1, decimals: 1, prefer: ["high_reputation"] },
-          });
-        const [one, other] = [
-          await decideOver(candidates, { spawn: spawn() }),
-          await decideOver(shuffled, { spawn: spawn() }),
-        ];
-        expect(other.all()).toEqual(one.all());
-        expect(other.best(count)).toEqual(
-          one
-            .all()
-            .slice(0, count)
-            .filter(({ status }) => status !== "excluded"),
-        );
-      },
-    ),
-  );
+describe("Decision", () => {
+  test("orders nodes independently of the input order, and best() returns the start of all()", async () => {
+    await fc.assert(
+      fc.asyncProperty(
+        fc.array(someFacts(), { minLength: 1, maxLength: 12 }),
+        fc.infiniteStream(fc.nat()),
+        fc.nat({ max: 5 }),
+        async (facts, random, count) => {
+          const candidates = facts.map((own, i) => candidate(i + 1, own));
+          const shuffled = candidates
+            .map((own) => ({ own, at: random.next().value as number }))
+            .sort((a, b) => a.at - b.at)
+            .map(({ own }) => own);
+          const spawn = () =>
+            evaluator({
+              mode: "permissive",
+              rules: { max_latency_ms: 15 },
+              scoring: { latency_weight: 1, price_weight: 1, decimals: 1, prefer: ["high_reputation"] },
+            });
+          const [one, other] = [
+            await decideOver(candidates, { spawn: spawn() }),
+            await decideOver(shuffled, { spawn: spawn() }),
+          ];
+          expect(other.all()).toEqual(one.all());
+          expect(other.best(count)).toEqual(
+            one
+              .all()
+              .slice(0, count)
+              .filter(({ status }) => status !== "excluded"),
+          );
+        },
+      ),
+    );
+  });
 });
 
-describe("as long as not every node can have a reputation", () => {
+describe("decide while the cluster is too small or too young for reputations", () => {
   const nodes = (scored: number, count = 3, sequence = 61) =>
     Array.from({ length: count }, (_, i) =>
       fullView({ name: `node-${String(i + 1)}`, key: i + 1, beacon: { sequence } }),
@@ -372,7 +381,7 @@ describe("as long as not every node can have a reputation", () => {
       nowMs: NOW_MS,
     });
 
-  test("a minimum excludes nobody, and the first that have one are not better for it; from then on it counts", async () => {
+  test("ignores reputations in rules and scores until the warm-up is over", async () => {
     const among = async (sequence: number, content: object) =>
       decide({ nodes: nodes(1, 4, sequence), policies: { spawn: evaluator(content) }, nowMs: NOW_MS });
     const minimum = {
@@ -382,7 +391,7 @@ describe("as long as not every node can have a reputation", () => {
     const scores = (decision: Decision) => decision.all().map(({ scorePpm }) => scorePpm);
     expect((await among(60, minimum)).count("eligible")).toBe(4);
     expect(new Set(scores(await among(60, minimum))).size).toBe(1);
-    expect(standing(await among(61, minimum))).toEqual({
+    expect(statusByNode(await among(61, minimum))).toEqual({
       "node-1": "eligible",
       "node-2": "excluded",
       "node-3": "excluded",
@@ -390,7 +399,7 @@ describe("as long as not every node can have a reputation", () => {
     });
     expect(new Set(scores(await among(61, { mode: "permissive", ...minimum }))).size).toBe(2);
   });
-  test("that is so with fewer than four nodes, or if all have just started: a group that withholds its observations opens nothing", async () => {
+  test("ignores them only with under four nodes or during the warm-up, not if observations are withheld", async () => {
     const eligible = async (all: ReturnType<typeof nodes>) =>
       (
         await decide({
@@ -404,16 +413,16 @@ describe("as long as not every node can have a reputation", () => {
       await eligible(nodes(0, 4, 60)),
       await eligible([...nodes(0, 4, 60).slice(1), ...nodes(0, 1)]),
     ]).toEqual([0, 4, 0]);
-    // With more nodes it takes longer until all have observed each other.
+    // A larger cluster needs longer until all nodes have observed each other.
     expect([await eligible(nodes(0, 50, 150)), await eligible(nodes(0, 50, 151))]).toEqual([50, 0]);
   });
-  test("it does if the policy says so, and then the number of nodes that it needs is named", async () => {
+  test("excludes nodes if unknown.reputation is `reject`, and says how many nodes a reputation needs", async () => {
     const decision = await of(0, { unknown: { reputation: "reject" } });
     expect(() => requireMatch(decision)).toThrow(
       "min_reputation_score: unknown (at least 0.9; it has no reputation yet, which takes at least 4 nodes and a few minutes)",
     );
   });
-  test("every packaged policy accepts three nodes that have just started", async () => {
+  test("accepts three new nodes under every packaged policy", async () => {
     const folder = join(projectRoot(), "nomad/policies");
     for (const name of readdirSync(folder).filter((file) => file.endsWith(".json"))) {
       const spawn = new JsonEvaluator(policyFile(JSON.parse(readFileSync(join(folder, name), "utf8")) as object));
@@ -423,13 +432,13 @@ describe("as long as not every node can have a reputation", () => {
       }).toEqual({ name, eligible: 3 });
     }
   });
-  test("the record says so, and replays", async () => {
+  test("makes a record that replays", async () => {
     const record = buildDecisionRecord(await of(0), { node: "node-1", datacenter: "dc1" });
     expect(await replay(DECISION.decode(DECISION.encode(record)))).toMatchObject({ ok: true, same: true });
   });
 });
 
-describe("after a failure", () => {
+describe("decide during failover", () => {
   const rules = { max_latency_ms: 5, max_price_per_gb: 0.01, required_capabilities: ["vm"] };
   const candidates = [
     candidate(1, { latencyUs: 6_000, priceMicroUsdPerGb: 20_000 }),
@@ -447,15 +456,15 @@ describe("after a failure", () => {
       ),
     );
 
-  test("limits only order the nodes: first those that break none, then those that break the fewest", async () => {
+  test("uses limits only to order the nodes, by the number of broken rules", async () => {
     expect(await order({})).toEqual(["node-2", "node-1"]);
     expect(await order({}, [candidate(6, { latencyUs: 5_000 })])).toEqual(["node-6", "node-2", "node-1"]);
   });
-  test("but not those that the policy names in move", async () => {
+  test("still excludes nodes by the rules that `move` lists", async () => {
     expect(await order({ move: ["max_price_per_gb"] })).toEqual(["node-2"]);
     expect(await order({ move: ["max_latency_ms"] })).toEqual([]);
   });
-  test("the record says so, and replays", async () => {
+  test("makes a record that counts the violating nodes and replays", async () => {
     const decision = await decideOver(
       candidates,
       { cluster: evaluator(), spawn: evaluator({ rules }) },
@@ -467,8 +476,8 @@ describe("after a failure", () => {
   });
 });
 
-describe("among equal nodes", () => {
-  /** All differences are within what is measured wrongly, or what no workload feels. */
+describe("Ranking of tied nodes", () => {
+  /** The candidates differ only by amounts that are too small to count. */
   const noisy = (n: number, more: Partial<Candidate> = {}) =>
     candidate(n, {
       latencyUs: 300 + n * 50,
@@ -480,7 +489,7 @@ describe("among equal nodes", () => {
   const first = async (candidates: Candidate[], job = "web", content: object = {}) =>
     (await decideOver(candidates, { spawn: evaluator(content) }, { job })).best(1)[0]?.candidate.node;
 
-  test("what is free decides, by the scarcer of CPU and memory in steps of 10 %, then the number of workloads", async () => {
+  test("prefers more free CPU or memory, whichever is scarcer, in steps of 10 %, and then fewer workloads", async () => {
     const free = (n: number, freeCpuPpm: number, freeMemoryPpm: number, workloadCount = 9) =>
       noisy(n, { freeCpuPpm, freeMemoryPpm, workloadCount });
     expect(await first([free(1, 900_000, 200_000), free(2, 310_000, 350_000), free(3, 290_000, 900_000)])).toBe(
@@ -490,16 +499,16 @@ describe("among equal nodes", () => {
       await first([free(1, 390_000, 390_000, 2), free(2, 310_000, 310_000, 1), free(3, 310_000, 310_000, 3)]),
     ).toBe("node-2");
   });
-  test("a node whose load is unknown is not taken for an empty one", async () => {
+  test("does not treat a node with unknown load as empty", async () => {
     expect(await first([noisy(1), noisy(2, { freeCpuPpm: 0, workloadCount: 50 }), noisy(3)])).toBe("node-2");
     expect(await first([noisy(1), noisy(2, { workloadCount: 50 }), noisy(3)])).toBe("node-2");
   });
-  test("otherwise each job has an order of its own, so that no node is always the first", async () => {
+  test("orders fully tied nodes differently for each job, so that no node is always first", async () => {
     const all = [1, 2, 3, 4, 5].map((n) => noisy(n));
     const firsts = await Promise.all(Array.from({ length: 500 }, (_, i) => first(all, `ibrl-${String(i)}`)));
     for (const { node } of all) expect(firsts.filter((name) => name === node).length).toBeGreaterThan(70);
   });
-  test("a preference counts only if the nodes clearly differ in it", async () => {
+  test("applies a preference only if the nodes clearly differ in it", async () => {
     const scoring = { price_weight: 1, prefer: ["low_latency"] };
     expect(await first([noisy(1, { workloadCount: 1 }), noisy(2, { workloadCount: 0 })], "web", { scoring })).toBe(
       "node-2",
@@ -510,7 +519,7 @@ describe("among equal nodes", () => {
       }),
     ).toBe("node-1");
   });
-  test("the decision names what put one node before another", async () => {
+  test("decidedBy names the key that orders two nodes", async () => {
     const { ranking } = await decideOver(
       [
         noisy(1, { workloadCount: 1 }),

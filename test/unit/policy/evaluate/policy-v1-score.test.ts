@@ -1,4 +1,4 @@
-/** The ancestor's files score as the ancestor's formula says, node by node. */
+/** Tests that version 1 policy files score nodes by the formula of Vistara Hypercore. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
@@ -15,10 +15,10 @@ interface Node {
 type Weights = [latency: number, price: number, reputation: number, queue: number];
 
 /**
- * reference: Wl·max(0, 1−latency/200) + Wp·max(0, 1−price) + Wr·reputation + Wq·max(0, 1−queue/100); all zero: 0.25
- * each.
+ * Computes the reference score: Wl·max(0, 1−latency/200) + Wp·max(0, 1−price) + Wr·reputation + Wq·max(0, 1−queue/100).
+ * If all weights are zero, each is 0.25.
  */
-function ancestorScore({ latencyMs, price, reputation, queue }: Node, weights: Weights): number {
+function referenceScore({ latencyMs, price, reputation, queue }: Node, weights: Weights): number {
   const [l, p, r, q] = weights.every((w) => w === 0) ? [0.25, 0.25, 0.25, 0.25] : weights;
   return (
     l * Math.max(0, 1 - latencyMs / 200) +
@@ -66,157 +66,160 @@ const facts = ({ latencyMs, price, reputation, queue }: Node) => ({
   queueDepth: queue,
 });
 
-test.each(WEIGHTS.flatMap((weights) => NODES.map((node) => [node, weights] as const)))(
-  "%j by weights %j",
-  async (node, weights) => {
-    const decision = await decideOver([candidate(1, facts(node))], { spawn: file(weights) });
-    const scorePpm = decision.best(1)[0]?.scorePpm ?? Number.NaN;
-    // 1 - x/200 and (200 - x)/200 may fall on two sides of a half: one millionth.
-    expect(Math.abs(scorePpm - ancestorScore(node, weights) * 1e6)).toBeLessThan(1);
-  },
-);
-
-test("the order is that of the formula", async () => {
-  for (const weights of WEIGHTS) {
-    const decision = await decideOver(
-      NODES.map((node, i) => candidate(i + 1, facts(node))),
-      { spawn: file(weights) },
-    );
-    const scores = decision
-      .all()
-      .map(({ candidate: { node } }) => ancestorScore(NODES[Number(node.slice(5)) - 1] as Node, weights));
-    expect(scores).toEqual([...scores].sort((a, b) => b - a));
-  }
-});
-
-test("permissive gives a node without a beacon 0.5, enforce gives it nothing", async () => {
-  const [permissive] = (await decideOver([bareCandidate(1)], { spawn: file([3, 2, 1, 0], "permissive") })).best(1);
-  expect(permissive).toMatchObject({ status: "eligible", scorePpm: 500_000 });
-  expect((await decideOver([bareCandidate(1)], { spawn: file([3, 2, 1, 0]) })).best(1)).toEqual([]);
-});
-
-test("a zero limit is no limit, and limits are inclusive", async () => {
-  const rules = {
-    max_latency_ms: 12.35,
-    max_jitter_ms: 0,
-    max_packet_loss: 0,
-    max_queue_depth: 3,
-    max_price_per_gb: 0.01,
-    min_reputation_score: 0.9,
-    required_capabilities: ["vm"],
-  };
-  const at = {
-    latencyUs: 12_350,
-    jitterUs: 5e6,
-    lossPpm: 1e6,
-    queueDepth: 3,
-    priceMicroUsdPerGb: 10_000,
-    reputationPpm: 900_000,
-  };
-  const over = [
-    { latencyUs: 12_351 },
-    { queueDepth: 4 },
-    { priceMicroUsdPerGb: 10_001 },
-    { reputationPpm: 899_999 },
-    { capabilities: ["container"] },
-  ];
-  const candidates = [candidate(1, at), ...over.map((more, i) => candidate(i + 2, { ...at, ...more }))];
-  const decision = await decideOver(candidates, {
-    spawn: new JsonEvaluator(policyFile({ name: "old", mode: "enforce", rules })),
-  });
-  expect(decision.all().map(({ candidate: { node }, status }) => `${node} ${status}`)).toEqual([
-    "node-1 eligible",
-    ...over.map((_, i) => `node-${String(i + 2)} excluded`),
-  ]);
-});
-
-test("prefer_* breaks ties, latency first", async () => {
-  const same = { latencyUs: 400_000, priceMicroUsdPerGb: 2_000_000 }; // both off the scales: the scores are equal
-  const candidates = [
-    candidate(1, same),
-    candidate(2, { ...same, priceMicroUsdPerGb: 1_500_000 }),
-    candidate(3, { ...same, latencyUs: 300_000, priceMicroUsdPerGb: 3_000_000 }),
-  ];
-  const order = async (rules: object) =>
-    (await decideOver(candidates, { spawn: new JsonEvaluator(policyFile({ name: "old", mode: "enforce", rules })) }))
-      .all()
-      .map(({ candidate: { node } }) => node);
-  expect(await order({ prefer_low_price: true })).toEqual(["node-2", "node-1", "node-3"]);
-  expect(await order({ prefer_low_price: true, prefer_low_latency: true })).toEqual(["node-3", "node-2", "node-1"]);
-});
-
-const OLD = [
-  {
-    name: "balanced",
-    mode: "enforce",
-    rules: { max_latency_ms: 150, max_packet_loss: 2, max_queue_depth: 60, min_reputation_score: 0.5 },
-    scoring: { latency_weight: 0.3, price_weight: 0.25, reputation_weight: 0.25, queue_weight: 0.2 },
-  },
-  {
-    name: "cost-optimized",
-    mode: "enforce",
-    rules: { max_price_per_gb: 0.02, max_latency_ms: 400, max_packet_loss: 5, prefer_low_price: true },
-    scoring: { latency_weight: 0.1, price_weight: 0.7, reputation_weight: 0.1, queue_weight: 0.1 },
-  },
-  {
-    name: "high-trust",
-    mode: "enforce",
-    rules: { min_reputation_score: 0.9, max_packet_loss: 0.5, max_queue_depth: 40, prefer_high_reputation: true },
-    scoring: { latency_weight: 0.15, price_weight: 0.05, reputation_weight: 0.7, queue_weight: 0.1 },
-  },
-  {
-    name: "low-latency",
-    mode: "enforce",
-    rules: {
-      max_latency_ms: 30,
-      max_jitter_ms: 5,
-      max_packet_loss: 0.5,
-      max_queue_depth: 20,
-      prefer_low_latency: true,
+describe("JsonEvaluator with a version 1 policy", () => {
+  test.each(WEIGHTS.flatMap((weights) => NODES.map((node) => [node, weights] as const)))(
+    "scores %j with weights %j by the reference formula",
+    async (node, weights) => {
+      const decision = await decideOver([candidate(1, facts(node))], { spawn: file(weights) });
+      const scorePpm = decision.best(1)[0]?.scorePpm ?? Number.NaN;
+      // The forms 1 - x/200 and (200 - x)/200 can round differently, by one millionth.
+      expect(Math.abs(scorePpm - referenceScore(node, weights) * 1e6)).toBeLessThan(1);
     },
-    scoring: { latency_weight: 0.7, price_weight: 0.05, reputation_weight: 0.1, queue_weight: 0.15 },
-  },
-  {
-    name: "permissive",
-    mode: "permissive",
-    rules: { max_latency_ms: 250, max_packet_loss: 10 },
-    scoring: { latency_weight: 0.25, price_weight: 0.25, reputation_weight: 0.25, queue_weight: 0.25 },
-  },
-];
-
-test.each(OLD)("the packaged policy $name decides as its file for Vistara Hypercore did", async (old) => {
-  const text = readFileSync(join(projectRoot(), "nomad/policies", `${old.name}.json`), "utf8");
-  const packaged = new JsonEvaluator(policyFile(JSON.parse(text) as object));
-  const former = new JsonEvaluator(policyFile(old));
-  const known = (max: number) => fc.option(fc.integer({ min: 0, max }), { nil: undefined, freq: 9 });
-  const host = fc.record({
-    latencyUs: known(300_000),
-    jitterUs: known(8_000),
-    lossPpm: known(30_000),
-    queueDepth: known(120),
-    priceMicroUsdPerGb: known(1_200_000),
-    reputationPpm: known(1_000_000),
-  });
-  await fc.assert(
-    fc.asyncProperty(fc.array(host, { minLength: 1, maxLength: 6 }), async (hosts) => {
-      const candidates = [...hosts.map((one, i) => candidate(i + 1, one)), bareCandidate(9)];
-      const [now, before] = await Promise.all(
-        [packaged, former].map(async (spawn) =>
-          (await decideOver(candidates, { spawn })).all().map(({ place, status, scorePpm, candidate: { node } }) => ({
-            node,
-            place,
-            status,
-            scorePpm,
-          })),
-        ),
-      );
-      // A mean is divided by the sum of the weights, which rounds once more: one millionth.
-      for (const [i, { scorePpm, ...one }] of (now ?? []).entries()) {
-        const { scorePpm: formerPpm = Number.NaN, ...other } = before?.[i] ?? {};
-        expect(one).toEqual(other);
-        expect(Math.abs(scorePpm - formerPpm)).toBeLessThanOrEqual(1);
-      }
-    }),
-    { seed: 36 }, // a score can be that millionth from being equal to the best one
   );
+
+  test("orders nodes as the reference formula does", async () => {
+    for (const weights of WEIGHTS) {
+      const decision = await decideOver(
+        NODES.map((node, i) => candidate(i + 1, facts(node))),
+        { spawn: file(weights) },
+      );
+      const scores = decision
+        .all()
+        .map(({ candidate: { node } }) => referenceScore(NODES[Number(node.slice(5)) - 1] as Node, weights));
+      expect(scores).toEqual([...scores].sort((a, b) => b - a));
+    }
+  });
+
+  test("scores a node without a beacon 0.5 in permissive mode, and excludes it in enforce mode", async () => {
+    const [permissive] = (await decideOver([bareCandidate(1)], { spawn: file([3, 2, 1, 0], "permissive") })).best(1);
+    expect(permissive).toMatchObject({ status: "eligible", scorePpm: 500_000 });
+    expect((await decideOver([bareCandidate(1)], { spawn: file([3, 2, 1, 0]) })).best(1)).toEqual([]);
+  });
+
+  test("treats a zero limit as no limit, and other limits as inclusive", async () => {
+    const rules = {
+      max_latency_ms: 12.35,
+      max_jitter_ms: 0,
+      max_packet_loss: 0,
+      max_queue_depth: 3,
+      max_price_per_gb: 0.01,
+      min_reputation_score: 0.9,
+      required_capabilities: ["vm"],
+    };
+    const at = {
+      latencyUs: 12_350,
+      jitterUs: 5e6,
+      lossPpm: 1e6,
+      queueDepth: 3,
+      priceMicroUsdPerGb: 10_000,
+      reputationPpm: 900_000,
+    };
+    const over = [
+      { latencyUs: 12_351 },
+      { queueDepth: 4 },
+      { priceMicroUsdPerGb: 10_001 },
+      { reputationPpm: 899_999 },
+      { capabilities: ["container"] },
+    ];
+    const candidates = [candidate(1, at), ...over.map((more, i) => candidate(i + 2, { ...at, ...more }))];
+    const decision = await decideOver(candidates, {
+      spawn: new JsonEvaluator(policyFile({ name: "old", mode: "enforce", rules })),
+    });
+    expect(decision.all().map(({ candidate: { node }, status }) => `${node} ${status}`)).toEqual([
+      "node-1 eligible",
+      ...over.map((_, i) => `node-${String(i + 2)} excluded`),
+    ]);
+  });
+
+  test("breaks ties by prefer_*, with latency first", async () => {
+    // Both values are beyond the scales, so the scores are equal.
+    const same = { latencyUs: 400_000, priceMicroUsdPerGb: 2_000_000 };
+    const candidates = [
+      candidate(1, same),
+      candidate(2, { ...same, priceMicroUsdPerGb: 1_500_000 }),
+      candidate(3, { ...same, latencyUs: 300_000, priceMicroUsdPerGb: 3_000_000 }),
+    ];
+    const order = async (rules: object) =>
+      (await decideOver(candidates, { spawn: new JsonEvaluator(policyFile({ name: "old", mode: "enforce", rules })) }))
+        .all()
+        .map(({ candidate: { node } }) => node);
+    expect(await order({ prefer_low_price: true })).toEqual(["node-2", "node-1", "node-3"]);
+    expect(await order({ prefer_low_price: true, prefer_low_latency: true })).toEqual(["node-3", "node-2", "node-1"]);
+  });
+
+  const VERSION_1_POLICIES = [
+    {
+      name: "balanced",
+      mode: "enforce",
+      rules: { max_latency_ms: 150, max_packet_loss: 2, max_queue_depth: 60, min_reputation_score: 0.5 },
+      scoring: { latency_weight: 0.3, price_weight: 0.25, reputation_weight: 0.25, queue_weight: 0.2 },
+    },
+    {
+      name: "cost-optimized",
+      mode: "enforce",
+      rules: { max_price_per_gb: 0.02, max_latency_ms: 400, max_packet_loss: 5, prefer_low_price: true },
+      scoring: { latency_weight: 0.1, price_weight: 0.7, reputation_weight: 0.1, queue_weight: 0.1 },
+    },
+    {
+      name: "high-trust",
+      mode: "enforce",
+      rules: { min_reputation_score: 0.9, max_packet_loss: 0.5, max_queue_depth: 40, prefer_high_reputation: true },
+      scoring: { latency_weight: 0.15, price_weight: 0.05, reputation_weight: 0.7, queue_weight: 0.1 },
+    },
+    {
+      name: "low-latency",
+      mode: "enforce",
+      rules: {
+        max_latency_ms: 30,
+        max_jitter_ms: 5,
+        max_packet_loss: 0.5,
+        max_queue_depth: 20,
+        prefer_low_latency: true,
+      },
+      scoring: { latency_weight: 0.7, price_weight: 0.05, reputation_weight: 0.1, queue_weight: 0.15 },
+    },
+    {
+      name: "permissive",
+      mode: "permissive",
+      rules: { max_latency_ms: 250, max_packet_loss: 10 },
+      scoring: { latency_weight: 0.25, price_weight: 0.25, reputation_weight: 0.25, queue_weight: 0.25 },
+    },
+  ];
+
+  test.each(VERSION_1_POLICIES)("decides like the packaged version 2 policy $name", async (old) => {
+    const text = readFileSync(join(projectRoot(), "nomad/policies", `${old.name}.json`), "utf8");
+    const packaged = new JsonEvaluator(policyFile(JSON.parse(text) as object));
+    const former = new JsonEvaluator(policyFile(old));
+    const known = (max: number) => fc.option(fc.integer({ min: 0, max }), { nil: undefined, freq: 9 });
+    const host = fc.record({
+      latencyUs: known(300_000),
+      jitterUs: known(8_000),
+      lossPpm: known(30_000),
+      queueDepth: known(120),
+      priceMicroUsdPerGb: known(1_200_000),
+      reputationPpm: known(1_000_000),
+    });
+    await fc.assert(
+      fc.asyncProperty(fc.array(host, { minLength: 1, maxLength: 6 }), async (hosts) => {
+        const candidates = [...hosts.map((one, i) => candidate(i + 1, one)), bareCandidate(9)];
+        const [now, before] = await Promise.all(
+          [packaged, former].map(async (spawn) =>
+            (await decideOver(candidates, { spawn })).all().map(({ place, status, scorePpm, candidate: { node } }) => ({
+              node,
+              place,
+              status,
+              scorePpm,
+            })),
+          ),
+        );
+        // A mean is divided by the sum of the weights, which can change the rounding by one millionth.
+        for (const [i, { scorePpm, ...one }] of (now ?? []).entries()) {
+          const { scorePpm: formerPpm = Number.NaN, ...other } = before?.[i] ?? {};
+          expect(one).toEqual(other);
+          expect(Math.abs(scorePpm - formerPpm)).toBeLessThanOrEqual(1);
+        }
+      }),
+      { seed: 36 }, // The seed is fixed because that millionth can decide whether a score ties with the best.
+    );
+  });
 });

@@ -1,4 +1,6 @@
-/** Policy files: what loads, what is refused and in which words, and that the JSON Schema refuses the same. */
+/**
+ * Tests which policy files load, the messages for those that do not, and that the JSON Schema agrees with the parser.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
@@ -20,7 +22,7 @@ const validate = new Ajv2020({ strict: true, strictRequired: false, allowUnionTy
   policySchema(),
 );
 
-describe("each wrong field is named with its path and what would be right", () => {
+describe("readPolicy with an invalid file", () => {
   const wrong: [string, unknown, RegExp][] = [
     ["no object", [], /^: must contain an object with name,/],
     ["nothing", {}, /^name: is missing\. Use a text/],
@@ -120,7 +122,7 @@ describe("each wrong field is named with its path and what would be right", () =
       /^scoring\.ranges\.latency_ms\.worst: is missing/,
     ],
   ];
-  test.each(wrong)("%s", (_, content, said) => {
+  test.each(wrong)("names the field and its valid values: %s", (_, content, said) => {
     expect(problems(content)).toContainEqual(expect.stringMatching(said));
     expect({ content, schema: validate(content) }).toEqual({ content, schema: false });
   });
@@ -156,11 +158,11 @@ describe("each wrong field is named with its path and what would be right", () =
       { ...V2, rules: { spread: { by: "node", nearer_than_ms: 1 } } },
       'rules.spread.nearer_than_ms: can only be used with by: "link"',
     ],
-  ])("what fields demand of one another: %s", (_, content, said) => {
+  ])("reports a conflict between fields: %s", (_, content, said) => {
     expect(problems(content)).toEqual([said]);
   });
 
-  test("all of them at once", () => {
+  test("reports all problems at once", () => {
     expect(problems({ version: 2, mode: 1, rules: { max_latency_ms: -1, oops_a_daisy: 1 } })).toHaveLength(4);
   });
 
@@ -175,224 +177,230 @@ describe("each wrong field is named with its path and what would be right", () =
     ["{", /^line 1: the text ends too early/],
     ["", /^: is empty$/],
     [`"${"a".repeat(70_000)}"`, /^: is too large: 70002 bytes, limit 65536$/],
-  ])("a file that is no JSON, or has a number that is none (%#)", (text, said) => {
+  ])("reports invalid JSON, a non-finite number or an oversized file (%#)", (text, said) => {
     expect(problems(text)).toEqual([expect.stringMatching(said)]);
   });
 });
 
-test("no number that is not finite or is negative ever passes, wherever it stands", () => {
-  const fields = {
-    rules: [
-      "max_latency_ms",
-      "max_jitter_ms",
-      "max_packet_loss",
-      "max_queue_depth",
-      "max_price_per_gb",
-      "min_reputation_score",
-    ],
-    scoring: ["latency_weight", "price_weight", "reputation_weight", "queue_weight"],
-  };
-  for (const [section, names] of Object.entries(fields)) {
-    for (const name of names) {
-      for (const literal of ["1e999", "-1e999", "-1", "-1e-300", '"NaN"', '"1"', "[]", "{}", "true"]) {
-        for (const version of ["", '"version":2,']) {
-          const text = `{${version}"name":"a","mode":"permissive","${section}":{"${name}":${literal}}}`;
-          expect({ text, ok: readPolicy(Buffer.from(text)).ok }).toEqual({ text, ok: false });
+describe("readPolicy", () => {
+  test("rejects negative, non-finite and non-numeric values in every limit and weight", () => {
+    const fields = {
+      rules: [
+        "max_latency_ms",
+        "max_jitter_ms",
+        "max_packet_loss",
+        "max_queue_depth",
+        "max_price_per_gb",
+        "min_reputation_score",
+      ],
+      scoring: ["latency_weight", "price_weight", "reputation_weight", "queue_weight"],
+    };
+    for (const [section, names] of Object.entries(fields)) {
+      for (const name of names) {
+        for (const literal of ["1e999", "-1e999", "-1", "-1e-300", '"NaN"', '"1"', "[]", "{}", "true"]) {
+          for (const version of ["", '"version":2,']) {
+            const text = `{${version}"name":"a","mode":"permissive","${section}":{"${name}":${literal}}}`;
+            expect({ text, ok: readPolicy(Buffer.from(text)).ok }).toEqual({ text, ok: false });
+          }
         }
       }
     }
-  }
-});
+  });
 
-test("a file of the first cluster: unknown fields are warned about with a suggestion, and null is absent", () => {
-  const result = read({
-    ...V1,
-    rules: { required_capabilities: null, max_latency: 5, max_price_per_gb: 1 },
-    owner: "me",
-  });
-  expect(result).toMatchObject({
-    ok: true,
-    file: { policy: { version: 1, requiredCapabilities: [], limits: { priceMicroUsdPerGb: 1_000_000 } } },
-  });
-  expect(result.ok && result.file.warnings).toEqual([
-    { path: "rules.max_latency", message: "unknown field. Did you mean max_latency_ms?" },
-    { path: "owner", message: "unknown field. Use one of name, description, mode, rules, scoring" },
-  ]);
-});
-
-test("a file of the first cluster means what Go reads in it, and what has no effect is a warning", () => {
-  const said = (rules: string) => {
-    const result = read(`{"name": "a", "mode": "enforce", ${rules}}`);
-    if (!result.ok) return result.problems;
-    const { limits, requiredCapabilities } = result.file.policy;
-    return { limits, requiredCapabilities, warnings: result.file.warnings.map(({ path }) => path) };
-  };
-  // What Go 1.25 makes of these with encoding/json.
-  expect(
-    said('"rules": {"max_latency_ms": 5, "required_capabilities": ["vm"]}, "rules": {"max_packet_loss": 1}'),
-  ).toMatchObject({ limits: { latencyUs: 5_000, lossPpm: 10_000 }, requiredCapabilities: ["vm"], warnings: ["rules"] });
-  expect(said('"Rules": {"Max_Latency_Ms": 5}, "rules": {"MAX_LATENCY_MS": 7}')).toMatchObject({
-    limits: { latencyUs: 7_000 },
-  });
-  expect(said('"rules": {"required_capabilities": ["vm", "gpu"]}, "rules": null')).toMatchObject({
-    requiredCapabilities: ["vm", "gpu"],
-  });
-  expect(said('"rules": {"required_capabilities": ["vm"], "required_capabilities": null}')).toMatchObject({
-    requiredCapabilities: [],
-  });
-});
-
-test("a field of version 2 in a file without it is named as one, and of many problems the first are named", () => {
-  const result = read({ ...V1, rules: { min_bandwidth_mbit: 100 } });
-  expect(result.ok && result.file.warnings).toEqual([
-    { path: "rules.min_bandwidth_mbit", message: 'has no effect without "version": 2 in the file' },
-  ]);
-  const many = Object.fromEntries(Array.from({ length: 3_000 }, (_, i) => [`a${String(i)}`, 1]));
-  expect(problems({ ...V2, ...many })).toHaveLength(21);
-  expect(problems({ ...V2, ...many }).at(-1)).toBe(": has 2980 more problems");
-});
-
-test("what an earlier release accepted is read as it did, for what is in use", () => {
-  const text =
-    '{"version": 2, "name": "a", "mode": "enforce", "rules": {"max_latency_ms": 5}, "rules": {"max_jitter_ms": 7}}';
-  expect(problems(text)).toEqual(['line 1: "rules" is there twice. Join the two, or delete one']);
-  expect(openPolicy(Buffer.from(text), "a", {}, true)).toMatchObject({
-    ok: true,
-    evaluator: { policy: { limits: { latencyUs: undefined, jitterUs: 7_000 } } },
-  });
-});
-
-test("version 2 with everything in it, in the units of the records", () => {
-  const full = {
-    ...V2,
-    $schema: "../../../../schemas/policy.schema.json",
-    description: "d",
-    tags: ["edge"],
-    verified_only: false,
-    disputed: "accept",
-    reputation: "declared",
-    unknown: { latency: "neutral" },
-    rules: {
-      required_capabilities: ["vm"],
-      max_latency_ms: 0.1,
-      max_jitter_ms: 1.001,
-      max_packet_loss: 0.5,
-      max_queue_depth: 3,
-      max_price_per_gb: 0.01,
-      min_reputation_score: 0.7,
-      max_disputed_links: 0,
-      budget: { expected_gb: 50, max_usd: 0.5 },
-      links: [
-        { node: "db-1", max_latency_ms: 5 },
-        { service: "postgres", max_packet_loss: 1 },
-      ],
-      anti_affinity: { jobs: ["web-*"] },
-      spread: { by: "link", nearer_than_ms: 2, max: 1 },
-    },
-    scoring: {
-      link_weight: 2,
-      spread_weight: 1,
-      ranges: { latency_ms: { best: 1, worst: 100 }, packet_loss: { best: 0, worst: 5 } },
-      prefer: ["near_link", "low_price"],
-      decimals: 2,
-    },
-    rebalance: { min_gain: 0.1 },
-  };
-  expect(problems(full)).toEqual([]);
-  expect(validate(full)).toBe(true);
-  const result = read(full);
-  expect(result.ok && result.file.policy).toMatchObject({
-    verifiedOnly: false,
-    unknown: { latency: "neutral", price: "reject" },
-    limits: {
-      latencyUs: 100,
-      jitterUs: 1_001,
-      lossPpm: 5_000,
-      queueDepth: 3,
-      priceMicroUsdPerGb: 10_000,
-      reputationPpm: 700_000,
-      disputedLinks: 0,
-    },
-    budget: { expectedGb: 50, maxMicroUsd: 500_000 },
-    links: [
-      { target: { node: "db-1" }, maxLatencyUs: 5_000 },
-      { target: { service: "postgres" }, maxLossPpm: 10_000 },
-    ],
-    antiAffinity: { by: "node", jobs: ["web-*"] },
-    spread: { by: "link", nearerThanUs: 2_000, max: 1, jobs: [] },
-    scoring: {
-      mean: true,
-      ranges: { latency: { best: 1_000, worst: 100_000 }, loss: { best: 0, worst: 50_000 } },
-      equalWithinPpm: 10_000,
-    },
-    rebalance: { minGainPpm: 100_000, holdMs: 300_000, cooldownMs: 3_600_000, maxParallel: 1 },
-  });
-});
-
-test("the mode decides what was not said", () => {
-  const defaults = (mode: string) => {
-    const result = read({ ...V2, mode });
-    return result.ok ? result.file.policy : undefined;
-  };
-  expect(defaults("enforce")).toMatchObject({ verifiedOnly: true, unknown: { latency: "reject", link: "reject" } });
-  expect(defaults("permissive")).toMatchObject({
-    verifiedOnly: false,
-    unknown: { latency: "neutral", link: "neutral" },
-  });
-});
-
-test("the packaged policies are in version 2, and named as their files", () => {
-  const folder = join(projectRoot(), "nomad/policies");
-  const files = readdirSync(folder).filter((name) => name.endsWith(".json"));
-  expect(files.sort()).toEqual(
-    expect.arrayContaining([
-      "balanced.json",
-      "cost-optimized.json",
-      "high-trust.json",
-      "low-latency.json",
-      "permissive.json",
-    ]),
-  );
-  for (const name of files) {
-    const bytes = readFileSync(join(folder, name));
-    const result = readPolicy(bytes);
-    expect({ name, result }).toMatchObject({
-      name,
-      result: {
-        ok: true,
-        file: {
-          warnings: [],
-          policy: { version: 2, name: name.slice(0, -5), description: expect.stringMatching(/./) as string },
-        },
-      },
+  test("warns of unknown fields in version 1 with a suggestion, and treats null as absent", () => {
+    const result = read({
+      ...V1,
+      rules: { required_capabilities: null, max_latency: 5, max_price_per_gb: 1 },
+      owner: "me",
     });
-    expect(validate(JSON.parse(bytes.toString()))).toBe(true);
-  }
-});
+    expect(result).toMatchObject({
+      ok: true,
+      file: { policy: { version: 1, requiredCapabilities: [], limits: { priceMicroUsdPerGb: 1_000_000 } } },
+    });
+    expect(result.ok && result.file.warnings).toEqual([
+      { path: "rules.max_latency", message: "unknown field. Did you mean max_latency_ms?" },
+      { path: "owner", message: "unknown field. Use one of name, description, mode, rules, scoring" },
+    ]);
+  });
 
-test("no input makes it throw, and schema and parser agree on any value of any field", () => {
-  const value = fc.oneof(
-    fc.jsonValue(),
-    fc.constantFrom<unknown>(0, 1, 2, 100, "node", "link", true, [], ["vm"], { best: 0, worst: 1 }),
-  );
-  const field = fc.constantFrom(
-    "max_latency_ms",
-    "max_packet_loss",
-    "required_capabilities",
-    "max_queue_depth",
-    "budget",
-    "links",
-    "spread",
-    "anti_affinity",
-  );
-  fc.assert(
-    fc.property(field, value, fc.boolean(), (name, content, two) => {
-      const file = { ...(two ? V2 : V1), rules: { [name]: content } };
-      // The schema cannot say what one field demands of another.
-      const contradiction = problems(file).some((problem) => problem.startsWith("rules.spread.nearer_than_ms"));
-      expect({ file, ok: read(file).ok || contradiction }).toEqual({ file, ok: validate(file) });
-    }),
-    { numRuns: 500 },
-  );
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => void readPolicy(bytes)));
+  test("merges duplicate and mixed-case names in version 1 as Go does, and warns of duplicates", () => {
+    const said = (rules: string) => {
+      const result = read(`{"name": "a", "mode": "enforce", ${rules}}`);
+      if (!result.ok) return result.problems;
+      const { limits, requiredCapabilities } = result.file.policy;
+      return { limits, requiredCapabilities, warnings: result.file.warnings.map(({ path }) => path) };
+    };
+    // The expected values are what encoding/json of Go 1.25 reads.
+    expect(
+      said('"rules": {"max_latency_ms": 5, "required_capabilities": ["vm"]}, "rules": {"max_packet_loss": 1}'),
+    ).toMatchObject({
+      limits: { latencyUs: 5_000, lossPpm: 10_000 },
+      requiredCapabilities: ["vm"],
+      warnings: ["rules"],
+    });
+    expect(said('"Rules": {"Max_Latency_Ms": 5}, "rules": {"MAX_LATENCY_MS": 7}')).toMatchObject({
+      limits: { latencyUs: 7_000 },
+    });
+    expect(said('"rules": {"required_capabilities": ["vm", "gpu"]}, "rules": null')).toMatchObject({
+      requiredCapabilities: ["vm", "gpu"],
+    });
+    expect(said('"rules": {"required_capabilities": ["vm"], "required_capabilities": null}')).toMatchObject({
+      requiredCapabilities: [],
+    });
+  });
+
+  test("warns of a version 2 field in a version 1 file, and lists only the first 20 problems", () => {
+    const result = read({ ...V1, rules: { min_bandwidth_mbit: 100 } });
+    expect(result.ok && result.file.warnings).toEqual([
+      { path: "rules.min_bandwidth_mbit", message: 'has no effect without "version": 2 in the file' },
+    ]);
+    const many = Object.fromEntries(Array.from({ length: 3_000 }, (_, i) => [`a${String(i)}`, 1]));
+    expect(problems({ ...V2, ...many })).toHaveLength(21);
+    expect(problems({ ...V2, ...many }).at(-1)).toBe(": has 2980 more problems");
+  });
+
+  test("rejects a duplicate name in version 2, which openPolicy still accepts for a policy in use", () => {
+    const text =
+      '{"version": 2, "name": "a", "mode": "enforce", "rules": {"max_latency_ms": 5}, "rules": {"max_jitter_ms": 7}}';
+    expect(problems(text)).toEqual(['line 1: "rules" is there twice. Join the two, or delete one']);
+    expect(openPolicy(Buffer.from(text), "a", {}, true)).toMatchObject({
+      ok: true,
+      evaluator: { policy: { limits: { latencyUs: undefined, jitterUs: 7_000 } } },
+    });
+  });
+
+  test("converts a full version 2 file to the units of the records", () => {
+    const full = {
+      ...V2,
+      $schema: "../../../../schemas/policy.schema.json",
+      description: "d",
+      tags: ["edge"],
+      verified_only: false,
+      disputed: "accept",
+      reputation: "declared",
+      unknown: { latency: "neutral" },
+      rules: {
+        required_capabilities: ["vm"],
+        max_latency_ms: 0.1,
+        max_jitter_ms: 1.001,
+        max_packet_loss: 0.5,
+        max_queue_depth: 3,
+        max_price_per_gb: 0.01,
+        min_reputation_score: 0.7,
+        max_disputed_links: 0,
+        budget: { expected_gb: 50, max_usd: 0.5 },
+        links: [
+          { node: "db-1", max_latency_ms: 5 },
+          { service: "postgres", max_packet_loss: 1 },
+        ],
+        anti_affinity: { jobs: ["web-*"] },
+        spread: { by: "link", nearer_than_ms: 2, max: 1 },
+      },
+      scoring: {
+        link_weight: 2,
+        spread_weight: 1,
+        ranges: { latency_ms: { best: 1, worst: 100 }, packet_loss: { best: 0, worst: 5 } },
+        prefer: ["near_link", "low_price"],
+        decimals: 2,
+      },
+      rebalance: { min_gain: 0.1 },
+    };
+    expect(problems(full)).toEqual([]);
+    expect(validate(full)).toBe(true);
+    const result = read(full);
+    expect(result.ok && result.file.policy).toMatchObject({
+      verifiedOnly: false,
+      unknown: { latency: "neutral", price: "reject" },
+      limits: {
+        latencyUs: 100,
+        jitterUs: 1_001,
+        lossPpm: 5_000,
+        queueDepth: 3,
+        priceMicroUsdPerGb: 10_000,
+        reputationPpm: 700_000,
+        disputedLinks: 0,
+      },
+      budget: { expectedGb: 50, maxMicroUsd: 500_000 },
+      links: [
+        { target: { node: "db-1" }, maxLatencyUs: 5_000 },
+        { target: { service: "postgres" }, maxLossPpm: 10_000 },
+      ],
+      antiAffinity: { by: "node", jobs: ["web-*"] },
+      spread: { by: "link", nearerThanUs: 2_000, max: 1, jobs: [] },
+      scoring: {
+        mean: true,
+        ranges: { latency: { best: 1_000, worst: 100_000 }, loss: { best: 0, worst: 50_000 } },
+        equalWithinPpm: 10_000,
+      },
+      rebalance: { minGainPpm: 100_000, holdMs: 300_000, cooldownMs: 3_600_000, maxParallel: 1 },
+    });
+  });
+
+  test("derives the defaults of verified_only and unknown from the mode", () => {
+    const defaults = (mode: string) => {
+      const result = read({ ...V2, mode });
+      return result.ok ? result.file.policy : undefined;
+    };
+    expect(defaults("enforce")).toMatchObject({ verifiedOnly: true, unknown: { latency: "reject", link: "reject" } });
+    expect(defaults("permissive")).toMatchObject({
+      verifiedOnly: false,
+      unknown: { latency: "neutral", link: "neutral" },
+    });
+  });
+
+  test("accepts the packaged policies, which are version 2 and named after their files", () => {
+    const folder = join(projectRoot(), "nomad/policies");
+    const files = readdirSync(folder).filter((name) => name.endsWith(".json"));
+    expect(files.sort()).toEqual(
+      expect.arrayContaining([
+        "balanced.json",
+        "cost-optimized.json",
+        "high-trust.json",
+        "low-latency.json",
+        "permissive.json",
+      ]),
+    );
+    for (const name of files) {
+      const bytes = readFileSync(join(folder, name));
+      const result = readPolicy(bytes);
+      expect({ name, result }).toMatchObject({
+        name,
+        result: {
+          ok: true,
+          file: {
+            warnings: [],
+            policy: { version: 2, name: name.slice(0, -5), description: expect.stringMatching(/./) as string },
+          },
+        },
+      });
+      expect(validate(JSON.parse(bytes.toString()))).toBe(true);
+    }
+  });
+
+  test("never throws, and agrees with the JSON Schema on any value of a rule", () => {
+    const value = fc.oneof(
+      fc.jsonValue(),
+      fc.constantFrom<unknown>(0, 1, 2, 100, "node", "link", true, [], ["vm"], { best: 0, worst: 1 }),
+    );
+    const field = fc.constantFrom(
+      "max_latency_ms",
+      "max_packet_loss",
+      "required_capabilities",
+      "max_queue_depth",
+      "budget",
+      "links",
+      "spread",
+      "anti_affinity",
+    );
+    fc.assert(
+      fc.property(field, value, fc.boolean(), (name, content, two) => {
+        const file = { ...(two ? V2 : V1), rules: { [name]: content } };
+        // The schema cannot express dependencies between fields.
+        const contradiction = problems(file).some((problem) => problem.startsWith("rules.spread.nearer_than_ms"));
+        expect({ file, ok: read(file).ok || contradiction }).toEqual({ file, ok: validate(file) });
+      }),
+      { numRuns: 500 },
+    );
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => void readPolicy(bytes)));
+  });
 });

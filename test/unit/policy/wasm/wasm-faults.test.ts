@@ -1,7 +1,7 @@
 /**
- * Fault test 27, whole: a policy module that loops, grows its memory, traps, lacks an export, returns a bad pointer or
- * imports anything is refused or stopped within its budget, the next call works, this thread never waited for it, and
- * in enforce the answer is no: there is no decision, so that nothing can be placed by it.
+ * Tests policy modules that loop, grow their memory, trap, lack an export, return a bad pointer or import something.
+ * Each must be refused or stopped in time, without blocking the main thread. No decision is made, so nothing is placed,
+ * and the next call must work.
  */
 import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
@@ -9,21 +9,21 @@ import { openPolicy } from "../../../../src/policy/open-policy.js";
 import { candidate, decideOver, evaluator } from "../../../harness/candidates.js";
 import { LOOP_FOREVER, type ModuleParts, onlyOne, OP, packed, wasmModule } from "../../../harness/wasm-bytes.js";
 
-const LAG_MS = 100;
-const TRIES = 10;
-const ONE = [candidate(1)];
-const TWO = [candidate(1), candidate(2)];
+const MAX_LAG_MS = 100;
+const MAX_TRIES = 10;
+const ONE_CANDIDATE = [candidate(1)];
+const TWO_CANDIDATES = [candidate(1), candidate(2)];
 const growth = [OP.loop, 0x40, OP.i32, 1, OP.memoryGrow, 0, OP.drop, OP.br, 0, OP.end, OP.unreachable];
-const recursion = [0x20, 0, 0x20, 1, OP.call, 1, 0x0f]; // evaluate(ptr, len), returned
+const recursion = [0x20, 0, 0x20, 1, OP.call, 1, 0x0f]; // The body is `return evaluate(ptr, len)`.
 
-const held: WasmEvaluator[] = [];
+const evaluators: WasmEvaluator[] = [];
 let lag: IntervalHistogram;
 beforeEach(() => {
   lag = monitorEventLoopDelay({ resolution: 5 });
 });
 afterEach(async () => {
   lag.disable();
-  await Promise.all(held.splice(0).map((policy) => policy.close()));
+  await Promise.all(evaluators.splice(0).map((policy) => policy.close()));
 });
 function policyOf(parts: ModuleParts, deadlineMs: number): { policy: WasmEvaluator; kills: () => number } {
   let killed = 0;
@@ -31,17 +31,17 @@ function policyOf(parts: ModuleParts, deadlineMs: number): { policy: WasmEvaluat
     deadlineMs,
     observer: { evaluated: () => {}, killed: () => (killed += 1) },
   });
-  held.push(policy);
+  evaluators.push(policy);
   return { policy, kills: () => killed };
 }
 
 /**
- * The longest that this thread was held up while `work` ran, in the best of some tries: a machine may stall now and
- * then, but a module that holds this thread does so in every one.
+ * Returns the longest event loop delay during `work`, in the best of several tries. A busy machine can stall in one
+ * try, but a module that blocks the thread does so in all.
  */
-async function leastLagMs(work: () => Promise<unknown>): Promise<number> {
+async function minLagMs(work: () => Promise<unknown>): Promise<number> {
   let least = Infinity;
-  for (let i = 0; i < TRIES && least >= LAG_MS; i++) {
+  for (let i = 0; i < MAX_TRIES && least >= MAX_LAG_MS; i++) {
     lag.reset();
     lag.enable();
     await work();
@@ -57,20 +57,21 @@ describe.each<[string, number[], string, number]>([
   ["traps", [OP.unreachable], "trap", 60_000],
   ["calls itself without end", recursion, "trap", 60_000],
   ["returns a pointer outside of its memory", [...packed(0xffff_fff0, 64), 0x0f], "bad-answer", 60_000],
-])("a module that %s over two candidates", (_, body, fault, deadlineMs) => {
-  test(`is stopped (${fault}); nobody is chosen, this thread went on, and the next call works`, async () => {
+])("WasmEvaluator with a module that %s for two candidates", (_, body, fault, deadlineMs) => {
+  test(`fails with the fault ${fault} without blocking the main thread, and the next call works`, async () => {
     const { policy, kills } = policyOf(onlyOne(body), deadlineMs);
-    const decided = () => decideOver(TWO, { spawn: policy });
+    const decided = () => decideOver(TWO_CANDIDATES, { spawn: policy });
     expect(
-      await leastLagMs(() => expect(decided()).rejects.toMatchObject({ name: "WasmPolicyError", fault })),
-    ).toBeLessThan(LAG_MS);
+      await minLagMs(() => expect(decided()).rejects.toMatchObject({ name: "WasmPolicyError", fault })),
+    ).toBeLessThan(MAX_LAG_MS);
     expect(kills() > 0).toBe(fault === "deadline");
-    await expect(decideOver(TWO, { cluster: policy, spawn: evaluator() })).rejects.toMatchObject({ fault }); // as the cluster's too
-    // A slow machine may need longer than the short deadline to start a worker: each call has a fresh one after a
-    // fault.
+    // It also fails as the cluster policy.
+    await expect(decideOver(TWO_CANDIDATES, { cluster: policy, spawn: evaluator() })).rejects.toMatchObject({ fault });
+    // The call is retried because each fault needs a new worker, and a slow machine can miss the short deadline while
+    // it starts.
     let next;
-    for (let i = 0; i < TRIES && next === undefined; i++)
-      next = await decideOver(ONE, { spawn: policy }).catch((error: unknown) =>
+    for (let i = 0; i < MAX_TRIES && next === undefined; i++)
+      next = await decideOver(ONE_CANDIDATE, { spawn: policy }).catch((error: unknown) =>
         String(error).includes("deadline") ? undefined : Promise.reject(error),
       );
     expect(next?.best(1)).toMatchObject([{ candidate: { node: "node-1" }, scorePpm: 500_000 }]);
@@ -78,35 +79,39 @@ describe.each<[string, number[], string, number]>([
   }, 60_000);
 });
 
-test.each<[string, ModuleParts]>([
-  ["lacks `evaluate`", { evaluate: null }],
-  ["lacks `alloc`", { alloc: null }],
-  ["keeps its memory to itself", { exportMemory: false }],
-  ["loops when it starts", { start: LOOP_FOREVER }],
-])(
-  "a module that %s never starts, at each call anew, and nobody is chosen",
-  async (_, parts) => {
-    const { policy } = policyOf(parts, parts.start === undefined ? 60_000 : 300);
-    for (const _again of [1, 2]) {
-      expect(
-        await leastLagMs(() =>
-          expect(decideOver(TWO, { spawn: policy })).rejects.toMatchObject({
-            fault: parts.start === undefined ? "no-start" : "deadline",
-          }),
-        ),
-      ).toBeLessThan(LAG_MS);
-    }
-  },
-  60_000,
-);
+describe("WasmEvaluator with a module that cannot start", () => {
+  test.each<[string, ModuleParts]>([
+    ["lacks `evaluate`", { evaluate: null }],
+    ["lacks `alloc`", { alloc: null }],
+    ["keeps its memory to itself", { exportMemory: false }],
+    ["loops when it starts", { start: LOOP_FOREVER }],
+  ])(
+    "fails on every call if the module %s",
+    async (_, parts) => {
+      const { policy } = policyOf(parts, parts.start === undefined ? 60_000 : 300);
+      for (const _again of [1, 2]) {
+        expect(
+          await minLagMs(() =>
+            expect(decideOver(TWO_CANDIDATES, { spawn: policy })).rejects.toMatchObject({
+              fault: parts.start === undefined ? "no-start" : "deadline",
+            }),
+          ),
+        ).toBeLessThan(MAX_LAG_MS);
+      }
+    },
+    60_000,
+  );
+});
 
-test.each<[string, ModuleParts]>([
-  ["a function", { imports: [{ module: "env", name: "abort" }] }],
-  ["the system's clock", { imports: [{ module: "wasi_snapshot_preview1", name: "clock_time_get" }] }],
-  ["a memory", { memory: null, imports: [{ module: "js", name: "mem", kind: "memory" }] }],
-])("a module that imports %s is refused before anything of it runs", (_, parts) => {
-  expect(openPolicy(wasmModule(parts), "importer")).toEqual({
-    ok: false,
-    problems: [{ path: "", message: expect.stringMatching(/imports \w+\.\w+\. A policy must not import anything/) }],
+describe("openPolicy", () => {
+  test.each<[string, ModuleParts]>([
+    ["a function", { imports: [{ module: "env", name: "abort" }] }],
+    ["the system's clock", { imports: [{ module: "wasi_snapshot_preview1", name: "clock_time_get" }] }],
+    ["a memory", { memory: null, imports: [{ module: "js", name: "mem", kind: "memory" }] }],
+  ])("refuses a module that imports %s, without running it", (_, parts) => {
+    expect(openPolicy(wasmModule(parts), "importer")).toEqual({
+      ok: false,
+      problems: [{ path: "", message: expect.stringMatching(/imports \w+\.\w+\. A policy must not import anything/) }],
+    });
   });
 });

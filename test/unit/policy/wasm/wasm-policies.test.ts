@@ -1,4 +1,4 @@
-/** The example policies in nomad/policies/wasm, as they are committed: each gives verdicts, batch after batch. */
+/** Tests the committed example policies in nomad/policies/wasm, and the encoding of their input and output. */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -29,70 +29,84 @@ const KNOWN: WasmCandidate = {
 const hostFor = (name: string): WasmHost =>
   new WasmHost(readFileSync(join(projectRoot(), `nomad/policies/wasm/${name}.wasm`)), { deadlineMs: 30_000 });
 
-test.each(NAMES)(
-  "%s: one worker answers batch after batch, none and many candidates",
-  async (name) => {
-    const host = hostFor(name);
-    try {
-      expect(await host.evaluate([])).toEqual([]);
-      const first = await host.evaluate([KNOWN, { ...KNOWN, verified: false }]);
-      expect(first).toEqual([
-        { pass: true, scorePpm: expect.any(Number), reason: "" },
-        { pass: false, scorePpm: 0, reason: "not verified" },
-      ]);
-      expect(await host.evaluate([KNOWN, { ...KNOWN, verified: false }])).toEqual(first); // it remembers nothing
-      const many = await host.evaluate(Array.from({ length: 1_000 }, () => KNOWN));
-      expect(many).toEqual(Array.from({ length: 1_000 }, () => first[0]));
-    } finally {
-      await host.close();
-    }
-  },
-  60_000,
-);
-
-testUnless(missing("clang", "wasm-ld"))(
-  "high-trust.c, compiled here with clang and lld, decides what the committed module decides",
-  async () => {
-    const scratch = mkdtempSync(join(tmpdir(), "hypercore-test-wasm-"));
-    const module = join(scratch, "high-trust.wasm");
-    const source = join(projectRoot(), "nomad/policies/wasm/high-trust.c");
-    const flags = ["--target=wasm32", "-O2", "-nostdlib", "-Wl,--no-entry", "-Wl,--max-memory=4194304"]; // as the source says
-    const hosts: WasmHost[] = [];
-    try {
-      expect(spawnSync("clang", [...flags, "-o", module, source], { encoding: "utf8" })).toMatchObject({ status: 0 });
-      hosts.push(new WasmHost(readFileSync(module), { deadlineMs: 30_000 }), hostFor("high-trust"));
-      const candidates = [
-        KNOWN,
-        { ...KNOWN, reputationPpm: 799_999 },
-        { ...KNOWN, lossPpm: 5_001 },
-        { ...KNOWN, verified: false },
-      ];
-      const [here, committed] = await Promise.all(hosts.map((host) => host.evaluate(candidates)));
-      expect(here).toEqual(committed);
-      expect(here?.map(({ pass }) => pass)).toEqual([true, false, false, false]);
-    } finally {
-      await Promise.all(hosts.map((host) => host.close()));
-      rmSync(scratch, { recursive: true });
-    }
-  },
-  60_000,
-);
-
-test("unknown is -1 in the batch and nothing else is", () => {
-  const batch = Buffer.from(
-    encodeBatch([{ node: "n", datacenter: "d", verified: true, latencyUs: 0, capabilities: [] }]),
+describe("WasmHost with the example policies", () => {
+  test.each(NAMES)(
+    "%s evaluates several batches in one worker, from zero to 1,000 candidates",
+    async (name) => {
+      const host = hostFor(name);
+      try {
+        expect(await host.evaluate([])).toEqual([]);
+        const first = await host.evaluate([KNOWN, { ...KNOWN, verified: false }]);
+        expect(first).toEqual([
+          { pass: true, scorePpm: expect.any(Number), reason: "" },
+          { pass: false, scorePpm: 0, reason: "not verified" },
+        ]);
+        // The module keeps no state between batches.
+        expect(await host.evaluate([KNOWN, { ...KNOWN, verified: false }])).toEqual(first);
+        const many = await host.evaluate(Array.from({ length: 1_000 }, () => KNOWN));
+        expect(many).toEqual(Array.from({ length: 1_000 }, () => first[0]));
+      } finally {
+        await host.close();
+      }
+    },
+    60_000,
   );
-  expect([0, 8, 16].map((at) => batch.readBigInt64LE(16 + at))).toEqual([0n, -1n, -1n]);
+
+  testUnless(missing("clang", "wasm-ld"))(
+    "high-trust.c, compiled with clang and lld, gives the verdicts of the committed module",
+    async () => {
+      const scratch = mkdtempSync(join(tmpdir(), "hypercore-test-wasm-"));
+      const module = join(scratch, "high-trust.wasm");
+      const source = join(projectRoot(), "nomad/policies/wasm/high-trust.c");
+      // The source file documents these flags.
+      const flags = ["--target=wasm32", "-O2", "-nostdlib", "-Wl,--no-entry", "-Wl,--max-memory=4194304"];
+      const hosts: WasmHost[] = [];
+      try {
+        expect(spawnSync("clang", [...flags, "-o", module, source], { encoding: "utf8" })).toMatchObject({ status: 0 });
+        hosts.push(new WasmHost(readFileSync(module), { deadlineMs: 30_000 }), hostFor("high-trust"));
+        const candidates = [
+          KNOWN,
+          { ...KNOWN, reputationPpm: 799_999 },
+          { ...KNOWN, lossPpm: 5_001 },
+          { ...KNOWN, verified: false },
+        ];
+        const [here, committed] = await Promise.all(hosts.map((host) => host.evaluate(candidates)));
+        expect(here).toEqual(committed);
+        expect(here?.map(({ pass }) => pass)).toEqual([true, false, false, false]);
+      } finally {
+        await Promise.all(hosts.map((host) => host.close()));
+        rmSync(scratch, { recursive: true });
+      }
+    },
+    60_000,
+  );
 });
 
-test("any bytes in a module's memory are verdicts or an AbiError", () => {
-  fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(300), fc.nat(300), fc.nat(8), (memory, at, length, count) => {
-      try {
-        return decodeVerdicts(memory, at, length, count).length === count;
-      } catch (error) {
-        return error instanceof Error && error.name === "AbiError";
-      }
-    }),
-  );
+describe("encodeBatch", () => {
+  test("writes -1 for an unknown value and 0 for zero", () => {
+    const batch = Buffer.from(
+      encodeBatch([{ node: "n", datacenter: "d", verified: true, latencyUs: 0, capabilities: [] }]),
+    );
+    expect([0, 8, 16].map((at) => batch.readBigInt64LE(16 + at))).toEqual([0n, -1n, -1n]);
+  });
+});
+
+describe("decodeVerdicts", () => {
+  test("returns verdicts or throws AbiError for any memory content", () => {
+    fc.assert(
+      fc.property(
+        fc.uint8Array({ maxLength: 200 }),
+        fc.nat(300),
+        fc.nat(300),
+        fc.nat(8),
+        (memory, at, length, count) => {
+          try {
+            return decodeVerdicts(memory, at, length, count).length === count;
+          } catch (error) {
+            return error instanceof Error && error.name === "AbiError";
+          }
+        },
+      ),
+    );
+  });
 });
