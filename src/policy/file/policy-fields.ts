@@ -13,10 +13,10 @@ const ratio = (help: string) => number("a score", help, { max: 1 });
 const count = (help: string, range?: { min?: number; max: number }) =>
   number("a count", help, { whole: true, ...range });
 const seconds = (help: string) => number("seconds", help, { max: 86_400 });
-const weight = (of: string) => number("a weight", `Weight of ${of}.`, { max: 1_000_000 });
-const handling = (of: string) => choice(`If ${of} unknown.`, ["reject", "neutral"]);
+const weight = (of: string) => number("a weight", `Weight of ${of} in the score.`, { max: 1_000_000 });
+const handling = (of: string) => choice(`What happens if ${of} unknown.`, ["reject", "neutral"]);
 const range = (what: string, unit: string) =>
-  object(`Values of ${what} that score 1 and 0. Default: those of the best and the worst candidate.`, {
+  object(`Fixed scale for ${what}. By default, the scale runs from the best candidate to the worst.`, {
     best: required(number(unit, "This value and better ones score 1.")),
     worst: required(number(unit, "This value and worse ones score 0.")),
   });
@@ -26,15 +26,16 @@ const consulName = (help: string) =>
 type TextLimits = Parameters<typeof text>[1];
 const name = (limits: TextLimits) => required(text("Name of the policy.", limits));
 const description = (max: number) => text("What the policy is for.", { min: 0, max });
-const capabilities = (limits: TextLimits) => list("The node must have all of them.", 64, text("A capability.", limits));
+const capabilities = (limits: TextLimits) =>
+  list("The node must have all of these capabilities.", 64, text("A capability.", limits));
 const mode = required(
-  choice("If a node breaks a rule: enforce never chooses it, permissive ranks it after all others.", [
+  choice("With enforce, a node that breaks a rule is never chosen. With permissive, it ranks after all others.", [
     "enforce",
     "permissive",
   ]),
 );
 const jobs = list(
-  "Jobs whose allocations count. Default: the workload's own job.",
+  "The allocations of these Nomad jobs count as copies. Default: the workload's own job.",
   16,
   text("A job.", {
     max: 128,
@@ -42,30 +43,33 @@ const jobs = list(
     means: 'a Nomad job ID, or its beginning followed by *, such as "web-*"',
   }),
 );
-const max_latency_ms = ms("Highest host latency.");
-const max_packet_loss = percent("Highest packet loss.");
-const max_queue_depth = count("Longest queue.");
-const max_price_per_gb = number("US dollars for 10^9 bytes", "Highest price.");
-const min_reputation_score = ratio("Lowest reputation.");
+const max_latency_ms = ms("Maximum latency of the node.");
+const max_packet_loss = percent("Maximum packet loss of the node.");
+const max_queue_depth = count("Maximum queue depth of the node.");
+const max_price_per_gb = number("US dollars for 10^9 bytes", "Maximum price of the node's outgoing traffic.");
+const min_reputation_score = ratio("Minimum reputation of the node.");
 
 /** In a version 1 file, a limit of zero means no limit. If all weights are zero, each counts as 0.25. */
 export const VERSION_1 = {
   name: name({ max: 1_024 }),
   description: description(65_536),
   mode,
-  rules: object("Limits, inclusive. Absent or zero means no limit.", {
-    required_capabilities: { ...capabilities({ max: 128 }), repeats: true },
-    max_latency_ms,
-    max_price_per_gb,
-    min_reputation_score,
-    max_queue_depth,
-    max_packet_loss,
-    max_jitter_ms: ms("Highest jitter."),
-    prefer_low_latency: flag("If scores are equal, the lower latency comes first."),
-    prefer_low_price: flag("If scores are equal, the lower price comes first."),
-    prefer_high_reputation: flag("If scores are equal, the higher reputation comes first."),
-  }),
-  scoring: object("Weights of Vistara Hypercore's formula.", {
+  rules: object(
+    "Limits that a node must meet. A value equal to the limit passes. An absent or zero limit does not apply.",
+    {
+      required_capabilities: { ...capabilities({ max: 128 }), repeats: true },
+      max_latency_ms,
+      max_price_per_gb,
+      min_reputation_score,
+      max_queue_depth,
+      max_packet_loss,
+      max_jitter_ms: ms("Maximum jitter of the node."),
+      prefer_low_latency: flag("If scores are equal, the node with the lower latency comes first."),
+      prefer_low_price: flag("If scores are equal, the node with the lower price comes first."),
+      prefer_high_reputation: flag("If scores are equal, the node with the higher reputation comes first."),
+    },
+  ),
+  scoring: object("The score is the weighted sum of four terms, as in Vistara Hypercore.", {
     latency_weight: weight("max(0, 1 - latency_ms/200)"),
     price_weight: weight("max(0, 1 - price)"),
     reputation_weight: weight("the reputation"),
@@ -98,32 +102,33 @@ export const VERSION_2 = {
     means: "a name of 1 to 64 letters, digits, . _ -",
   }),
   description: description(1_024),
-  tags: list("Shown with the policy if it is the cluster's.", 16, text("A tag.", { max: 64 })),
+  tags: list("Labels that are shown with the cluster policy.", 16, text("A tag.", { max: 64 })),
   mode,
   verified_only: flag(
-    "Choose only nodes whose signed record was verified. Default: true in enforce, false in permissive.",
+    "If true, a node must have a verified signed record. Default: true in enforce mode, false in permissive mode.",
   ),
   federated: choice(
-    "Nodes of other clusters, from the federation: refuse never chooses them (the default), use treats them as verified.",
+    "How to treat federated nodes of other clusters. With refuse (the default), they count as untrusted. With use, they count as verified.",
     ["refuse", "use"],
   ),
   disputed: choice(
-    "If the two hosts of a link contradict each other: reject breaks the link rule, " +
-      "unknown treats the link as unknown (the default), accept uses the worse measurement.",
+    "What happens if the two nodes of a link contradict each other. With reject, the link rule is broken. " +
+      "With unknown (the default), the link counts as unknown. With accept, the worse measurement is used.",
     ["reject", "unknown", "accept"],
   ),
-  reputation: choice("Which reputation counts: observed by others (the default), or declared by the node itself.", [
-    "observed",
-    "declared",
-  ]),
+  reputation: choice(
+    "Which reputation is used: the one that other nodes observed (the default), or the one that the node declared.",
+    ["observed", "declared"],
+  ),
   unknown: object(
-    "If a value is unknown: reject breaks the rule and scores 0 (the default in enforce; not for the reputation, " +
-      "as long as no node can have one), neutral passes the rule and scores 0.5 (the default in permissive).",
+    "What happens if a value is unknown. With reject, it breaks its rule and scores 0. With neutral, it passes and scores 0.5. " +
+      "Default: reject in enforce mode, neutral in permissive mode. " +
+      "The default for the reputation is neutral while the cluster is too small or too young to have reputations.",
     {
       latency: handling("the latency is"),
       jitter: handling("the jitter is"),
       packet_loss: handling("the packet loss is"),
-      queue_depth: handling("the queue is"),
+      queue_depth: handling("the queue depth is"),
       price: handling("the price is"),
       reputation: handling("the reputation is"),
       bandwidth: handling("the free bandwidth is"),
@@ -133,55 +138,60 @@ export const VERSION_2 = {
     },
   ),
   traffic: list(
-    "Where the workload's traffic goes, for nodes whose price depends on that. Default: each node's price without a destination.",
+    "Destinations of the workload's traffic, for nodes whose price depends on the destination. By default, each node's general price is used.",
     8,
     {
-      ...object("A part of the traffic.", {
-        to: choice("Out of the cluster.", ["internet", "other-datacenter"]),
-        service: consulName("A Consul service; its cheapest node counts."),
-        node: consulName("A Consul node."),
+      ...object("One destination and its share of the traffic.", {
+        to: choice("A destination outside the datacenter.", ["internet", "other-datacenter"]),
+        service: consulName("A Consul service as the destination. Its cheapest node is used."),
+        node: consulName("A Consul node as the destination."),
         share: required(
-          number("a share", "Of the traffic, compared with the other parts.", { above: true, max: 1_000_000 }),
+          number("a share", "This destination's share of the traffic, relative to the other entries.", {
+            above: true,
+            max: 1_000_000,
+          }),
         ),
       }),
       oneOf: ["to", "service", "node"],
     },
   ),
-  rules: object("Limits, inclusive. Absent means no limit.", {
+  rules: object("Limits that a node must meet. A value equal to the limit passes. An absent limit does not apply.", {
     required_capabilities: capabilities({
       max: 32,
       pattern: /^[a-z0-9][a-z0-9._-]{0,31}$/,
       means: 'a capability\'s name, such as "vm": lower-case letters, digits, . _ -',
     }),
     max_latency_ms,
-    max_jitter_ms: ms("Highest host jitter."),
+    max_jitter_ms: ms("Maximum jitter of the node."),
     max_packet_loss,
     max_queue_depth,
     max_price_per_gb,
     min_reputation_score,
     min_bandwidth_mbit: number(
       "Mbit/s",
-      "Lowest free bandwidth for outgoing traffic. It counts when a workload is placed, not while it runs.",
+      "Minimum free bandwidth for outgoing traffic. It is checked when a workload is placed, not while it runs.",
     ),
-    max_disputed_links: count("How many of the node's links may be disputed."),
-    budget: object("Limit for the price of the expected traffic.", {
-      expected_gb: required(number("10^9 bytes", "Traffic that the workload will send.", { above: true, max: 1e9 })),
-      max_usd: required(number("US dollars", "Highest cost of this traffic.", { max: 1e9 })),
+    max_disputed_links: count("Maximum number of the node's links that are disputed."),
+    budget: object("Limits the cost of the workload's expected traffic at the node's price.", {
+      expected_gb: required(
+        number("10^9 bytes", "Amount of traffic that the workload will send.", { above: true, max: 1e9 }),
+      ),
+      max_usd: required(number("US dollars", "Maximum cost of this traffic.", { max: 1e9 })),
     }),
-    links: list("Choose nodes near other nodes or services.", 8, {
+    links: list("Limits for the node's links to other nodes or services, to keep the workload near them.", 8, {
       ...object("The link to a node, or to the nearest node of a service.", {
-        node: consulName("A Consul node."),
-        service: consulName("A Consul service; its nearest node counts."),
-        max_latency_ms: ms("Highest round trip (p50)."),
-        max_packet_loss: percent("Highest loss of round trips."),
+        node: consulName("The Consul node at the other end of the link."),
+        service: consulName("The Consul service at the other end of the link. Its nearest node is used."),
+        max_latency_ms: ms("Maximum median round-trip time of the link."),
+        max_packet_loss: percent("Maximum round-trip packet loss of the link."),
       }),
       oneOf: ["node", "service"],
     }),
-    anti_affinity: object("Do not choose a node or datacenter where one of these jobs runs already.", {
-      by: choice("What is avoided: the same node, or the same datacenter. Default: node.", ["node", "datacenter"]),
+    anti_affinity: object("Avoids a node or datacenter that already runs one of the listed jobs.", {
+      by: choice("Whether to avoid the same node or the same datacenter. Default: node.", ["node", "datacenter"]),
       jobs,
     }),
-    spread: object("Spread copies over groups of nodes.", {
+    spread: object("Spreads the copies of a job over groups of nodes.", {
       by: required(
         choice("A group is a node, a datacenter, or the nodes within nearer_than_ms of each other.", [
           "node",
@@ -189,17 +199,21 @@ export const VERSION_2 = {
           "link",
         ]),
       ),
-      nearer_than_ms: number("milliseconds", 'Only with by: "link". Nodes nearer than this are one group.', {
-        above: true,
-      }),
-      max: count("How many copies may already run in the group. Absent: no limit, the number only affects the score.", {
+      nearer_than_ms: number(
+        "milliseconds",
+        'This field needs by: "link". Nodes with a lower latency to each other form one group.',
+        {
+          above: true,
+        },
+      ),
+      max: count("Maximum number of copies that already run in the group. Without it, copies affect only the score.", {
         max: 10_000,
       }),
       jobs,
     }),
   }),
   scoring: object(
-    "The score is the weighted mean of the terms, 0 to 1. Without any weight, latency, price, reputation and queue have 0.25 each.",
+    "The score is the weighted mean of the terms, from 0 to 1. If no weight is set, latency, price, reputation and queue each get 0.25.",
     {
       latency_weight: weight("low latency"),
       price_weight: weight("a low price"),
@@ -209,48 +223,59 @@ export const VERSION_2 = {
       loss_weight: weight("low loss"),
       link_weight: weight("low latency to the farthest target in rules.links"),
       spread_weight: weight("few copies in the group (rules.spread)"),
-      bandwidth_weight: weight("much free bandwidth"),
-      ranges: object("Fixed scales for the terms. Without one, a term is scaled over the candidates.", {
-        latency_ms: range("latency", "milliseconds"),
-        price_per_gb: range("price", "US dollars for 10^9 bytes"),
-        reputation: range("reputation", "a score"),
-        queue_depth: range("queue depth", "a count"),
-        jitter_ms: range("jitter", "milliseconds"),
-        packet_loss: range("packet loss", "percent"),
-        link_ms: range("link latency", "milliseconds"),
-        copies: range("copies in the group", "a count"),
-        bandwidth_mbit: range("free bandwidth", "Mbit/s"),
-      }),
+      bandwidth_weight: weight("high free bandwidth"),
+      ranges: object(
+        "Fixed scales for the terms. A term without one is scaled over the candidates, with a minimum range so that negligible differences do not affect the ranking.",
+        {
+          latency_ms: range("latency", "milliseconds"),
+          price_per_gb: range("price", "US dollars for 10^9 bytes"),
+          reputation: range("reputation", "a score"),
+          queue_depth: range("queue depth", "a count"),
+          jitter_ms: range("jitter", "milliseconds"),
+          packet_loss: range("packet loss", "percent"),
+          link_ms: range("link latency", "milliseconds"),
+          copies: range("copies in the group", "a count"),
+          bandwidth_mbit: range("free bandwidth", "Mbit/s"),
+        },
+      ),
       prefer: list(
-        "Order of nodes with equal scores: the first preference in which they clearly differ decides. Unknown values come last.",
+        "Tie-breakers for nodes with equal scores. The first preference in which they clearly differ decides. Unknown values come last.",
         PREFERENCES.length,
         choice("A preference.", PREFERENCES),
       ),
       decimals: count(
-        "How exactly scores are compared. Those within 0.01 of the best one are equal with 2, those within 0.001 with 3. " +
-          "Default: those within 0.02.",
+        "Precision for comparing scores. With 2, scores within 0.01 of the best one are equal. With 3, the tolerance is 0.001. " +
+          "The default tolerance is 0.02.",
         { max: 6 },
       ),
     },
   ),
   move: list(
-    "Rules that a node must also satisfy if a workload moves there after a failure. " +
-      "The other rules then only order the nodes, so that the workload runs again. Default: none.",
+    "Rules that still exclude nodes when a workload moves after a failure. " +
+      "The other limits then only order the nodes, so that the workload can run again. Default: none.",
     RANKING_RULES.length,
     choice("A field of rules.", RANKING_RULES),
   ),
-  grace_s: seconds("In enforce: how long a node may break a rule before its running workloads are moved. Default: 60."),
-  rebalance: object("When a running workload may move to a better node. Absent: never.", {
-    min_gain: required(ratio("How much better another node must score.")),
-    hold_s: seconds("How long it must have been better without interruption. Default: 300."),
-    cooldown_s: seconds("Shortest time between two moves of one workload. Default: 3600."),
-    max_parallel: count("How many workloads may be on the move at the same time. Default: 1.", { min: 1, max: 1_000 }),
-    min_saving_usd: number(
-      "US dollars",
-      "How much less rules.budget.expected_gb must cost there. Absent: no saving is required.",
-    ),
-    dry_run: flag("The placement leader only logs what it would move. Default: true."),
-  }),
+  grace_s: seconds(
+    "In enforce mode, workloads are moved off a node after it has broken a rule for this time. Default: 60.",
+  ),
+  rebalance: object(
+    "Conditions for moving a running workload to a better node. Without this object, workloads are not rebalanced.",
+    {
+      min_gain: required(ratio("Minimum amount by which the other node must score higher.")),
+      hold_s: seconds("How long the other node must score higher without interruption. Default: 300."),
+      cooldown_s: seconds("Minimum time between two moves of one workload. Default: 3600."),
+      max_parallel: count("Maximum number of workloads that move at the same time. Default: 1.", {
+        min: 1,
+        max: 1_000,
+      }),
+      min_saving_usd: number(
+        "US dollars",
+        "Minimum saving on the traffic in rules.budget.expected_gb. By default, no saving is required.",
+      ),
+      dry_run: flag("If true, the placement leader only logs the moves that it would make. Default: true."),
+    },
+  ),
 };
 
 export type FileV1 = FieldsOf<typeof VERSION_1>;

@@ -106,7 +106,7 @@ export function policyOfV2(file: FileV2) {
     tags: file.tags ?? [],
     mode: file.mode,
     verifiedOnly: file.verified_only ?? file.mode === "enforce",
-    /** If this is true, nodes of other clusters count as verified. Otherwise they are never chosen. */
+    /** If this is true, nodes of other clusters count as verified. Otherwise they break the trust rule. */
     federated: file.federated === "use",
     disputed: file.disputed ?? "unknown",
     reputation: file.reputation ?? "observed",
