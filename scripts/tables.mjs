@@ -7,17 +7,23 @@ import { pathToFileURL } from "node:url";
 import { root } from "./children.mjs";
 
 const load = (file) => import(pathToFileURL(join(root, "dist", file)));
-const [{ SETTINGS }, { createMetrics }, { TRUST_MEANING }, { policySchema }, { VERSION_1, VERSION_2 }, { expected }] =
-  await Promise.all(
-    [
-      "runtime/settings.js",
-      "runtime/metrics.js",
-      "cli/views/trust/trust-list.js",
-      "policy/file/policy-schema.js",
-      "policy/file/policy-fields.js",
-      "policy/file/field-spec.js",
-    ].map(load),
-  );
+const [
+  { SETTINGS },
+  { createMetrics },
+  { TRUST_MEANING },
+  { policySchema },
+  { VERSION_1, VERSION_2 },
+  { describeValidValues },
+] = await Promise.all(
+  [
+    "runtime/settings.js",
+    "runtime/metrics.js",
+    "cli/views/trust/trust-list.js",
+    "policy/file/policy-schema.js",
+    "policy/file/policy-fields.js",
+    "policy/file/field-spec.js",
+  ].map(load),
+);
 
 const table = (headings, rows) =>
   [headings, headings.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
@@ -50,7 +56,8 @@ function fieldRows(fields, at = "") {
     const path = `${at}${name}`;
     const inner =
       spec.kind === "object" ? spec : spec.kind === "list" && spec.of.kind === "object" ? spec.of : undefined;
-    const takes = inner === undefined ? expected(spec) : spec.kind === "list" ? "a list of objects" : "an object";
+    const takes =
+      inner === undefined ? describeValidValues(spec) : spec.kind === "list" ? "a list of objects" : "an object";
     const row = [`\`${path}\`${spec.required ? " (required)" : ""}`, takes, spec.help];
     if (inner === undefined) return [row];
     const rows = fieldRows(inner.fields, `${path}${spec.kind === "list" ? "[]" : ""}.`);
