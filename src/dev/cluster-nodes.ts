@@ -14,87 +14,84 @@ import { nodeEnvironment } from "./disturb-node.js";
 import { FAULT_DIRECTORY_VARIABLE, faultDirectory } from "./packet-faults.js";
 import { SidecarProcess } from "./agents/sidecar-process.js";
 
-/** For nodes in a network namespace instead of on loopback. */
+/** Puts a node into a network namespace instead of on loopback. */
 export interface Placement extends Pick<NodeHost, "prefix" | "forward"> {
-  /** Bare; local to where `prefix` runs its programs. */
+  /** The node's IP address inside that namespace, without a port. */
   address: string;
 }
 
-/** Functions of a node get its index, from 0. */
+/** Describes the nodes of a local cluster. Settings that are functions get the node's zero-based index. */
 export interface NodeSettings {
-  /** Default 1. The first nodes are the servers. */
+  /** The number of Consul servers, 1 by default. The first nodes are the servers. */
   servers?: 1 | 3;
-  /** Default true. */
+  /** Whether each node runs a sidecar. The default is true. */
   sidecars?: boolean;
-  /** Default false. The last node has no sidecar, and can run it as a Nomad job. That replaces its `nomadConfig`. */
+  /** If true, the last node has no sidecar and can run one as a Nomad job. Its `nomadConfig` is then ignored. */
   jobNode?: boolean;
   /**
-   * Default false. A Nomad client on each node, and a Nomad server on each Consul server. "later": by addNomad() of the
-   * cluster.
+   * If true, each node runs a Nomad client, and each Consul server also a Nomad server. With "later", they start only
+   * with LocalCluster.addNomad(). The default is false.
    */
   nomad?: boolean | "later";
-  /**
-   * Consul with ACLs that deny by default, TLS, and these rules for the sidecars' and the reader's tokens. Default:
-   * neither.
-   */
+  /** Turns on TLS and default-deny ACLs in Consul, with these rules for the tokens of the sidecars and the reader. */
   secured?: ConsulRules;
-  /** Default "dc1". */
+  /** The datacenter's name, "dc1" by default. */
   datacenter?: string;
-  /** Default "node-1", "node-2", … */
+  /** Names each node. The default names are "node-1", "node-2" and so on. */
   nodeName?: (index: number) => string;
-  /** Merged a level deep over the agent's configuration. */
+  /** Returns settings that are merged one level deep over the Consul agent's configuration. */
   consulConfig?: (index: number) => Readonly<Record<string, unknown>>;
   nomadConfig?: (index: number) => Readonly<Record<string, unknown>>;
-  /** If that enables TLS for Nomad's HTTP. */
+  /** The credentials to use if `nomadConfig` enables TLS for Nomad's HTTP API. */
   nomadAccess?: HttpsAccess;
-  /** Further flags and variables of `hypercore sidecar`. */
+  /** Returns additional flags for `hypercore sidecar`. `sidecarEnv` returns additional environment variables. */
   sidecarArgs?: (index: number) => readonly string[];
   sidecarEnv?: (index: number) => Readonly<Record<string, string>>;
-  /** Default false. The sidecars load packet-hook.ts, so that disturbNode() can delay and drop their packets. */
+  /** If true, the sidecars load packet-hook.ts, so that disturbNode() can delay and drop their packets. */
   packetFaults?: boolean;
   placement?: (index: number) => Placement;
 }
 
-/** The same for each node. */
+/** The Nomad settings that all nodes of a local cluster share. */
 export interface NomadSetup {
   binary: Program;
   /** How many nodes have a Nomad server. */
   servers: number;
-  /** Of the exec driver's tasks. */
+  /** The chroot of the exec driver's tasks. If it is undefined, Nomad uses its default. */
   chroot?: Readonly<Record<string, string>> | undefined;
 }
 
 export interface LocalNode extends NodeEndpoints {
-  /** From 0. */
+  /** The node's zero-based position in the cluster. */
   index: number;
   name: string;
   consul: ConsulAgent;
-  /** Null without Nomad, or if it is not there yet. */
+  /** The Nomad agent. It is null if the cluster has no Nomad, or not yet. */
   nomad: NomadAgent | null;
   createNomad(setup: NomadSetup): NomadAgent;
   sidecar: SidecarProcess | null;
-  /** CONSUL_* for a sidecar on this node. */
+  /** The CONSUL_* variables that a sidecar on this node needs in a secured cluster. */
   sidecarEnv: Readonly<Record<string, string>>;
 }
 
 export interface NodeContext {
   endpoints: readonly NodeEndpoints[];
   run: RunFolder;
-  /** Of this process; what points at other clusters is taken out. */
+  /** The environment of this process. Variables that point to other clusters are removed before it is passed on. */
   env: NodeJS.ProcessEnv;
   consulBinary: Program;
   gossipKey: string;
-  /** Where the cluster is secured. */
+  /** The issuer of certificates and tokens. It is null unless the cluster is secured. */
   security: ConsulSecurity | null;
 }
 
-/** With raw_exec, because it works without root. */
+/** The local cluster also allows raw_exec, because that driver works without root. */
 const DEV_DRIVERS = ["docker", "exec", "raw_exec", "java"].map((driver) => `--job-drivers=${driver}`);
 
-/** Loopback has no limit that means anything. With one, promises of bandwidth can be tried. */
+/** Loopback has no meaningful bandwidth limit. This one lets users try bandwidth reservations. */
 const DEV_BANDWIDTH = { IBRL_BANDWIDTH_LIMIT: "1000" };
 
-/** Without the variables that would lead our programs to another cluster, or give them its tokens. */
+/** Removes the variables that would point our programs at another cluster, or give them its tokens. */
 export function withoutClusterVariables(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => !/^(CONSUL|NOMAD|IBRL)_/.test(name)));
 }
@@ -153,7 +150,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
           folder: join(folder, "sidecar"),
           consulAddr: consul.httpAddr,
           nomadAddr: `${address}:${ports.nomadHttp}`,
-          // On every node, because any one of them can be killed.
+          // Placement is enabled on every node, because any one of them can be killed.
           args: [
             ...(nomad === false ? [] : ["--enable-placement", ...DEV_DRIVERS]),
             ...(settings.sidecarArgs?.(index) ?? []),

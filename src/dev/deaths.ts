@@ -1,6 +1,6 @@
 /**
- * Notices programs of a running cluster that end unexpectedly: a single one, or all of a node after `hypercore dev
- * --kill`.
+ * Detects programs of a running local cluster that exit unexpectedly: a single one, or all of a node after `hypercore
+ * dev --kill`.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LocalNode } from "./cluster-nodes.js";
@@ -9,7 +9,7 @@ import type { ManagedService } from "./agents/managed-service.js";
 
 export interface Death {
   node: LocalNode;
-  /** Programs that ended together. */
+  /** The programs of the node that exited at about the same time. */
   ended: { service: ManagedService; exit: ProcessExit }[];
 }
 
@@ -21,13 +21,13 @@ export class DeathWatch {
 
   constructor(private readonly onDeath: (death: Death) => void) {}
 
-  /** The program must have been started. After a restart, it has to be watched again. */
+  /** Watches a program that has been started. After a restart, it must be watched again. */
   watch(node: LocalNode, service: ManagedService): void {
     void service.exited.then(async (exit) => {
       const together = this.#ended.get(node) ?? [];
       together.push({ service, exit });
       this.#ended.set(node, together);
-      if (together.length > 1) return; // the first one reports
+      if (together.length > 1) return; // The handler of the first exit reports the whole group.
       await sleep(TOGETHER_MS, undefined, { ref: false });
       this.#ended.delete(node);
       this.onDeath({ node, ended: together });

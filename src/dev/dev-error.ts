@@ -1,9 +1,9 @@
-/** Errors of the local cluster. Matched by `code`. Users read `message`. */
+/** Defines the errors of the local cluster. Programs match on `code`, and users read `message`. */
 
 export type DevErrorCode =
-  /** CONSUL_BIN or NOMAD_BIN is not a program that runs. */
+  /** CONSUL_BIN or NOMAD_BIN does not name a working program. */
   | "binary-unusable"
-  /** Not found, and no source could give it. */
+  /** The program is not installed, and could not be fetched or built. */
   | "binary-missing"
   | "process-exited"
   | "not-ready"
@@ -21,7 +21,7 @@ export class DevError extends Error {
   }
 }
 
-/** For messages. fetch hides the reason (ECONNREFUSED) in the cause. */
+/** Returns an error's message with that of its cause, because `fetch` hides the reason (ECONNREFUSED) in the cause. */
 export function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.cause instanceof Error ? `${error.message}: ${error.cause.message}` : error.message;

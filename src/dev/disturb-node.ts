@@ -1,4 +1,7 @@
-/** What can be done to a node of a running local cluster, to see what happens. */
+/**
+ * Injects faults into a node of a running local cluster: it kills the node, stalls its sidecar, or disturbs its
+ * packets.
+ */
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { systemClock } from "../runtime/clock.js";
@@ -11,14 +14,14 @@ import { RunFolder } from "./run-folder.js";
 
 const MARKER = "HYPERCORE_NODE_FOLDER";
 
-/** For the environment of a node's programs. Their tasks inherit it. */
+/** Returns the variable that marks a node's programs. Their tasks inherit it, so killNode() finds them too. */
 export function nodeEnvironment(nodeFolder: string): Record<string, string> {
   return { [MARKER]: nodeFolder };
 }
 
 /**
- * Kills its Consul agent, Nomad agent, sidecar and workloads at once, as if the machine lost power. If only the Nomad
- * agent was killed, its tasks would continue. Returns the killed pids. Throws as findNode.
+ * Kills the node's Consul agent, Nomad agent, sidecar and workloads at once, as if the machine lost power. Killing only
+ * the Nomad agent would leave its tasks running. Returns the killed PIDs, and throws in the same cases as findNode().
  */
 export function killNode(node: string, prefix: string): number[] {
   const { run, folder } = findNode(node, prefix);
@@ -29,13 +32,13 @@ export function killNode(node: string, prefix: string): number[] {
 
 export type Disturbance = PacketFault | "host-stalled";
 
-/** With `host-stalled`, the sidecar is paused and runs in turns, for these times. */
+/** With `host-stalled`, the sidecar is alternately suspended and resumed for these times. */
 export const STALL_CYCLE = { stopMs: 100, runMs: 25 } as const;
 
 /**
- * Disturbs the node until the signal aborts. `host-stalled` pauses its sidecar again and again. The other kinds act on
- * its probe packets within a second, and need a cluster with `packetFaults`. Throws at once: as findNode, and if the
- * sidecar does not run.
+ * Disturbs the node until the signal aborts. `host-stalled` suspends its sidecar repeatedly. The other kinds affect its
+ * probe packets within a second, and need a cluster with `packetFaults`. It throws synchronously if the node is not
+ * found or its sidecar is not running.
  */
 export function disturbNode(node: string, how: Disturbance, prefix: string, signal: AbortSignal): Promise<void> {
   const { run, folder } = findNode(node, prefix);
@@ -61,8 +64,8 @@ function stall(pids: readonly number[], signal: AbortSignal): Promise<void> {
 }
 
 /**
- * `node` is a name, or the node's directory if several clusters have that name. Throws `bad-option` unless exactly one
- * running cluster has it.
+ * Finds a node by its name, or by its directory if several clusters use that name. Throws `bad-option` unless exactly
+ * one running cluster has it.
  */
 export function findNode(node: string, prefix: string): { run: RunFolder; folder: string } {
   const found = RunFolder.running(prefix)

@@ -1,10 +1,10 @@
 /**
- * A cluster of real Consul agents on this machine, each with a sidecar and, if wanted, a Nomad agent. `hypercore dev`
- * and the tests use it. It does not touch a Consul or Nomad that already runs, and deletes everything at the end.
+ * Runs a cluster of real Consul agents on this machine, each with a sidecar and optionally a Nomad agent. `hypercore
+ * dev` and the tests use it. It does not touch a Consul or Nomad that is already running.
  *
- *   ports reserved → folder → Consul agents (secured: servers, tokens, clients) → Nomad agents and sidecars → all ready
- *   `nomad: "later"`: all ready without Nomad → addNomad(): found, fetched or built → Nomad agents
- *   any failure, abort or stop(): sidecars by SIGTERM → everything else by SIGKILL → folder removed → ports released
+ * The start reserves ports, creates a directory, starts Consul, and then starts Nomad and the sidecars. With `nomad:
+ * "later"`, Nomad waits for addNomad(). After a failure, an abort or stop(), the sidecars get SIGTERM and all other
+ * processes SIGKILL. The directory is then removed and the ports are released.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -22,14 +22,17 @@ import { RunFolder } from "./run-folder.js";
 
 export interface LocalClusterOptions extends NodeSettings {
   nodes: number;
-  /** Ignored with `placement`: each node then has the default ports at its own address. */
+  /**
+   * Whether nodes differ by address or by port. It is ignored with `placement`, where each node has the default ports
+   * at its own address.
+   */
   addressing?: Addressing;
-  /** Default 0: the well-known ports, if free. */
+  /** The first port set to try. The default, 0, is the set of well-known ports. */
   firstShift?: number;
   folderPrefix?: string;
   env: NodeJS.ProcessEnv;
   progress: Progress;
-  /** If aborted while the cluster starts, the cluster is stopped again. Later it has no effect. */
+  /** Aborting this signal during the start stops the cluster again. After the start it has no effect. */
   signal?: AbortSignal;
 }
 
@@ -44,7 +47,7 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
   const { env, progress, signal, folderPrefix = DEV_FOLDER_PREFIX } = options;
   const consulBinary = await findBinary("consul", { env, progress, signal });
   const nomadBinary = options.nomad === true ? await findBinary("nomad", { env, progress, signal }) : null;
-  // Before the ports, because processes of an earlier run can use them.
+  // The cleanup precedes the choice of ports, because processes of an earlier run may still hold them.
   for (const folder of await RunFolder.cleanStale(folderPrefix))
     progress.note(`Cleaned up after an earlier run: ${folder}`);
   const portSet = await choosePorts(options);
@@ -68,10 +71,10 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
   }
 }
 
-/** On each of these nodes, not started. */
+/** Creates a Nomad agent on each of these nodes, without starting it. */
 function createNomads(nodes: readonly LocalNode[], binary: Binary): void {
   const servers = nodes.filter(({ consul }) => consul.isServer).length;
-  // Only root has the exec driver.
+  // Nomad's exec driver needs root.
   const chroot = process.platform === "linux" && process.geteuid?.() === 0 ? execChroot() : undefined;
   for (const node of nodes) node.nomad = node.createNomad({ binary, servers, chroot });
 }
@@ -88,19 +91,22 @@ export class LocalCluster {
     private readonly run: RunFolder,
     private readonly portSet: PortSet,
     readonly consulBinary: Binary,
-    /** Null without Nomad, or while it is not ready yet. */
+    /** The Nomad program. It is null if the cluster has no Nomad, or until Nomad is ready. */
     public nomadBinary: Binary | null,
-    /** Null if Consul has no ACLs and TLS. */
+    /** The issuer of certificates and tokens. It is null if Consul runs without ACLs and TLS. */
     readonly security: ConsulSecurity | null,
     private readonly env: NodeJS.ProcessEnv,
   ) {}
 
-  /** Contains all state directories and logs. */
+  /** The directory that contains all state directories and logs of the cluster. */
   get folder(): string {
     return this.run.path;
   }
 
-  /** 0: the default ports. Otherwise `taken` has the ports that were in use. */
+  /**
+   * The number of the port set in use, where 0 means the default ports. `taken` lists the busy ports that forced a
+   * shift.
+   */
   get shift(): number {
     return this.portSet.shift;
   }
@@ -110,8 +116,8 @@ export class LocalCluster {
   }
 
   /**
-   * Consul first, because the others need it. A sidecar finds Nomad at any time. In a secured Consul, a client agent
-   * needs a token to register, and a leader must know the token.
+   * Starts Consul first, because the other programs need it. A sidecar finds Nomad whenever it appears. In a secured
+   * cluster the servers start alone, because a client needs a token to register and only a leader can create it.
    */
   async start(progress: Progress, signal: AbortSignal | undefined): Promise<void> {
     const agents = this.nodes.map(({ consul }) => consul);
@@ -134,8 +140,8 @@ export class LocalCluster {
   }
 
   /**
-   * CONSUL_HTTP_ADDR (and other CONSUL_* if needed), IBRL_GRPC_ADDR, IBRL_API_TOKEN_FILE and, with Nomad, NOMAD_ADDR,
-   * for one node (default: the first).
+   * Returns the variables that point commands at one node: CONSUL_HTTP_ADDR (and other CONSUL_* if needed),
+   * IBRL_GRPC_ADDR, IBRL_API_TOKEN_FILE and, with Nomad, NOMAD_ADDR.
    */
   environment(index = 0): Record<string, string> {
     const node = this.nodes[index];
@@ -151,8 +157,8 @@ export class LocalCluster {
   }
 
   /**
-   * For `nomad: "later"`: finds or gets Nomad, and starts it on each node that runs. Resolves when it is ready. If it
-   * rejects, the cluster runs on without Nomad. stop() ends it.
+   * Finds or fetches Nomad for a cluster with `nomad: "later"`, starts it on each running node, and resolves when it is
+   * ready. If it rejects, the cluster continues without Nomad. stop() cancels it.
    */
   addNomad(progress: Progress): Promise<Binary> {
     this.#adding = this.#addNomad(progress, this.#ending.signal);
@@ -161,7 +167,7 @@ export class LocalCluster {
 
   async #addNomad(progress: Progress, signal: AbortSignal): Promise<Binary> {
     const binary = await findBinary("nomad", { env: this.env, progress, signal });
-    const nodes = this.nodes.filter(({ consul }) => consul.running); // the user can have killed one meanwhile
+    const nodes = this.nodes.filter(({ consul }) => consul.running); // The user may have killed a node meanwhile.
     createNomads(nodes, binary);
     const nomads = nodes.flatMap(({ nomad }) => nomad ?? []);
     try {
@@ -177,8 +183,8 @@ export class LocalCluster {
   }
 
   /**
-   * Starts those programs of the node that do not run, with the data that they had. Resolves with their number when they
-   * are ready. If it rejects, the started programs keep running.
+   * Restarts the node's stopped programs with their existing data, and resolves with their number when they are ready.
+   * If it rejects, the programs that it started keep running.
    */
   async startNode(node: LocalNode): Promise<number> {
     const { signal } = this.#ending;
@@ -194,7 +200,10 @@ export class LocalCluster {
     return ended.length;
   }
 
-  /** Calls back when programs end unexpectedly, until stop(). Only startNode() may restart them. */
+  /**
+   * Reports programs that exit unexpectedly, until stop() is called. Only those restarted by startNode() are watched
+   * again.
+   */
   onDeath(tell: (death: Death) => void): void {
     this.#deaths = new DeathWatch((death) => {
       if (this.#stopping === null) tell(death);
@@ -202,30 +211,33 @@ export class LocalCluster {
     for (const node of this.nodes) for (const service of programsOf(node)) this.#deaths.watch(node, service);
   }
 
-  /** Pids of the cluster that run. */
+  /** Returns the PIDs of the cluster's processes that are still running. */
   survivors(): number[] {
     return this.run.survivors();
   }
 
-  /** Resolves when no process and no directory is left. `force` kills what is still running. */
+  /** Resolves when no process and no directory is left. `force` kills the sidecars without a grace period. */
   async stop({ force = false }: { force?: boolean } = {}): Promise<void> {
     this.#stopping ??= this.#stop();
     if (force) await this.run.endProcesses();
     await this.#stopping;
   }
 
-  /** Agents are killed, because leaving takes seconds and their data is deleted anyway. */
+  /** Kills the agents, because a graceful leave takes seconds and their data is deleted anyway. */
   async #stop(): Promise<void> {
     this.#ending.abort();
     await this.#spawning;
-    await this.#adding?.catch(() => {}); // from now on nothing is started
+    await this.#adding?.catch(() => {}); // After this, no further process is started.
     await Promise.all(this.nodes.map(async ({ sidecar }) => sidecar?.stop(SIDECAR_GRACE_MS)));
     await this.run.remove();
     this.portSet.release();
   }
 }
 
-/** The first failure stops the waiting for the others. It is thrown when none of them can start anything more. */
+/**
+ * Starts the services in parallel. The first failure cancels the wait for the others, and is thrown once none of them
+ * can still spawn a process.
+ */
 async function startTogether(
   title: string,
   services: readonly ManagedService[],

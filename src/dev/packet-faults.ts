@@ -1,8 +1,8 @@
 /**
- * Network faults that act on the UDP packets of one sidecar of a local cluster, in both directions.
+ * Defines network faults that act on the UDP packets of one sidecar of a local cluster, in both directions.
  *
- * A fault is on while the node's fault directory has an empty file `KIND.PID.ID` and that process runs. So several
- * faults can be combined, and a fault also ends if the command that began it is killed with SIGKILL.
+ * A fault is active while the node's fault directory has an empty file `KIND.PID.ID` and that process runs. Several
+ * faults can thus be combined, and a fault also ends if the command that began it is killed with SIGKILL.
  */
 import { createHash, randomUUID } from "node:crypto";
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -40,7 +40,7 @@ function ipBytes({ payloadBytes, remoteAddress }: Datagram): number {
   return (isIPv6(remoteAddress) ? 40 : 20) + UDP_HEADER_BYTES + payloadBytes;
 }
 
-/** The hash is symmetric, so a reply takes the path of its probe. */
+/** Maps a flow to one of the simulated paths. The hash is symmetric, so a reply takes the path of its probe. */
 function pathOf({ localPort, remotePort }: Datagram): number {
   const flow = `${Math.min(localPort, remotePort)} ${Math.max(localPort, remotePort)}`;
   return createHash("sha256").update(flow).digest().readUInt8(0) % PATHS;
@@ -50,7 +50,7 @@ export function faultDirectory(nodeFolder: string): string {
   return join(nodeFolder, "packet-faults");
 }
 
-/** Returns the function that ends the fault. */
+/** Activates a fault, and returns the function that ends it. */
 export function beginFault(directory: string, fault: PacketFault): () => void {
   const file = join(directory, `${fault}.${process.pid}.${randomUUID()}`);
   writeFileSync(file, "");

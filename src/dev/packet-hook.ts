@@ -19,7 +19,10 @@ function install(directory: string): void {
   let faults: ReadonlySet<PacketFault> = new Set();
   let polling: NodeJS.Timeout | undefined;
 
-  /** Only a thread with a socket polls. A timer does it, so that no measured time includes the file system. */
+  /**
+   * Starts polling the fault directory once this thread has a socket. A timer does it, so that no measured time
+   * includes the file system.
+   */
   function startPolling(): void {
     if (polling !== undefined) return;
     faults = activeFaults(directory);

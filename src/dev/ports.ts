@@ -1,27 +1,28 @@
-/**
- * The ports of a local cluster. If one of them is in use, the whole set is moved.
- * "addresses" (Linux, where all of 127/8 is local): node i listens on 127.0.0.i, every node on the same ports.
- * "ports" (elsewhere): all nodes on 127.0.0.1, node i on the ports of node 1 + 100·(i − 1).
- */
+/** Chooses the ports of a local cluster. If one of them is in use, the whole set is shifted. */
 import { createSocket } from "node:dgram";
 import { type EventEmitter, once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { DevError } from "./dev-error.js";
 
+/**
+ * Says how the nodes of a local cluster avoid port conflicts. With "addresses" (Linux, where all of 127/8 is local),
+ * node i listens on 127.0.0.i and all nodes use the same ports. With "ports", all listen on 127.0.0.1, and each node's
+ * ports are 100 above those of the previous node.
+ */
 export type Addressing = "addresses" | "ports";
 
 export interface NodePorts extends Record<keyof typeof DEFAULTS, number> {
-  /** Given to workloads; no other node's range overlaps. Inclusive. */
+  /** The inclusive range of ports that Nomad gives to workloads. It overlaps no other node's range. */
   nomadDynamic: { from: number; to: number };
 }
 
 export interface NodeEndpoints {
-  /** Without a port. */
+  /** The node's IP address, without a port. */
   address: string;
   ports: NodePorts;
 }
 
-/** The default ports of Consul, Nomad and the sidecar: if they are free, no variable has to be set. */
+/** The first set uses the default ports of Consul, Nomad and the sidecar, so that commands need no variables. */
 const DEFAULTS = {
   consulHttp: 8500,
   consulDns: 8600,
@@ -29,25 +30,31 @@ const DEFAULTS = {
   consulSerf: 8301,
   sidecarGrpc: 8000,
   sidecarHttp: 8001,
-  /** UDP: the STAMP reflector. */
+  /** The UDP port of the STAMP reflector. */
   sidecarProbe: 8862,
   nomadHttp: 4646,
   nomadRpc: 4647,
   nomadSerf: 4648,
 };
-/** For "ports": these stay different modulo 100, except 8000 and 8500, which collide from the sixth node on. */
+/**
+ * With "ports" addressing, the base ports must differ modulo 100. Only 8000 and 8500 do not, and collide from the sixth
+ * node on.
+ */
 const SPREAD = { ...DEFAULTS, consulDns: 8553, consulRpc: 8530, consulSerf: 8531 };
 const MAX_NODES = { addresses: 60, ports: 5 };
 const UDP_PORTS = ["consulDns", "consulSerf", "nomadSerf", "sidecarProbe"] as const;
 
 const SHIFT = 1_000;
 /**
- * The highest set ends below 29000, where the dynamic ranges start, which end below Linux's ephemeral ports (32768).
+ * The highest port set ends below 29000, where the dynamic ranges start. Those end below Linux's ephemeral ports
+ * (32768).
  */
 export const MAX_SHIFTS = 19;
 const DYNAMIC_FROM = 29_000;
 const DYNAMIC_PER_SET = 150;
-/** Held open on 127.0.0.1 by the owner of a set: the kernel's own lock, released when the owner dies. */
+/**
+ * The owner of a port set listens on this port (plus the shift) as a lock, which the kernel releases if the owner dies.
+ */
 const GUARD = 8_999;
 
 export function defaultAddressing(): Addressing {
@@ -55,8 +62,8 @@ export function defaultAddressing(): Addressing {
 }
 
 /**
- * Where each node listens in the set `shift` (0 is the default set). Rejects a cluster too large for the addressing
- * with `bad-option`.
+ * Returns where each node listens in the port set `shift`, where 0 is the default set. Throws `bad-option` if the
+ * cluster is too large for the addressing.
  */
 export function nodeEndpoints(nodes: number, addressing: Addressing, shift = 0): NodeEndpoints[] {
   const most = MAX_NODES[addressing];
@@ -84,14 +91,14 @@ export function nodeEndpoints(nodes: number, addressing: Addressing, shift = 0):
 export interface PortSet {
   shift: number;
   endpoints: NodeEndpoints[];
-  /** "127.0.0.1:8500": what made an earlier set unusable, one for each. */
+  /** The busy address that ruled out each earlier set, such as "127.0.0.1:8500". */
   taken: string[];
   release(): void;
 }
 
 /**
- * The first set from `firstShift` up of which every port is free; it stays this process's until released. Rejects with
- * `no-free-ports`.
+ * Reserves the first set from `firstShift` on whose ports are all free, until it is released. Rejects with
+ * `no-free-ports` if there is none.
  */
 export async function reservePorts(nodes: number, addressing: Addressing, firstShift = 0): Promise<PortSet> {
   const taken: string[] = [];
@@ -124,7 +131,7 @@ async function firstBusy(endpoints: readonly NodeEndpoints[]): Promise<string | 
   return null;
 }
 
-/** Null if the port is in use. */
+/** Returns a listening TCP server, or null if the port is in use. */
 async function listen(host: string, port: number): Promise<Server | null> {
   const server = createServer((socket) => socket.destroy()).listen({ host, port, exclusive: true });
   server.unref();
@@ -138,7 +145,7 @@ async function isUdpFree(address: string, port: number): Promise<boolean> {
   return isFree;
 }
 
-/** False if the port is in use. Any other error is thrown. */
+/** Waits for the bind, and returns false if the port is in use. Any other error is thrown. */
 async function isBound(socket: EventEmitter): Promise<boolean> {
   try {
     await once(socket, "listening");

@@ -1,19 +1,19 @@
-/** One piece of long work. Ends with `done` or `fail`, once. */
+/** Shows the progress of one long task. The caller ends it with exactly one call of `done` or `fail`. */
 export interface ProgressStep {
-  /** What it is busy with now; shown at the next redraw. */
+  /** Sets the detail text, which is shown at the next redraw. */
   update(detail: string): void;
   done(result?: string): void;
   fail(result?: string): void;
 }
 
 export interface Progress {
-  /** A line that stays. */
+  /** Prints a permanent line. */
   note(text: string): void;
   step(title: string): ProgressStep;
 }
 
 export function createProgress(stream?: NodeJS.WriteStream): Progress;
-/** For work that goes on while other things are printed: only lines at its steps' begin and end. */
+/** Wraps a Progress for work that runs while other output is printed. It prints only when a step begins and ends. */
 export function inBackground(progress: Progress): Progress;
-/** "42 s", "3 min 7 s". */
+/** Formats a duration as "42 s" or "3 min 7 s". */
 export function formatElapsed(ms: number): string;

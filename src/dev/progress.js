@@ -1,6 +1,6 @@
 /**
- * Progress of long work, on stderr: one live line on a terminal, a plain line now and then in a pipe.
- * Plain JavaScript, because scripts/setup.mjs needs it before anything is installed or compiled.
+ * Shows the progress of long tasks on stderr: one live line on a terminal, or an occasional plain line in a pipe. This
+ * file is plain JavaScript, because scripts/setup.mjs needs it before anything is installed or compiled.
  */
 
 const FRAMES = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];
@@ -14,7 +14,7 @@ export function formatElapsed(ms) {
 }
 
 /**
- * What a step ends with.
+ * Starts a step's stopwatch, and returns its `done` and `fail` functions, which print the elapsed time.
  * @param {(text: string) => void} line
  * @param {string} title
  * @param {() => void} [stop]
@@ -48,7 +48,7 @@ export function createProgress(stream = process.stderr) {
       const text = () => `${title}${detail && `: ${detail}`}, ${elapsed()}`;
       const draw = () => {
         frame = (frame + 1) % FRAMES.length;
-        // One column short of the width: a wrapped line could not be cleared.
+        // The line is one column shorter than the terminal, because a wrapped line could not be cleared.
         stream.write(`${clear}${FRAMES[frame]} ${text()}`.slice(0, clear.length + (stream.columns || 80) - 1));
       };
       if (live) draw();
@@ -61,7 +61,7 @@ export function createProgress(stream = process.stderr) {
 }
 
 /**
- * For work that goes on while other things are printed: only lines at its steps' begin and end.
+ * Wraps a Progress for work that runs while other output is printed. It prints only when a step begins and ends.
  * @type {import("./progress.js").inBackground}
  */
 export function inBackground({ note }) {

@@ -1,7 +1,7 @@
 /**
- * The temporary directory of one local cluster. Each process is recorded in its run.json at once, so that the next run
- * can clean up if this one is killed with SIGKILL. Processes also have the directory in their environment, to find what
- * they started themselves (Nomad's tasks).
+ * Manages the temporary directory and the processes of one local cluster. Each process is recorded in run.json at once,
+ * so that the next run can clean up if this one is killed with SIGKILL. The processes also carry the directory's path
+ * in their environment, which identifies their descendants, such as Nomad's tasks.
  */
 import {
   lstatSync,
@@ -32,7 +32,7 @@ const GONE_WITHIN_MS = 5_000;
 
 interface RunRecord {
   owner: ProcessIdentity;
-  /** If the owner is a worker of a test run: that run. It can outlive it, but works for nobody then. */
+  /** The parent test runner, if the owner is one of its workers. A worker that outlives its runner counts as stale. */
   worksFor?: ProcessIdentity;
   children: ProcessIdentity[];
 }
@@ -49,8 +49,8 @@ export class RunFolder {
   }
 
   /**
-   * A new directory `PREFIX-XXXXXX`, readable by this user only. It is removed when this process exits, except by
-   * SIGKILL.
+   * Creates a directory `PREFIX-XXXXXX` that only this user can read. It is removed when this process exits, unless
+   * SIGKILL ends it.
    */
   static create(prefix: string, parent: string = tmpdir()): RunFolder {
     const path = mkdtempSync(join(realpathSync(parent), `${prefix}-`));
@@ -74,45 +74,48 @@ export class RunFolder {
     return stale.map(([path]) => path);
   }
 
-  /** This user's runs whose owner is running. Do not remove them. */
+  /** Returns this user's runs whose owner is still running. The caller must not remove them. */
   static running(prefix: string, parent: string = tmpdir()): RunFolder[] {
     return recorded(prefix, parent).flatMap(([path, record]) => (isOwned(record) ? [new RunFolder(path, record)] : []));
   }
 
-  /** Absolute: what cluster-nodes.ts makes for each node. */
+  /** Returns the absolute paths of the run's subdirectories, of which each node has one. */
   nodeFolders(): string[] {
     return readdirSync(this.path, { withFileTypes: true }).flatMap((entry) =>
       entry.isDirectory() ? join(this.path, entry.name) : [],
     );
   }
 
-  /** Pids that run, of recorded processes whose command names a path below this one. */
+  /** Returns the PIDs of the running recorded processes whose command line names a path below `path`. */
   recordedWithin(path: string): number[] {
     return running(this.#record.children.filter(({ pid }) => identify(pid)?.command.includes(`${path}/`)));
   }
 
-  /** To be in the environment of every process of the run. */
+  /** The variable that marks a process as part of this run. Every process of the run must have it. */
   get environment(): Record<string, string> {
     return { [MARKER]: this.path };
   }
 
-  /** To be called in the same tick as the process is started. */
+  /** Records a child in run.json. Call it in the same tick as the spawn, so that a crash cannot lose the child. */
   record(pid: number): void {
     const child = identify(pid);
-    if (child === null) return; // died at once
+    if (child === null) return; // The child has already exited.
     this.#record.children = this.#record.children.filter(isSameProcess);
     this.#record.children.push(child);
     this.#write();
   }
 
-  /** Pids of the run that still run. */
+  /** Returns the PIDs of the run's processes that are still running. */
   survivors(): number[] {
     return [
       ...new Set([...running(this.#record.children), ...pidsWithVariable(MARKER, this.path), ...taskPids(this.path)]),
     ];
   }
 
-  /** SIGKILL to all of them, again while some are left (a dying parent may still start one). */
+  /**
+   * Sends SIGKILL to all processes of the run, and repeats that while any are left, because a dying parent may still
+   * spawn one.
+   */
   async endProcesses(): Promise<void> {
     const deadline = performance.now() + GONE_WITHIN_MS;
     for (let left = this.survivors(); left.length > 0; left = this.survivors()) {
@@ -129,7 +132,10 @@ export class RunFolder {
     process.removeListener("exit", this.#atExit);
   }
 
-  /** process.exit() from anywhere (an uncaught error, a closed pipe) must not leave a cluster running. */
+  /**
+   * Cleans up synchronously, because process.exit() from anywhere (an uncaught error, a closed pipe) must not leave a
+   * cluster running.
+   */
   #endAtExit(): void {
     for (const pid of this.survivors()) signalIfAlive(pid, "SIGKILL");
     this.#delete();
@@ -137,7 +143,7 @@ export class RunFolder {
 
   #delete(): void {
     removeNomadLeftovers(this.path);
-    // Retried: a process that was just killed may still be closing a file in it.
+    // The removal is retried, because a process that was just killed may still be closing a file.
     rmSync(this.path, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 });
   }
 
@@ -152,15 +158,15 @@ function isOwned({ owner, worksFor = owner }: RunRecord): boolean {
   return isSameProcess(owner) && isSameProcess(worksFor);
 }
 
-/** Their pids. Without /proc, those of what they started too. */
+/** Returns the PIDs of the processes that still run. Without /proc, it adds their descendants. */
 function running(children: readonly ProcessIdentity[]): number[] {
   const pids = children.filter(isSameProcess).map(({ pid }) => pid);
   return process.platform === "linux" || pids.length === 0 ? pids : [...pids, ...startedBy(pids)];
 }
 
 /**
- * The directories with a record that belong to this user only. Other users can write to the temporary directory, and a
- * record names pids to kill.
+ * Returns the run directories that only this user can access, each with its record. Others are ignored, because any
+ * user can write to the temporary directory and a record names PIDs to kill.
  */
 function recorded(prefix: string, parent: string): [string, RunRecord][] {
   return readdirSync(parent).flatMap((entry): [string, RunRecord][] => {

@@ -1,5 +1,5 @@
 /**
- * `hypercore dev --start`: starts a killed node again. The process that owns the cluster has to do that, so the command
+ * Restarts a killed node for `hypercore dev --start`. The process that owns the cluster has to do that, so the command
  * leaves a request file in the node's directory. The owner replaces the request with the result.
  */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -17,7 +17,10 @@ const POLL_MS = 500;
 
 type Result = { started: number } | { error: string };
 
-/** Resolves with the number of started programs when they are ready. Throws as findNode, and `command-failed`. */
+/**
+ * Resolves with the number of started programs when they are ready. Rejects with `bad-option` if the node is not found,
+ * or with `command-failed`.
+ */
 export async function requestStart(node: string, prefix: string): Promise<number> {
   const { folder } = findNode(node, prefix);
   rmSync(join(folder, RESULT), { force: true });
@@ -31,7 +34,10 @@ export async function requestStart(node: string, prefix: string): Promise<number
   return result.started;
 }
 
-/** Serves requests until the signal aborts. Nodes start side by side, because a server can need another for a quorum. */
+/**
+ * Serves start requests until the signal aborts. Nodes start concurrently, because a server can need another for a
+ * quorum.
+ */
 export function serveStartRequests(
   cluster: LocalCluster,
   onStarted: (node: LocalNode) => void,

@@ -1,4 +1,4 @@
-/** A real Consul agent with production timings. Not -dev, which has much faster gossip. */
+/** Runs a real Consul agent with production timings. It avoids `-dev` mode, whose gossip is much faster. */
 import { join } from "node:path";
 import { isAtLeast, type Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./consul-security.js";
@@ -7,19 +7,19 @@ import type { NodePorts } from "../ports.js";
 
 export interface ConsulAgentSpec extends AgentSpec {
   ports: Pick<NodePorts, "consulHttp" | "consulDns" | "consulRpc" | "consulSerf" | "sidecarHttp">;
-  /** Serf addresses (host:port) of the servers. */
+  /** The Serf addresses (host:port) of the servers. */
   retryJoin: readonly string[];
-  /** 32 bytes in base64. Prevents other clusters from joining by mistake. */
+  /** The gossip encryption key, 32 bytes in base64. It prevents other clusters from joining by mistake. */
   gossipKey: string;
   binary: Program;
-  /** With it, the HTTP port uses HTTPS. */
+  /** The ACL and TLS setup. If it is present, the agent's HTTP port serves HTTPS. */
   security?: NodeSecurity | undefined;
 }
 
 export class ConsulAgent extends ManagedService {
   readonly nodeName: string;
   readonly httpAddr: string;
-  /** For `dig -p`. TCP and UDP, at `address`. */
+  /** The port of the agent's DNS interface, for TCP and UDP at `address`. */
   readonly dnsPort: number;
   readonly address: string;
   readonly isServer: boolean;
@@ -39,8 +39,8 @@ export class ConsulAgent extends ManagedService {
   }
 
   /**
-   * There is a leader, and the catalog has this node with its present ID. A wiped agent has a new ID, which is accepted
-   * when the old one has failed. With ACLs but no token, only the leader can be checked.
+   * The agent is ready when there is a leader and the catalog lists this node with its current ID. A wiped agent has a
+   * new ID, which Consul accepts once the old one has failed. With ACLs but no token, only the leader can be checked.
    */
   protected async isReady(signal: AbortSignal): Promise<boolean> {
     if ((await this.getJson<string>("/v1/status/leader", signal)) === "") return false;
@@ -67,13 +67,13 @@ export class ConsulAgent extends ManagedService {
         serf_lan: ports.consulSerf,
         serf_wan: -1,
         grpc: -1,
-        // A key that it does not know ends the agent.
+        // Consul refuses to start with a configuration key that it does not know.
         ...(isAtLeast(binary.version, "1.14") && { grpc_tls: -1 }),
       },
       encrypt: this.spec.gossipKey,
       retry_join: this.spec.retryJoin,
       retry_interval: "1s",
-      // Consul's value for production. The default of 5 makes elections and failure detection five times slower.
+      // Consul recommends 1 for production. The default of 5 makes elections and failure detection five times slower.
       performance: { raft_multiplier: 1, leave_drain_time: "500ms" },
       leave_on_terminate: true,
       ...(isAtLeast(binary.version, "1.9")

@@ -1,9 +1,9 @@
 /**
  * Secures the Consul of a local cluster as in production: ACLs that deny by default, a token for each agent and each
- * sidecar, and mTLS for RPC and HTTPS (certificates by `consul tls`). The caller provides the ACL rules. Tokens are in
- * files that only this user can read.
+ * sidecar, and mTLS for RPC and HTTPS, with certificates from `consul tls`. The caller provides the ACL rules. Tokens
+ * are stored in files that only this user can read.
  *
- *   create: CA, the clients' certificate → issue: each agent's → servers start → provision: policies, tokens → the rest
+ * The caller runs `create`, then `issue` for each node, starts the servers, runs `provision`, and then starts the rest.
  */
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
@@ -12,23 +12,23 @@ import { execute, isAtLeast, type Program } from "../binaries/program.js";
 import type { ConsulAgent } from "./consul-agent.js";
 import type { HttpsAccess } from "./https-access.js";
 
-/** HCL of Consul ACL policies. */
+/** The rules of the Consul ACL policies that IBRL needs, in HCL. */
 export interface ConsulRules {
-  /** For the token of a node's sidecar. */
+  /** Returns the rules for the token of a node's sidecar. */
   sidecar(node: string, datacenter: string): string;
-  /** For the token that reads the cluster from Consul. */
+  /** The rules for the token with which commands read the cluster from Consul. */
   reader: string;
 }
 
-/** What one node's programs need. */
+/** The certificates and tokens that one node's programs need in a secured cluster. */
 export interface NodeSecurity {
-  /** Further configuration of the agent. */
+  /** The `acl` and `tls` blocks for the Consul agent's configuration. */
   agentConfig: Readonly<Record<string, unknown>>;
-  /** With the management token. */
+  /** A client certificate and the management token, for requests to the agent. */
   access: HttpsAccess;
-  /** CONSUL_* for its sidecar, without the address. */
+  /** The CONSUL_* variables for the node's sidecar, except the address. */
   sidecarEnv: Readonly<Record<string, string>>;
-  /** The `consul` block for its Nomad agent, without the address. */
+  /** The `consul` block for the node's Nomad agent, except the address. */
   nomadConsul: Readonly<Record<string, unknown>>;
 }
 
@@ -37,7 +37,7 @@ interface NodeTokens {
   sidecar: string;
 }
 
-/** Permissions for DNS and for Nomad agents. IBRL does not need them. */
+/** These ACL rules are for Consul's DNS and for the Nomad agents. IBRL itself does not need them. */
 const DNS_RULES = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }';
 const NOMAD_RULES = `${DNS_RULES} agent_prefix "" { policy = "read" } service_prefix "" { policy = "write" } key_prefix "" { policy = "read" }`;
 
@@ -52,7 +52,7 @@ export class ConsulSecurity {
     private readonly rules: ConsulRules,
   ) {}
 
-  /** Makes the certificate authority in its folder, before anything else. */
+  /** Creates the certificate authority and the client certificate. It must run before all other methods. */
   async create(): Promise<void> {
     await mkdir(this.folder, { mode: 0o700 });
     await this.#consulTls(this.folder, "ca", "create");
@@ -60,7 +60,7 @@ export class ConsulSecurity {
     await writeFile(this.#file("reader.token"), this.#shared.reader, { mode: 0o600 });
   }
 
-  /** Certificate and tokens of a node. The tokens work after `provision`. */
+  /** Creates a node's certificate and token secrets. The tokens work only after `provision`. */
   async issue(node: string, address: string, isServer: boolean): Promise<NodeSecurity> {
     const tokens = { agent: randomUUID(), sidecar: randomUUID() };
     this.#tokens.set(node, tokens);
@@ -110,22 +110,22 @@ export class ConsulSecurity {
     };
   }
 
-  /** CONSUL_* for a program that reads the cluster, without the address. */
+  /** The CONSUL_* variables for a program that reads the cluster, except the address. */
   get readerEnv(): Record<string, string> {
     return this.#envWith(this.#file("reader.token"));
   }
 
-  /** Contains the token of the node's sidecar. */
+  /** Returns the path of the file with the token of the node's sidecar. */
   tokenFile(node: string): string {
     return join(this.#file(node), "sidecar.token");
   }
 
-  /** Name of the policy for the node's sidecar. */
+  /** Returns the name of the ACL policy for the node's sidecar. */
   policyName(node: string): string {
     return `ibrl-sidecar-${node}`;
   }
 
-  /** Creates policies and tokens through a server that is ready. Then gives the servers' agents their tokens. */
+  /** Creates the policies and tokens through a server that is ready, and then gives each server its agent token. */
   async provision(servers: readonly ConsulAgent[]): Promise<void> {
     const [server] = servers;
     if (server === undefined) throw new RangeError("a cluster without a server");
@@ -148,7 +148,7 @@ export class ConsulSecurity {
       await put(agent, "/v1/agent/token/agent", { Token: this.#tokens.get(agent.nodeName)?.agent });
   }
 
-  /** Files of the clients' certificate. */
+  /** The paths of the CA certificate, and of the certificate and key that all API clients share. */
   get #client(): Pick<HttpsAccess, "ca" | "cert" | "key"> {
     const client = this.#file(`${this.datacenter}-cli-consul-0`);
     return { ca: this.#file("consul-agent-ca.pem"), cert: `${client}.pem`, key: `${client}-key.pem` };
@@ -168,15 +168,15 @@ export class ConsulSecurity {
     return join(this.folder, name);
   }
 
-  /** The program writes its files to its working directory. */
+  /** Runs `consul tls`, which writes its files to the working directory. */
   async #consulTls(cwd: string, ...args: string[]): Promise<void> {
     await execute(this.binary.path, ["tls", ...args], { cwd, env: {} });
   }
 }
 
 /**
- * Name of the token for DNS. Before 1.17 it is `default`, which requests without a token also use. An unknown name ends
- * the agent.
+ * Returns the configuration key for the DNS token. Before Consul 1.17 it is `default`, which also applies to requests
+ * without a token. Consul refuses to start with an unknown key.
  */
 export function dnsTokenOf(version: string): "dns" | "default" {
   return isAtLeast(version, "1.17") ? "dns" : "default";

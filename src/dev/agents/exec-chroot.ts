@@ -1,7 +1,7 @@
 /**
- * The file system for tasks of Nomad's exec driver in the local cluster (`client.chroot_env`): a few programs with
- * their libraries, and Python's modules if it is installed. By default, Nomad copies all of /usr and /etc for every
- * task.
+ * Builds a small chroot for tasks of Nomad's exec driver in the local cluster (`client.chroot_env`): a few programs
+ * with their libraries, and Python's modules if it is installed. By default, Nomad would copy all of /usr and /etc for
+ * every task.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";
@@ -10,23 +10,23 @@ import { dirname, join } from "node:path";
 const PROGRAMS = ["/bin/sh", ...["env", "cat", "date", "ls", "sleep", "python3"].map((name) => `/usr/bin/${name}`)];
 const FILES = ["/etc/passwd", "/etc/group", "/etc/hosts"];
 
-/** Path on the host to path in the task. `more`: further programs. */
+/** Returns a map from paths on the host to paths in the task. `more` lists additional programs or libraries. */
 export function execChroot(more: readonly string[] = []): Record<string, string> {
   const programs = [...PROGRAMS, ...more].filter((path) => existsSync(path));
   const python = programs.some((path) => path.endsWith("python3")) ? pythonModules() : [];
   const all = [...programs, ...programs.flatMap(librariesOf), ...python, ...FILES.filter((path) => existsSync(path))];
-  // Nomad copies links as links, and their target would be missing.
+  // Nomad copies a symbolic link without its target, so the real path is used.
   return Object.fromEntries(all.map((path) => [realpathSync(path), path]));
 }
 
-/** The libraries that the Node.js of the tarball needs. They are beside the C library. */
+/** Returns the libraries that the tarball's Node.js needs. They are in the directory of the C library. */
 export function nodeLibraries(): string[] {
   const libc = librariesOf("/bin/sh").find((path) => path.endsWith("/libc.so.6"));
   const names = ["libdl.so.2", "libstdc++.so.6", "libm.so.6", "libgcc_s.so.1", "libpthread.so.0"];
   return libc === undefined ? [] : names.map((name) => join(dirname(libc), name));
 }
 
-/** As the dynamic linker finds them: "libc.so.6 => /lib/…/libc.so.6 (0x…)" and "/lib64/ld-linux-x86-64.so.2 (0x…)". */
+/** Parses the output of ldd: "libc.so.6 => /lib/…/libc.so.6 (0x…)" and "/lib64/ld-linux-x86-64.so.2 (0x…)". */
 function librariesOf(program: string): string[] {
   return [...said("ldd", program).matchAll(/(\/\S+) \(0x/g)].map(([, path]) => path as string);
 }
@@ -36,7 +36,7 @@ function pythonModules(): string[] {
   return folder.startsWith("/") && existsSync(folder) ? [folder] : [];
 }
 
-/** Empty if the program is missing or fails. */
+/** Returns a program's standard output, or an empty string if the program is missing or fails. */
 function said(program: string, ...args: string[]): string {
   try {
     return execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "ignore"], timeout: 5_000 });

@@ -1,11 +1,11 @@
 /**
- * Requests to a service with TLS and a token. `fetch` cannot use a certificate authority, so this uses node:https and
- * returns the same Response.
+ * Sends HTTPS requests with a client certificate and a token. `fetch` cannot be given a certificate authority, so this
+ * uses node:https and returns the same Response type.
  */
 import { request } from "node:https";
 import { text } from "node:stream/consumers";
 
-/** PEM texts, and Consul's token. */
+/** The credentials for a secured agent: CA certificate, client certificate and key as PEM text, and a Consul token. */
 export interface HttpsAccess {
   ca: string;
   cert: string;
@@ -17,11 +17,11 @@ export interface HttpsRequest {
   method?: string;
   body?: string | Uint8Array;
   signal?: AbortSignal;
-  /** Instead of the access's token. */
+  /** A token that replaces the one in HttpsAccess for this request. */
   token?: string;
 }
 
-/** Rejects if there is no answer, or if the server's certificate is not signed by this authority for this host. */
+/** Rejects if there is no response, or if the given CA did not sign the server's certificate for this host. */
 export function fetchOverTls(
   url: string,
   { method = "GET", body, signal, token }: HttpsRequest,

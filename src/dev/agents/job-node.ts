@@ -1,6 +1,7 @@
 /**
- * `hypercore dev --try-job`: the last node has no sidecar, and its Nomad client is prepared as the manual asks of a host,
- * so that nomad/sidecar.nomad.hcl runs there from the tarball. Only root on Linux has Nomad's exec driver.
+ * Prepares the last node for `hypercore dev --try-job`. That node has no sidecar, and its Nomad client is set up as the
+ * manual describes, so that nomad/sidecar.nomad.hcl can run there from the tarball. This needs root on Linux, because
+ * of Nomad's exec driver.
  */
 import { execFileSync } from "node:child_process";
 import { chownSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
@@ -11,7 +12,7 @@ import { execChroot, nodeLibraries } from "./exec-chroot.js";
 
 const SETTINGS_FILE = "settings.json";
 
-/** Throws DevError. */
+/** Throws DevError if --try-job cannot work with these options or on this machine. */
 export function checkJobNode({ nodes, nomad }: { nodes: number; nomad: boolean }): void {
   if (!nomad) throw new DevError("bad-option", "--try-job needs Nomad. Leave out --no-nomad.");
   if (process.platform !== "linux" || process.geteuid?.() !== 0)
@@ -29,7 +30,7 @@ export function prepareJobClient(nodeFolder: string, address: string, probePort:
     Number(execFileSync("id", [flag, "nobody"], { encoding: "utf8" })),
   );
   for (const each of [path, settings]) chownSync(each, uid, gid);
-  // Nomad's JSON wants labelled blocks as lists.
+  // Nomad's JSON syntax expects labelled blocks as lists.
   return { host_volume: [{ "hypercore-ibrl-state": [{ path }] }], chroot_env: execChroot(nodeLibraries()) };
 }
 
@@ -40,7 +41,7 @@ export function writeJobEnvironment(runFolder: string, node: LocalNode, nomadBin
   const variables = {
     consul_http_addr: consul.httpUrl,
     consul_token_file: "",
-    // The path of the task's socket is too long here.
+    // The sidecar reaches Nomad over TCP, because the path of the task's socket would be too long here.
     nomad_addr: nomadUrl,
     bind_address: address,
     grpc_port: ports.sidecarGrpc,

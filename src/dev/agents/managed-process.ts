@@ -1,6 +1,6 @@
 /**
- * A child process with a log file. It has its own process group, so that Ctrl-C in a terminal reaches only the parent,
- * which then stops it in order. It can be started again.
+ * Runs a child process with a log file, and can restart it. The child has its own process group, so Ctrl-C in a
+ * terminal reaches only the parent, which then shuts it down cleanly.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,7 +14,7 @@ export interface ProcessSpec {
   args: readonly string[];
   env: NodeJS.ProcessEnv;
   cwd: string;
-  /** stdout and stderr, appended over restarts. */
+  /** The file to which stdout and stderr are appended, across restarts. */
   logFile: string;
   run: RunFolder;
 }
@@ -35,7 +35,7 @@ export class ManagedProcess {
     this.#spec = spec;
   }
 
-  /** What messages call it: "consul node-1". */
+  /** The name used in messages, such as "consul node-1". */
   get name(): string {
     return this.#spec.name;
   }
@@ -52,12 +52,12 @@ export class ManagedProcess {
     return this.#child !== null && this.#child.exitCode === null && this.#child.signalCode === null;
   }
 
-  /** How the present or last run ends. Rejects only if there was none. */
+  /** Resolves with the exit status of the current or last run. It rejects only if the process was never started. */
   get exited(): Promise<ProcessExit> {
     return this.#exit ?? Promise.reject(new Error(`${this.name} was not started`));
   }
 
-  /** Resolves when the program runs. Rejects with `process-exited` if it cannot be executed. */
+  /** Resolves when the process has spawned. Rejects with `process-exited` if it cannot be executed. */
   async start(): Promise<void> {
     if (this.running) throw new Error(`${this.#spec.name} runs already`);
     const { name, command, args, env, cwd, logFile, run } = this.#spec;
@@ -81,26 +81,29 @@ export class ManagedProcess {
     });
   }
 
-  /** To the process alone, as a crash or an operator would do it, not to what it started. */
+  /** Signals only the process itself and not its children, as a crash or an operator would. */
   kill(signal: NodeJS.Signals = "SIGKILL"): void {
     if (this.running) this.#child?.kill(signal);
   }
 
-  /** SIGSTOP. */
+  /** Suspends the process with SIGSTOP. */
   pause(): void {
     this.kill("SIGSTOP");
   }
 
-  /** SIGCONT. */
+  /** Continues a suspended process with SIGCONT. */
   resume(): void {
     this.kill("SIGCONT");
   }
 
-  /** SIGTERM, then SIGKILL after the grace period. Resolves when it has ended. Null if it was never started. */
+  /**
+   * Sends SIGTERM, and SIGKILL after the grace period. Resolves with the exit status, or null if the process was never
+   * started.
+   */
   async stop(graceMs: number = STOP_GRACE_MS): Promise<ProcessExit | null> {
     if (this.running) {
       this.kill("SIGTERM");
-      this.resume(); // a paused process would not see it
+      this.resume(); // A suspended process would not handle SIGTERM.
       const timer = setTimeout(() => this.kill("SIGKILL"), graceMs);
       await this.exited;
       clearTimeout(timer);
@@ -108,7 +111,7 @@ export class ManagedProcess {
     return this.#exit;
   }
 
-  /** The last lines of its log. */
+  /** Returns the last lines of the process's log. */
   tail(lines = 15): string {
     if (!existsSync(this.logFile)) return "";
     return readFileSync(this.logFile, "utf8").trimEnd().split("\n").slice(-lines).join("\n");

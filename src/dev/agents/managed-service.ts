@@ -1,6 +1,6 @@
 /**
- * What Consul agent, Nomad agent and sidecar have in common: a process with a configuration, a data directory and an
- * HTTP address. It can be restarted with or without its data.
+ * Provides what the Consul agent, the Nomad agent and the sidecar have in common: a process with a configuration, a
+ * data directory and an HTTP address. It can be restarted with or without its data.
  */
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,42 +9,45 @@ import { ManagedProcess } from "./managed-process.js";
 import { waitFor, type WaitOptions } from "./readiness.js";
 import type { RunFolder } from "../run-folder.js";
 
-/** How a node's programs are started and reached. Differs only for nodes in network namespaces. */
+/** Says how a node's programs are started and reached. Only nodes in network namespaces need `prefix` and `forward`. */
 export interface NodeHost {
   run: RunFolder;
   env: NodeJS.ProcessEnv;
-  /** Put before every command: `nsenter …`. It must end in exec, so that the pid is the program's. */
+  /**
+   * A wrapper such as `nsenter …` that precedes every command. It must exec the program, so that the PID is the
+   * program's.
+   */
   prefix?: readonly string[];
-  /** An address (host:port) here that leads to that one there. */
+  /** Returns a local address (host:port) that forwards to the given address in the node's network namespace. */
   forward?: (address: string) => Promise<string>;
 }
 
-/** What the programs of a node are told alike. */
+/** The settings that all programs of a node take. */
 export interface NodeSpec {
   nodeName: string;
-  /** For all listeners, without a port. */
+  /** The IP address on which all of the program's listeners are bound. */
   address: string;
-  /** Of this service alone; made at start. */
+  /** The program's own directory, which is created when it starts. */
   folder: string;
   host: NodeHost;
 }
 
-/** The same for Consul and Nomad. */
+/** The settings that Consul and Nomad agents have in common. */
 export interface AgentSpec extends NodeSpec {
   datacenter: string;
-  /** Number of servers if this agent is one, otherwise null. */
+  /** The number of servers if this agent is a server, or null if it is a client. */
   bootstrapExpect: number | null;
-  /** Merged over the generated configuration: `{ acl: { enabled: true } }`. */
+  /** Settings that are merged over the generated configuration, such as `{ acl: { enabled: true } }`. */
   extraConfig?: Readonly<Record<string, unknown>>;
 }
 
 export interface ServiceSpec extends Pick<NodeSpec, "folder" | "host"> {
-  /** "consul node-1" */
+  /** The name used in messages, such as "consul node-1". */
   name: string;
-  /** Program and arguments. */
+  /** Returns the program and its arguments. */
   command: () => readonly [string, ...string[]];
   env?: Readonly<Record<string, string>>;
-  /** If its address needs TLS and a token. */
+  /** The credentials, if the service's HTTP address needs TLS and a token. */
   access?: HttpsAccess | undefined;
 }
 
@@ -53,7 +56,7 @@ type ReadyOptions = Partial<Pick<WaitOptions, "timeoutMs" | "signal">>;
 const READY_WITHIN_MS = 90_000;
 
 export abstract class ManagedService extends ManagedProcess {
-  /** "127.0.0.1:8500" */
+  /** The host and port of the service's HTTP API, such as "127.0.0.1:8500". */
   abstract readonly httpAddr: string;
   readonly dataFolder: string;
 
@@ -62,7 +65,7 @@ export abstract class ManagedService extends ManagedProcess {
     const line = () => [...(host.prefix ?? []), ...command()] as [string, ...string[]];
     super({
       name,
-      // Read at each start, because a test can change them before a restart.
+      // These are getters, because a test can change the command and environment before a restart.
       get command() {
         return line()[0];
       },
@@ -79,9 +82,9 @@ export abstract class ManagedService extends ManagedProcess {
     this.dataFolder = join(folder, "data");
   }
 
-  /** True if it works. Can also throw for "not yet". */
+  /** Checks once whether the service is ready. An exception also counts as not ready. */
   protected abstract isReady(signal: AbortSignal): Promise<boolean>;
-  /** By name, the JSON files that it reads at start, beside its flags and variables. */
+  /** Returns the JSON configuration files to write before each start, keyed by file name. */
   protected configFiles(): Record<string, object> {
     return {};
   }
@@ -90,7 +93,7 @@ export abstract class ManagedService extends ManagedProcess {
     return `${this.service.access === undefined ? "http" : "https"}://${this.httpAddr}`;
   }
 
-  /** Resolves when the process runs, not yet ready. */
+  /** Writes the configuration and starts the process. It does not wait until the service is ready. */
   override async start(): Promise<void> {
     await mkdir(this.dataFolder, { recursive: true, mode: 0o700 });
     for (const [name, content] of Object.entries(this.configFiles()))
@@ -98,13 +101,15 @@ export abstract class ManagedService extends ManagedProcess {
     await super.start();
   }
 
-  /** Rejects with `not-ready` or `process-exited`, with its last log lines. */
+  /**
+   * Waits until the service is ready. Rejects with `not-ready` or `process-exited`, and includes the last log lines.
+   */
   async waitReady({ timeoutMs = READY_WITHIN_MS, signal }: ReadyOptions = {}): Promise<void> {
     const isReady = async (attempt: AbortSignal) => (await this.isReady(attempt)) || undefined;
     await waitFor(`${this.name} ready`, isReady, { timeoutMs, signal, process: this });
   }
 
-  /** Stops it, starts it again and waits until it is ready. `wipe` deletes its data in between. */
+  /** Restarts the service and waits until it is ready. `wipe` deletes its data in between. */
   async restart({ wipe = false, ...ready }: ReadyOptions & { wipe?: boolean } = {}): Promise<void> {
     await this.stop();
     if (wipe) await rm(this.dataFolder, { recursive: true, force: true });
@@ -112,19 +117,19 @@ export abstract class ManagedService extends ManagedProcess {
     await this.waitReady(ready);
   }
 
-  /** GET of a path at its HTTP address, parsed. Throws on any status but 2xx. */
+  /** Fetches a path from the service and parses the JSON. Throws on any status other than 2xx. */
   async getJson<T>(path: string, signal?: AbortSignal): Promise<T> {
     return JSON.parse(await this.getText(path, signal)) as T;
   }
 
-  /** Throws on any status but 2xx. */
+  /** Fetches a path from the service as text. Throws on any status other than 2xx. */
   async getText(path: string, signal?: AbortSignal): Promise<string> {
     const response = await this.request(path, signal ? { signal } : {});
     if (!response.ok) throw new Error(`${this.name} answers ${response.status} to ${path}`);
     return response.text();
   }
 
-  /** A request to its HTTP address, with the management token if it has ACLs. Rejects without an answer. */
+  /** Sends a request to the service, with the management token if it has ACLs. Rejects if there is no response. */
   async request(path: string, init: HttpsRequest = {}): Promise<Response> {
     const { access, host } = this.service;
     const address = host.forward === undefined ? this.httpAddr : await host.forward(this.httpAddr);

@@ -1,5 +1,6 @@
 /**
- * A real Nomad agent: server, client or both. Its unusual settings let several agents run on one machine, without root.
+ * Runs a real Nomad agent as server, client or both. Its unusual settings let several agents share one machine without
+ * root.
  */
 import { join } from "node:path";
 import type { HttpsAccess } from "./https-access.js";
@@ -7,19 +8,19 @@ import { type AgentSpec, ManagedService } from "./managed-service.js";
 import { cgroupParent } from "./nomad-leftovers.js";
 import type { NodePorts } from "../ports.js";
 
-/** `extraConfig` is in Nomad's JSON. */
+/** The settings of a Nomad agent. `extraConfig` uses Nomad's JSON configuration syntax. */
 export interface NomadAgentSpec extends AgentSpec {
   ports: Pick<NodePorts, "nomadHttp" | "nomadRpc" | "nomadSerf" | "nomadDynamic">;
   client: boolean;
-  /** Serf addresses of the servers (for servers) and their RPC addresses (for clients). */
+  /** The servers' Serf addresses, which other servers join. Clients connect to `serverRpc`. */
   serverSerf: readonly string[];
   serverRpc: readonly string[];
-  /** The `consul` block of its configuration. */
+  /** The `consul` block of the agent's configuration. */
   consul: Readonly<Record<string, unknown>>;
   binary: string;
-  /** File system of the exec driver's tasks (exec-chroot.ts); undefined: Nomad's default. */
+  /** The chroot of the exec driver's tasks (exec-chroot.ts). If it is undefined, Nomad uses its default. */
   chroot?: Readonly<Record<string, string>> | undefined;
-  /** If `extraConfig` enables TLS for HTTP. */
+  /** The credentials to use if `extraConfig` enables TLS for HTTP. */
   access?: HttpsAccess | undefined;
 }
 
@@ -32,7 +33,7 @@ export class NomadAgent extends ManagedService {
     this.httpAddr = `${spec.address}:${spec.ports.nomadHttp}`;
   }
 
-  /** There is a leader, and for a client, the servers report its node as ready. */
+  /** The agent is ready when there is a leader and, for a client, the servers report its node as ready. */
   protected async isReady(signal: AbortSignal): Promise<boolean> {
     if ((await this.getJson<string>("/v1/status/leader", signal)) === "") return false;
     if (!this.spec.client) return true;
@@ -49,7 +50,7 @@ export class NomadAgent extends ManagedService {
     return { "config.json": this.#config(), "extra.json": this.spec.extraConfig ?? {} };
   }
 
-  /** A Nomad that was built from source only answers that it has no web page. */
+  /** Returns whether the agent has the web UI. A Nomad built from source serves only a placeholder. */
   async hasWebPage(): Promise<boolean> {
     return (await this.getText("/ui/")).includes("/ui/assets/");
   }
@@ -64,13 +65,13 @@ export class NomadAgent extends ManagedService {
       advertise: { http: address, rpc: address, serf: address },
       ports: { http: ports.nomadHttp, rpc: ports.nomadRpc, serf: ports.nomadSerf },
       disable_update_check: true,
-      // Without it, the API has no CPU and memory values of tasks (1.10.5).
+      // Without this setting, the API has no CPU and memory values for tasks (seen with Nomad 1.10.5).
       telemetry: { publish_allocation_metrics: true },
       consul: this.spec.consul,
       server: {
         enabled: bootstrapExpect !== null,
-        // After an election, the new leader waits this long before it marks silent clients as down. The default of 5
-        // min delays failover if the leader's own node has failed. Clients send a message at least every 20 s.
+        // After an election, the new leader waits this long before it marks unresponsive clients as down. The default
+        // of 5 min delays failover if the leader's own node has failed. Clients send a heartbeat at least every 20 s.
         ...(bootstrapExpect !== null && {
           bootstrap_expect: bootstrapExpect,
           raft_multiplier: 1,
@@ -84,11 +85,11 @@ export class NomadAgent extends ManagedService {
         network_interface: process.platform === "linux" ? "lo" : "lo0",
         min_dynamic_port: ports.nomadDynamic.from,
         max_dynamic_port: ports.nomadDynamic.to,
-        // Control groups in version 2: not shared with another Nomad, and deleted at the end.
+        // With cgroup v2, each agent gets its own parent group, which is deleted at the end.
         cgroup_parent: cgroupParent(this.spec.host.run.path, nodeName),
         ...(chroot && { chroot_env: chroot }),
-        // Cloud fingerprinters wait for metadata services. The one for AWS ends the agent if AWS_CA_BUNDLE is set.
-        // A Nomad built from source has a driver for its own tests.
+        // The cloud fingerprinters wait for metadata services, and the one for AWS stops the agent if AWS_CA_BUNDLE is
+        // set. A Nomad built from source also includes a mock driver for its own tests.
         options: {
           "fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean",
           "driver.denylist": "mock_driver",

@@ -1,6 +1,6 @@
 /**
- * Removes what a killed Nomad client of root leaves in the kernel: tmpfs mounts and control groups of tasks, and
- * networks of allocations. Linux only.
+ * Removes what a killed Nomad client that ran as root leaves in the Linux kernel: the tmpfs mounts and cgroups of
+ * tasks, and the network namespaces of allocations.
  */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, rmdirSync, rmSync } from "node:fs";
@@ -8,10 +8,10 @@ import { basename, join } from "node:path";
 import { pidsInGroups } from "./process-identity.js";
 
 export const CGROUP_ROOT = "/sys/fs/cgroup";
-/** Networks of allocations in bridge mode, by their IDs. */
+/** This directory has the network namespaces of bridge-mode allocations, named by allocation ID. */
 const NETWORKS = "/var/run/netns";
 
-/** Call it when the processes have ended, before `folder` with the clients' data is deleted. */
+/** Call this after the processes have ended, and before the directory with the clients' data is deleted. */
 export function removeNomadLeftovers(folder: string): void {
   if (process.platform !== "linux") return;
   for (const mount of mountsUnder(folder)) execFileSync("umount", ["-l", mount], { stdio: "ignore" });
@@ -21,12 +21,12 @@ export function removeNomadLeftovers(folder: string): void {
     rmSync(join(NETWORKS, id), { force: true });
   }
   for (const [parent, isOurs] of [
-    // A parent of our own (see nomad-agent.ts): of Nomad in version 2, of a test's containers in each hierarchy of
-    // version 1 too.
+    // These are the run's own parent groups: Nomad's under cgroup v2 (see nomad-agent.ts), and those of a test's
+    // containers, which also exist in each cgroup v1 hierarchy.
     ...[CGROUP_ROOT, ...hierarchiesOfVersion1()].map(
       (path) => [path, (entry: string) => entry.startsWith(`${basename(folder)}-`)] as const,
     ),
-    // Version 1: each controller has a `nomad`, a name that Nomad does not let us choose, with a group for each task.
+    // Under cgroup v1, Nomad always puts its tasks below a group named `nomad` in each controller.
     ...hierarchiesOfVersion1().map(
       (path) => [join(path, "nomad"), (entry: string) => allocations.some((id) => entry.startsWith(id))] as const,
     ),
@@ -36,19 +36,19 @@ export function removeNomadLeftovers(folder: string): void {
 }
 
 /**
- * Pids of tasks of the clients with data below `folder` (a run, or one of its nodes). Tasks of the exec driver have
- * another environment and can outlive their executor, so they are found by their control groups.
+ * Returns the PIDs of the tasks of all Nomad clients whose data is below the directory of a run or a node. They are
+ * found by cgroup, because exec tasks do not inherit the environment and can outlive their executor.
  */
 export function taskPids(folder: string): number[] {
   return pidsInGroups([...allocationsUnder(folder), ...allocationsOfNode(folder)]);
 }
 
-/** Of the control groups of an agent of this run, for its `cgroup_parent`. */
+/** Returns the `cgroup_parent` for a node's Nomad agent, which is unique to this run. */
 export function cgroupParent(runFolder: string, nodeName: string): string {
   return `${basename(runFolder)}-${nodeName}.slice`;
 }
 
-/** Innermost first. proc(5): spaces in a path are written as \040. */
+/** Returns the mount points below a directory, innermost first. /proc writes a space in a path as \040 (proc(5)). */
 function mountsUnder(folder: string): string[] {
   return readFileSync("/proc/self/mounts", "utf8")
     .split("\n")
@@ -57,7 +57,7 @@ function mountsUnder(folder: string): string[] {
     .sort((a, b) => b.length - a.length);
 }
 
-/** Allocation IDs: the folders NODE/nomad/data/alloc/ID. */
+/** Returns the allocation IDs of a run, which are the directory names in NODE/nomad/data/alloc. */
 function allocationsUnder(folder: string): string[] {
   return list(folder).flatMap((node) => allocationsOfNode(join(folder, node)));
 }
@@ -70,7 +70,7 @@ function hierarchiesOfVersion1(): string[] {
   return list(CGROUP_ROOT).map((controller) => join(CGROUP_ROOT, controller));
 }
 
-/** Empty if it is not a directory. */
+/** Returns an empty list if the path is not a readable directory. */
 function list(folder: string): string[] {
   try {
     return readdirSync(folder);
@@ -79,7 +79,7 @@ function list(folder: string): string[] {
   }
 }
 
-/** Removes a control group, its children first. Fails while a process is in it. */
+/** Removes a cgroup, children first. It throws while a process is in it. */
 export function removeGroup(group: string): void {
   for (const entry of readdirSync(group, { withFileTypes: true })) {
     if (entry.isDirectory()) removeGroup(join(group, entry.name));

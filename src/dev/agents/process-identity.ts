@@ -1,21 +1,21 @@
 /**
- * Identifies a process by pid and start time, because pids are reused. Reads /proc on Linux and uses ps on other systems.
- * Zombies count as ended.
+ * Identifies a process by PID and start time, because PIDs are reused. It reads /proc on Linux and uses ps on other
+ * systems. Zombies count as ended.
  */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 
 export interface ProcessIdentity {
   pid: number;
-  /** Opaque, compared for equality: boot and ticks on Linux, a date elsewhere. */
+  /** An opaque start time that is only compared for equality: boot ID and ticks on Linux, a date elsewhere. */
   startedAt: string;
-  /** Of that moment: a process that was just started has none yet. */
+  /** The command line at the time of the lookup. It can be empty for a process that has only just started. */
   command: string;
 }
 
 const onLinux = process.platform === "linux";
 
-/** Null if no such process runs. */
+/** Returns null if no process with this PID runs. */
 export function identify(pid: number): ProcessIdentity | null {
   try {
     return onLinux ? identifyByProc(pid) : identifyByPs(pid);
@@ -28,17 +28,19 @@ export function isSameProcess(recorded: ProcessIdentity): boolean {
   return identify(recorded.pid)?.startedAt === recorded.startedAt;
 }
 
-/** Pids of this user's processes with `variable=value` in their environment. Linux only. */
+/**
+ * Returns the PIDs of this user's processes with `variable=value` in their environment. It finds none except on Linux.
+ */
 export function pidsWithVariable(variable: string, value: string): number[] {
   return pidsWhere("environ", (environment) => environment.split("\0").includes(`${variable}=${value}`));
 }
 
-/** Pids of processes in a control group whose path contains one of these names. Linux only. */
+/** Returns the PIDs of processes in a cgroup whose path contains one of these names. It finds none except on Linux. */
 export function pidsInGroups(names: readonly string[]): number[] {
   return names.length === 0 ? [] : pidsWhere("cgroup", (groups) => names.some((name) => groups.includes(name)));
 }
 
-/** Of other processes than this one, by their file in /proc. */
+/** Returns the PIDs of the other processes whose file `/proc/PID/<file>` passes the test. */
 function pidsWhere(file: string, fits: (content: string) => boolean): number[] {
   return (onLinux ? readdirSync("/proc") : [])
     .filter((entry) => /^\d+$/.test(entry))
@@ -47,19 +49,18 @@ function pidsWhere(file: string, fits: (content: string) => boolean): number[] {
 }
 
 /**
- * Pids of what these processes started, and of what that started. For systems on which nothing else leads to Nomad's
- * tasks.
+ * Returns the PIDs of all descendants of these processes. Without /proc, this is the only way to find Nomad's tasks.
  */
 export function startedBy(pids: readonly number[]): number[] {
   const lines = execFileSync("ps", ["-axo", "pid=,ppid="], { encoding: "utf8" }).trim().split("\n");
   const pairs = lines.map((line) => line.trim().split(/\s+/).map(Number));
   const found = [...pids];
-  // The list grows while it is read.
+  // The loop also visits the entries that it appends.
   for (const parent of found) found.push(...pairs.flatMap(([pid = 0, ppid]) => (ppid === parent ? pid : [])));
   return found.slice(pids.length);
 }
 
-/** Sends a signal. It is no error if the process has ended. */
+/** Sends a signal, and ignores a process that has already ended. */
 export function signalIfAlive(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
@@ -70,7 +71,8 @@ export function signalIfAlive(pid: number, signal: NodeJS.Signals): void {
 
 function identifyByProc(pid: number): ProcessIdentity | null {
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-  // proc(5): the command in field 2 may hold spaces and brackets, so count from its last bracket.
+  // The command in field 2 may contain spaces and parentheses (proc(5)), so fields are counted from the last
+  // parenthesis.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   const [state, ticksSinceBoot] = [fields[0], fields[19]];
   if (state === undefined || ticksSinceBoot === undefined || state === "Z" || state === "X") return null;
@@ -93,6 +95,6 @@ function readOf(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {
-    return ""; // another user's, or gone
+    return ""; // The process belongs to another user, or has ended.
   }
 }

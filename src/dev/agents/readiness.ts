@@ -1,4 +1,4 @@
-/** Waits until something is true. If it does not happen in time, the error has the last reason. */
+/** Polls until a condition holds. On timeout, the error includes the reason for the last failed attempt. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { childController } from "../../runtime/child-signal.js";
 import { DevError, reasonOf } from "../dev-error.js";
@@ -8,13 +8,13 @@ export interface WaitOptions {
   timeoutMs: number;
   everyMs?: number;
   signal?: AbortSignal | undefined;
-  /** If this process ends, waiting ends too. */
+  /** The wait fails at once if this process exits. */
   process?: ManagedProcess;
 }
 
 /**
- * Calls `attempt` until it returns something other than undefined. What it throws counts as "not yet".
- * Rejects with `not-ready`, with `process-exited` and the last log lines, or with the signal's reason.
+ * Calls `attempt` until it returns something other than undefined. An exception counts as a failed attempt. Rejects
+ * with `not-ready`, with `process-exited` and the last log lines, or with the signal's reason.
  */
 export async function waitFor<T>(
   what: string,
@@ -45,7 +45,7 @@ export async function waitFor<T>(
     } finally {
       attempting.abort();
     }
-    // The signal is checked at the next attempt. Many waiters can share it, and each would add a listener.
+    // The sleep ignores the signal, because many waiters can share it and each would add a listener.
     await sleep(everyMs);
   }
 }

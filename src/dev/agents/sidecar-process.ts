@@ -1,22 +1,27 @@
-/** `hypercore sidecar` as a child process: the program that a user runs, from bin/run.js. */
+/** Runs `hypercore sidecar` as a child process, from bin/run.js as a user would. */
 import { join } from "node:path";
 import { ManagedService, type NodeSpec } from "./managed-service.js";
 import { projectRoot } from "../project-root.js";
 
 export interface SidecarSpec extends NodeSpec {
   ports: { sidecarGrpc: number; sidecarHttp: number; sidecarProbe: number };
-  /** host:port of the Consul agent beside it. */
+  /** The address (host:port) of the node's Consul agent. */
   consulAddr: string;
-  /** host:port. Also set without Nomad, so that the sidecar does not use another Nomad on this machine. */
+  /**
+   * The address (host:port) of the node's Nomad agent. It is set even without Nomad, so that the sidecar does not use
+   * another Nomad on this machine.
+   */
   nomadAddr: string;
-  /** Further flags, and variables, for `hypercore sidecar`. */
+  /** Additional flags for `hypercore sidecar`. `env` holds additional environment variables. */
   args?: readonly string[];
   env?: Readonly<Record<string, string>>;
-  /** Flags for Node.js itself. */
+  /** Additional flags for Node.js itself. */
   execArgv?: readonly string[];
 }
 
-/** As in nomad/sidecar.nomad.hcl, the unit for systemd and the image. */
+/**
+ * These are the memory settings of an installed sidecar, as in nomad/sidecar.nomad.hcl, the systemd unit and the image.
+ */
 const AS_INSTALLED = { NODE_OPTIONS: "--max-semi-space-size=2 --v8-pool-size=1", MALLOC_ARENA_MAX: "1" };
 
 export class SidecarProcess extends ManagedService {
@@ -46,17 +51,16 @@ export class SidecarProcess extends ManagedService {
     this.httpAddr = httpAddr;
   }
 
-  /** Contains the token for changes. */
+  /** The path of the token that authorizes API calls that change something. */
   get apiTokenFile(): string {
     return join(this.dataFolder, "api.token");
   }
 
-  /** Its key, epoch and pins. Kept by a restart unless wiped. */
+  /** The sidecar's state directory, with its key, epoch and pins. A restart keeps it unless `wipe` is set. */
   get stateFolder(): string {
     return this.dataFolder;
   }
 
-  /** /readyz answers 2xx. */
   protected async isReady(signal: AbortSignal): Promise<boolean> {
     const response = await this.request("/readyz", { signal });
     await response.body?.cancel();

@@ -1,4 +1,4 @@
-/** Finds the programs `consul` and `nomad`, or gets them: see SOURCES. */
+/** Finds the `consul` and `nomad` programs on this machine, or else fetches or builds them. */
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { DevError } from "../dev-error.js";
@@ -11,8 +11,8 @@ import { type BinaryName, findOnPath, probe, type Program, TITLES, usable, type 
 import { fromRelease, RELEASES, type Releases } from "./release.js";
 
 /**
- * Where they come from if CONSUL_BIN or NOMAD_BIN is not set, in this order unless IBRL_AGENTS has another. Each gives
- * null if it has nothing; if it failed, it has printed why.
+ * These sources are tried if CONSUL_BIN or NOMAD_BIN is not set, in this order unless IBRL_AGENTS gives another. Each
+ * returns null if it cannot provide the program, and prints the reason if it failed.
  */
 const SOURCES = {
   path: fromPath,
@@ -31,9 +31,9 @@ export interface Binary extends Program {
 export interface FindOptions {
   env: NodeJS.ProcessEnv;
   progress: Progress;
-  /** The folder that contains testbed/. */
+  /** The directory that contains testbed/. */
   root?: string;
-  /** Default: HashiCorp's. */
+  /** The release archives to download from. The default is HashiCorp's. */
   releases?: Releases;
   signal?: AbortSignal | undefined;
 }
@@ -49,7 +49,7 @@ export async function findBinary(name: BinaryName, options: FindOptions): Promis
     const message = `${variable} is ${resolve(own)}, which cannot be used: ${found}. Correct or unset it.`;
     throw new DevError("binary-unusable", message);
   }
-  // For this project's own tests, which say what holds for these versions.
+  // The project's own tests set this, because their claims hold for the pinned versions.
   const exactly = env["IBRL_AGENTS_PINNED"] === "1";
   const wanted: Wanted = { name, pinned: pinnedVersion(name, root), exactly, env, progress, root, signal };
   const sources = chosenSources(env);
@@ -60,7 +60,7 @@ export async function findBinary(name: BinaryName, options: FindOptions): Promis
   throw new DevError("binary-missing", missingMessage(name, variable, sources));
 }
 
-/** Of the program that testbed/NAME/go.mod requires, without the `v`. */
+/** Returns the program version that testbed/NAME/go.mod requires, without the leading `v`. */
 export function pinnedVersion(name: BinaryName, root: string): string {
   const file = join(root, "testbed", name, "go.mod");
   const found = new RegExp(`^(?:require)?\\s*github\\.com/hashicorp/${name} v(\\S+)`, "m").exec(
@@ -84,7 +84,7 @@ async function fromPath(wanted: Wanted): Promise<Program | null> {
   return path === null ? null : usable(wanted, path);
 }
 
-/** The cures that these sources allow, easiest first. */
+/** Returns the error message for a missing program. It lists the remedies that these sources allow, easiest first. */
 function missingMessage(name: BinaryName, variable: string, sources: readonly SourceName[]): string {
   const title = TITLES[name];
   const cures = [

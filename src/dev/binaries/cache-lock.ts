@@ -1,7 +1,7 @@
 /**
- * Prevents that two processes fetch or build the same program at once, with a lock file that names its process. The
- * lock is valid while that process runs. If two waiters find an old lock at the same moment, both work. That only costs
- * time, because each has a folder of its own and its result is renamed into place when it is complete.
+ * Prevents two processes from fetching or building the same program at once. The lock file names its holder, and is
+ * valid while that process runs. If two waiters find a stale lock at the same moment, both proceed. That only costs
+ * time, because each works in its own directory and renames the finished result into place.
  */
 import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -10,7 +10,7 @@ import type { Wanted } from "./program.js";
 
 const LOOK_EVERY_MS = 500;
 
-/** Runs `work` while holding `lockFile`. `waited`: another process had it before. */
+/** Runs `work` while holding the lock. Its argument `waited` says whether another process held the lock first. */
 export async function withCacheLock<T>(
   lockFile: string,
   { progress, signal }: Wanted,
@@ -35,7 +35,9 @@ export async function withCacheLock<T>(
   }
 }
 
-/** A link appears together with its content, so that the lock always names its process. */
+/**
+ * Takes the lock if it is free. A hard link appears atomically with its content, so the lock always names its holder.
+ */
 function take(lockFile: string): boolean {
   const mine = `${lockFile}.${process.pid}`;
   writeFileSync(mine, JSON.stringify(identify(process.pid)));
@@ -54,6 +56,6 @@ function readHolder(lockFile: string): ProcessIdentity | null {
   try {
     return JSON.parse(readFileSync(lockFile, "utf8")) as ProcessIdentity | null;
   } catch {
-    return null; // gone meanwhile
+    return null; // The lock was released in the meantime.
   }
 }

@@ -1,4 +1,4 @@
-/** The programs that were fetched or built before: ~/.cache/hypercore-ibrl/bin/NAME-VERSION. */
+/** Caches fetched and built programs as ~/.cache/hypercore-ibrl/bin/NAME-VERSION. */
 import { existsSync, readdirSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { homedir } from "node:os";
@@ -8,14 +8,14 @@ import type { ProgressStep } from "../progress.js";
 import { withCacheLock } from "./cache-lock.js";
 import { type Program, probe, TITLES, usable, type Wanted } from "./program.js";
 
-/** `$XDG_CACHE_HOME` counts only if it is absolute, as its specification says. */
+/** Returns the cache directory. `$XDG_CACHE_HOME` counts only if it is absolute, as the XDG specification requires. */
 export function cacheFolder(env: NodeJS.ProcessEnv): string {
   const xdg = env["XDG_CACHE_HOME"];
   const base = xdg && isAbsolute(xdg) ? xdg : join(env["HOME"] ?? homedir(), ".cache");
   return join(base, "hypercore-ibrl", "bin");
 }
 
-/** The pinned version, else the newest that runs. */
+/** Returns the pinned version if it is cached, or else the newest cached version that runs. */
 export async function findInCache(wanted: Wanted): Promise<Program | null> {
   const { name, pinned, exactly, env } = wanted;
   const folder = cacheFolder(env);
@@ -32,9 +32,9 @@ export async function findInCache(wanted: Wanted): Promise<Program | null> {
 }
 
 /**
- * Has `make` create the program in an empty folder (it returns the path), and moves it to the cache if it runs. One
- * process at a time: the others wait, and take what it made. Null if it fails; the reason is then printed. Rejects only
- * if the signal aborts. `takes`: how long, for the user who waits.
+ * Lets `make` create the program in an empty directory and return its path, then moves it to the cache if it runs.
+ * Concurrent processes wait for the first one and use its result. On failure it prints the reason and returns null; it
+ * rejects only if the signal aborts. `estimate` tells the user how long or large the work is.
  */
 export async function addToCache(
   wanted: Wanted,
@@ -65,7 +65,7 @@ export async function addToCache(
       step.done(`${title}: ${path}`);
       return { ...made, path };
     } catch (error) {
-      // A program's own words end with the reason.
+      // The last line of a failed program's output gives the reason.
       step.fail(`${title}: ${signal?.aborted === true ? "interrupted" : reasonOf(error).trim().split("\n").at(-1)}`);
       signal?.throwIfAborted();
       return null;

@@ -1,13 +1,13 @@
 /**
- * Consul or Nomad from conda-forge, with the conda tool that the user has. Nothing stays but the program, and the
- * tool's own cache.
+ * Fetches Consul or Nomad from conda-forge with whichever conda tool is installed. Only the program and the tool's own
+ * cache remain on disk.
  */
 import { join } from "node:path";
 import { addToCache } from "./cache.js";
 import { execute, findOnPath, type Program, TITLES, type Wanted } from "./program.js";
 
 const TOOLS = ["micromamba", "mamba", "conda", "pixi"];
-/** conda-forge has the open-source versions of both for no other system. */
+/** This is the only platform for which conda-forge has the open-source versions of both programs. */
 const SYSTEM = "linux-x64";
 
 export async function fromConda(wanted: Wanted): Promise<Program | null> {
@@ -31,7 +31,7 @@ export async function fromConda(wanted: Wanted): Promise<Program | null> {
   );
 }
 
-/** If a conda tool would help on this machine. */
+/** Returns whether conda-forge has the programs for this machine's platform. */
 export function hasConda(): boolean {
   return `${process.platform}-${process.arch}` === SYSTEM;
 }

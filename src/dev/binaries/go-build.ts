@@ -1,4 +1,4 @@
-/** Consul or Nomad built with Go from the modules that testbed/ pins. */
+/** Builds Consul or Nomad with Go, from the module versions that testbed/ pins. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -22,9 +22,9 @@ export async function fromGo(wanted: Wanted): Promise<Program | null> {
 }
 
 /**
- * We build only open-source code, and Nomad's module has three files that are not. So this makes a copy of the module,
- * in which the files of testbed/NAME/replaced are in their place, and gives the flags to build from it. (Go refuses
- * `-overlay` for downloaded modules.)
+ * Copies the module, overwrites files with those in testbed/NAME/replaced, and returns the flags to build from that
+ * copy. We build only open-source code, and three files of Nomad's module are not. Go refuses `-overlay` for downloaded
+ * modules.
  */
 async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise<string[]> {
   const { name, pinned, root } = wanted;
@@ -52,12 +52,15 @@ async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise
   return ["-modfile", modFile];
 }
 
-/** The module is only read. A go.work file in a directory above is ignored. */
+/**
+ * Returns the options for running Go in testbed/NAME, which it only reads. A go.work file in a parent directory is
+ * ignored.
+ */
 function optionsOf({ name, root, env, signal }: Wanted) {
   return { cwd: join(root, "testbed", name), env: { ...env, GOWORK: "off" }, signal };
 }
 
-/** Rejects with the end of the compiler's output. */
+/** Runs `go build`. If that fails, it rejects with the last lines of the compiler's output. */
 async function build(
   go: string,
   wanted: Wanted,
@@ -73,7 +76,7 @@ async function build(
   const words: string[] = [];
   createInterface({ input: child.stderr }).on("line", (line) => {
     if (line.startsWith("go: downloading ")) downloaded += 1;
-    else if (/^[\w.~/-]+$/.test(line)) compiled += 1; // -v prints each package as it is compiled
+    else if (/^[\w.~/-]+$/.test(line)) compiled += 1; // With -v, Go prints each package as it is compiled.
     else words.push(line);
     step.update(compiled > 0 ? `${compiled} packages compiled` : `${downloaded} modules downloaded`);
   });

@@ -1,4 +1,4 @@
-/** The programs `consul` and `nomad` on this machine: what is searched for, and whether a file is it. */
+/** Describes the `consul` and `nomad` programs, and checks whether a file is a working one. */
 import { execFile } from "node:child_process";
 import { accessSync, constants, statSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
@@ -9,32 +9,31 @@ export type BinaryName = "consul" | "nomad";
 
 export interface Program {
   name: BinaryName;
-  /** Absolute. */
+  /** The absolute path of the executable. */
   path: string;
-  /** Without the `v`: "1.16.3". */
+  /** The version without the leading `v`, such as "1.16.3". */
   version: string;
 }
 
 export interface Wanted {
   name: BinaryName;
-  /** Version that testbed/NAME/go.mod requires, the last that is open-source. Newer ones are never fetched. */
+  /** The version that testbed/NAME/go.mod requires, which is the last open-source one. Newer ones are never fetched. */
   pinned: string;
-  /** No other version will do. */
+  /** Whether only the pinned version may be fetched or taken from the cache. */
   exactly: boolean;
   env: NodeJS.ProcessEnv;
   progress: Progress;
-  /** The folder that contains testbed/. */
+  /** The directory that contains testbed/. */
   root: string;
   signal?: AbortSignal | undefined;
 }
 
-/** Runs a program to its end. Rejects if it fails. */
+/** Runs a program to completion, and rejects if it fails. */
 export const execute = promisify(execFile);
 
-/** For messages. */
 export const TITLES = { consul: "Consul", nomad: "Nomad" } as const;
 
-/** The program, or why it cannot be used. */
+/** Asks the file for its version. Returns the program, or a string that says why it cannot be used. */
 export async function probe(name: BinaryName, path: string): Promise<Program | string> {
   if (!isExecutable(path)) return "it is not an executable file";
   try {
@@ -48,7 +47,7 @@ export async function probe(name: BinaryName, path: string): Promise<Program | s
   }
 }
 
-/** Null if it cannot be used. The reason is then printed. */
+/** Returns the program at this path. If it cannot be used, it prints the reason and returns null. */
 export async function usable({ name, progress }: Wanted, path: string): Promise<Program | null> {
   const found = await probe(name, path);
   if (typeof found !== "string") return found;
@@ -56,7 +55,7 @@ export async function usable({ name, progress }: Wanted, path: string): Promise<
   return null;
 }
 
-/** `version` as in Program, `than` as "1.14". */
+/** Compares the major and minor numbers of a version such as "1.16.3" with a minimum such as "1.14". */
 export function isAtLeast(version: string, than: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [least = 0, leastMinor = 0] = than.split(".").map(Number);

@@ -1,4 +1,7 @@
-/** Consul or Nomad from HashiCorp's release archives, of which only those with a checksum here are taken. */
+/**
+ * Downloads Consul or Nomad from HashiCorp's release archives. Only archives whose checksum is listed here are
+ * accepted.
+ */
 import { createHash } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,11 +12,11 @@ import { type BinaryName, type Program, TITLES, type Wanted } from "./program.js
 
 export interface Releases {
   url: string;
-  /** `sha256`: by system, as in the archive's name. */
+  /** Each program's version and checksums. `sha256` is keyed by platform, as spelled in the archive's name. */
   archives: Readonly<Record<BinaryName, { version: string; sha256: Readonly<Record<string, string>> }>>;
 }
 
-/** The last versions whose checksums HashiCorp's Homebrew tap had while they were open-source. */
+/** These are the last versions whose checksums HashiCorp's Homebrew tap listed while they were open-source. */
 export const RELEASES: Releases = {
   url: "https://releases.hashicorp.com",
   archives: {
