@@ -9,8 +9,7 @@ import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execute, isAtLeast, type Program } from "../binaries/program.js";
-import type { ConsulAgent } from "./consul-agent.js";
-import type { HttpsAccess } from "./https-access.js";
+import type { HttpsAccess, HttpsRequest } from "./https-access.js";
 
 /** The rules of the Consul ACL policies that IBRL needs, in HCL. */
 export interface ConsulRules {
@@ -30,6 +29,12 @@ export interface NodeSecurity {
   sidecarEnv: Readonly<Record<string, string>>;
   /** The `consul` block for the node's Nomad agent, except the address. */
   nomadConsul: Readonly<Record<string, unknown>>;
+}
+
+/** A running Consul server, through which policies and tokens are created. */
+interface ConsulServer {
+  readonly nodeName: string;
+  request(path: string, init: HttpsRequest): Promise<Response>;
 }
 
 interface NodeTokens {
@@ -126,7 +131,7 @@ export class ConsulSecurity {
   }
 
   /** Creates the policies and tokens through a server that is ready, and then gives each server its agent token. */
-  async provision(servers: readonly ConsulAgent[]): Promise<void> {
+  async provision(servers: readonly ConsulServer[]): Promise<void> {
     const [server] = servers;
     if (server === undefined) throw new RangeError("a cluster without a server");
     const token = async (secret: string, name: string, rules: string): Promise<void> => {
@@ -182,7 +187,7 @@ export function dnsTokenOf(version: string): "dns" | "default" {
   return isAtLeast(version, "1.17") ? "dns" : "default";
 }
 
-async function put(agent: ConsulAgent, path: string, body: unknown): Promise<void> {
+async function put(agent: ConsulServer, path: string, body: unknown): Promise<void> {
   const response = await agent.request(path, { method: "PUT", body: JSON.stringify(body) });
   if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
 }

@@ -6,9 +6,14 @@
 import { execFileSync } from "node:child_process";
 import { chownSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { LocalNode } from "../cluster-nodes.js";
 import { DevError } from "../dev-error.js";
+import type { NodeEndpoints } from "../ports.js";
 import { execChroot, nodeLibraries } from "./exec-chroot.js";
+
+/** The node on which the sidecar's Nomad job is to run. */
+interface JobNode extends NodeEndpoints {
+  consul: { httpUrl: string };
+}
 
 const SETTINGS_FILE = "settings.json";
 
@@ -35,7 +40,7 @@ export function prepareJobClient(nodeFolder: string, address: string, probePort:
 }
 
 /** Writes a file for the user's shell, with the `nomad` command and the job's variables for this node. Returns its path. */
-export function writeJobEnvironment(runFolder: string, node: LocalNode, nomadBinary: string): string {
+export function writeJobEnvironment(runFolder: string, node: JobNode, nomadBinary: string): string {
   const { address, ports, consul } = node;
   const nomadUrl = `http://${address}:${ports.nomadHttp}`;
   const variables = {
