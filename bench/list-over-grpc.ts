@@ -12,6 +12,7 @@ import { join } from "node:path";
 import { Client, credentials } from "@grpc/grpc-js";
 import { pino } from "pino";
 import type { NodeView } from "../src/beacon/trust/node-view.js";
+import { workloadApi } from "../src/features/placement/api/calls.js";
 import { cluster } from "../src/proto/messages.js";
 import { listMessageOf } from "../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../src/api/messages/service-definition.js";
@@ -107,7 +108,9 @@ function serverOf(views: readonly NodeView[]): GrpcApi {
     insecureBind: false,
     guard: someGuard(),
     // As without Nomad.
-    workloads: someWorkloads({ status: () => Promise.reject(new PlacementError("unavailable", "no Nomad")) }),
+    calls: [
+      workloadApi(someWorkloads({ status: () => Promise.reject(new PlacementError("unavailable", "no Nomad")) })),
+    ],
     logger: pino({ level: "silent" }),
     reader: { list: async () => [...views] },
     limits,

@@ -11,6 +11,7 @@ import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pino } from "pino";
 import { BeaconNetworkDefinition, NETWORK_NAME } from "../src/api/messages/service-definition.js";
+import { grpcService } from "../src/api/server/calls.js";
 import { GrpcPort } from "../src/api/server/grpc-port.js";
 import { networkCalls, NetworkCallsDefinition } from "../src/features/federation/service.js";
 import { ibrl } from "../src/proto/messages.js";
@@ -66,15 +67,17 @@ const SERVERS = {
     const options = { bind, insecureBind: false, guard: someGuard(), logger: pino({ level: "silent" }) };
     const server = new GrpcPort(options, NETWORK_NAME);
     server.serve(
-      NetworkCallsDefinition,
-      networkCalls({
-        memberStore: { list: () => listing, views: () => views, admitted: new Set() } as never,
-        nonces,
-        identity: NETWORK_IDENTITY,
-        clock: systemClock,
-        onAccepted: () => {},
-        onRefused: () => {},
-      }),
+      grpcService(
+        NetworkCallsDefinition,
+        networkCalls({
+          memberStore: { list: () => listing, views: () => views, admitted: new Set() } as never,
+          nonces,
+          identity: NETWORK_IDENTITY,
+          clock: systemClock,
+          onAccepted: () => {},
+          onRefused: () => {},
+        }),
+      ),
     );
     return (await server.start()).port;
   },

@@ -16,7 +16,7 @@ const GUARDS = [
   { name: "types of the page", needs: "src/page/tsconfig.json", command: tool("typescript/bin/tsc", "-p", "src/page") },
   { name: "lint", needs: ".oxlintrc.json", command: tool("oxlint/bin/oxlint", "--type-aware", "--deny-warnings") },
   { name: "format", needs: ".oxfmtrc.json", command: tool("oxfmt/bin/oxfmt", "--check") },
-  { name: "import direction and cycles", needs: "scripts/imports.mjs", command: script("imports.mjs", "--check") },
+  { name: "import direction and cycles", needs: "scripts/imports.mjs", command: script("imports.mjs") },
   { name: "dead code", needs: "knip.json", command: tool("knip/bin/knip.js", "--no-progress") },
   { name: "tables of docs/, policy schema", needs: "scripts/tables.mjs", command: script("tables.mjs", "--check") },
   { name: "oclif.manifest.json", needs: "oclif.manifest.json", command: script("manifest.mjs", "--check") },

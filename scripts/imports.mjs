@@ -1,37 +1,71 @@
-// Imports run down only: a file may import its own layer and those below it, and this fails on any other import.
-// Cycles are oxlint's.
-import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, relative, resolve } from "node:path";
+// Checks that imports run one way. A file may import its own layer and the layers below it.
+// Type imports count too. ARCHITECTURE.md says what each layer is for.
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 
-const root = join(import.meta.dirname, "..");
-/** Top to bottom. ARCHITECTURE.md says what each is for. */
+/** The layers are paths below src/, from the top to the bottom. */
 const LAYERS = [
-  "page",
+  "page/",
   "index.ts",
-  "commands",
-  "cli",
-  "dev",
+  "commands/",
+  "cli/",
+  "dev/",
   "main.ts",
-  "features",
-  "api",
-  "sidecar",
-  "runtime",
-  "policy",
-  "agents",
-  "beacon",
-  "proto",
+  "settings.ts",
+  // The optional features, and the policy library that only they use.
+  "features/earlier-releases.ts",
+  "features/federation/",
+  "features/bandwidth/",
+  "features/run-records/",
+  "features/placement/",
+  "policy/",
+  // The core. It is below the features, so it cannot import them.
+  "core.ts",
+  "feature.ts",
+  "api/",
+  "sidecar/publish/",
+  "sidecar/view/",
+  "sidecar/probe/",
+  "sidecar/watch/",
+  "sidecar/inputs.ts",
+  "sidecar/named-files.ts",
+  "sidecar/measure/",
+  "sidecar/earlier-releases.ts",
+  "sidecar/self/",
+  "sidecar/disk/",
+  "runtime/",
+  "agents/",
+  "beacon/",
+  "proto/",
 ];
 
-const layerOf = (file) => LAYERS.indexOf(relative("src", file).split("/")[0]);
-const wrong = [];
-for (const name of readdirSync(join(root, "src"), { recursive: true })) {
-  if (!/\.(tsx?|js)$/.test(name) || name.endsWith(".d.ts")) continue;
-  const file = `src/${name}`;
-  if (layerOf(file) < 0) wrong.push(`${file} is in no layer: ${LAYERS.join(", ")}`);
-  for (const [, specifier] of readFileSync(join(root, file), "utf8").matchAll(/(?:from|import\()\s*"(\.[^"]+)"/g)) {
-    const target = relative(root, resolve(root, dirname(file), specifier)).replace(/\.js$/, ".ts");
-    if (layerOf(file) > layerOf(target)) wrong.push(`${file} imports ${target}, which is in a layer above it`);
-  }
+const source = process.argv[2] ?? join(import.meta.dirname, "../src");
+const imports = new Map(
+  readdirSync(source, { recursive: true })
+    .filter((file) => /\.(tsx?|js)$/.test(file) && !file.endsWith(".d.ts"))
+    .sort()
+    .map((file) => [file, importsOf(file)]),
+);
+const problems = layerProblems();
+for (const problem of problems) console.error(problem);
+process.exitCode = problems.length === 0 ? 0 : 1;
+
+function importsOf(file) {
+  const specifiers = readFileSync(join(source, file), "utf8").matchAll(/(?:from|import\(?)\s*"(\.[^"]+)"/g);
+  const targets = [...specifiers].map(([, specifier]) => {
+    const target = join(dirname(file), specifier);
+    const candidates = [".ts", ".tsx"].map((extension) => target.replace(/\.js$/, extension));
+    return candidates.find((candidate) => existsSync(join(source, candidate))) ?? target;
+  });
+  // A JavaScript file names its own declarations in JSDoc comments.
+  return targets.filter((target) => target !== file);
 }
-for (const line of wrong) console.error(line);
-process.exit(wrong.length === 0 ? 0 : 1);
+
+function layerProblems() {
+  const layerOf = (file) => LAYERS.findIndex((layer) => file.startsWith(layer));
+  return [...imports].flatMap(([file, targets]) => {
+    if (layerOf(file) < 0) return [`${file} is in no layer: add its place to LAYERS in scripts/imports.mjs`];
+    const above = targets.filter((target) => layerOf(target) < layerOf(file));
+    return above.map((target) => `${file} imports ${target}, which is in a layer above it`);
+  });
+}

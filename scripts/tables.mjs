@@ -1,7 +1,7 @@
 // Fills the tables of docs/ that say what the code says, between `<!-- scripts/tables.mjs: NAME -->` and `<!-- end -->`,
 // and writes schemas/policy.schema.json. `--check` fails if one differs.
 import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 import { root } from "./children.mjs";
@@ -16,7 +16,7 @@ const [
   { describeValidValues },
 ] = await Promise.all(
   [
-    "runtime/settings.js",
+    "settings.js",
     "runtime/metrics.js",
     "cli/views/trust/trust-list.js",
     "policy/file/policy-schema.js",
@@ -75,6 +75,12 @@ function fieldRows(fields, at = "") {
 /** The page has the headings and the order. A table row with a metric's name alone is enough for a new one. */
 async function metricTables(before) {
   const { registry } = createMetrics({ defaults: false });
+  const features = readdirSync(join(root, "src/features"), { withFileTypes: true }).filter((entry) =>
+    entry.isDirectory(),
+  );
+  for (const { name } of features)
+    for (const [exported, create] of Object.entries(await load(`features/${name}/metrics.js`)))
+      if (/^create\w+Metrics$/.test(exported)) create(registry);
   const rows = new Map(
     (await registry.getMetricsAsJSON()).map(({ name, type, help }) => {
       const labels = registry.getSingleMetric(name).labelNames.map((label) => `\`${label}\``);

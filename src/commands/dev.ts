@@ -31,7 +31,7 @@ import { projectRoot } from "../dev/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { waitFor } from "../dev/agents/readiness.js";
-import { SETTINGS } from "../runtime/settings.js";
+import { SETTINGS } from "../settings.js";
 
 const VALUES_WITHIN_MS = 60_000;
 const MEASURED_WITHIN_MS = 20_000;

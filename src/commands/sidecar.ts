@@ -4,7 +4,8 @@ import { BaseCommand } from "../cli/command/base-command.js";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/former-key.js";
 import { awaitKey, withHandedOver } from "../cli/local/handed-over.js";
-import { type RawSettings, resolveSettings, type SettingName, SETTINGS } from "../runtime/settings.js";
+import type { RawSettings } from "../runtime/settings.js";
+import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
 import { settingsAt } from "../runtime/setting-values.js";
 
 export default class Sidecar extends BaseCommand {

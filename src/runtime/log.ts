@@ -2,7 +2,7 @@
 import { type Logger, pino } from "pino";
 import pretty from "pino-pretty";
 import { escaped, UNSAFE_BUT_NEWLINE } from "./unsafe-text.js";
-import type { SidecarSettings } from "./settings.js";
+import type { CoreSettings } from "./settings.js";
 
 /**
  * Escapes characters that could control a terminal, because names can come from other machines. Parsers read the same
@@ -15,7 +15,7 @@ export function safeLine(json: string, text: boolean): string {
     : raw;
 }
 
-export function createLogger({ logLevel, logFormat }: Pick<SidecarSettings, "logLevel" | "logFormat">): Logger {
+export function createLogger({ logLevel, logFormat }: Pick<CoreSettings, "logLevel" | "logFormat">): Logger {
   const text = logFormat === "text" || (logFormat === "auto" && process.stderr.isTTY);
   const options = {
     level: logLevel,

@@ -1,5 +1,5 @@
 /**
- * All metrics of the sidecar. An unknown gauge has no sample, never 0. Counters start at 0 with every label value, so
+ * The metrics of the sidecar's core. An unknown gauge has no sample, never 0. Counters start at 0 with every label value, so
  * that a rate exists from the first scrape. scripts/tables.mjs lists them in docs/reference/metrics.md.
  */
 import type { Finding } from "../beacon/diagnosis/findings.js";
@@ -12,8 +12,6 @@ import type { Carrier } from "../beacon/trust/registry.js";
 import { TRUST_STATES, type TrustState } from "../beacon/trust/trust-state.js";
 import { REJECT_REASONS, type RejectReason } from "../beacon/records/rejection.js";
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
-import { RULE_KINDS } from "../policy/evaluate/rules.js";
-import type { WasmFault } from "../policy/wasm/wasm-host.js";
 import { ConsulError, type ConsulErrorCode } from "../agents/consul/api.js";
 
 /** What the sidecar writes to Consul: TTL check, service, node record in KV, pinned key in KV, user event. */
@@ -24,7 +22,6 @@ export type WriteTarget = (typeof WRITE_TARGETS)[number];
 const LEFT_OUT_PARTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
 export type LeftOutPart = (typeof LEFT_OUT_PARTS)[number];
 
-// Objects, so that the compiler reports a missing value of the union.
 const CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
 const LATENCY_SOURCES = keysOf<LatencySource>({ measured: 0, estimated: 0 });
 const CONSUL_ERRORS = keysOf<ConsulErrorCode>({
@@ -41,11 +38,7 @@ const CONSUL_ERRORS = keysOf<ConsulErrorCode>({
   protocol: 0,
 });
 
-const WASM_FAULTS = keysOf<WasmFault>({ refused: 0, "no-start": 0, deadline: 0, trap: 0, "bad-answer": 0 });
 const CLOCK_OWNERS = ["own", "fleet", "peer"] as const;
-const VERIFICATION_RESULTS = ["newest", "not-newest", "not-found"] as const;
-/** `failed`: there were no verdicts, and so no decision. */
-const EVALUATION_RESULTS = ["match", "no-match", "failed"] as const;
 
 /** As probe/stamp/reflector.ts counts them; a test compares. */
 const REFLECTOR_DROPS = ["short", "long", "bad-hmac", "malformed", "unknown-peer", "replay", "rate"] as const;
@@ -257,16 +250,6 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "transmitBytes",
   );
 
-  const proofVerifications = countBy(
-    "hypercore_ibrl_proof_verifications_total",
-    "PROOF_VERIFY requests, by result (newest, not-newest, not-found).",
-    "result",
-    VERIFICATION_RESULTS,
-  );
-  const proofVerificationTime = histogram(
-    "hypercore_ibrl_proof_verification_seconds",
-    "Time of a PROOF_VERIFY request.",
-  );
   const attestations = countBy(
     "hypercore_ibrl_attestations_total",
     "Answers that this node signed on request, by type.",
@@ -274,40 +257,11 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     ATTESTATION_TYPES,
   );
   const attestationTime = histogram("hypercore_ibrl_attestation_seconds", "Time from such a request to the signature.");
-  const stuck = gaugeBy(
-    "hypercore_ibrl_workloads_stuck",
-    "Workloads that should move and do not, by state (moved-too-often and may-live, whose old copy may still run, need " +
-      "an operator; no-node: no node can run it). Only from the sidecar that moves workloads.",
-    "state",
-  );
 
   return {
     registry,
 
-    // Vistara Hypercore had this one, and those that begin with `hypercore_` alone.
-    beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the federation answers."),
-    bandwidthLimit: gauge(
-      "hypercore_ibrl_bandwidth_limit_bits_per_second",
-      "What this node can send, as its operator declared it.",
-    ),
-    bandwidthMeasured: gauge(
-      "hypercore_ibrl_bandwidth_measured_bits_per_second",
-      "What this node can send, as other nodes measured it.",
-    ),
-    bandwidthTest: countBy(
-      "hypercore_ibrl_bandwidth_test_bytes_total",
-      "Bytes of bandwidth tests, sent and received.",
-      "direction",
-      ["sent", "received"],
-    ),
-    bandwidthUsed: gauge(
-      "hypercore_ibrl_bandwidth_used_bits_per_second",
-      "What this node sends beside its promises to workloads: the 95th percentile of an hour.",
-    ),
-    bandwidthPromised: gauge(
-      "hypercore_ibrl_bandwidth_promised_bits_per_second",
-      "What is promised to workloads on this node.",
-    ),
+    // These four have the names that Vistara Hypercore gave them.
     serfQueueDepth: gauge("hypercore_serf_queue_depth", "Messages waiting in the local agent's Serf queues."),
     workloadCount: gauge("hypercore_workload_count", "Workloads on this node; no sample without Nomad."),
     broadcastSkipped: counter(
@@ -317,15 +271,6 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     stateChanges: counter("hypercore_state_changes_total", "Changes of this node's values that were published."),
 
     // Records and nodes.
-    beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a federation is configured."),
-    networkStatements: counter(
-      "hypercore_ibrl_beacon_statements_total",
-      "Records of this node that the federation accepted.",
-    ),
-    networkRefused: counter(
-      "hypercore_ibrl_beacon_listed_refused_total",
-      "Nodes in the federation's list that failed the checks here.",
-    ),
     recordAccepted: countBy(
       "hypercore_ibrl_records_accepted_total",
       "Verified records that were newer than the known ones, by the source that they were read from.",
@@ -515,38 +460,10 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Runs of the price script that printed no valid price.",
     ),
 
-    // Policies.
     attested: (type: AttestationType, elapsedMs: number) => {
       attestations(type);
       attestationTime.observe(elapsedMs / 1_000);
     },
-    policyEvaluation: countBy(
-      "hypercore_ibrl_policy_evaluations_total",
-      "Decisions by policy, by result (match, no-match, failed).",
-      "result",
-      EVALUATION_RESULTS,
-    ),
-    policyViolation: countBy(
-      "hypercore_ibrl_policy_violations_total",
-      "Nodes that broke a rule in these decisions, by rule; each policy counts.",
-      "rule",
-      RULE_KINDS,
-    ),
-    policyDecision: histogram(
-      "hypercore_ibrl_policy_decision_seconds",
-      "Time to compute a decision, without reading and writing.",
-    ),
-    policyWasm: histogram("hypercore_ibrl_policy_wasm_seconds", "Time of one call of a WebAssembly policy."),
-    policyWasmFault: countBy(
-      "hypercore_ibrl_policy_wasm_faults_total",
-      "Calls of a WebAssembly policy that gave no result, by fault.",
-      "fault",
-      WASM_FAULTS,
-    ),
-    policyWasmKills: counter(
-      "hypercore_ibrl_policy_wasm_kills_total",
-      "WebAssembly policies that were stopped at their deadline.",
-    ),
 
     nodeMetadataWrites: counter(
       "hypercore_ibrl_nomad_metadata_writes_total",
@@ -556,41 +473,6 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_nomad_metadata_write_failures_total",
       "Failed writes to the Nomad client's metadata.",
     ),
-
-    proofGenerated: histogram(
-      "hypercore_ibrl_proof_generation_seconds",
-      "Time to make and store an entry of a run record.",
-    ),
-    proofVerified: (result: (typeof VERIFICATION_RESULTS)[number], elapsedMs: number) => {
-      proofVerifications(result);
-      proofVerificationTime.observe(elapsedMs / 1_000);
-    },
-    trafficMetered: gauge(
-      "hypercore_ibrl_traffic_metered",
-      "1 while the traffic of allocations is counted, 0 if it cannot be; no sample if it is off.",
-    ),
-    carried: countBy(
-      "hypercore_ibrl_carried_bytes_total",
-      "Network traffic of this node's Nomad allocations: to them (in) and from them (out).",
-      "direction",
-      ["in", "out"],
-    ),
-
-    placementLeader: gauge(
-      "hypercore_ibrl_placement_leader",
-      "1 while this sidecar is the one that moves workloads; no sample without --enable-placement.",
-    ),
-    workloadMoved: countBy(
-      "hypercore_ibrl_workload_moves_total",
-      "Workloads that this sidecar moved to another node, by cause.",
-      "cause",
-      MOVE_CAUSES,
-    ),
-    /** Undefined: another sidecar knows. */
-    setStuck: (counts: Readonly<Record<(typeof STUCK_STATES)[number], number>> | undefined) => {
-      stuck.reset();
-      if (counts !== undefined) for (const state of STUCK_STATES) stuck.set({ state }, counts[state]);
-    },
 
     leftOut: countBy(
       "hypercore_ibrl_left_out_total",
@@ -603,24 +485,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   };
 }
 
-function keysOf<K extends string>(all: Record<K, 0>): K[] {
+/** Lists the members of a union. The compiler reports a member that is missing in the object. */
+export function keysOf<K extends string>(all: Record<K, 0>): K[] {
   return Object.keys(all) as K[];
 }
-
-/** Why a workload moves: docs/explain/failover.md has each cause. */
-export const MOVE_CAUSES = [
-  "failed",
-  "stopped",
-  "unplaced",
-  "node-left",
-  "node-failed",
-  "policy",
-  "rebalance",
-] as const;
-export type MoveCause = (typeof MOVE_CAUSES)[number];
-
-/**
- * Workloads that should move and do not. `may-live`: the old copy may never stop. It and `moved-too-often` need a
- * person.
- */
-export const STUCK_STATES = ["moved-too-often", "may-live", "no-node"] as const;

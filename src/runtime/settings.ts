@@ -1,20 +1,17 @@
 /**
- * All settings of the sidecar. Flags, variables, the config file and docs/reference/settings.md come from this table.
- * Precedence: flag, environment, file, default. Tokens have no flag, because every user of the host can see a command
- * line.
+ * The settings of the sidecar's core. Each feature has a table of its own, and src/settings.ts joins them. Tokens have
+ * no flag, because every user of the host can see a command line.
  */
 import { isIP } from "node:net";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { GENERAL_VARIABLES } from "../agents/settings.js";
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
-import { nearest } from "../beacon/nearest-name.js";
+import { settingGroup, type SettingValues } from "./setting-table.js";
 import {
   type Found,
   type HostPort,
   hostPortOf,
-  listOf,
-  lookUp,
   numberOf,
   publicAddressOf,
   type SettingSources,
@@ -26,28 +23,18 @@ import {
 export { type HostPort, type SettingSpec, SettingsError };
 export type { RawSettings } from "./setting-values.js";
 
-/** Each has the variable of its name, if `more` names no other. */
-const group =
-  (group: string, prefix = "IBRL_") =>
-  <N extends string>(
-    name: N,
-    kind: SettingSpec["kind"],
-    help: string,
-    more: Partial<SettingSpec> = {},
-  ): SettingSpec & { name: N } => ({
-    env: prefix + name.toUpperCase().replaceAll("-", "_"),
-    kind,
-    group,
-    help,
-    ...more,
-    name,
-  });
-const [node, trust, serving] = [group("Node"), group("Trust"), group("Serving")];
-const [measuring, policy, beacon] = [group("Measuring"), group("Policy"), group("Beacon")];
-const [consul, nomad, placement] = [group("Consul", ""), group("Nomad", ""), group("Placement")];
-const [logging, timing] = [group("Logging"), group("Timing")];
+const node = settingGroup("Node");
+const trust = settingGroup("Trust");
+const serving = settingGroup("Serving");
+const measuring = settingGroup("Measuring");
+const beacon = settingGroup("Beacon");
+const consul = settingGroup("Consul", "");
+const nomad = settingGroup("Nomad", "");
+const placement = settingGroup("Placement");
+const logging = settingGroup("Logging");
+const timing = settingGroup("Timing");
 
-export const SETTINGS = [
+export const CORE_SETTINGS = [
   node(
     "state-dir",
     "path",
@@ -136,48 +123,7 @@ export const SETTINGS = [
     "How many unauthenticated probes from unknown hosts to answer per second, in total. 0: none.",
     { default: "0", min: 0, max: 1000 },
   ),
-  measuring(
-    "run-records",
-    "boolean",
-    "Keep a signed log of each Nomad allocation on this node, in the state directory.",
-    { default: "true" },
-  ),
-  measuring(
-    "proof-interval",
-    "duration",
-    "How often to sample each Nomad allocation on this node for its run record.",
-    { default: "30s", min: 500, max: 600_000 },
-  ),
-  measuring(
-    "traffic-meter",
-    "choice",
-    "nft: count the traffic of each Nomad allocation, in an nftables table of the sidecar's own. This needs the program nft and CAP_NET_ADMIN. off: do not count.",
-    { default: "off", choices: ["nft", "off"] },
-  ),
-  measuring(
-    "bandwidth-limit",
-    "number",
-    "The most that this node may send, in Mbit/s. Default: what other nodes measure.",
-    { default: "0", min: 0, max: 4_000_000, unit: "Mbit/s" },
-  ),
-  measuring(
-    "bandwidth-test-mb",
-    "number",
-    "Measure how much hosts can send, with at most this many MB a day, sent and received. 2000 is enough for most: a test takes about 100 MB at 1 Gbit/s, and each node has about six a day. 0: no tests.",
-    { default: "0", min: 0, max: 1_000_000, unit: "MB" },
-  ),
-  measuring(
-    "usage-period",
-    "duration",
-    "Time that one traffic report covers, in whole seconds that divide a day. It must be the same on all nodes.",
-    { default: "1h", min: 1_000, max: 86_400_000 },
-  ),
   serving("insecure-bind", "boolean", "Allow bind addresses other than loopback without TLS.", { default: "false" }),
-  policy(
-    "cluster-policy",
-    "path",
-    "Policy file or WebAssembly module that applies to every placement decision of this sidecar, in addition to the job's own policy. Read at start.",
-  ),
   serving(
     "tls-cert-file",
     "path",
@@ -199,21 +145,6 @@ export const SETTINGS = [
     "Name in a client certificate (SPIFFE URI, DNS name or common name) that is allowed to make changes, such as spawn and stop. Default: none.",
     { items: "names" },
   ),
-  beacon(
-    "beacon-endpoint",
-    "text",
-    "URL of a federation to join (grpc or grpcs). With http, https or tcp, the sidecar only checks if it answers.",
-  ),
-  beacon(
-    "beacon-network-key",
-    "list",
-    "Public key of the federation, or of each of its servers: 64 hex digits or a file. " +
-      "Default: the first key that is seen after the start.",
-    { env: "IBRL_BEACON_NETWORK_KEYS", items: "keys" },
-  ),
-  beacon("beacon-ca-file", "path", "CA certificates (PEM) to check a grpcs endpoint with. Default: those of Node.js."),
-  beacon("beacon-cert-file", "path", "Client certificate (PEM) for a grpcs endpoint."),
-  beacon("beacon-key-file", "path", "Private key (PEM) of the client certificate."),
   beacon(
     "beacon-price",
     "text",
@@ -280,41 +211,6 @@ export const SETTINGS = [
     "Publish this node's values as metadata of its Nomad client, for constraints and affinities in any job. The Nomad token then needs node:write, which also allows draining nodes.",
     { default: "false" },
   ),
-  placement(
-    "enable-placement",
-    "boolean",
-    "Start, stop and move workloads through Nomad. The Nomad token then needs submit-job, or each caller uses their own token.",
-    { default: "false" },
-  ),
-  placement(
-    "nomad-eligibility",
-    "choice",
-    "Keep all Nomad jobs off bad hosts: make a host ineligible after two bad minutes, and eligible after five good ones. dry-run only reports it. Needs --enable-placement, and for on the Nomad policy nomad-eligibility.hcl.",
-    { default: "off", choices: ["off", "dry-run", "on"] },
-  ),
-  placement(
-    "job-drivers",
-    "list",
-    "Nomad drivers that `cluster spawn` can use. Add raw_exec or qemu only if you trust all callers: they can read the host's files.",
-    { default: "docker,exec,java,podman" },
-  ),
-  placement(
-    "job-templates",
-    "path",
-    "Directory with your own job templates (DRIVER.json), which replace the built-in ones.",
-  ),
-  placement(
-    "stop-on-client-after",
-    "duration",
-    "If a node loses its connection to the Nomad servers, workloads without --allow-overlap stop on it after this time. It must be longer than --nomad-down-after.",
-    { default: "30s", min: 5_000, max: 86_400_000 },
-  ),
-  placement(
-    "nomad-down-after",
-    "duration",
-    "Shortest time after which Nomad's servers mark a silent client as down. Set it to the sum of their min_heartbeat_ttl and heartbeat_grace, or to failover_heartbeat_ttl if that is shorter.",
-    { default: "20s", min: 0, max: 86_400_000 },
-  ),
   logging("log-level", "choice", "Lowest level to log. debug logs every measurement.", {
     default: "info",
     choices: ["debug", "info", "warn", "error"],
@@ -344,42 +240,29 @@ export const SETTINGS = [
 
 /** Variables to hide from other programs. */
 export const SECRET_VARIABLES: ReadonlySet<string> = new Set(
-  SETTINGS.filter(({ secret }) => secret === true).map(({ env }) => env),
+  CORE_SETTINGS.filter(({ secret }) => secret === true).map(({ env }) => env),
 );
 
-export type SettingName = (typeof SETTINGS)[number]["name"];
-export type SidecarSettings = ReturnType<typeof resolveSettings>;
-export type PlacementSettings = SidecarSettings["placement"];
+type CoreSettingName = (typeof CORE_SETTINGS)[number]["name"];
+export type CoreSettings = ReturnType<typeof coreSettings>;
 
 export function defaultStateDir(isRoot: boolean): string {
   return isRoot ? "/var/lib/hypercore-ibrl" : join(homedir(), ".local/state/hypercore-ibrl");
 }
 
 /** Throws SettingsError for the first setting that is wrong. */
-export function resolveSettings(sources: SettingSources) {
-  refuseUnknownKeys(sources.file);
-  const found = new Map<SettingName, Found>(SETTINGS.map((spec) => [spec.name, lookUp(spec, sources)]));
-  const given = [...found.values()].filter(({ isDefault }) => isDefault !== true);
-  const at = (name: SettingName) => found.get(name) as Found;
-  /** Empty: none. */
-  const text = (name: SettingName): string => textOf(at(name));
-  const list = (name: SettingName) => listOf(at(name));
-  const number = (name: SettingName) => numberOf(at(name));
-  const isOn = (name: SettingName): boolean => text(name) === "true";
+export function coreSettings(values: SettingValues<CoreSettingName>, sources: SettingSources) {
+  const { get: at, text, list, number, isOn } = values;
   const advertiseAddr = publicAddressOf(at("advertise-addr"));
   /** By the names of the variables CONSUL_* and NOMAD_*, also if they came from flags or the file. */
   const agentEnv = (group: string, more: readonly string[] = []): Record<string, string | undefined> =>
     Object.fromEntries([
       ...[...more, ...GENERAL_VARIABLES].map((name) => [name, sources.env[name]]),
-      ...SETTINGS.filter((spec) => spec.group === group).map(({ name, env }) => [env, text(name)]),
+      ...CORE_SETTINGS.filter((spec) => spec.group === group).map(({ name, env }) => [env, text(name)]),
     ]);
   const settings = {
-    /** Those that nobody set. */
-    defaults: new Set([...found.keys()].filter((name) => at(name).isDefault)),
-    /** By flag and by variable: where the value is really from, for `messageOf`. */
-    places: new Map(
-      given.flatMap(({ spec, where }) => [`--${spec.name}`, spec.env].map((name) => [name, where] as const)),
-    ),
+    defaults: values.defaults,
+    places: values.origins,
     stateDir: text("state-dir") || defaultStateDir(sources.isRoot),
     nodeName: text("node-name") || sources.hostname,
     ...(advertiseAddr !== undefined && { advertiseAddr }),
@@ -398,14 +281,6 @@ export function resolveSettings(sources: SettingSources) {
     /** Null: off. Undefined: the member address and the default port. */
     probeBind: probeBindOf(at("probe-bind-addr")),
     probeIntervalMs: number("probe-interval"),
-    runRecords: isOn("run-records"),
-    proofIntervalMs: number("proof-interval"),
-    countTraffic: text("traffic-meter") === "nft",
-    /** 0: unknown. */
-    bandwidthLimitMbit: number("bandwidth-limit"),
-    /** A day. 0: no tests. */
-    bandwidthTestMb: number("bandwidth-test-mb"),
-    usagePeriodMs: number("usage-period"),
     probeWindowMs: number("probe-window"),
     probePeers: wholeNumberOf(at("probe-peers")),
     probeScans: text("probe-scans") === "on",
@@ -413,14 +288,6 @@ export function resolveSettings(sources: SettingSources) {
     probeSourcePorts: sourcePortsOf(at("probe-source-ports")),
     probeKeyFile: text("probe-key-file"),
     probeOpenRate: wholeNumberOf(at("probe-open-rate")),
-    clusterPolicy: text("cluster-policy"),
-    beaconEndpoint: text("beacon-endpoint"),
-    beaconNetworkKeys: list("beacon-network-key"),
-    beaconTls: {
-      caFile: text("beacon-ca-file"),
-      certFile: text("beacon-cert-file"),
-      keyFile: text("beacon-key-file"),
-    },
     beaconPrice: text("beacon-price"),
     beaconPriceTo: text("beacon-price-to"),
     /** At most one of this and the script is set. */
@@ -431,15 +298,6 @@ export function resolveSettings(sources: SettingSources) {
     consulEnv: agentEnv("Consul", ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]),
     nomadEnv: agentEnv("Nomad"),
     nomadMetadata: isOn("nomad-metadata"),
-    placement: {
-      placer: isOn("enable-placement"),
-      eligibility: text("nomad-eligibility") as "off" | "dry-run" | "on",
-      jobDrivers: list("job-drivers"),
-      /** Empty: the package's own. */
-      jobTemplates: text("job-templates"),
-      stopOnClientAfterMs: number("stop-on-client-after"),
-      nomadDownAfterMs: number("nomad-down-after"),
-    },
     logLevel: text("log-level") as "debug" | "info" | "warn" | "error",
     logFormat: text("log-format") as "auto" | "json" | "text",
     measureIntervalMs: number("measure-interval"),
@@ -450,11 +308,6 @@ export function resolveSettings(sources: SettingSources) {
     throw new SettingsError(
       at("beacon-price-script").where,
       `cannot be used together with ${at("beacon-price-schedule").where}`,
-    );
-  if (settings.usagePeriodMs % 1_000 !== 0 || 86_400_000 % settings.usagePeriodMs !== 0)
-    throw new SettingsError(
-      at("usage-period").where,
-      "must be a number of whole seconds that divides a day, such as 1m or 1h",
     );
   if (settings.trustMode === "allow-list" && settings.operatorKeys.length === 0)
     throw new SettingsError(at("trust-mode").where, "allow-list needs --operator-key, the key that signs the list");
@@ -497,7 +350,7 @@ function sourcePortsOf(found: Found): { first: number; last: number } | undefine
 }
 
 /** All three files or none. */
-function tlsOf(at: (name: SettingName) => Found) {
+function tlsOf(at: (name: CoreSettingName) => Found) {
   const names = ["tls-cert-file", "tls-key-file", "tls-client-ca-file"] as const;
   const [certFile = "", keyFile = "", clientCaFile = ""] = names.map((name) => textOf(at(name)));
   const given = names.find((name) => at(name).value !== "");
@@ -510,39 +363,4 @@ function tlsOf(at: (name: SettingName) => Found) {
     );
   const ports = textOf(at("tls-ports"));
   return { tls: { certFile, keyFile, clientCaFile, grpc: ports !== "http", http: ports !== "grpc" } };
-}
-
-/** Variables that have no effect because of a typing mistake, each with the one that was meant. */
-export function mistypedVariables(env: SettingSources["env"]): { variable: string; meant: string }[] {
-  const ours = (names: readonly string[]) =>
-    names.filter((name) => name.startsWith("IBRL_")).map((name) => name.slice("IBRL_".length));
-  const known = ours(SETTINGS.map((spec) => spec.env));
-  return ours(Object.keys(env))
-    .filter((name) => !known.includes(name))
-    .flatMap((name) => {
-      const meant = nearest(name, known);
-      return meant === undefined ? [] : [{ variable: `IBRL_${name}`, meant: `IBRL_${meant}` }];
-    });
-}
-
-function refuseUnknownKeys(file: SettingSources["file"]): void {
-  for (const [key, value] of Object.entries(file?.content ?? {})) {
-    const where = `"${key}" in ${file?.path ?? ""}`;
-    if (!SETTINGS.some((spec) => spec.name === key)) {
-      const near = SETTINGS.find(
-        (spec) =>
-          spec.name.includes(key) ||
-          key.includes(spec.name) ||
-          spec.name.replace(/-/g, "") === key.replace(/[-_]/g, "").toLowerCase(),
-      );
-      throw new SettingsError(
-        where,
-        `unknown setting. ${near === undefined ? "See docs/reference/settings.md." : `Did you mean "${near.name}"?`}`,
-      );
-    }
-    const isList = Array.isArray(value) && value.every((item) => typeof item === "string");
-    if (!isList && !["string", "number", "boolean"].includes(typeof value)) {
-      throw new SettingsError(where, "must be a string, a number, true, false or a list of strings");
-    }
-  }
 }

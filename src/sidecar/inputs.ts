@@ -7,23 +7,18 @@ import type { Logger } from "pino";
 import type { Prices } from "../beacon/records/prices.js";
 import { NAME_RULE } from "../beacon/records/record.js";
 import type { Runtime } from "../runtime/runtime.js";
-import { type KeyFile, readKeyFile, readOperatorKeys, readPublicKeys } from "../runtime/key-files.js";
-import { mistypedVariables, SettingsError, type SidecarSettings } from "../runtime/settings.js";
+import { type KeyFile, readKeyFile, readOperatorKeys } from "../runtime/key-files.js";
+import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";
 import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
 import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
-import { checkAllowList, checkNamedFiles } from "./disk/named-files.js";
-import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "../features/placement/choose/cluster-policy.js";
+import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
-import { wasmObserver } from "../features/placement/choose/policy-telemetry.js";
 
 export interface Inputs {
-  clusterPolicy: ClusterPolicy | undefined;
   /** Of those who may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
-  /** Of the federation. Empty: the first that is seen. */
-  networkKeys: ReadonlySet<string>;
   /** That all nodes share for their probes. Undefined: each two nodes agree on one. */
   probeKey: Uint8Array | undefined;
   price: PriceSource;
@@ -31,9 +26,9 @@ export interface Inputs {
   prices: Prices;
 }
 
-/** What main.ts gives to every part of the sidecar. */
+/** core.ts gives this context to every part of the sidecar. */
 export interface SidecarContext {
-  settings: SidecarSettings;
+  settings: CoreSettings;
   inputs: Inputs;
   runtime: Runtime;
   agents: Agents;
@@ -42,12 +37,11 @@ export interface SidecarContext {
 
 /** Throws SettingsError. */
 export function readInputs(
-  settings: SidecarSettings,
+  settings: CoreSettings,
   { metrics, logger, clock }: Runtime,
   { consulHealth: sources }: Agents,
 ): Inputs {
   const { capabilities, nodeName, defaults } = settings;
-  for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
   for (const name of capabilities) {
     const problem = capabilityProblem(name);
     if (problem !== undefined) throw new SettingsError("--capability", problem);
@@ -61,11 +55,7 @@ export function readInputs(
   const operatorKeys = readOperatorKeys(settings.operatorKeys);
   checkAllowList(settings.allowListFile, operatorKeys);
   return {
-    clusterPolicy: readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>
-      wasUsedIn(settings.stateDir, hash),
-    ),
     operatorKeys,
-    networkKeys: readPublicKeys("--beacon-network-key", settings.beaconNetworkKeys),
     probeKey: probeKeyIn(settings.probeKeyFile, logger),
     prices: pricesIn(settings.beaconPriceTo),
     price: priceSourceFrom(settings, {

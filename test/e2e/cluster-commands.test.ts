@@ -12,6 +12,7 @@ import { beaconId } from "../../src/beacon/records/keys.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
+import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, finished, type Finished, runCli, startCli } from "../harness/built-cli.js";
@@ -30,7 +31,7 @@ beforeAll(async () => {
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [workloadApi(someWorkloads())],
     reader,
     logger: pino({ level: "silent" }),
   });
@@ -269,7 +270,7 @@ describe("--watch in a pipe", () => {
         bind: { host: "127.0.0.1", port },
         insecureBind: false,
         guard: someGuard(),
-        workloads: someWorkloads(),
+        calls: [workloadApi(someWorkloads())],
         reader,
         logger: pino({ level: "silent" }),
       });

@@ -10,6 +10,7 @@ import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import type { SignedLinkHalf } from "../../src/beacon/records/record.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
+import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
@@ -26,7 +27,7 @@ beforeAll(async () => {
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [workloadApi(someWorkloads())],
     reader,
     logger: pino({ level: "silent" }),
   });

@@ -1,10 +1,10 @@
 /** The choice of a node for a workload, with Consul's KV in memory, and a Nomad that has room and runs nothing yet. */
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { HealthLog } from "../../src/runtime/health-log.js";
-import { createMetrics } from "../../src/runtime/metrics.js";
 import { Decisions } from "../../src/features/placement/choose/decisions.js";
 import { NodeSelection, type SelectionRequest } from "../../src/features/placement/choose/node-selection.js";
 import { ReservationStore } from "../../src/features/placement/choose/reservations.js";
+import { allMetrics } from "./all-metrics.js";
 import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";
 import type { Parts } from "../../src/features/placement/parts.js";
@@ -57,7 +57,7 @@ export function selectionIn(world: World, more: Some<Parts> = {}): NodeSelection
           clock,
           clusterPolicy: undefined,
 
-          metrics: createMetrics({ defaults: false }),
+          metrics: allMetrics({ defaults: false }),
           logger: { warn: () => {} },
         }),
       ),

@@ -7,6 +7,8 @@ import { HttpApi } from "../../src/api/server/http-server.js";
 import { judged } from "../../src/beacon/quality/judged.js";
 import type { LinkFault, SignedLinkHalf } from "../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
+import { workloadApi } from "../../src/features/placement/api/calls.js";
+import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
 import { LinkHistory, STEP_MS, STEPS } from "../../src/sidecar/probe/links/link-history.js";
 import { LiveView } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
@@ -150,7 +152,10 @@ export async function servePage(first: ShownCluster, speed = 1) {
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [
+      workloadApi(someWorkloads()),
+      { routes: pageRoutes({ services: async () => new Map(), stored: { decision: async () => undefined } }) },
+    ],
     logger: pino({ level: "silent" }),
     registry: new Registry(),
     reader: { list: async () => views },
@@ -167,8 +172,6 @@ export async function servePage(first: ShownCluster, speed = 1) {
       } as LiveView,
       history,
       nowMs: () => NOW_MS,
-      services: async () => new Map(),
-      stored: { decision: async () => undefined },
     },
   });
   const { port } = await api.start();

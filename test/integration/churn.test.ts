@@ -7,7 +7,7 @@
 import { mkdirSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { workloadStatuses } from "../../src/api/client/client.js";
+import { workloadStatuses } from "../../src/features/placement/api/status-client.js";
 import { storedAt } from "../../src/features/placement/api/policy-client.js";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import { findDecision } from "../../src/cli/sources/kept-decision.js";

@@ -9,6 +9,7 @@ import type { ApiErrorCode } from "../../src/api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../src/api/messages/service-definition.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
+import { workloadApi } from "../../src/features/placement/api/calls.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../harness/records.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
@@ -42,7 +43,7 @@ async function sidecar(views = few): Promise<{ address: string; calls: string[] 
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [workloadApi(someWorkloads())],
     logger: pino({ level: "silent" }),
     reader: { list: async () => views },
     onAnswer: (path, code) => calls.push(`${path.split("/")[2] ?? ""} ${String(code)}`),

@@ -9,9 +9,6 @@ import { judged } from "../../beacon/quality/judged.js";
 import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
-import { STATUSES } from "../messages/tables.js";
-import type { WorkloadStatus } from "../../features/placement/workload-status.js";
-import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
 import { silentSourcesOf, viewOf } from "./view-of.js";
 
@@ -57,25 +54,6 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
   return served === undefined || served === null || served === ""
     ? listing
     : { ...listing, servedReputationSha256: served };
-}
-
-/**
- * What became of one workload, or without an ID of all that should run and do not. By the sidecar's word. Rejects with
- * ApiError, also if Nomad does not answer.
- */
-export async function workloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
-  return (await askNomad({ id: id ?? "" }, options)).workloads;
-}
-
-/** What a spawn would go by now. None from an earlier version. Rejects as `workloadStatuses`. */
-export async function nodeRooms(options: CallOptions): Promise<NodeRoom[]> {
-  return (await askNomad({ rooms: true }, options)).rooms;
-}
-
-async function askNomad(query: { id?: string; rooms?: boolean }, options: CallOptions) {
-  const answer = await callSidecar(ClusterServiceDefinition.Workloads, { ...query, with_problem: true }, options);
-  if (answer.problem) throw new ApiError("server", options.address, answer.problem);
-  return STATUSES.read(answer);
 }
 
 /** Makes one call on a connection of its own. Rejects with ApiError. */

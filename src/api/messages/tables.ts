@@ -1,50 +1,20 @@
 /** Messages that both sides convert. Each is one table, which reads and writes it, and refuses nothing. */
-import { type Field, type Fields, filled, flag, list, message, optional } from "../../beacon/records/fields.js";
-import type { NodeRoom } from "../../policy/evaluate/candidates.js";
-import type { cluster, ibrl } from "../../proto/messages.js";
-import { WORKLOAD_STATES, type WorkloadStatus } from "../../features/placement/workload-status.js";
+import { type Field, type Fields, flag, list, message, optional } from "../../beacon/records/fields.js";
+import type { ibrl } from "../../proto/messages.js";
 import type { AskedHost, ProbeOrder } from "../../sidecar/probe/asked-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 
 /** A sidecar of a later release can know more states. */
 export type ProbedHost = Omit<AskedHost, "consulStatus"> & { consulStatus: string };
 
-interface Table<M, T> {
+export interface Table<M, T> {
   read(message: M): T;
   write(value: T): M;
 }
-const table = <M, T>(fields: Fields): Table<M, T> => message(fields) as unknown as Table<M, T>;
+export const table = <M, T>(fields: Fields): Table<M, T> => message(fields) as unknown as Table<M, T>;
 
-const text: Field<string> = { read: (value) => (value ?? "") as string, write: (value) => value };
-const number: Field<number> = { read: (value) => Number(value ?? 0), write: (value) => value };
-const texts = list(text, Infinity);
-const share = optional(number);
-
-const status = message({
-  id: text,
-  name: filled(text),
-  allocationId: filled(text),
-  node: text,
-  // One that this version does not know counts as `waiting`.
-  status: { ...text, read: (value) => WORKLOAD_STATES.find((known) => known === value) ?? "waiting" },
-  reason: text,
-  sinceMs: number,
-  exitCode: optional(number),
-  decisionId: text,
-  passedOver: list(message({ node: text, reason: text }), Infinity),
-});
-const room = message({
-  node: text,
-  problem: filled(text),
-  load: {
-    ...message({ jobs: texts, freeCpuPpm: share, freeMemoryPpm: share, freeBandwidthKbit: share }),
-    wire: "",
-  },
-});
-export const STATUSES = table<
-  cluster.services.api.WorkloadStatuses.$Properties,
-  { workloads: WorkloadStatus[]; rooms: NodeRoom[] }
->({ workloads: list(status, Infinity), rooms: list(room, Infinity) });
+export const text: Field<string> = { read: (value) => (value ?? "") as string, write: (value) => value };
+export const number: Field<number> = { read: (value) => Number(value ?? 0), write: (value) => value };
 
 export const PROBE_ORDER = table<ibrl.v1.ProbeRequest.$Properties, ProbeOrder>({
   host: text,

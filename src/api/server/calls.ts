@@ -1,36 +1,48 @@
-/** What answers a call (messages/service-definition.ts), and the gRPC status of each way to fail. */
-import { Metadata, status, type StatusObject } from "@grpc/grpc-js";
+/** The types of a call's handler, and the gRPC status of each way in which a call of the core can fail. */
+import { type ServiceDefinition, status, type StatusObject } from "@grpc/grpc-js";
 import { AgentError } from "../../agents/agent-error.js";
 import { ConsulError } from "../../agents/consul/api.js";
-import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
-import { PolicyQueryError } from "../../features/placement/choose/policy-queries.js";
-import { PlacementError } from "../../features/placement/placement-error.js";
-import type { WorkloadCall } from "../../features/placement/workloads.js";
 import { AttestError } from "../../sidecar/view/attestor.js";
-import { ProofCheckError } from "../../features/run-records/proof-checks.js";
 import { type Caller, CallerError } from "../guard/caller.js";
-import type { Method } from "../messages/service-definition.js";
-import { PLACEMENT_STATUS, REFUSAL } from "../../features/placement/api/placement-status.js";
+import type { Method, Who } from "../messages/service-definition.js";
 
-/** Who calls is known if the call is only for `callers`. */
-export interface Call extends WorkloadCall, Partial<Caller> {
+/** The fields of Caller are present if the method is only for authenticated callers. */
+export interface Call extends Partial<Caller> {
   signal: AbortSignal;
-  /** Of the client, in DER. */
+  /** The client's deadline is in Unix milliseconds. */
+  deadlineMs?: number;
+  /** The client's certificate is in DER. */
   certificate?: Buffer | undefined;
 }
 
-/** `tell` sends one answer of many, and waits while the client does not read. */
+/** `send` writes one response of a stream, and waits while the client does not read. */
 type Handler<M> =
-  M extends Method<infer Q, infer S, infer Asks, infer Answers>
+  M extends Method<infer Request, infer Response, infer IsRequestStream, infer IsResponseStream>
     ? (
-        request: Asks extends true ? AsyncIterable<Q> : Q,
+        request: IsRequestStream extends true ? AsyncIterable<Request> : Request,
         call: Call,
-        ...more: Answers extends true ? [tell: (answer: S) => Promise<void>] : []
-      ) => Promise<Answers extends true ? void : S>
+        ...more: IsResponseStream extends true ? [send: (response: Response) => Promise<void>] : []
+      ) => Promise<IsResponseStream extends true ? void : Response>
     : never;
 export type Handlers<D> = { [K in keyof D]: Handler<D[K]> };
 
-/** For what is wrong with a request, if no other error says it. */
+export type Definition = Readonly<Record<string, ServiceDefinition[string] & { who: Who }>>;
+
+/** A gRPC service, or some of its methods, with a handler for each method. */
+export interface GrpcService {
+  definition: Definition;
+  handlers: Readonly<Record<string, unknown>>;
+}
+
+/** Lets the compiler check that the handlers fit the definition. */
+export function grpcService<D extends Definition>(definition: D, handlers: Handlers<D>): GrpcService {
+  return { definition, handlers };
+}
+
+/** Returns the gRPC status of an error, or undefined if it does not know the error. */
+export type ErrorMapper = (error: unknown) => Partial<StatusObject> | undefined;
+
+/** A handler throws this error if a request is wrong and no other error says why. */
 export class CallError extends Error {
   constructor(
     message: string,
@@ -40,39 +52,24 @@ export class CallError extends Error {
   }
 }
 
-const CODES = {
+const STATUS_BY_CODE = {
   unauthenticated: status.UNAUTHENTICATED,
   denied: status.PERMISSION_DENIED,
   unavailable: status.UNAVAILABLE,
   invalid: status.INVALID_ARGUMENT,
   "not-found": status.NOT_FOUND,
-  unverified: status.DATA_LOSS,
 } as const;
 
-/** Undefined: an error inside. */
+/** Returns undefined for an internal error. */
 export function statusOf(error: unknown): Partial<StatusObject> | undefined {
-  if (error instanceof PlacementError) {
-    const metadata = new Metadata();
-    metadata.set(REFUSAL, error.code);
-    return { code: PLACEMENT_STATUS[error.code].grpc, details: error.message, metadata };
-  }
-  if (error instanceof AgentError) {
-    const isConsul = error instanceof ConsulError;
-    if (isConsul && !error.transient && error.code !== "permission") return undefined;
-    return {
-      code: error.transient ? status.UNAVAILABLE : status.FAILED_PRECONDITION,
-      details: `${isConsul ? "Consul" : "Nomad"}: ${error.message}`,
-    };
-  }
-  const code =
-    error instanceof CallError
-      ? error.code
-      : error instanceof CallerError || error instanceof AttestError || error instanceof PolicyQueryError
-        ? CODES[error.code]
-        : error instanceof WasmPolicyError
-          ? status.INVALID_ARGUMENT
-          : error instanceof ProofCheckError
-            ? status.NOT_FOUND
-            : undefined;
-  return code === undefined ? undefined : { code, details: (error as Error).message };
+  if (error instanceof CallError) return { code: error.code, details: error.message };
+  if (error instanceof CallerError || error instanceof AttestError)
+    return { code: STATUS_BY_CODE[error.code], details: error.message };
+  if (!(error instanceof AgentError)) return undefined;
+  const isConsul = error instanceof ConsulError;
+  if (isConsul && !error.transient && error.code !== "permission") return undefined;
+  return {
+    code: error.transient ? status.UNAVAILABLE : status.FAILED_PRECONDITION,
+    details: `${isConsul ? "Consul" : "Nomad"}: ${error.message}`,
+  };
 }

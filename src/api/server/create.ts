@@ -1,87 +1,75 @@
 /** Creates the sidecar's gRPC and HTTP servers. */
 import { hostname } from "node:os";
 import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
-import type { Runtime } from "../../runtime/runtime.js";
 import type { Loops } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import type { Agents } from "../../sidecar/self/agents.js";
 import { loadOrCreateApiToken } from "../../sidecar/disk/api-token.js";
-import type { Policies } from "../../features/placement/choose/create.js";
-import type { Placement } from "../../features/placement/create.js";
+import type { SidecarContext } from "../../sidecar/inputs.js";
 import type { Probe } from "../../sidecar/probe/create.js";
+import type { Agents } from "../../sidecar/self/agents.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
 import type { ClusterView } from "../../sidecar/view/cluster-view.js";
-import { ProofChecks } from "../../features/run-records/proof-checks.js";
 import { formatHostPort } from "../guard/bind-address.js";
 import { CallerGuard } from "../guard/caller.js";
 import { ownNames } from "../guard/host-guard.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 import type { ReadyStatus } from "./cluster-reader.js";
-import { beaconAttestEvent, type EventHandlers, policyQueryEvent, proofVerifyEvent } from "./event-calls.js";
+import { beaconAttestEvent } from "./event-calls.js";
+import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcApi } from "./grpc-server.js";
 import { HttpApi } from "./http-server.js";
 
 /** How long to wait for open calls when the sidecar stops. */
 const DRAIN_MS = 2_000;
 
-export interface PortsDeps {
-  settings: SidecarSettings;
-  base: Runtime;
-  agents: Agents;
-  self: Self;
+export interface ServerDeps {
   tls: TlsFiles | undefined;
   view: ClusterView;
   live: LiveView;
   history: LinkHistory;
-  network: { state: () => ReadyStatus["beaconNetwork"] };
   attestor: Attestor;
-  policies: Policies;
-  probe: Pick<Probe, "asked">;
-  placement: Pick<Placement, "workloads">;
+  probes: Probe["asked"];
+  calls: readonly FeatureCalls[];
+  /** Returns the fields that features add to the response of /readyz. */
+  featureStatus: () => Partial<ReadyStatus>;
 }
 
-export function createPorts(deps: PortsDeps) {
-  const { settings, base, agents, self, tls, view, live, history, network, attestor, policies, probe, placement } =
-    deps;
-  const { logger, metrics, clock } = base;
+export function createServers({ settings, runtime, agents, self }: SidecarContext, deps: ServerDeps) {
+  const { tls, view, live, history, attestor, probes, calls, featureStatus } = deps;
+  const { logger, metrics, clock } = runtime;
+  const { insecureBind } = settings;
   const guard = new CallerGuard({
     apiToken: loadOrCreateApiToken(settings.stateDir),
     nomadToken: agents.nomad.checkToken,
     allowed: settings.tlsAllow,
     logger,
   });
-  const shared = { insecureBind: settings.insecureBind, guard, reader: view, workloads: placement.workloads, logger };
-  const events: EventHandlers = new Map([
-    beaconAttestEvent(attestor),
-    policyQueryEvent(policies.queries),
-    proofVerifyEvent(new ProofChecks(() => view.list(), clock, metrics.proofVerified)),
-  ]);
   const grpc = new GrpcApi({
-    ...shared,
-    events,
     bind: settings.grpcBind,
-    policies: policies.service,
-    probes: probe.asked,
+    insecureBind,
     tls: settings.tls?.grpc === true ? tls : undefined,
+    guard,
+    logger,
+    reader: view,
+    probes,
+    events: [beaconAttestEvent(attestor)],
+    calls,
     onAnswer: (path, code) => metrics.apiRequest("grpc", path, code),
   });
   let grpcPort: number | undefined;
   const http = new HttpApi({
-    ...shared,
+    insecureBind,
+    guard,
+    logger,
+    reader: view,
+    calls,
     grpcPort: () => (settings.tls?.grpc === true ? undefined : grpcPort),
     bind: settings.httpBind,
     hostNames: () => [...settings.httpHostNames, ...namesOf(self, agents)],
-    page: {
-      live,
-      history,
-      stored: policies.service.stored,
-      services: policies.service.services,
-      nowMs: () => clock.nowMs(),
-    },
-    readiness: { status: () => readyStatus(self, agents, network) },
+    page: { live, history, nowMs: () => clock.nowMs() },
+    readiness: { status: () => ({ ...readyStatus(self, agents), ...featureStatus() }) },
     registry: metrics.registry,
     tls: settings.tls?.http === true ? tls : undefined,
     onAnswer: (route, status) => metrics.apiRequest("http", route, status),
@@ -126,20 +114,14 @@ function namesOf({ node }: Self, { consulHealth: sources }: Agents): string[] {
  * Ready also while a source does not answer: the sidecar then serves its last values and says so. Not if another
  * process took its place.
  */
-function readyStatus(
-  self: Self,
-  { consulHealth: sources, leftOut }: Agents,
-  network: { state: () => ReadyStatus["beaconNetwork"] },
-): ReadyStatus {
+function readyStatus(self: Self, { consulHealth: sources, leftOut }: Agents): ReadyStatus {
   const silent = sources.silent();
   const items = leftOut.list();
-  const beaconNetwork = network.state();
   return {
     ready: self.newest !== undefined && !self.steppedDown && (self.joined || silent.length > 0),
     consul: sources.state,
     standalone: self.node !== undefined && !self.joined,
     ...(silent.length === 0 ? {} : { silent }),
     ...(items.length === 0 ? {} : { leftOut: items }),
-    ...(beaconNetwork === undefined ? {} : { beaconNetwork }),
   };
 }

@@ -3,15 +3,12 @@
  * are UNIMPLEMENTED. Handlers only read.
  */
 import { status } from "@grpc/grpc-js";
-import { policyMessage } from "../../beacon/records/state-codec.js";
 import { cluster, ibrl } from "../../proto/messages.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import { ConsulError } from "../../agents/consul/api.js";
 import { certificateHash } from "../guard/certificate-identity.js";
-import type { ProofChecks } from "../../features/run-records/proof-checks.js";
 import type { EventsDefinition } from "../messages/service-definition.js";
 import { CallError, type Handlers } from "./calls.js";
-import type { PolicyQueries, PolicyQuestion } from "../../features/placement/choose/policy-queries.js";
 
 const api = cluster.services.api;
 
@@ -26,13 +23,13 @@ export interface EventHandler {
   ) => Promise<{ type_url: string; value: Uint8Array }>;
 }
 type Event = cluster.services.api.ClusterEvent;
-export type EventHandlers = ReadonlyMap<Event, EventHandler>;
+export type EventEntry = readonly [Event, EventHandler];
 
 const PACKAGE = "cluster.services.api";
 type Name = "PolicyQuery" | "PolicyContext" | "BeaconAttestation" | "ProofVerification";
 
 /** `names`: of the message in the event, and of that in the answer. */
-function event<const Q extends Name, const S extends Name>(
+export function eventHandler<const Q extends Name, const S extends Name>(
   of: Event,
   [request, response]: readonly [Q, S],
   answer: (
@@ -40,7 +37,7 @@ function event<const Q extends Name, const S extends Name>(
     signal: AbortSignal,
     audience: string | undefined,
   ) => Promise<Parameters<(typeof api)[S]["encode"]>[0]>,
-): [Event, EventHandler] {
+): EventEntry {
   return [
     of,
     {
@@ -54,7 +51,7 @@ function event<const Q extends Name, const S extends Name>(
   ];
 }
 
-export function eventCalls(handlers: EventHandlers): Handlers<typeof EventsDefinition> {
+export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers<typeof EventsDefinition> {
   return {
     Dispatch: async ({ event: asked, wrappedMessage }, { signal, certificate }) => {
       const kind = asked ?? api.ClusterEvent.ERROR;
@@ -82,22 +79,12 @@ export function eventCalls(handlers: EventHandlers): Handlers<typeof EventsDefin
 }
 
 /**
- * POLICY_QUERY: of the workload_id, else of context["node"], else of this sidecar; policy_type is cluster, spawn or
- * empty.
- */
-export function policyQueryEvent(queries: PolicyQueries): [Event, EventHandler] {
-  return event(api.ClusterEvent.POLICY_QUERY, ["PolicyQuery", "PolicyContext"], async (asked, signal) =>
-    policyMessage(await queries.answer(questionIn(asked), { signal })),
-  );
-}
-
-/**
  * BEACON_ATTEST: of this node, or of node_id if that is this one; attestation_data is an ibrl.v1.AttestationRequest,
  * and back a sealed Attestation.
  */
-export function beaconAttestEvent(attestor: Attestor): [Event, EventHandler] {
+export function beaconAttestEvent(attestor: Attestor): EventEntry {
   const names = ["BeaconAttestation", "BeaconAttestation"] as const;
-  return event(api.ClusterEvent.BEACON_ATTEST, names, async (asked, _, audience) => {
+  return eventHandler(api.ClusterEvent.BEACON_ATTEST, names, async (asked, _, audience) => {
     const { nonce, workload } = decoded("AttestationRequest in its attestation_data", () =>
       ibrl.v1.AttestationRequest.decode(asked.attestation_data),
     );
@@ -105,33 +92,6 @@ export function beaconAttestEvent(attestor: Attestor): [Event, EventHandler] {
     const { nodeId, type, sealed } = attestor.attest(order);
     return { node_id: nodeId, attestation_type: type, attestation_data: sealed };
   });
-}
-
-/** PROOF_VERIFY: workload_id and proof_hash; back the same with the verdict and the registry's hash. */
-export function proofVerifyEvent(checks: ProofChecks): [Event, EventHandler] {
-  const names = ["ProofVerification", "ProofVerification"] as const;
-  return event(api.ClusterEvent.PROOF_VERIFY, names, async ({ workload_id, proof_hash }) => {
-    if (workload_id === "") throw new CallError("workload_id is missing");
-    if (!/^[0-9a-f]{64}$/i.test(proof_hash)) throw new CallError("proof_hash is not 64 hex digits");
-    const { newest, registryHash } = await checks.check(workload_id, proof_hash);
-    return { workload_id, proof_hash, verification_result: newest, beacon_registry_hash: registryHash };
-  });
-}
-
-function questionIn({
-  workload_id: workload,
-  policy_type: type,
-  context,
-}: cluster.services.api.PolicyQuery): PolicyQuestion {
-  const node = context["node"];
-  if (type !== "" && type !== "cluster" && type !== "spawn")
-    throw new CallError(`policy_type ${JSON.stringify(type)} is not cluster or spawn`);
-  if (workload === "" && type === "spawn") throw new CallError("policy_type spawn needs a workload_id");
-  return {
-    ...(workload === "" ? {} : { workload }),
-    ...(node === undefined ? {} : { node }),
-    ...(type === "" ? {} : { role: type }),
-  };
 }
 
 function decoded<M>(what: string, decode: () => M): M {

@@ -12,7 +12,6 @@ import {
   ServerCredentials,
   type ServerDuplexStream,
   type ServerUnaryCall,
-  type ServiceDefinition,
   status,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
@@ -30,7 +29,7 @@ import { identitiesOf } from "../guard/certificate-identity.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 import type { Who } from "../messages/service-definition.js";
-import { type Call, type Handlers, statusOf } from "./calls.js";
+import { type Call, type Definition, type ErrorMapper, type GrpcService, statusOf } from "./calls.js";
 import { addLater, HEALTH } from "./late-service.js";
 
 export interface GrpcPortOptions {
@@ -44,13 +43,14 @@ export interface GrpcPortOptions {
   streams?: Pick<CallBudget, "open" | "openPerClient">;
   /** Default: 1 MB. A spawn request has a few kilobytes. */
   maxRequestBytes?: number;
+  /** Maps errors that calls.ts does not know. */
+  statusOf?: ErrorMapper;
   logger: Logger;
   clock?: Clock;
   /** Method path and gRPC status code, once for each call. */
   onAnswer?: (path: string, code: number) => void;
 }
 
-type Definition = Readonly<Record<string, ServiceDefinition[string] & { who: Who }>>;
 /** What all kinds of calls have. A stream has no `done`. */
 type Asked = ServerUnaryCall<unknown, unknown> & ServerDuplexStream<unknown, unknown>;
 type Done = sendUnaryData<unknown>;
@@ -105,7 +105,7 @@ export class GrpcPort {
   }
 
   /** Adds a service. A handler that fails without a status (calls.ts) has an internal error, which ends only its call. */
-  serve<D extends Definition>(definition: D, handlers: Handlers<D>): void {
+  serve({ definition, handlers }: GrpcService): void {
     const served = ([name, method]: [string, Definition[string]]) => [
       name,
       (call: Asked, done?: Done) =>
@@ -140,7 +140,7 @@ export class GrpcPort {
       if (done === undefined) call.end();
       else done(null, answer);
     } catch (error) {
-      const why = statusOf(error) ?? this.#failure(name, error, signal);
+      const why = this.options.statusOf?.(error) ?? statusOf(error) ?? this.#failure(name, error, signal);
       // For a stream, grpc-js makes the status from an error.
       if (done === undefined) call.emit("error", why);
       else done(why, null);

@@ -3,40 +3,36 @@
  * reflection.
  */
 import type { AskedProbes } from "../../sidecar/probe/asked-probes.js";
-import type { Workloads } from "../../features/placement/workloads.js";
-import {
-  EventsDefinition,
-  PoliciesDefinition,
-  ProbesDefinition,
-  SERVICE_NAME,
-} from "../messages/service-definition.js";
-import { clusterCalls, ClusterCallsDefinition } from "./cluster-calls.js";
+import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/service-definition.js";
+import { grpcService } from "./calls.js";
+import { listCall, ListDefinition } from "./list-call.js";
 import type { ClusterReader } from "./cluster-reader.js";
-import { eventCalls, type EventHandlers } from "./event-calls.js";
+import { eventCalls, type EventEntry } from "./event-calls.js";
+import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcPort, type GrpcPortOptions } from "./grpc-port.js";
 import { addLater, REFLECTION } from "./late-service.js";
-import { policyCalls, type PolicyService } from "../../features/placement/api/policy-calls.js";
 import { probeCalls } from "./probe-calls.js";
 import { reflectionService } from "./reflection.js";
 
 export interface GrpcApiOptions extends GrpcPortOptions {
   reader: ClusterReader;
-  workloads: Workloads;
-  /** Absent: without the service Policies. */
-  policies?: PolicyService;
   /** Absent: without the service Probes. */
   probes?: Pick<AskedProbes, "run">;
   /** Handlers of Dispatch, by event. */
-  events?: EventHandlers;
+  events?: readonly EventEntry[];
+  calls?: readonly FeatureCalls[];
 }
 
 export class GrpcApi extends GrpcPort {
-  constructor(api: GrpcApiOptions) {
-    super(api, SERVICE_NAME);
-    this.serve(ClusterCallsDefinition, clusterCalls(api));
-    if (api.policies !== undefined) this.serve(PoliciesDefinition, policyCalls(api.policies));
-    if (api.probes !== undefined) this.serve(ProbesDefinition, probeCalls(api.probes));
-    this.serve(EventsDefinition, eventCalls(api.events ?? new Map()));
+  constructor(options: GrpcApiOptions) {
+    const { reader, probes, events = [], calls = [] } = options;
+    const statusOf = (error: unknown) => calls.map((feature) => feature.statusOf?.(error)).find(Boolean);
+    super({ ...options, statusOf }, SERVICE_NAME);
+    const allEvents = new Map([...events, ...calls.flatMap((feature) => feature.events ?? [])]);
+    this.serve(grpcService({ List: ListDefinition }, { List: listCall(reader) }));
+    this.serve(grpcService(EventsDefinition, eventCalls(allEvents)));
+    if (probes !== undefined) this.serve(grpcService(ProbesDefinition, probeCalls(probes)));
+    for (const service of calls.flatMap((feature) => feature.services ?? [])) this.serve(service);
     addLater(this.server, REFLECTION, reflectionService);
   }
 }

@@ -23,7 +23,9 @@ import { admitChange, identitiesOfPeer } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import { hostnameOf, isOwnHost } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-response.js";
-import { answerChange, attempt, isStream, type RouteContext, routeFor, routeName } from "./http-routes.js";
+import type { FeatureCalls } from "./feature-calls.js";
+import type { Route, RouteContext } from "./http-route.js";
+import { attempt, coreRoutes, routeFor } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 
 export interface HttpLimits extends ConnectionLimits, CallBudget {
@@ -63,6 +65,7 @@ export interface HttpApiOptions extends RouteContext {
   bind: HostPort;
   insecureBind: boolean;
   guard: CallerGuard;
+  calls?: readonly FeatureCalls[];
   /** mTLS; plain text without. */
   tls?: TlsFiles | undefined;
   /** Other names of this server, without ports. */
@@ -75,6 +78,7 @@ export interface HttpApiOptions extends RouteContext {
 
 export class HttpApi {
   readonly #server: Server;
+  readonly #routes: ReadonlyMap<string, Route>;
   readonly #limits: HttpLimits;
   readonly #closing = new AbortController();
   readonly #connections: Connections;
@@ -82,6 +86,8 @@ export class HttpApi {
   #draining = false;
 
   constructor(private readonly options: HttpApiOptions) {
+    const routes = [coreRoutes(options.reader), ...(options.calls ?? []).map((feature) => feature.routes ?? {})];
+    this.#routes = new Map(routes.flatMap((byPath) => Object.entries(byPath)));
     this.#limits = { ...HTTP_LIMITS, ...options.limits };
     const limits = this.#limits;
     this.#connections = new Connections(limits);
@@ -139,11 +145,12 @@ export class HttpApi {
       ? { end: () => {} }
       : this.#calls.begin(
           clientName(identitiesOfPeer(request.socket), request.socket.remoteAddress),
-          isStream(path) ? () => response.destroy() : undefined,
+          this.#routes.get(path)?.isStream === true ? () => response.destroy() : undefined,
         );
     response.once("close", () => ticket?.end());
     const answer = ticket === undefined ? OVER_LIMIT : await this.#answer(request, path, gone.signal);
-    onAnswer?.(routeName(path), answer.status);
+    // Unknown paths share one label, so that clients cannot create many time series.
+    onAnswer?.(this.#routes.has(path) ? path : "other", answer.status);
     // It is no failure if the client left or the server stops.
     if (answer.failure !== undefined && !gone.signal.aborted) {
       logger.error({ err: answer.failure, path }, "http request failed");
@@ -167,16 +174,14 @@ export class HttpApi {
           : `"${name}" is not known as a name of this host. If it is one, start the sidecar with --http-host-name ${name}`,
       );
     }
-    const found = routeFor(request.method ?? "", path);
+    const found = routeFor(this.#routes, request.method ?? "", path);
     if ("refusal" in found) return this.#afterBody(request, found.refusal);
     const { route } = found;
     const query = new URLSearchParams((request.url ?? "").split("?", 2)[1]);
     if ("read" in route) return this.#afterBody(request, (body) => route.read(this.options, { body, query, signal }));
     const admitted = await admitChange(request, this.options.guard, signal);
     if ("refusal" in admitted) return this.#afterBody(request, admitted.refusal);
-    return this.#afterBody(request, (body) =>
-      answerChange(route.change, this.options, { body, query, signal }, admitted.caller),
-    );
+    return this.#afterBody(request, (body) => route.change({ body, query, signal }, admitted.caller));
   }
 
   /** A body is always read. Unread bytes would reset the connection before the client sees the answer. */

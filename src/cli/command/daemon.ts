@@ -5,7 +5,7 @@ import { messageOf } from "../../agents/typed-text.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
-import type { SettingSpec, SidecarSettings } from "../../runtime/settings.js";
+import type { SettingSpec, CoreSettings } from "../../runtime/settings.js";
 import { inProgram } from "./program-name.js";
 
 export const ENDING_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
@@ -28,7 +28,7 @@ function flagOf(spec: SettingSpec) {
 }
 
 /** Runs a server until it is stopped. `name` is for its log. */
-export async function runDaemon<S extends SidecarSettings>(
+export async function runDaemon<S extends CoreSettings>(
   command: Command,
   name: string,
   settingsOf: () => S,

@@ -19,7 +19,7 @@ import { API_TOKEN_FILE } from "../../sidecar/disk/api-token.js";
 import { makeStateFolder, readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
 import { DECISION_LIST_FILE } from "../../features/placement/choose/decision-list.js";
-import { EARLIER_DEFAULTS_FILE } from "../../sidecar/disk/earlier-defaults.js";
+import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
 import { EPOCH_FILE, readEpoch } from "../../sidecar/disk/epoch.js";
 import { EVIDENCE_FILE } from "../../sidecar/disk/evidence-file.js";
 import { HISTORY_FILE } from "../../sidecar/probe/links/history-file.js";

@@ -3,7 +3,7 @@ import { accessSync, constants, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { lookUp, type RawSettings, settingsAt, type SettingSpec } from "../../runtime/setting-values.js";
-import { defaultStateDir, SETTINGS } from "../../runtime/settings.js";
+import { CORE_SETTINGS, defaultStateDir } from "../../runtime/settings.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { PIN_FILE } from "../../sidecar/disk/pin-file.js";
 import { type HostUser, hostUsers } from "./host-users.js";
@@ -11,7 +11,7 @@ import { type HostUser, hostUsers } from "./host-users.js";
 /** Every installation method uses this state directory for the service. */
 export const SERVICE_STATE_DIR = defaultStateDir(true);
 const SETTINGS_FILE = "/etc/hypercore-ibrl.json";
-const STATE_DIR_SETTING = SETTINGS.find(({ name }) => name === "state-dir") as SettingSpec;
+const STATE_DIR_SETTING = CORE_SETTINGS.find(({ name }) => name === "state-dir") as SettingSpec;
 
 export interface HostFolder {
   path: string;

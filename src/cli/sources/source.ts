@@ -75,8 +75,12 @@ export async function withSource<T>(flags: SourceFlags, use: (source: Source) =>
 }
 
 async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> {
-  const [{ listCluster, nodeRooms, workloadStatuses }, { askForClusterPolicy, findServices, storedAt }] =
-    await Promise.all([import("../../api/client/client.js"), import("../../features/placement/api/policy-client.js")]);
+  const [{ listCluster }, { nodeRooms, workloadStatuses }, { askForClusterPolicy, findServices, storedAt }] =
+    await Promise.all([
+      import("../../api/client/client.js"),
+      import("../../features/placement/api/status-client.js"),
+      import("../../features/placement/api/policy-client.js"),
+    ]);
   const sidecar = { address, tls, quiet: true };
   return {
     name: `the sidecar at ${address}`,

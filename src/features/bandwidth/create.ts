@@ -1,39 +1,41 @@
-/** Bandwidth, put together: what this node sends, and what it and others can send. */
+/** The bandwidth feature: it measures what this node sends, and tests how much other nodes can send. */
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { ownCapacityOf } from "../../beacon/quality/capacity.js";
-import type { Loops } from "../../runtime/loops.js";
-import { readBandwidthTests, writeBandwidthTests } from "./bandwidth-file.js";
+import { MAX_U32 } from "../../beacon/records/fields.js";
+import type { Core, Feature } from "../../feature.js";
 import { readInterfaces } from "../../sidecar/measure/interfaces.js";
-import { Uplink } from "./uplink.js";
-import type { Probe } from "../../sidecar/probe/create.js";
-import type { Proofs } from "../run-records/create.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
+import type { ExtraReader } from "../../sidecar/measure/local-node-reader.js";
+import { unmeasured } from "../../sidecar/measure/reading.js";
+import { promisesOf } from "../../sidecar/measure/workloads.js";
+import { readBandwidthTests, writeBandwidthTests } from "./bandwidth-file.js";
+import { createBandwidthMetrics } from "./metrics.js";
 import { receive } from "./receive.js";
 import { BandwidthSender } from "./sender.js";
+import type { BandwidthSettings } from "./settings.js";
 import { BandwidthTesting } from "./testing.js";
-
-export type Bandwidth = ReturnType<typeof createBandwidth>;
+import { Uplink, type UplinkDeps } from "./uplink.js";
 
 const MB = 1_000_000;
 
-/** Throws StateError. */
-export function createBandwidth({
-  settings,
-  runtime: base,
-  agents,
-  self,
-  probe,
-  proofs,
-}: SidecarContext & { probe: Probe; proofs: Proofs }) {
-  const { health } = agents.consulHealth;
+/** `traffic` returns the traffic of each allocation. Throws StateError. */
+export function createBandwidth(core: Core, settings: BandwidthSettings, traffic: UplinkDeps["traffic"]): Feature {
+  const { self, probe } = core;
+  const { stateDir } = core.settings;
+  const { clock, random, logger } = core.runtime;
+  const { health } = core.agents.consulHealth;
   const { port, peers, prober } = probe.pairs;
+  const metrics = createBandwidthMetrics(core.runtime.metrics.registry);
   const isOn = settings.bandwidthTestMb > 0;
-  const uplink = new Uplink({ interfaces: readInterfaces, traffic: proofs.traffic, clock: base.clock });
+  const uplink = new Uplink({ interfaces: readInterfaces, traffic, clock });
   const capacityKbit = (): number | undefined => {
     const own = self.newest?.state.record;
     return own === undefined ? undefined : ownCapacityOf(own)?.kbit;
   };
   const testing = new BandwidthTesting({
-    ...base,
+    clock,
+    random,
+    logger,
+    metrics,
     self,
     receive,
     uplink,
@@ -48,17 +50,37 @@ export function createBandwidth({
         .some(({ record }) => record.node === name && record.bandwidthTests?.some(({ hasSent }) => hasSent) === true),
     pauseProbes: (forMs) => prober.pause(forMs),
     budgetOctets: settings.bandwidthTestMb * MB,
-    kept: readBandwidthTests(settings.stateDir),
-    keep: (all) => writeBandwidthTests(settings.stateDir, all),
+    kept: readBandwidthTests(stateDir),
+    keep: (all) => writeBandwidthTests(stateDir, all),
     port: health("port for bandwidth tests"),
     disk: health("bandwidth tests on disk"),
   });
-  return {
-    uplink,
-    /** What other nodes measured of this one; undefined: unknown. */
-    capacityKbit,
-    /** For the signed state. */
-    tests: () => (isOn ? testing.tests() : []), // without its own tests, nobody counts a test that it does not take part in
-    loops: { "bandwidth tests": isOn ? (until) => testing.run(until) : undefined } satisfies Loops,
+  const read: ExtraReader = async (agent, allocations, signal) => {
+    const reserved = promisesOf(allocations).value;
+    const used =
+      agent === undefined
+        ? unmeasured("consul-absent")
+        : await uplink.used(agent.address, reserved ?? new Map(), signal);
+    logger.debug({ reading: "bandwidth in use", ...used }, "reading");
+    const readings = omitUndefined({
+      bandwidthLimitKbit: Math.round(settings.bandwidthLimitMbit * 1_000) || undefined,
+      bandwidthMeasuredKbit: capacityKbit(),
+      bandwidthUsedKbit: used.value,
+      bandwidthPromisedKbit: reserved && [...reserved.values()].reduce((sum, kbit) => Math.min(sum + kbit, MAX_U32), 0),
+    });
+    metrics.bandwidthLimit.set(bitsOf(readings.bandwidthLimitKbit));
+    metrics.bandwidthMeasured.set(bitsOf(readings.bandwidthMeasuredKbit));
+    metrics.bandwidthUsed.set(bitsOf(readings.bandwidthUsedKbit));
+    metrics.bandwidthPromised.set(bitsOf(readings.bandwidthPromisedKbit));
+    return readings;
   };
+  return {
+    loops: isOn ? { "bandwidth tests": (signal) => testing.run(signal) } : {},
+    // A node that signs no tests does not take part, so its peers do not count a refused test against it.
+    publishes: { read, stateFields: () => ({ bandwidthTests: isOn ? testing.tests() : [] }) },
+  };
+}
+
+function bitsOf(kbit: number | undefined): number | undefined {
+  return kbit === undefined ? undefined : kbit * 1_000;
 }

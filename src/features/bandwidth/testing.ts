@@ -13,13 +13,15 @@ import type { HostPort } from "../../runtime/settings.js";
 import type { KeptTests, Transfer } from "./bandwidth-file.js";
 import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
 import type { Self } from "../../sidecar/self/self.js";
+import type { BandwidthMetrics } from "./metrics.js";
 import { QuietHours } from "./quiet-hours.js";
 import type { receive } from "./receive.js";
 import { DAY_MS, TestSchedule } from "./schedule.js";
 import type { BandwidthSender, SenderDeps, SentTest } from "./sender.js";
 import { WHOLE_MS } from "./wire.js";
 
-export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "metrics" | "logger"> {
+export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "logger"> {
+  metrics: BandwidthMetrics;
   self: Pick<Self, "key">;
   receive: typeof receive;
   sender(deps: SenderDeps): Pick<BandwidthSender, "listen" | "close">;

@@ -1,41 +1,75 @@
 /**
- * This sidecar as a member of a federation of clusters (--beacon-endpoint), put together. The
- * connection is opened again after a failure, and never delays local work.
+ * The federation feature makes this sidecar a member of a federation of clusters. The connection is opened again after
+ * a failure, and never delays local work.
  */
-import type { NodeView } from "../../beacon/trust/node-view.js";
+import { pemAt } from "../../agents/pem.js";
+import type { Core, Feature } from "../../feature.js";
+import { readPublicKeys } from "../../runtime/key-files.js";
 import { every } from "../../runtime/loops.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
-import type { Attestor } from "../../sidecar/view/attestor.js";
-import { connectionTo, reachability } from "./endpoint.js";
+import { connectionTo, parseBeaconEndpoint, reachability } from "./endpoint.js";
 import { Federation } from "./federation.js";
+import { createFederationMetrics } from "./metrics.js";
+import type { FederationSettings } from "./settings.js";
 
-/** `url`: the endpoint; undefined if none is set. */
-export function createMembership(deps: SidecarContext & { url: URL | undefined; attestor: Attestor }) {
-  const { url, runtime: base, agents } = deps;
-  const { clock, metrics, backoff } = base;
+export interface FederationInputs {
+  /** The URL is undefined if the sidecar joins no federation. */
+  url: URL | undefined;
+  tlsFiles: FederationSettings["beaconTls"];
+  networkKeys: ReadonlySet<string>;
+}
+
+/** Checks the settings and the files that they name, and writes nothing. Throws SettingsError. */
+export function readFederationInputs({
+  beaconEndpoint,
+  beaconTls,
+  beaconNetworkKeys,
+}: FederationSettings): FederationInputs {
+  const url = parseBeaconEndpoint(beaconEndpoint);
+  if (beaconTls.caFile !== "") pemAt("--beacon-ca-file", beaconTls.caFile, "certificate");
+  if (beaconTls.certFile !== "") pemAt("--beacon-cert-file", beaconTls.certFile, "certificate");
+  if (beaconTls.keyFile !== "") pemAt("--beacon-key-file", beaconTls.keyFile, "private key");
+  return { url, tlsFiles: beaconTls, networkKeys: readPublicKeys("--beacon-network-key", beaconNetworkKeys) };
+}
+
+export function createFederation(core: Core, { url, tlsFiles, networkKeys }: FederationInputs): Feature {
+  const { self, attestor } = core;
+  const { clock, logger, metrics: coreMetrics } = core.runtime;
+  const metrics = createFederationMetrics(coreMetrics.registry);
   metrics.beaconConfigured.set(url !== undefined);
   metrics.beaconConnected.set(false);
-  metrics.setFederatedNodes(0);
-  if (url === undefined) return { state: () => undefined, views: () => [], loops: {} };
-  const federation = url.protocol.startsWith("grpc") ? new Federation(deps) : undefined;
-  const health = agents.consulHealth.health("beacon endpoint");
-  const own = backoff();
-  const connected = () => {
+  coreMetrics.setFederatedNodes(0);
+  if (url === undefined) return { loops: {} };
+
+  const federation = url.protocol.startsWith("grpc")
+    ? new Federation({
+        self,
+        attestor,
+        clock,
+        logger,
+        metrics,
+        tlsFiles,
+        networkKeys,
+        intervalMs: core.settings.measureIntervalMs,
+        onListed: coreMetrics.setFederatedNodes,
+      })
+    : undefined;
+  const health = core.agents.consulHealth.health("beacon endpoint");
+  const backoff = core.runtime.backoff();
+  const onConnected = () => {
     metrics.beaconConnected.set(true);
     health.up();
-    own.reset();
+    backoff.reset();
   };
-  const ended = (error: unknown) => {
+  const onResult = (error: unknown) => {
     if (error === undefined) return;
     metrics.beaconConnected.set(false);
     health.down(error);
   };
-  const session = (until: AbortSignal) =>
-    federation?.session(url, until, connected) ?? reachability(url, clock, until, connected);
+  const session = (signal: AbortSignal) =>
+    federation?.session(url, signal, onConnected) ?? reachability(url, clock, signal, onConnected);
   return {
-    state: () => connectionTo(health),
-    /** Nodes of other clusters, without those whose names are in `local`. */
-    views: (local: readonly NodeView[]) => federation?.views(local) ?? [],
-    loops: { federation: every(clock, 0, session, { backoff: own, onResult: ended }) },
+    loops: { federation: every(clock, 0, session, { backoff, onResult }) },
+    remoteNodes: (local) => federation?.views(local) ?? [],
+    status: () => ({ beaconNetwork: connectionTo(health) }),
   };
 }

@@ -4,40 +4,59 @@
  * includes it. Only the network confirms that a key is its node's, so these nodes are `federated` and not trusted.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Logger } from "pino";
 import { expiry, type Verified, verifyStatement } from "../../beacon/records/envelope.js";
 import { isIncluded } from "../../beacon/merkle.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Self } from "../../sidecar/self/self.js";
 import { connectNetwork, type NetworkListing } from "./client.js";
+import type { FederationMetrics } from "./metrics.js";
 import { leafOf, NETWORK_ROOT, verifyMember, viewOf } from "./record.js";
 import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Beacon, isPast } from "../../beacon/records/record.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
+import type { FederationSettings } from "./settings.js";
 
 /** Statements between two lists. */
 const LIST_EVERY = 3;
 /** Verified between two turns of the event loop. */
 const BATCH = 8;
 
+export interface FederationDeps {
+  self: Pick<Self, "records">;
+  attestor: Attestor;
+  clock: Clock;
+  logger: Logger;
+  metrics: FederationMetrics;
+  tlsFiles: FederationSettings["beaconTls"];
+  /** One of these keys must have signed the federation's list. If the set is empty, the first key seen is expected. */
+  networkKeys: ReadonlySet<string>;
+  /** The member checks for a new beacon at this interval. */
+  intervalMs: number;
+  /** Is called with the number of nodes of other clusters, after each list. */
+  onListed: (count: number) => void;
+}
+
 export class Federation {
   #nodes: readonly Verified<Beacon>[] = [];
   #networkKey: string | undefined;
 
-  constructor(private readonly deps: SidecarContext & { attestor: Attestor }) {}
+  constructor(private readonly deps: FederationDeps) {}
 
   /** Until the connection fails or the signal aborts. `connected` is called after each accepted statement. */
   async session(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
-    const { settings, runtime: base, self, attestor } = this.deps;
-    const network = connectNetwork(url, settings.beaconTls, signal);
+    const { self, attestor, clock, metrics, tlsFiles, intervalMs } = this.deps;
+    const network = connectNetwork(url, tlsFiles, signal);
     try {
       let nonce = await network.send({});
       let last = "";
-      for (let beat = 0; !signal.aborted; await base.clock.sleep(settings.measureIntervalMs, signal)) {
+      for (let beat = 0; !signal.aborted; await clock.sleep(intervalMs, signal)) {
         const own = self.records;
         if (own === undefined || own.beacon.hash === last) continue;
         const { sealed: attestation } = attestor.attest({ nodeId: "", type: "STATE_HASH", nonce, workload: "" });
         nonce = await network.send({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
         last = own.beacon.hash;
-        base.metrics.networkStatements.inc();
+        metrics.networkStatements.inc();
         connected();
         const listing = beat++ % LIST_EVERY === 0 ? await network.list().catch(unlessBusy) : undefined;
         if (listing !== undefined) await this.take(listing, own.beacon.record.datacenter);
@@ -49,12 +68,10 @@ export class Federation {
 
   /** Rejects if the root is not valid: nothing of that list is used. */
   async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
-    const { clock, metrics, logger } = this.deps.runtime;
+    const { clock, metrics, logger, networkKeys, onListed } = this.deps;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
     if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
-    // Without --beacon-network-key, the first key that is seen is expected from then on.
-    const { networkKeys } = this.deps.inputs;
     if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#networkKey ?? key.hex)) {
       throw new Error(`the federation's root is signed by ${key.hex}, which is not the key that is expected`);
     }
@@ -70,14 +87,14 @@ export class Federation {
       else if (member.member.beacon.record.datacenter !== ownDatacenter) taken.push(member.member.beacon);
     }
     this.#nodes = taken;
-    metrics.setFederatedNodes(taken.length);
+    onListed(taken.length);
     metrics.networkRefused.inc(refused);
   }
 
   /** Without nodes whose names are taken in this cluster. */
   views(local: readonly NodeView[]): NodeView[] {
     const names = new Set(local.map(({ name }) => name));
-    const nowMs = this.deps.runtime.clock.nowMs();
+    const nowMs = this.deps.clock.nowMs();
     return this.#nodes
       .filter(
         ({ record }) =>

@@ -6,9 +6,11 @@
 import { status } from "@grpc/grpc-js";
 import type { Logger } from "pino";
 import { Registry } from "prom-client";
+import { grpcService } from "../../api/server/calls.js";
 import { every, runAll } from "../../runtime/loops.js";
 import { formatHostPort } from "../../api/guard/bind-address.js";
 import { CallerGuard } from "../../api/guard/caller.js";
+import { workloadApi } from "../placement/api/calls.js";
 import { networkCalls, NetworkCallsDefinition } from "./service.js";
 import { connectionTo } from "./endpoint.js";
 import { GrpcPort } from "../../api/server/grpc-port.js";
@@ -27,7 +29,7 @@ import { NetworkStore } from "./store.js";
 import { Nonces } from "./nonces.js";
 import { readOperatorKeys } from "../../runtime/key-files.js";
 import { PlacementError } from "../placement/placement-error.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings.js";
 import { loadOrCreateApiToken } from "../../sidecar/disk/api-token.js";
 import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
 import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
@@ -43,7 +45,7 @@ const STREAMS = { open: CONNECTIONS.total, openPerClient: CONNECTIONS.perClient 
 const MAX_REQUEST_BYTES = 1024 * 1024;
 const DRAIN_MS = 2_000;
 
-export type NetworkSettings = SidecarSettings & {
+export type NetworkSettings = CoreSettings & {
   /** Paths of signed allow-lists, one of each member cluster. */
   admit: readonly string[];
 };
@@ -106,25 +108,27 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     NETWORK_NAME,
   );
   grpc.serve(
-    NetworkCallsDefinition,
-    networkCalls({
-      memberStore,
-      nonces,
-      identity,
-      clock,
-      onAccepted: (member) => {
-        accepted.inc();
-        store.offer(member);
-      },
-      onRefused,
-    }),
+    grpcService(
+      NetworkCallsDefinition,
+      networkCalls({
+        memberStore,
+        nonces,
+        identity,
+        clock,
+        onAccepted: (member) => {
+          accepted.inc();
+          store.offer(member);
+        },
+        onRefused,
+      }),
+    ),
   );
   const http = new HttpApi({
     ...ports,
     bind: settings.httpBind,
     tls: settings.tls?.http === true ? tls : undefined,
     registry,
-    workloads: NO_WORKLOADS,
+    calls: [workloadApi(NO_WORKLOADS)],
     reader: { list: async () => memberStore.views("federated") },
     readiness: { status: () => ({ ready: true, consul: connectionTo(health), standalone: false }) },
   });

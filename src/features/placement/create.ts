@@ -1,11 +1,14 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { every, type Loops } from "../../runtime/loops.js";
-import type { Agents } from "../../sidecar/self/agents.js";
-import type { Watch } from "../../sidecar/watch/create.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
+import type { Core, Feature } from "../../feature.js";
+import { every } from "../../runtime/loops.js";
 import { removeAsLeader } from "../../sidecar/watch/dead-records.js";
-import type { Policies } from "./choose/create.js";
-import { SettingsError, type SidecarSettings } from "../../runtime/settings.js";
+import { SettingsError } from "../../runtime/settings.js";
+import { policyApi, workloadApi } from "./api/calls.js";
+import { peerCall } from "./api/peer-call.js";
+import { createPolicies } from "./choose/create.js";
+import type { PlacementInputs } from "./inputs.js";
 import { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { NodeSelection } from "./choose/node-selection.js";
 import { ReservationStore } from "./choose/reservations.js";
@@ -17,39 +20,23 @@ import { LeaderLock } from "./move/leader-lock.js";
 import { JobPlacement } from "./job-placement.js";
 import { Placer } from "./placer.js";
 import { PolicyWatch } from "./move/policy-watch.js";
-import { type PeerAnswers, Recheck } from "./choose/recheck.js";
+import { Recheck } from "./choose/recheck.js";
 import { DRIVERS } from "./job/reference.js";
 import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
 import type { Parts } from "./parts.js";
 import type { NomadJobs } from "../../agents/nomad/api.js";
-import type { ClusterView } from "../../sidecar/view/cluster-view.js";
 import { verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { conditionsOf } from "./eligibility/host-conditions.js";
 
-interface PlacementDeps {
-  settings: Pick<SidecarSettings, "placement">;
-  agents: Agents;
-  watch: Pick<Watch, "registry">;
-  view: Pick<ClusterView, "list" | "silent">;
-  policies: Policies;
-  /** Asks peers over mTLS; undefined if this sidecar has no certificate. */
-  answers: PeerAnswers | undefined;
-}
-
-export type Placement = ReturnType<typeof createPlacement>;
-
 const HOUR_MS = 3_600_000;
 
 /** Throws SettingsError. Without --enable-placement, only logs can be read. */
-export function createPlacement({
-  settings: { placement: settings },
-  agents,
-  watch,
-  view,
-  policies,
-  answers,
-}: PlacementDeps) {
+export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
+  const { agents, watch, view, tls } = core;
+  const { settings } = inputs;
+  const policies = createPolicies(core, inputs);
+  const answers = tls && peerCall({ tls: () => tls.client, clock: core.runtime.clock });
   const { consul, self, clock, logger } = policies.parts;
   const { consulHealth: sources, leftOut } = agents;
   // Nomad places only on this cluster's nodes.
@@ -106,18 +93,26 @@ export function createPlacement({
     });
   if (!settings.placer && settings.eligibility !== "off")
     logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
+  // Stop, Logs and Workloads need no policy, so they keep working if a large policy is lost from KV.
+  const workloads = new WorkloadCalls({ ...parts, nomad }, placer);
   return {
-    // Stop, Logs and Workloads need no policy, and go on if a large one is lost.
-    workloads: new WorkloadCalls({ ...parts, nomad }, placer),
-    /** How the workloads went that this sidecar placed, by node, for its node record. */
-    outcomes: () => outcomes.list(),
-    capabilities: settings.placer ? [PLACER_CAPABILITY] : [],
-    loops: {
-      placement: (until) => leader?.run(until),
-      eligibility: (until) => eligibility?.run(until),
-      "dead records":
-        leader && every(clock, HOUR_MS, (until) => removeAsLeader({ consul, clock, self, leader, logger }, until)),
-    } satisfies Loops,
+    loops:
+      leader === undefined
+        ? {}
+        : {
+            placement: (signal) => leader.run(signal),
+            eligibility: (signal) => eligibility?.run(signal),
+            "dead records": every(clock, HOUR_MS, (signal) =>
+              removeAsLeader({ consul, clock, self, leader, logger }, signal),
+            ),
+          },
+    calls: [workloadApi(workloads), policyApi(policies.service, policies.queries)],
+    publishes: {
+      capabilities: settings.placer ? [PLACER_CAPABILITY] : [],
+      stateFields: () => omitUndefined({ policy: policies.context, workOutcomes: outcomes.list() }),
+    },
+    readsWholeCluster: settings.placer,
+    close: policies.close,
   };
 }
 

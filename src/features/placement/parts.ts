@@ -8,7 +8,8 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { HealthLog } from "../../runtime/health-log.js";
-import type { PlacementSettings } from "../../runtime/settings.js";
+import type { PlacementMetrics } from "./metrics.js";
+import type { PlacementSettings } from "./settings.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { LeftOut } from "../../sidecar/self/left-out.js";
 import type { ClusterPolicy } from "./choose/cluster-policy.js";
@@ -21,7 +22,8 @@ import type { JobLocks } from "./job/job-locks.js";
 import type { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { childController } from "../../runtime/child-signal.js";
 
-export interface Parts extends Runtime {
+export interface Parts extends Omit<Runtime, "metrics"> {
+  metrics: PlacementMetrics;
   /**
    * `nomadDownAfterMs`: Nomad's servers report a client as down at the earliest so long after its last heartbeat.
    * `stopOnClientAfterMs`: after how long a client that lost the servers is to stop a workload, at the earliest.

@@ -1,48 +1,58 @@
-/** Run records and traffic reports of this node's workloads, put together. */
+/** The run records feature: it signs what each Nomad allocation on this node did, and how much traffic it had. */
+import { join } from "node:path";
 import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { destinationOf, priceTo } from "../../beacon/records/prices.js";
 import type { Traffic } from "../../beacon/records/record.js";
-import type { Loops } from "../../runtime/loops.js";
-import { openOwn, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
-import type { Probe } from "../../sidecar/probe/create.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
-import type { Watch } from "../../sidecar/watch/create.js";
+import type { Core, Feature } from "../../feature.js";
+import { reconcileLoops } from "../../runtime/reconcilers.js";
+import { removeLeftovers } from "../../sidecar/disk/atomic-file.js";
+import { runRecordCalls } from "./calls.js";
+import type { RunRecordsContext } from "./context.js";
+import { createRunRecordMetrics } from "./metrics.js";
+import { ProofChecks } from "./proof-checks.js";
+import type { RunRecordSettings } from "./settings.js";
+import { openOwn, RUN_LOGS, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
 import { addressesOf, type PeerNode } from "./counters.js";
 import { ProofRecorder } from "./recorder.js";
 import { TrafficMeter } from "./traffic-meter.js";
 import { UsageLedger } from "./usage-ledger.js";
 import { UsagePublisher } from "./usage-publisher.js";
 
-interface Deps extends SidecarContext {
-  watch: Watch;
-  probe: Probe;
+export interface RunRecords extends Feature {
+  /** Returns each allocation's traffic since this process started. The map is empty if traffic is not counted. */
+  traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
 }
 
-export type Proofs = ReturnType<typeof createProofs>;
-
 /** Throws StateError. */
-export function createProofs(deps: Deps) {
-  const meter = deps.settings.countTraffic ? createTraffic(deps) : undefined;
-  /** What each allocation sent and received since this process started. Empty if that is not counted. */
-  const traffic = async (until: AbortSignal): Promise<ReadonlyMap<string, Traffic>> =>
-    (await meter?.totals(until)) ?? new Map();
-  const recorder = deps.settings.runRecords ? new ProofRecorder(deps, traffic) : undefined;
+export function createRunRecords(core: Core, settings: RunRecordSettings): RunRecords {
+  const { runtime, agents, self, view } = core;
+  const { stateDir } = core.settings;
+  const metrics = createRunRecordMetrics(runtime.metrics.registry);
+  const context = { settings: { ...settings, stateDir }, runtime, agents, self, metrics };
+  const meter = settings.countTraffic ? createTrafficMeter(context, core) : undefined;
+  const traffic: RunRecords["traffic"] = async (signal) => (await meter?.totals(signal)) ?? new Map();
+  const recorder = settings.runRecords ? new ProofRecorder(context, traffic) : undefined;
+  const removeTemporaryFiles = async () => {
+    for (const { folder } of [RUN_LOGS, TRAFFIC_REPORTS])
+      removeLeftovers(join(stateDir, folder), runtime.clock.nowMs());
+  };
+  const reconcilers = recorder || meter ? { "temporary files of run records": removeTemporaryFiles } : {};
   return {
-    /** Newest run record of an allocation. */
-    proofOf: (allocation: string) => recorder?.proofOf(allocation),
-    traffic,
     loops: {
-      "run records": (until) => recorder?.run(until),
-      "traffic meter": (until) => meter?.run(until),
-    } satisfies Loops,
+      ...(recorder && { "run records": (signal) => recorder.run(signal) }),
+      ...(meter && { "traffic meter": (signal) => meter.run(signal) }),
+      ...reconcileLoops(reconcilers, runtime.clock, agents.consulHealth.health),
+    },
+    calls: [runRecordCalls(new ProofChecks(() => view.list(), runtime.clock, metrics.proofVerified))],
+    publishes: { proofOf: (allocationId) => recorder?.proofOf(allocationId) },
+    traffic,
   };
 }
 
-/** The traffic meter and the traffic reports. */
-function createTraffic(deps: Deps): TrafficMeter {
-  const { settings, runtime: base, agents, self, watch, probe } = deps;
-  const { clock, logger } = base;
+function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core): TrafficMeter {
+  const { settings, runtime, agents, self } = context;
+  const { clock, logger } = runtime;
   const keep = () => self.cadence.usagePeriods;
   const publisher = new UsagePublisher({
     consul: agents.consul,
@@ -98,5 +108,5 @@ function createTraffic(deps: Deps): TrafficMeter {
       ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
     }));
   };
-  return new TrafficMeter(deps, peers, ledger, publisher);
+  return new TrafficMeter(context, peers, ledger, publisher);
 }

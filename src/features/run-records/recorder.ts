@@ -8,7 +8,7 @@ import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
 import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
 import { storedIn } from "../placement/choose/stored-records.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
+import type { RunRecordsContext } from "./context.js";
 import { RUN_LOGS, type RunLog, SeriesFolder } from "./signed-series.js";
 import { AllocationChain, type Signing } from "./allocation-chain.js";
 import { runOf } from "./allocation-run.js";
@@ -25,7 +25,7 @@ export class ProofRecorder {
 
   /** Throws StateError. */
   constructor(
-    private readonly shared: SidecarContext,
+    private readonly shared: RunRecordsContext,
     /** By allocation, since this process started. Empty if nothing is counted. Never rejects. */
     private readonly traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>,
   ) {
@@ -111,7 +111,8 @@ export class ProofRecorder {
   }
 
   #change(allocation: string, chain: AllocationChain, change: () => void): void {
-    const { metrics, clock } = this.shared.runtime;
+    const { metrics } = this.shared;
+    const { clock } = this.shared.runtime;
     const [before, startedMs] = [chain.newest, clock.monoMs()];
     change();
     if (chain.newest !== before) {

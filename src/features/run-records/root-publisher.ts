@@ -8,8 +8,8 @@ import { signRecord } from "../../beacon/records/envelope.js";
 import { merkleRoot } from "../../beacon/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
 import type { HealthLog } from "../../runtime/health-log.js";
+import type { RunRecordsContext } from "./context.js";
 import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed-series.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
 
 export class RootPublisher {
   /** By allocation, the hash of its newest segment on the disk. */
@@ -19,7 +19,7 @@ export class RootPublisher {
   #writtenAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly shared: SidecarContext,
+    private readonly shared: RunRecordsContext,
     logs: SeriesFolder<RunLog>,
   ) {
     this.#health = shared.agents.consulHealth.health("proof root");

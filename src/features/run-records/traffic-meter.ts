@@ -8,9 +8,9 @@ import { childController } from "../../runtime/child-signal.js";
 import { every, watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { type Added, TrafficAccounts } from "./accounts.js";
+import type { RunRecordsContext } from "./context.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
-import type { SidecarContext } from "../../sidecar/inputs.js";
 import { trafficHealth } from "./traffic-telemetry.js";
 import type { UsageLedger } from "./usage-ledger.js";
 import type { UsagePublisher } from "./usage-publisher.js";
@@ -36,7 +36,7 @@ export class TrafficMeter {
   #changed = false;
 
   constructor(
-    private readonly shared: SidecarContext,
+    private readonly shared: RunRecordsContext,
     private readonly peers: () => readonly PeerNode[],
     private readonly ledger: UsageLedger,
     private readonly publisher: UsagePublisher,
@@ -71,7 +71,7 @@ export class TrafficMeter {
         await base.clock.sleep(SETTLE_MS, signal);
         await this.#read(signal); // the first read of new counters starts their time
       }
-      base.metrics.trafficMetered.set(this.#table.isOpen);
+      this.shared.metrics.trafficMetered.set(this.#table.isOpen);
       if (self.signing !== undefined) await this.publisher.offer(self.signing, signal);
     })(signal);
   }
@@ -132,11 +132,11 @@ export class TrafficMeter {
   }
 
   #report(added: readonly Added[], nowMs: number): void {
-    const { runtime: base, agents } = this.shared;
+    const { agents } = this.shared;
     for (const { of, bytesIn, bytesOut } of added) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
-      base.metrics.carried("in", bytesIn);
-      base.metrics.carried("out", bytesOut);
+      this.shared.metrics.carried("in", bytesIn);
+      this.shared.metrics.carried("out", bytesOut);
     }
     try {
       this.ledger.add(added, this.#readAtMs ?? nowMs, nowMs);

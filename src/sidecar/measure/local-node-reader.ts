@@ -6,19 +6,17 @@ import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { measured, type NodeReader, type Reading, type Readings, unmeasured } from "./reading.js";
-import type { NomadApi } from "../../agents/nomad/api.js";
+import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { capabilitiesOf } from "./capabilities.js";
 import { signedCoordinate } from "../../beacon/quality/coordinate.js";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
-import { MAX_U32 } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostPaths, type HostFindings, readHost } from "./host.js";
 import { readLocalNomad, SparingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
-import type { Uplink } from "../../features/bandwidth/uplink.js";
-import { promisesOf, queueDepthOf, standingQueues, sumOf, workloadsOf } from "./workloads.js";
+import { queueDepthOf, standingQueues, sumOf, workloadsOf } from "./workloads.js";
 
 /** Consul changes coordinates at most every 15 s, and the host's devices change rarely. */
 const SLOW_MS = 15_000;
@@ -26,6 +24,13 @@ const SLOW_MS = 15_000;
 const COORDINATE_MS = 60_000;
 /** Short, because the agent has just answered. If it hangs now, the measurement does not wait. */
 const LOOK_MS = 1_000;
+
+/** Measures the values that a feature adds. `agent` is undefined while Consul does not answer. */
+export type ExtraReader = (
+  agent: AgentSelf | undefined,
+  allocations: Reading<readonly NodeAllocation[]>,
+  signal: AbortSignal,
+) => Promise<Partial<Readings>>;
 
 export interface LocalNodeReaderDeps {
   consul: Pick<ConsulApi, "coordinate" | "members" | "self">;
@@ -36,11 +41,7 @@ export interface LocalNodeReaderDeps {
   extraCapabilities: readonly string[];
   /** What this node's probes measured; undefined while nothing is probed. */
   headline: () => NodeSummary | undefined;
-  /** 0: unknown. */
-  bandwidthLimitMbit: number;
-  uplink: Pick<Uplink, "used">;
-  /** What other nodes measured; undefined: unknown. */
-  capacityKbit: () => number | undefined;
+  extraReaders: readonly ExtraReader[];
   clock: Clock;
   random: () => number;
   logger: Logger;
@@ -84,11 +85,6 @@ export class LocalNodeReader implements NodeReader {
     const agent = serfQueues === undefined ? unmeasured("consul-absent") : measured({ serfQueues });
     const queue = queueDepthOf(agent, local);
     const workloads = workloadsOf(local.allocations);
-    const promised = promisesOf(local.allocations);
-    const usedKbit =
-      self === undefined
-        ? unmeasured("consul-absent")
-        : await this.deps.uplink.used(self.address, promised.value ?? new Map(), signal);
     const detected = capabilitiesOf(local.node, host, extraCapabilities);
     const zone = self?.zone ?? local.node.value?.zone;
     const all = {
@@ -96,11 +92,10 @@ export class LocalNodeReader implements NodeReader {
       "queue depth": queue,
       workloads,
       price: microUsd,
-      "bandwidth in use": usedKbit,
     };
     for (const [reading, found] of Object.entries(all)) logger.debug({ reading, ...found }, "reading");
     logger.debug({ nomad: local.node.reason ?? "answers", ...detected }, "reading of capabilities");
-    return omitUndefined({
+    const readings: Readings = omitUndefined({
       capabilities: detected.names,
       ...this.#network(distance.value),
       queueDepth: queue.value?.total,
@@ -111,12 +106,9 @@ export class LocalNodeReader implements NodeReader {
       workloads: workloads.value,
       priceMicroUsdPerGb: microUsd.value,
       isDefaultPrice: (microUsd.value !== undefined && price.isDefault) || undefined,
-      bandwidthLimitKbit: Math.round(this.deps.bandwidthLimitMbit * 1_000) || undefined,
-      bandwidthMeasuredKbit: this.deps.capacityKbit(),
-      bandwidthUsedKbit: usedKbit.value,
-      bandwidthPromisedKbit:
-        promised.value && [...promised.value.values()].reduce((sum, kbit) => Math.min(sum + kbit, MAX_U32), 0),
     });
+    for (const read of this.deps.extraReaders) Object.assign(readings, await read(self, local.allocations, signal));
+    return readings;
   }
 
   /**

@@ -2,7 +2,7 @@
 import { type Destination, DESTINATIONS, type Prices } from "../../beacon/records/prices.js";
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
-import { SECRET_VARIABLES, SettingsError, type SidecarSettings } from "../../runtime/settings.js";
+import { SECRET_VARIABLES, SettingsError, type CoreSettings } from "../../runtime/settings.js";
 import { priceOf, type PriceSource, pricesOf } from "./price.js";
 import { parsePriceSchedule, scheduledPrice } from "./price-schedule.js";
 import { PriceScript, type ScriptHealth } from "./price-script.js";
@@ -19,7 +19,7 @@ export interface PriceSourceDeps {
 
 /** Starts nothing. Throws SettingsError. */
 export function priceSourceFrom(
-  settings: Pick<SidecarSettings, "defaults" | "beaconPrice" | "beaconPriceSchedule" | "beaconPriceScript">,
+  settings: Pick<CoreSettings, "defaults" | "beaconPrice" | "beaconPriceSchedule" | "beaconPriceScript">,
   deps: PriceSourceDeps,
 ): PriceSource {
   const { beaconPrice, beaconPriceSchedule, beaconPriceScript } = settings;

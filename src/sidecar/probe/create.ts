@@ -4,16 +4,15 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Loops } from "../../runtime/loops.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings.js";
 import type { SidecarContext } from "../inputs.js";
+import type { PeerRecords } from "../watch/peer-records.js";
 import { readHistory } from "./links/history-file.js";
 import { readObservations, writeObservations } from "../disk/observation-file.js";
-import type { OwnLinks } from "../publish/record-signer.js";
 import { FaultTelemetry } from "./links/fault-telemetry.js";
 import { ProbeTelemetry } from "./probe-telemetry.js";
 import { SkippedPeers } from "./skipped-peers.js";
 import { LinkHistory } from "./links/link-history.js";
-import type { Watch } from "../watch/create.js";
 import { AskedProbes } from "./asked-probes.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import { agreeProbeKeys, loadOrCreateProbeKeys } from "./probe-keys.js";
@@ -30,7 +29,7 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
   /** For the signed state. The first call starts the reflector, so that the first state names it. */
   ownLinks: () => Promise<
     Pick<
-      OwnLinks,
+      NodeState,
       "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender" | "otherFaults"
     >
   >;
@@ -46,21 +45,15 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
 const GREETING_PROBES = 17;
 
 /** Throws StateError. */
-export function createProbe({
-  settings,
-  inputs,
-  runtime: base,
-  agents,
-  self,
-  watch: { peerRecords },
-}: SidecarContext & {
-  watch: Watch;
-}): Probe {
-  const { logger, clock } = base;
+export function createProbe(
+  { settings, inputs, runtime, agents, self }: SidecarContext,
+  peerRecords: PeerRecords,
+): Probe {
+  const { logger, clock } = runtime;
   const { health } = agents.consulHealth;
   const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
-  const telemetry = new ProbeTelemetry({ ...base, sharesKey: inputs.probeKey !== undefined });
+  const telemetry = new ProbeTelemetry({ ...runtime, sharesKey: inputs.probeKey !== undefined });
   const faultLines = new FaultTelemetry(logger, clock.nowMs());
   const keys = loadOrCreateProbeKeys(stateDir);
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");
@@ -153,7 +146,7 @@ export function createProbe({
 }
 
 /** A peer probes us as often as we probe it. Twice that leaves room for its jitter and for a restart. */
-function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecond }: SidecarSettings) {
+function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecond }: CoreSettings) {
   const { reflector } = DEFAULT_PROBE_SETTINGS;
   const answersPerSecond = Math.max(reflector.answersPerSecond, 2_000 / probeIntervalMs);
   return { ...reflector, answersPerSecond, burst: 2 * answersPerSecond, openAnswersPerSecond };

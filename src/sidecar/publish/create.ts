@@ -4,7 +4,6 @@ import { unless } from "../../agents/agent-error.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { every, type Loops, onTick } from "../../runtime/loops.js";
-import type { Bandwidth } from "../../features/bandwidth/create.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
 import { keepIdentity, readIdentity } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
@@ -12,10 +11,8 @@ import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
 import type { SidecarContext } from "../inputs.js";
 import { defaultHostPaths } from "../measure/host.js";
 import { LocalNodeReader } from "../measure/local-node-reader.js";
-import type { Policies } from "../../features/placement/choose/create.js";
-import type { Placement } from "../../features/placement/create.js";
 import type { Probe } from "../probe/create.js";
-import type { Proofs } from "../../features/run-records/create.js";
+import type { Contribution } from "./contribution.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { Watch } from "../watch/create.js";
@@ -23,21 +20,19 @@ import { KeyRotator } from "./own-key/key-rotator.js";
 import { NodeMetadata } from "./node-metadata.js";
 import { OwnPin, type OwnPinDeps } from "./own-key/own-pin.js";
 import { Publisher } from "./publisher.js";
-import { RecordSigner } from "./record-signer.js";
+import { type OwnLinks, RecordSigner } from "./record-signer.js";
 
 /** Leaving Consul takes at most this long of the 10 s that a stop may take. */
 const LEAVE_MS = 4_000;
 
-export interface PublishDeps extends SidecarContext {
+export interface PublishDeps {
   watch: Watch;
   probe: Probe;
   diagnosis: Pick<OwnDiagnosis, "current">;
   telemetry: PublishTelemetry;
-  policies: Pick<Policies, "context">;
-  placement: Pick<Placement, "outcomes" | "capabilities">;
-  proofs: Pick<Proofs, "proofOf">;
-  bandwidth: Bandwidth;
-  ports: { grpcPort: (address: string) => number };
+  /** Returns the gRPC port if other nodes can reach it at this address, and otherwise 0. */
+  grpcPort: (address: string) => number;
+  contributions: readonly Contribution[];
   formerKey: FormerKey | undefined;
 }
 
@@ -58,38 +53,24 @@ export interface Publish {
   loops: Loops;
 }
 
-export function createPublish({
-  settings,
-  inputs: { price, prices },
-  runtime: base,
-  agents,
-  self,
-  watch,
-  probe,
-  diagnosis,
-  telemetry,
-  policies,
-  placement,
-  proofs,
-  bandwidth,
-  ports,
-  formerKey,
-}: PublishDeps): Publish {
-  const { clock, backoff, logger } = base;
+export function createPublish({ settings, inputs, runtime, agents, self }: SidecarContext, deps: PublishDeps): Publish {
+  const { watch, probe, diagnosis, telemetry, grpcPort, contributions, formerKey } = deps;
+  const { price, prices } = inputs;
+  const { clock, random, backoff, logger, version } = runtime;
   const { consul, nomad, consulHealth: sources } = agents;
   const { measureIntervalMs } = settings;
   const reader = new LocalNodeReader({
-    ...base,
+    clock,
+    random,
+    logger,
     consul,
     price,
     nomad,
     hostname: hostname(),
     hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"]),
-    extraCapabilities: [...settings.capabilities, ...placement.capabilities],
+    extraCapabilities: [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])],
     headline: probe.headline,
-    bandwidthLimitMbit: settings.bandwidthLimitMbit,
-    uplink: bandwidth.uplink,
-    capacityKbit: bandwidth.capacityKbit,
+    extraReaders: contributions.flatMap(({ read }) => read ?? []),
   });
   const recoverKey = async (publicKey: string): Promise<void> => {
     const former = await formerKey?.copy(publicKey, settings.stateDir);
@@ -113,8 +94,15 @@ export function createPublish({
   const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey, ...(job && { job }) });
   const { address: consulAddress } = consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined });
   const ownAddress = new AddressWatch(self.problems);
+  const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
+  const stateFields = async (): Promise<OwnLinks> => ({
+    ...(await probe.ownLinks()),
+    ...omitUndefined({ version }),
+    ...(Object.keys(prices).length > 0 && { prices }),
+    ...Object.assign({}, ...contributions.map((each) => each.stateFields?.())),
+  });
   const publisher = new Publisher({
-    ...base,
+    ...runtime,
     ...watch,
     consul,
     sources,
@@ -122,15 +110,9 @@ export function createPublish({
     pin,
     reader,
     diagnosis,
-    grpcPort: ports.grpcPort,
-    signer: new RecordSigner(self, clock, settings.beaconReputation, proofs.proofOf),
-    links: async () => ({
-      ...(await probe.ownLinks()),
-      ...omitUndefined({ policy: policies.context, version: base.version }),
-      ...(Object.keys(prices).length > 0 && { prices }),
-      workOutcomes: placement.outcomes(),
-      bandwidthTests: bandwidth.tests(),
-    }),
+    grpcPort,
+    signer: new RecordSigner(self, clock, settings.beaconReputation, proofOf),
+    links: stateFields,
     limits: settings,
     observer: telemetry,
     standalone: { node: settings.nodeName, address: settings.advertiseAddr ?? "127.0.0.1" },
@@ -148,7 +130,7 @@ export function createPublish({
   });
   const metadata = settings.nomadMetadata
     ? new NodeMetadata({
-        ...base,
+        ...runtime,
         set: nomad.setNodeMeta,
         self,
         diagnosis,

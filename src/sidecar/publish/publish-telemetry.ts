@@ -38,10 +38,6 @@ export class PublishTelemetry {
     metrics.epoch.set(epoch);
     metrics.sequence.set(sequence);
     metrics.setLatency(latency);
-    metrics.bandwidthLimit.set(scaled(readings.bandwidthLimitKbit));
-    metrics.bandwidthMeasured.set(scaled(readings.bandwidthMeasuredKbit));
-    metrics.bandwidthUsed.set(scaled(readings.bandwidthUsedKbit));
-    metrics.bandwidthPromised.set(scaled(readings.bandwidthPromisedKbit));
     metrics.serfQueueDepth.set(readings.serfQueueDepth);
     metrics.workloadCount.set(readings.workloads?.length);
     metrics.kvPeriod.set(cadence.publishIntervalMs / 1_000);
@@ -131,8 +127,4 @@ export class PublishTelemetry {
       this.#nodeMetadata.up();
     }
   };
-}
-
-function scaled(kbit: number | undefined): number | undefined {
-  return kbit === undefined ? undefined : kbit * 1_000;
 }

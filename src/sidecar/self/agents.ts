@@ -4,7 +4,7 @@ import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import type { Runtime } from "../../runtime/runtime.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOut } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";
@@ -18,7 +18,7 @@ export interface Agents {
 }
 
 /** Throws SettingsError. Opens no connection yet. */
-export function connectAgents(settings: SidecarSettings, { clock, logger, metrics }: Runtime): Agents {
+export function connectAgents(settings: CoreSettings, { clock, logger, metrics }: Runtime): Agents {
   const leftOut = new LeftOut(logger, clock, metrics.leftOut);
   // A sidecar is in the datacenter of its agent. The variable is for commands that read another one.
   const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {

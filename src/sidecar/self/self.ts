@@ -4,7 +4,7 @@ import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import type { Rotation } from "../../beacon/records/rotation.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import type { Runtime } from "../../runtime/runtime.js";
-import type { SidecarSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 import { makeStateFolder } from "../disk/atomic-file.js";
 import { EpochCounter } from "../disk/epoch.js";
@@ -122,7 +122,7 @@ export class Self {
 
 /** Reads the state folder, or makes it. Throws StateError. */
 export function loadSelf(
-  settings: Pick<SidecarSettings, "stateDir"> & CadenceLimits,
+  settings: Pick<CoreSettings, "stateDir"> & CadenceLimits,
   { logger }: Pick<Runtime, "logger">,
   problems?: OwnProblems,
 ): Self {

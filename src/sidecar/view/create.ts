@@ -8,18 +8,20 @@ import type { SidecarContext } from "../inputs.js";
 import type { Probe } from "../probe/create.js";
 import type { Watch } from "../watch/create.js";
 import { ClusterView } from "./cluster-view.js";
-import { type HistoryKeeperDeps, keepHistory, type LinkHistory } from "../probe/links/link-history.js";
+import { type HistoryKeeperDeps, keepHistory } from "../probe/links/link-history.js";
 import { LiveView } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 
 /** How long the metrics keep their counts. A scrape each 15 s would be too much for a large cluster. */
 const COUNTED_PER_NODE_MS = 30;
 
-export interface ViewDeps extends SidecarContext {
+export interface ViewDeps {
   watch: Watch;
   probe: Probe;
   /** Nodes of other clusters, without those whose names are in `local`. */
-  network: { views: (local: readonly NodeView[]) => NodeView[] };
+  remoteNodes: (local: readonly NodeView[]) => NodeView[];
+  /** Tells whether the history has all links of the cluster, and not only those of this node. */
+  keepsAllLinks: () => boolean;
   /** Ends what is under way. */
   signal: AbortSignal;
 }
@@ -28,14 +30,16 @@ export interface View {
   view: ClusterView;
   /** For the page. */
   live: LiveView;
-  history: LinkHistory;
   diagnosis: OwnDiagnosis;
   loops: Loops;
 }
 
 /** Throws StateError. */
-export function createView({ settings, runtime: base, agents, self, watch, probe, network, signal }: ViewDeps): View {
-  const { clock, logger, metrics } = base;
+export function createView(
+  { settings, runtime, agents, self }: SidecarContext,
+  { watch, probe, remoteNodes, keepsAllLinks, signal }: ViewDeps,
+): View {
+  const { clock, logger, metrics } = runtime;
   const { consulHealth: sources } = agents;
   const { registry, pins, states, watcher, audience } = watch;
   const showOwn = (own: NodeView["reputation"]) => {
@@ -53,7 +57,7 @@ export function createView({ settings, runtime: base, agents, self, watch, probe
     audience,
     watcher,
     peerRecords: watch.peerRecords,
-    federated: network.views,
+    federated: remoteNodes,
     reach: probe.reach,
     onRead: (error) => sources.read("list", error),
     onRemoved: (nodes) =>
@@ -69,17 +73,13 @@ export function createView({ settings, runtime: base, agents, self, watch, probe
     view.forget();
     showOwn(undefined);
   };
-  const {
-    stateDir,
-    placement: { placer },
-  } = settings;
   const { history } = probe;
   const keeping: HistoryKeeperDeps = {
     history,
     clock,
     own: () => ({ node: self.nodeRef?.node ?? "", halves: probe.halves() }),
-    nodes: placer ? () => view.list() : undefined,
-    keep: (all) => writeHistory(stateDir, all),
+    nodes: async () => (keepsAllLinks() ? view.list() : []),
+    keep: (all) => writeHistory(settings.stateDir, all),
     onKept: sources.health("link history on disk").onResult,
   };
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords });
@@ -116,7 +116,6 @@ export function createView({ settings, runtime: base, agents, self, watch, probe
   });
   return {
     view,
-    history,
     diagnosis,
     live: new LiveView({
       nodes: () => view.list(),

@@ -3,7 +3,6 @@
  * always has the records of its peers (peer-records.ts), and those of the whole cluster while somebody asks for them
  * (audience.ts).
  */
-import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import { EVENT_NAME } from "../../beacon/records/consul-documents.js";
@@ -19,11 +18,10 @@ import type { Reconcilers } from "../../runtime/reconcilers.js";
 import { readPrivate, removeLeftovers, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
-import { RUN_LOGS, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
+import { removeObsoleteFiles } from "../earlier-releases.js";
 import type { SidecarContext } from "../inputs.js";
-import { DuplicateKeyGuard } from "./duplicate-key-guard.js";
+import { DuplicateKeyGuard, type DuplicateKeyListener } from "./duplicate-key-guard.js";
 import { ClockTelemetry } from "./clock-telemetry.js";
-import type { PublishTelemetry } from "../publish/publish-telemetry.js";
 import { WatchTelemetry } from "./watch-telemetry.js";
 import { EvidenceStore } from "./evidence-store.js";
 import { ALLOW_LIST_FILE, AllowListWatch } from "./allow-list-watch.js";
@@ -53,8 +51,8 @@ export interface Watch {
   loops: Loops;
 }
 
-export interface WatchDeps extends SidecarContext {
-  telemetry: Pick<PublishTelemetry, "duplicate">;
+export interface WatchDeps {
+  onDuplicateKey: DuplicateKeyListener;
   /** Ends what is under way. */
   signal: AbortSignal;
 }
@@ -65,19 +63,14 @@ const SWEEP_MS = 1_000;
 const SWEEP_UNWATCHED_MS = 5_000;
 
 /** Throws StateError. */
-export function createWatch({
-  settings,
-  inputs,
-  runtime: base,
-  agents,
-  self,
-  telemetry: { duplicate },
-  signal,
-}: WatchDeps): Watch {
+export function createWatch(
+  { settings, inputs, runtime, agents, self }: SidecarContext,
+  { onDuplicateKey, signal }: WatchDeps,
+): Watch {
   const { stateDir } = settings;
-  const { clock, logger, metrics, backoff, random } = base;
+  const { clock, logger, metrics, backoff, random } = runtime;
   const { consul, consulHealth: sources } = agents;
-  const telemetry = new WatchTelemetry(base, sources);
+  const telemetry = new WatchTelemetry(runtime, sources);
 
   const pinFile = new PinFile(stateDir);
   const pins = new PinStore(pinFile.read(), (all) => {
@@ -125,7 +118,7 @@ export function createWatch({
       self,
       copied: new CopiedFolder({ consul, clock, self, peerRecords }),
       keep: (found) => evidence.keep(found),
-      found: duplicate,
+      found: onDuplicateKey,
     },
     clock,
   );
@@ -245,9 +238,8 @@ export function createWatch({
         if (pinFile.isBehind) pinFile.write(pins.all());
       },
       "temporary files": async () => {
-        for (const folder of ["", RUN_LOGS.folder, TRAFFIC_REPORTS.folder])
-          removeLeftovers(join(stateDir, folder), clock.nowMs());
-        rmSync(join(stateDir, "checked-keys"), { force: true }); // written by version 0.2.0
+        removeLeftovers(stateDir, clock.nowMs());
+        removeObsoleteFiles(stateDir);
       },
     },
     loops: {

@@ -10,7 +10,7 @@
  * nothing until it is restarted. It does not deregister, since the service may be the other's.
  * If the state folder is a copy of one that is in use (copied-folder.ts), not even that is published.
  */
-import { compareOrder, type Beacon } from "../../beacon/records/record.js";
+import { compareOrder, type Beacon, type RecordHeader } from "../../beacon/records/record.js";
 import { type Contradiction, duplicateProcess, isInverted } from "../../beacon/trust/evidence.js";
 import { pinKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
@@ -18,8 +18,10 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { EpochCounter } from "../disk/epoch.js";
 import type { Self } from "../self/self.js";
-import type { PublishTelemetry } from "../publish/publish-telemetry.js";
 import type { CopiedFolder } from "./copied-folder.js";
+
+/** Is told whether this process keeps publishing, and gets a record of the other process that uses its key. */
+export type DuplicateKeyListener = (outcome: "stays" | "steps-down", other: { record: RecordHeader }) => void;
 
 /** Equal epochs differ after one or two beacons. */
 const MAX_STEP = 16;
@@ -41,7 +43,7 @@ export class DuplicateKeyGuard {
       self: Pick<Self, "key" | "steppedDown"> & { epoch: Pick<EpochCounter, "epoch" | "raiseAbove"> };
       copied: Pick<CopiedFolder, "original">;
       keep: (found: Contradiction) => void;
-      found: PublishTelemetry["duplicate"];
+      found: DuplicateKeyListener;
     },
     private readonly clock: Pick<Clock, "nowMs" | "monoMs">,
   ) {

@@ -9,8 +9,9 @@ import { VERDICTS } from "../../../src/beacon/diagnosis/verdict.js";
 import { LINK_FAULTS } from "../../../src/beacon/earlier-releases.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
 import { projectRoot } from "../../../src/dev/project-root.js";
-import { createMetrics, STUCK_STATES } from "../../../src/runtime/metrics.js";
+import { STUCK_STATES } from "../../../src/features/placement/metrics.js";
 import { ALERT_CASES } from "../../harness/alert-cases.js";
+import { allMetrics } from "../../harness/all-metrics.js";
 
 const text = (path: string) => readFileSync(join(projectRoot(), path), "utf8");
 const alerts = text("nomad/monitoring/alerts.yml");
@@ -35,7 +36,7 @@ const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
 };
 
 test.each(queries)("%s", async (query) => {
-  const { registry } = createMetrics({ defaults: false });
+  const { registry } = allMetrics({ defaults: false });
   const metrics = new Map((await registry.getMetricsAsJSON()).map((metric) => [metric.name, metric]));
   const selectors = Array.from(query.matchAll(/(hypercore_\w+)(?:\{([^}]*)\})?/g));
   if (!/^(absent\()?up\{/.test(query)) expect(selectors).not.toHaveLength(0);

@@ -2,12 +2,13 @@
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { REJECT_REASONS } from "../../../src/beacon/records/rejection.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
-import { createMetrics, KnownGauge, WRITE_TARGETS } from "../../../src/runtime/metrics.js";
+import { KnownGauge, WRITE_TARGETS } from "../../../src/runtime/metrics.js";
 import { SystemProbeClock } from "../../../src/sidecar/probe/stamp/probe-clock.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../../src/sidecar/probe/probe-settings.js";
 import { Reflector } from "../../../src/sidecar/probe/stamp/reflector.js";
+import { allMetrics } from "../../harness/all-metrics.js";
 
-const fresh = () => createMetrics({ defaults: false });
+const fresh = () => allMetrics({ defaults: false });
 
 /** Samples of one metric: `labels` of each in the exposition's text, with its value. */
 async function samples(metrics: ReturnType<typeof fresh>, name: string): Promise<Record<string, number>> {
@@ -132,7 +133,7 @@ test("interface counters are the kernel's at each scrape, and none where it does
     { name: "eth0", receiveBytes: 0, transmitBytes: 2e9 },
     { name: 'a"b', receiveBytes: 3, transmitBytes: 4 },
   ];
-  const metrics = createMetrics({ defaults: false, interfaces: () => Promise.resolve(now) });
+  const metrics = allMetrics({ defaults: false, interfaces: () => Promise.resolve(now) });
   expect(await samples(metrics, "hypercore_ibrl_interface_receive_bytes_total")).toEqual({
     '{interface="eth0"}': 0,
     '{interface="a\\"b"}': 3,
@@ -154,7 +155,7 @@ test("two instances in one process do not meet", async () => {
 });
 
 test("the ancestor's names are there, with Node's own metrics", async () => {
-  const names = (await createMetrics().registry.getMetricsAsJSON()).map((metric) => metric.name);
+  const names = (await allMetrics().registry.getMetricsAsJSON()).map((metric) => metric.name);
   expect(names).toEqual(
     expect.arrayContaining([
       "hypercore_ibrl_beacon_connected",

@@ -10,7 +10,8 @@ import { ALLOW_LIST, allowListDocument } from "../../../src/beacon/trust/allow-l
 import { callerHeaders } from "../../../src/cli/flags/sidecar-flags.js";
 import { readPublicKeys } from "../../../src/runtime/key-files.js";
 import { parseQuantity } from "../../../src/runtime/setting-values.js";
-import { mistypedVariables, type RawSettings, resolveSettings, SettingsError } from "../../../src/runtime/settings.js";
+import { type RawSettings, SettingsError } from "../../../src/runtime/settings.js";
+import { mistypedVariables, resolveSettings } from "../../../src/settings.js";
 import { identity, NOW_MS } from "../../harness/records.js";
 import { runCli } from "../../harness/built-cli.js";
 
@@ -92,7 +93,9 @@ describe("paths", () => {
 
   test("an empty variable is an unset one, and an empty text in the file where none is the default", () => {
     expect(resolve({}, { IBRL_STATE_DIR: "" }).stateDir).toBe("/var/lib/hypercore-ibrl");
-    expect(resolve({}, {}, { "cluster-policy": "", "consul-ca-file": "" })).toMatchObject({ clusterPolicy: "" });
+    expect(resolve({}, {}, { "cluster-policy": "", "consul-ca-file": "" })).toMatchObject({
+      placement: { clusterPolicy: "" },
+    });
     expect(() => resolve({}, {}, { "state-dir": "" })).toThrow('"state-dir" in s.json: is empty');
   });
 

@@ -9,7 +9,7 @@ import type { Candidate } from "../../../policy/evaluate/candidate.js";
 import type { RuleResult, TermResult, Verdict } from "../../../policy/evaluate/evaluator.js";
 import type { Replay } from "../../../policy/decision/replay.js";
 import { failureText, limitText, foundText, valueText } from "../../../policy/wording.js";
-import type { MoveCause } from "../../../runtime/metrics.js";
+import type { MoveCause } from "../../../features/placement/metrics.js";
 import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
 import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/kept-decision.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";

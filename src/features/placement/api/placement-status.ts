@@ -1,5 +1,5 @@
 /** The gRPC and HTTP status of each PlacementError. */
-import { type Metadata, status } from "@grpc/grpc-js";
+import { Metadata, status, type StatusObject } from "@grpc/grpc-js";
 import { PlacementError, type PlacementErrorCode } from "../placement-error.js";
 
 export const PLACEMENT_STATUS: Readonly<Record<PlacementErrorCode, { grpc: status; http: number }>> = {
@@ -15,7 +15,13 @@ export const PLACEMENT_STATUS: Readonly<Record<PlacementErrorCode, { grpc: statu
 };
 
 /** Trailer with the PlacementError's code. It distinguishes a sidecar's answer from a connection error. */
-export const REFUSAL = "ibrl-refusal";
+const REFUSAL = "ibrl-refusal";
+
+export function grpcStatusOf({ code, message }: PlacementError): StatusObject {
+  const metadata = new Metadata();
+  metadata.set(REFUSAL, code);
+  return { code: PLACEMENT_STATUS[code].grpc, details: message, metadata };
+}
 
 /** Undefined if it was no PlacementError. */
 export function refusalOf({ details, metadata }: { details: string; metadata: Metadata }): PlacementError | undefined {

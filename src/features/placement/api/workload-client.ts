@@ -6,7 +6,7 @@ import type { cluster } from "../../../proto/messages.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
 import { refusalOf } from "./placement-status.js";
-import { STATUSES } from "../../../api/messages/tables.js";
+import { STATUSES } from "./status-messages.js";
 import type { WorkloadStatus } from "../workload-status.js";
 import { MAX_ANSWER_BYTES } from "../../../api/client/client.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";

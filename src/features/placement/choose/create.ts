@@ -1,7 +1,7 @@
 import type { CallOptions } from "../../../agents/consul/api.js";
-import type { SidecarContext } from "../../../sidecar/inputs.js";
+import type { Core } from "../../../feature.js";
+import type { PlacementInputs } from "../inputs.js";
 import { wasmObserver } from "./policy-telemetry.js";
-import type { ClusterView } from "../../../sidecar/view/cluster-view.js";
 import { storeUsed } from "./cluster-policy.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
@@ -11,19 +11,11 @@ import { storedIn } from "./stored-records.js";
 
 export type Policies = ReturnType<typeof createPolicies>;
 
-export function createPolicies({
-  settings,
-  inputs,
-  runtime: base,
-  agents,
-  self,
-  view,
-}: SidecarContext & {
-  view: ClusterView;
-}) {
-  const { logger } = base;
+export function createPolicies({ settings, runtime, agents, self, view }: Core, inputs: PlacementInputs) {
+  const { logger } = runtime;
+  const { metrics } = inputs;
   const { consul, nomad } = agents;
-  const wasm = { observer: wasmObserver(base.metrics) };
+  const wasm = { observer: wasmObserver(metrics) };
   const own = inputs.clusterPolicy;
   storeUsed(settings.stateDir, own);
   if (own !== undefined) {
@@ -33,7 +25,18 @@ export function createPolicies({
   }
   const stored = storedIn(consul);
   const { stateDir } = settings;
-  const parts = { ...base, consul, nomad, self, stateDir, clusterPolicy: own, wasm, stored, nodes: () => view.list() };
+  const parts = {
+    ...runtime,
+    metrics,
+    consul,
+    nomad,
+    self,
+    stateDir,
+    clusterPolicy: own,
+    wasm,
+    stored,
+    nodes: () => view.list(),
+  };
   const decisions = new Decisions(parts);
   return {
     /** For placement. */
@@ -45,7 +48,7 @@ export function createPolicies({
       requests: new PolicyRequests({ ...parts, decisions }),
       stored,
       services: (names: readonly string[], options: CallOptions) => serviceNodes(consul, names, options),
-      maySubmit: (token: string, signal: AbortSignal) => nomad.maySubmit(token, settings.placement.jobDrivers, signal),
+      maySubmit: (token: string, signal: AbortSignal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
       clusterPolicy: () => own?.document,
     },
     queries: new PolicyQueries(parts),

@@ -17,7 +17,7 @@
 import { isPast } from "../../../beacon/records/record.js";
 import type { Placed } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../agents/nomad/api.js";
-import type { MoveCause } from "../../../runtime/metrics.js";
+import type { MoveCause } from "../metrics.js";
 import { hasSimultaneousStopFix, maxStopDelayMs } from "../job/client-stops.js";
 import type { Disconnect } from "./client-disconnects.js";
 

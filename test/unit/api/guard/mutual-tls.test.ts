@@ -13,7 +13,8 @@ import { Registry } from "prom-client";
 import type { ClientTls } from "../../../../src/api/client/client-tls.js";
 import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { beaconAttestEvent } from "../../../../src/api/server/event-calls.js";
-import { peerCall } from "../../../../src/api/client/attest-client.js";
+import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { peerCall } from "../../../../src/features/placement/api/peer-call.js";
 import { Attestor } from "../../../../src/sidecar/view/attestor.js";
 import { eventually } from "../../../harness/cluster.js";
 import { identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
@@ -80,7 +81,7 @@ async function serve(options: { allowed?: string[]; plain?: boolean } = {}) {
     insecureBind: false,
     logger: silent,
     reader: { list: async () => [] },
-    workloads: someWorkloads(),
+    calls: [workloadApi(someWorkloads())],
     guard: someGuard({ allowed: options.allowed ?? [] }),
     ...(options.plain === true ? {} : { tls }),
   };
@@ -141,10 +142,10 @@ describe("a peer that is asked before work is sent to its node", () => {
       insecureBind: false,
       logger: silent,
       reader: { list: async () => [] },
-      workloads: someWorkloads(),
+      calls: [workloadApi(someWorkloads())],
       guard: someGuard(),
       tls: new TlsFiles(paths(), silent),
-      events: new Map([beaconAttestEvent(attestor(by))]),
+      events: [beaconAttestEvent(attestor(by))],
     });
     ending.push(() => grpc.close(0));
     return { host: "127.0.0.1", port: (await grpc.start()).port };

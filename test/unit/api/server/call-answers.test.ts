@@ -4,7 +4,9 @@ import { pino } from "pino";
 import { Registry } from "prom-client";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
-import { callSidecar, nodeRooms, workloadStatuses } from "../../../../src/api/client/client.js";
+import { callSidecar } from "../../../../src/api/client/client.js";
+import { policyApi, workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { nodeRooms, workloadStatuses } from "../../../../src/features/placement/api/status-client.js";
 import { formatHostPort } from "../../../../src/api/guard/bind-address.js";
 import {
   ClusterServiceDefinition,
@@ -15,6 +17,7 @@ import {
 import { type CallOptions, streamOverGrpc } from "../../../../src/api/client/grpc-call.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
+import { runRecordCalls } from "../../../../src/features/run-records/calls.js";
 import type { NodeRoom } from "../../../../src/policy/evaluate/candidates.js";
 import type { WorkloadStatus } from "../../../../src/features/placement/workload-status.js";
 import { WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";
@@ -31,7 +34,7 @@ const common = {
   bind: { host: "127.0.0.1", port: 0 },
   insecureBind: false,
   guard: someGuard(),
-  workloads: someWorkloads(),
+  calls: [workloadApi(someWorkloads())],
   logger: pino({ level: "silent" }),
   reader: { list: async () => [] },
 };
@@ -50,7 +53,7 @@ describe("HTTP", () => {
   ) {
     const api = new HttpApi({
       ...common,
-      workloads: someWorkloads(workloads),
+      calls: [workloadApi(someWorkloads(workloads))],
       registry: new Registry(),
       readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
     });
@@ -170,7 +173,14 @@ describe("gRPC", () => {
       [new Error("broken"), "INTERNAL", "broken"],
     ]),
   )("the policy service fails with %s", async (_, error, code, details) => {
-    const options = await serve({ policies: policies(() => Promise.reject(error)) });
+    const options = await serve({
+      calls: [
+        policyApi(
+          policies(() => Promise.reject(error)),
+          {} as never,
+        ),
+      ],
+    });
     for (const call of [
       callSidecar(PoliciesDefinition.Decide, {}, options),
       callSidecar(PoliciesDefinition.PutPolicy, {}, options),
@@ -181,7 +191,14 @@ describe("gRPC", () => {
   });
 
   test("what is no question about policies is refused before anybody is asked", async () => {
-    const options = await serve({ policies: policies(() => Promise.reject(new Error("asked"))) });
+    const options = await serve({
+      calls: [
+        policyApi(
+          policies(() => Promise.reject(new Error("asked"))),
+          {} as never,
+        ),
+      ],
+    });
     const { Decide, GetStored, FindServices } = PoliciesDefinition;
     const refused: [Promise<unknown>, string][] = [
       [callSidecar(Decide, { job: "a b" }, options), "job: is no Nomad job ID"],
@@ -215,7 +232,10 @@ describe("gRPC", () => {
   )("an event fails with %s", async (_, error, code, details) => {
     const event = cluster.services.api.ClusterEvent.POLICY_QUERY;
     const answer = () => Promise.reject(error);
-    const options = await serve({ events: new Map([[event, { request: "A", response: "B", answer }]]) });
+    const options = await serve({
+      events: [[event, { request: "A", answer }]],
+      calls: [workloadApi(someWorkloads()), runRecordCalls({} as never)],
+    });
     const asked = callSidecar(EventsDefinition.Dispatch, { event, wrappedMessage: { type_url: "x/A" } }, options);
     expect(await failure(asked)).toEqual([code, details]);
   });
@@ -240,7 +260,7 @@ describe("gRPC", () => {
       { node: "node-2", problem: "full", load: { jobs: [] } },
     ];
     const { address } = await serve({
-      workloads: someWorkloads({ status: async () => [failed, ended, later], rooms: async () => rooms }),
+      calls: [workloadApi(someWorkloads({ status: async () => [failed, ended, later], rooms: async () => rooms }))],
     });
     expect(await workloadStatuses(undefined, { address })).toEqual([failed, ended, { ...later, status: "waiting" }]);
     expect(await nodeRooms({ address })).toEqual(rooms);
@@ -250,7 +270,7 @@ describe("gRPC", () => {
     const calls: number[] = [];
     const answer = () => Promise.reject(new PlacementError("unavailable", "no Nomad"));
     const workloads = someWorkloads({ status: answer, rooms: answer });
-    const options = await serve({ workloads, onAnswer: (_, code) => calls.push(code) });
+    const options = await serve({ calls: [workloadApi(workloads)], onAnswer: (_, code) => calls.push(code) });
     await expect(workloadStatuses(undefined, { address: options.address })).rejects.toThrow(/^no Nomad$/);
     await expect(nodeRooms({ address: options.address })).rejects.toThrow(/^no Nomad$/);
     expect(calls).toEqual([status.OK, status.OK]);

@@ -3,12 +3,15 @@ import { createHash } from "node:crypto";
 import { pino } from "pino";
 import { type NodeView, registryHash } from "../../../../src/beacon/trust/node-view.js";
 import { checkAttestation } from "../../../../src/beacon/trust/attestation.js";
+import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { runRecordCalls } from "../../../../src/features/run-records/calls.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
 import { cluster, ibrl } from "../../../../src/proto/messages.js";
 import { ApiError } from "../../../../src/api/messages/api-error.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
-import { beaconAttestEvent, policyQueryEvent, proofVerifyEvent } from "../../../../src/api/server/event-calls.js";
+import { beaconAttestEvent } from "../../../../src/api/server/event-calls.js";
+import { policyQueryEvent } from "../../../../src/features/placement/api/policy-query-event.js";
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
 import { EventsDefinition } from "../../../../src/api/messages/service-definition.js";
 import { Attestor } from "../../../../src/sidecar/view/attestor.js";
@@ -99,19 +102,18 @@ beforeAll(async () => {
     insecureBind: false,
     guard: someGuard(),
     reader: { list: async () => views },
-    workloads: someWorkloads(),
-    logger,
-    events: new Map([
-      beaconAttestEvent(attestor),
-      policyQueryEvent(queries),
-      proofVerifyEvent(
+    events: [beaconAttestEvent(attestor), policyQueryEvent(queries)],
+    calls: [
+      workloadApi(someWorkloads()),
+      runRecordCalls(
         new ProofChecks(
           async () => views,
           { monoMs: () => 0 },
           () => {},
         ),
       ),
-    ]),
+    ],
+    logger,
   });
   address = `127.0.0.1:${String((await api.start()).port)}`;
 });

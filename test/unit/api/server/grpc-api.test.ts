@@ -17,6 +17,7 @@ import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { sendGrpcLogTo } from "../../../../src/api/client/grpc-log.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { ClusterServiceDefinition, PoliciesDefinition } from "../../../../src/api/messages/service-definition.js";
+import { policyApi, workloadApi } from "../../../../src/features/placement/api/calls.js";
 import { bareView } from "../../../harness/node-views.js";
 import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
@@ -79,7 +80,7 @@ async function serve(options: Partial<GrpcApiOptions> = {}) {
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [workloadApi(someWorkloads())],
     logger: silent,
     reader: { list: async () => [measured, partly, bare] },
     ...options,
@@ -230,24 +231,32 @@ test("a policy is stored for a Nomad token that may submit jobs, and for no othe
   const puts: string[] = [];
   const refuse = () => Promise.reject(new Error("not asked here"));
   const { address } = await serve({
-    policies: {
-      requests: {
-        decide: refuse,
-        put: async ({ name, putBy }) => (puts.push(putBy), { name, value: new Uint8Array(), warnings: ["rules.x"] }),
-      },
-      stored: {
-        decision: refuse,
-        decisionFor: refuse,
-        policy: refuse,
-        policies: refuse,
-        policyBytes: refuse,
-        usage: refuse,
-        eligibility: refuse,
-      },
-      clusterPolicy: () => undefined,
-      services: refuse,
-      maySubmit: async () => may,
-    },
+    calls: [
+      policyApi(
+        {
+          requests: {
+            decide: refuse,
+            put: async ({ name, putBy }) => (
+              puts.push(putBy),
+              { name, value: new Uint8Array(), warnings: ["rules.x"] }
+            ),
+          },
+          stored: {
+            decision: refuse,
+            decisionFor: refuse,
+            policy: refuse,
+            policies: refuse,
+            policyBytes: refuse,
+            usage: refuse,
+            eligibility: refuse,
+          },
+          clusterPolicy: () => undefined,
+          services: refuse,
+          maySubmit: async () => may,
+        },
+        {} as never,
+      ),
+    ],
   });
   const put = (headers: Record<string, string>) =>
     callSidecar(PoliciesDefinition.PutPolicy, { name: "near", policy: Buffer.from("{}") }, { address, headers });
@@ -541,7 +550,7 @@ describe("shutdown", () => {
       bind: { host: "127.0.0.1", port: 0 },
       insecureBind: false,
       guard: someGuard(),
-      workloads: someWorkloads(),
+      calls: [workloadApi(someWorkloads())],
       logger: silent,
       reader: { list: async () => [] },
     });

@@ -8,6 +8,7 @@ import { encodedListOf } from "../../../../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
+import { workloadApi } from "../../../../src/features/placement/api/calls.js";
 import type { HostPort } from "../../../../src/runtime/settings.js";
 import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
@@ -42,7 +43,7 @@ async function serve(options: Partial<HttpApiOptions> = {}): Promise<HostPort & 
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [workloadApi(someWorkloads())],
     logger: silent,
     registry: new Registry(),
     reader: { list: async () => views },
@@ -455,7 +456,7 @@ describe("starting and closing", () => {
       bind: { host, port },
       insecureBind: false,
       guard: someGuard(),
-      workloads: someWorkloads(),
+      calls: [workloadApi(someWorkloads())],
       logger: silent,
       registry: new Registry(),
       reader: { list: async () => [] },

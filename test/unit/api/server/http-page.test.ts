@@ -3,6 +3,8 @@ import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
+import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { pageRoutes } from "../../../../src/features/placement/api/page-routes.js";
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../../src/policy/file/policy-file.js";
 import { LinkHistory } from "../../../../src/sidecar/probe/links/link-history.js";
@@ -56,7 +58,15 @@ beforeEach(async () => {
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(),
+    calls: [
+      workloadApi(someWorkloads()),
+      {
+        routes: pageRoutes({
+          services: async () => new Map(),
+          stored: { decision: async (id) => (id === stored.id ? Buffer.from(stored.document) : undefined) },
+        }),
+      },
+    ],
     logger: pino({ level: "silent" }),
     registry: new Registry(),
     reader: { list: async () => views },
@@ -65,8 +75,6 @@ beforeEach(async () => {
       live,
       history,
       nowMs: () => nowMs,
-      services: async () => new Map(),
-      stored: { decision: async (id) => (id === stored.id ? Buffer.from(stored.document) : undefined) },
     },
   });
   url = `http://127.0.0.1:${String((await api.start()).port)}`;

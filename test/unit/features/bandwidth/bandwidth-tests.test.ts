@@ -7,10 +7,10 @@ import { CONNECTION_LIMITS } from "../../../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
 import { receive, type TestOrder, type TestResult } from "../../../../src/features/bandwidth/receive.js";
 import { BandwidthSender, type SenderDeps, type SentTest } from "../../../../src/features/bandwidth/sender.js";
-import { createMetrics } from "../../../../src/runtime/metrics.js";
 import { BandwidthTesting, type TestingDeps } from "../../../../src/features/bandwidth/testing.js";
 import { QuietHours } from "../../../../src/features/bandwidth/quiet-hours.js";
 import { line, LINE_MS, macOf, WHOLE_MS } from "../../../../src/features/bandwidth/wire.js";
+import { allMetrics } from "../../../harness/all-metrics.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 
@@ -273,7 +273,7 @@ describe("when to test", () => {
       keep: ({ tests }) => (seen.kept = tests),
       port: { onResult: () => {} },
       disk: { onResult: () => {} },
-      metrics: createMetrics({ defaults: false }),
+      metrics: allMetrics({ defaults: false }),
       logger: pino({ level: "silent" }),
       ...more,
     });

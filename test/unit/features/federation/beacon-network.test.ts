@@ -7,6 +7,7 @@ import http2 from "node:http2";
 import { Metadata, Client, credentials, type ServiceError, status } from "@grpc/grpc-js";
 import { jest } from "@jest/globals";
 import { pino } from "pino";
+import { grpcService } from "../../../../src/api/server/calls.js";
 import { verifyDecision } from "../../../../src/policy/decision/decision-document.js";
 import { inclusionProof, isIncluded, merkleRoot, merkleTree } from "../../../../src/beacon/merkle.js";
 import type { Statement } from "../../../../src/features/federation/record.js";
@@ -16,11 +17,11 @@ import { GrpcPort } from "../../../../src/api/server/grpc-port.js";
 import { connectNetwork, type NetworkListing } from "../../../../src/features/federation/client.js";
 import { BeaconNetworkDefinition, NETWORK_NAME } from "../../../../src/api/messages/service-definition.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { createMetrics } from "../../../../src/runtime/metrics.js";
 import type { ConsulApi, KvEntry } from "../../../../src/agents/consul/api.js";
 import { Federation } from "../../../../src/features/federation/federation.js";
 import type { MemberStore } from "../../../../src/features/federation/member-store.js";
 import { NetworkStore } from "../../../../src/features/federation/store.js";
+import { allMetrics } from "../../../harness/all-metrics.js";
 import { identity, NOW_MS, beacon } from "../../../harness/records.js";
 import { BEACON, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { MEMBER_LISTS, NETWORK_IDENTITY, someNetwork, statement } from "../../../harness/network.js";
@@ -195,10 +196,13 @@ describe("a member", () => {
     return { network, listing: listingOf(network.memberStore) };
   }
   function someFederation(networkKeys: string[] = []) {
-    const metrics = createMetrics({ defaults: false });
+    const metrics = allMetrics({ defaults: false });
     const federation = new Federation({
-      inputs: { networkKeys: new Set(networkKeys) },
-      runtime: { clock: { nowMs: () => NOW_MS }, metrics, logger: { info: () => {} } },
+      networkKeys: new Set(networkKeys),
+      clock: { nowMs: () => NOW_MS },
+      metrics,
+      logger: { info: () => {} },
+      onListed: metrics.setFederatedNodes,
     } as never);
     return { federation, metrics };
   }
@@ -275,7 +279,7 @@ describe("the service", () => {
       },
       NETWORK_NAME,
     );
-    port.serve(NetworkCallsDefinition, calls);
+    port.serve(grpcService(NetworkCallsDefinition, calls));
     const at = await port.start();
     ending.push(() => port.close(0));
     const url = new URL(`grpc://127.0.0.1:${String(at.port)}`);

@@ -14,10 +14,9 @@ import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
 import { exportProofs, keptProofs } from "../../../../src/cli/local/kept-proofs.js";
+import type { RunRecordsContext } from "../../../../src/features/run-records/context.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { createMetrics } from "../../../../src/runtime/metrics.js";
 import { openOwn, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
-import type { SidecarContext } from "../../../../src/sidecar/inputs.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
 import type { Added } from "../../../../src/features/run-records/accounts.js";
@@ -26,6 +25,7 @@ import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.j
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import type { Self } from "../../../../src/sidecar/self/self.js";
 import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
+import { allMetrics } from "../../../harness/all-metrics.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
 
@@ -99,7 +99,8 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
   const sealed = Buffer.alloc(171);
   const shared = {
     settings: { stateDir, proofIntervalMs: 30_000 },
-    runtime: { clock, logger, metrics: createMetrics({ defaults: false }) },
+    runtime: { clock, logger },
+    metrics: allMetrics({ defaults: false }),
     agents: {
       nomad: { allocations: async () => ({ value: allocations }), usage: async () => decodeUsage(stats) },
       consulHealth: { health: () => ({}) },
@@ -113,7 +114,7 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
       cadence: { publishIntervalMs: 100_000 },
       writes: { tryTake: () => false },
     },
-  } as unknown as SidecarContext;
+  } as unknown as RunRecordsContext;
   const recorder = new ProofRecorder(shared, async () => new Map());
   await recorder.run(stop.signal);
   return { recorder, leftOut: leftOut.list() };

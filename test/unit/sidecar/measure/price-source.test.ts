@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { HealthLog } from "../../../../src/runtime/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
 import { priceSourceFrom, pricesIn } from "../../../../src/sidecar/measure/price-source.js";
-import { type RawSettings, resolveSettings, SettingsError } from "../../../../src/runtime/settings.js";
+import { type RawSettings, SettingsError } from "../../../../src/runtime/settings.js";
+import { resolveSettings } from "../../../../src/settings.js";
 
 const MIDNIGHT = Date.parse("2026-11-23T00:00:00Z");
 const stopped = AbortSignal.abort();

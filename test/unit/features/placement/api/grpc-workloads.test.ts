@@ -7,6 +7,7 @@ import { pino } from "pino";
 import { CALL_BUDGET } from "../../../../../src/api/guard/call-limits.js";
 import { formatHostPort } from "../../../../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../../../../src/api/server/grpc-server.js";
+import { workloadApi } from "../../../../../src/features/placement/api/calls.js";
 import { WorkloadClient } from "../../../../../src/features/placement/api/workload-client.js";
 import { PLACEMENT_STATUS } from "../../../../../src/features/placement/api/placement-status.js";
 import { PlacementError, type PlacementErrorCode } from "../../../../../src/features/placement/placement-error.js";
@@ -29,7 +30,7 @@ async function serving(
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
     guard: someGuard(),
-    workloads: someWorkloads(workloads),
+    calls: [workloadApi(someWorkloads(workloads))],
     logger: pino({ level: "silent" }),
     reader: { list: async () => [] },
   });

@@ -1,5 +1,6 @@
 /** The body of HTTP POST /spawn, as programs send it, and what the answer says of its policy. */
-import { answerChange } from "../../../../../src/api/server/http-routes.js";
+import { respondInJson } from "../../../../../src/features/placement/api/calls.js";
+import { workloadHandlers } from "../../../../../src/features/placement/api/workload-handlers.js";
 import type { SpawnOrder } from "../../../../../src/features/placement/spawn-order.js";
 import { someWorkloads } from "../../../../harness/some-workloads.js";
 
@@ -18,8 +19,7 @@ async function post(
     },
   });
   const asked = { body: Buffer.from(body), query: new URLSearchParams(), signal: new AbortController().signal };
-  const context = { workloads, reader: { list: async () => [] } };
-  const answer = await answerChange("Spawn", context, asked, { by: "bearer", name: "bearer" });
+  const answer = await respondInJson("Spawn", workloadHandlers(workloads), asked, { by: "bearer", name: "bearer" });
   return { status: answer.status, answer: JSON.parse(String(answer.body)), order };
 }
 

@@ -4,11 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { verifyDecision } from "../../../../../src/policy/decision/decision-document.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
-import { createMetrics } from "../../../../../src/runtime/metrics.js";
 import { createPolicies } from "../../../../../src/features/placement/choose/create.js";
 import { Decisions, MAX_RECENT_DECISIONS } from "../../../../../src/features/placement/choose/decisions.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { readDecisionList, writeDecisionList } from "../../../../../src/features/placement/choose/decision-list.js";
+import { allMetrics } from "../../../../harness/all-metrics.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
@@ -59,7 +59,7 @@ function someDecisions({ joined = true } = {}) {
       clusterPolicy: undefined,
 
       clock: { monoMs: () => 0, nowMs: () => state.nowMs },
-      metrics: createMetrics({ defaults: false }),
+      metrics: allMetrics({ defaults: false }),
       logger: { warn: ({ err }: { err?: unknown }) => void (err !== undefined && stale.push(err)) },
     }),
   );
@@ -92,14 +92,16 @@ test("a decision that was made is signed, and is nowhere until it is kept: then 
 test("after a key rotation, decisions and stored policies are signed with the new key", async () => {
   const store = new Map<string, string>();
   const self = { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" }, problems: new Map() };
-  const policies = createPolicies({
-    settings: { stateDir: folder },
-    inputs: { clusterPolicy: undefined },
-    runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS }, metrics: createMetrics({ defaults: false }) },
-    agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
-    self,
-    view: {},
-  } as unknown as Parameters<typeof createPolicies>[0]);
+  const policies = createPolicies(
+    {
+      settings: { stateDir: folder },
+      runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS } },
+      agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
+      self,
+      view: {},
+    } as unknown as Parameters<typeof createPolicies>[0],
+    { clusterPolicy: undefined, metrics: allMetrics({ defaults: false }), settings: {} as never },
+  );
   self.identity = identity(2);
   const { sealed } = await policies.parts.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
   const key = { hex: Buffer.from(identity(2).publicKey).toString("hex") };

@@ -4,8 +4,8 @@ import type { Evaluator } from "../../../../../src/policy/evaluate/evaluator.js"
 import { kindOf, RULE_KINDS, rulesOf } from "../../../../../src/policy/evaluate/rules.js";
 import { WasmEvaluator } from "../../../../../src/policy/wasm/wasm-evaluator.js";
 import { Decisions } from "../../../../../src/features/placement/choose/decisions.js";
-import { createMetrics } from "../../../../../src/runtime/metrics.js";
 import { wasmObserver } from "../../../../../src/features/placement/choose/policy-telemetry.js";
+import { allMetrics } from "../../../../harness/all-metrics.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
@@ -14,7 +14,7 @@ import { pino } from "pino";
 import { someParts } from "../../../../harness/selection.js";
 
 function sidecar() {
-  const metrics = createMetrics({ defaults: false });
+  const metrics = allMetrics({ defaults: false });
   const lines: { level: number; msg: string; node?: string }[] = [];
   const logger = pino(
     { level: "info" },

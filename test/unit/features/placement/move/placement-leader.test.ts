@@ -16,12 +16,12 @@ import {
 } from "../../../../../src/agents/nomad/api.js";
 import type { NodeChoice, SelectionRequest } from "../../../../../src/features/placement/choose/node-selection.js";
 import { JobPlacement } from "../../../../../src/features/placement/job-placement.js";
-import { createMetrics } from "../../../../../src/runtime/metrics.js";
 import type { JobLocks } from "../../../../../src/features/placement/job/job-locks.js";
 import type { LeaderDeps } from "../../../../../src/features/placement/move/job-check.js";
 import { PlacementLeader } from "../../../../../src/features/placement/move/placement-leader.js";
 import type { LeaderLock } from "../../../../../src/features/placement/move/leader-lock.js";
 import type { PolicyWatch } from "../../../../../src/features/placement/move/policy-watch.js";
+import { allMetrics } from "../../../../harness/all-metrics.js";
 import { eventually } from "../../../../harness/cluster.js";
 import { heldBytes } from "../../../../harness/heap.js";
 import { type Some, someParts } from "../../../../harness/selection.js";
@@ -289,7 +289,7 @@ function begin(more: Some<LeaderDeps> = {}): void {
       publishBlockedMoves: async (all: ReadonlyMap<string, string>) => void (noted = all),
     } as unknown as LeaderLock,
     health: new HealthLog({ dependency: "placement", logger, clock }),
-    metrics: createMetrics({ defaults: false }),
+    metrics: allMetrics({ defaults: false }),
     outcomes: { recordRun: () => {} },
     leftOut: { add: () => {} },
     settings: { nomadDownAfterMs: 20_000 },

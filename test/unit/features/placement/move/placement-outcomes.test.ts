@@ -3,7 +3,7 @@ import { decodeState, encodeState } from "../../../../../src/beacon/records/stat
 import type { JobAllocation } from "../../../../../src/agents/nomad/api.js";
 import type { PlacedJob } from "../../../../../src/features/placement/move/job-check.js";
 import { STABLE_RUN_MS } from "../../../../../src/features/placement/move/move-rules.js";
-import type { MoveCause } from "../../../../../src/runtime/metrics.js";
+import type { MoveCause } from "../../../../../src/features/placement/metrics.js";
 import { MoveOutcomes, PlacementOutcomes } from "../../../../../src/features/placement/move/placement-outcomes.js";
 import { keyOf } from "../../../../harness/links.js";
 import { state } from "../../../../harness/records.js";

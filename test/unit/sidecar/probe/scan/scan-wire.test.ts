@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import fc from "fast-check";
 import { childController } from "../../../../../src/runtime/child-signal.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
-import { resolveSettings } from "../../../../../src/runtime/settings.js";
+import { resolveSettings } from "../../../../../src/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
 import {
   MAX_ASKED_ROUNDS,

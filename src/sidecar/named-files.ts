@@ -2,29 +2,24 @@
  * Checks the files that settings name but that the sidecar uses only later, or only with another setting. Without this
  * check, a wrong path would start a sidecar that lacks a protection. The other files are read at the start anyway.
  */
-import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
+import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
-import { consulSettingsFrom } from "../../agents/consul/settings.js";
-import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
-import { pemAt } from "../../agents/pem.js";
-import { readUpTo, SMALL_FILE_BYTES, tokenAt } from "../../agents/read-file.js";
-import { tlsOptions } from "../../agents/tls.js";
-import { verifyAllowList } from "../../beacon/trust/allow-list.js";
-import { SettingsError, type SidecarSettings } from "../../runtime/settings.js";
+import { consulSettingsFrom } from "../agents/consul/settings.js";
+import { nomadSettingsFrom } from "../agents/nomad/settings.js";
+import { readUpTo, SMALL_FILE_BYTES, tokenAt } from "../agents/read-file.js";
+import { tlsOptions } from "../agents/tls.js";
+import { verifyAllowList } from "../beacon/trust/allow-list.js";
+import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 
 /** `searchPath`: the value of PATH. Throws SettingsError, which names the setting and the file. */
-export function checkNamedFiles(settings: SidecarSettings, searchPath: string): void {
-  const { consulEnv, nomadEnv, beaconTls, beaconPriceScript, placement } = settings;
+export function checkNamedFiles(settings: CoreSettings, searchPath: string): void {
+  const { consulEnv, nomadEnv, beaconPriceScript } = settings;
   const consul = consulSettingsFrom({ ...consulEnv, CONSUL_DATACENTER: undefined });
   if (consul.tokenFile !== null) tokenAt("CONSUL_HTTP_TOKEN_FILE", consul.tokenFile);
   // A connection with TLS reads its certificates itself.
   for (const [prefix, { address, tls }] of Object.entries({ CONSUL: consul, NOMAD: nomadSettingsFrom(nomadEnv) }))
     if (!address.secure && (tls.caFile ?? tls.caPath ?? tls.certFile) !== null) tlsOptions(tls, prefix);
-  if (beaconTls.caFile !== "") pemAt("--beacon-ca-file", beaconTls.caFile, "certificate");
-  if (beaconTls.certFile !== "") pemAt("--beacon-cert-file", beaconTls.certFile, "certificate");
-  if (beaconTls.keyFile !== "") pemAt("--beacon-key-file", beaconTls.keyFile, "private key");
   if (beaconPriceScript !== "") checkProgram("--beacon-price-script", beaconPriceScript, searchPath);
-  if (placement.jobTemplates !== "") checkDirectory("--job-templates", placement.jobTemplates);
 }
 
 /**
@@ -64,14 +59,5 @@ function isExecutable(path: string): boolean {
     return statSync(path).isFile();
   } catch {
     return false;
-  }
-}
-
-function checkDirectory(flag: string, path: string): void {
-  try {
-    readdirSync(path);
-  } catch (cause) {
-    const { code = "unknown error" } = cause as NodeJS.ErrnoException;
-    throw new SettingsError(flag, `${path}: is not a folder that can be read (${code})`, { cause });
   }
 }

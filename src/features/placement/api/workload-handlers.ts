@@ -1,28 +1,19 @@
-/** The service ClusterService. Also over HTTP, where a request can have any JSON: each field is checked here. */
+/** Handles the calls of ClusterService that concern workloads. Over HTTP a request can be any JSON, so each field is checked. */
 import { randomUUID } from "node:crypto";
-import type { cluster } from "../../proto/messages.js";
-import { invalid, PlacementError } from "../../features/placement/placement-error.js";
-import { readSpawn } from "../../features/placement/spawn-order.js";
-import type { LogPart, LogQuery, Spawned, Workloads } from "../../features/placement/workloads.js";
-import { encodedListOf } from "../messages/contract.js";
-import { AS_BYTES, ClusterServiceDefinition } from "../messages/service-definition.js";
-import { STATUSES } from "../messages/tables.js";
-import type { Handlers } from "./calls.js";
-import type { ClusterReader } from "./cluster-reader.js";
+import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
+import type { Handlers } from "../../../api/server/calls.js";
+import type { cluster } from "../../../proto/messages.js";
+import { invalid, PlacementError } from "../placement-error.js";
+import { readSpawn } from "../spawn-order.js";
+import type { LogPart, LogQuery, Spawned, Workloads } from "../workloads.js";
+import { STATUSES } from "./status-messages.js";
 
-export const ClusterCallsDefinition = {
-  ...ClusterServiceDefinition,
-  List: { ...ClusterServiceDefinition.List, ...AS_BYTES },
-};
+const { List: _list, ...workloadMethods } = ClusterServiceDefinition;
+export const WorkloadsDefinition = workloadMethods;
+export type WorkloadHandlers = Handlers<typeof WorkloadsDefinition>;
 
-/** They reject with PlacementError. */
-export function clusterCalls({
-  reader,
-  workloads,
-}: {
-  reader: ClusterReader;
-  workloads: Workloads;
-}): Handlers<typeof ClusterCallsDefinition> {
+/** The handlers reject with PlacementError. */
+export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
   return {
     Spawn: async (asked, call) => {
       return spawnedMessage(await workloads.spawn(readSpawn(asked, randomUUID), call));
@@ -31,7 +22,6 @@ export function clusterCalls({
       const { id, address: ip, name } = await workloads.stop(idOf(asked), call);
       return { id, ip, name };
     },
-    List: async (_, { signal }) => encodedListOf(await reader.list({ signal }), reader.silent?.()),
     Logs: async (query, call) => {
       const parts = await workloads.logs(logQueryOf(query), call);
       const [stdout, stderr] = [textOf(parts, "stdout"), textOf(parts, "stderr")];

@@ -5,9 +5,10 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type RawSettings, resolveSettings } from "../../../../src/runtime/settings.js";
-import { readBandwidthTests } from "../../../../src/features/bandwidth/bandwidth-file.js";
-import { withEarlierDefaults } from "../../../../src/sidecar/disk/earlier-defaults.js";
+import type { RawSettings } from "../../../src/runtime/settings.js";
+import { resolveSettings } from "../../../src/settings.js";
+import { readBandwidthTests } from "../../../src/features/bandwidth/bandwidth-file.js";
+import { withEarlierDefaults } from "../../../src/features/earlier-releases.js";
 
 const TEST = { id: 7, peer: "host-2", endedAtMs: 1_766_532_451_436, kbit: 99_046, isSteady: true, hasSent: false };
 

@@ -4,10 +4,9 @@
  * that each later start decides the same.
  */
 import { join } from "node:path";
-import type { SidecarSettings } from "../../runtime/settings.js";
-import { readDocument, readPrivate, writeDocument } from "./atomic-file.js";
-import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
-import { SeriesFolder, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
+import { readDocument, readPrivate, writeDocument } from "../sidecar/disk/atomic-file.js";
+import { BANDWIDTH_FILE } from "./bandwidth/bandwidth-file.js";
+import { SeriesFolder, TRAFFIC_REPORTS } from "./run-records/signed-series.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 
@@ -27,7 +26,12 @@ const EARLIER_DEFAULTS = {
   },
 } as const;
 
-type Settings = Pick<SidecarSettings, "stateDir" | "defaults" | "bandwidthTestMb" | "countTraffic">;
+interface Settings {
+  stateDir: string;
+  defaults: ReadonlySet<string>;
+  bandwidthTestMb: number;
+  countTraffic: boolean;
+}
 
 /** The settings with what the host goes on doing. What somebody sets always counts, from then on. Throws StateError. */
 export function withEarlierDefaults<S extends Settings>(

@@ -1,0 +1,70 @@
+/** The types of an HTTP route, which the core and the features share. */
+import type { MethodDefinition } from "@grpc/grpc-js";
+import type { Registry } from "prom-client";
+import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
+import type { LiveView } from "../../sidecar/view/live-state.js";
+import type { Caller } from "../guard/caller.js";
+import type { Call } from "./calls.js";
+import type { ClusterReader, Readiness } from "./cluster-reader.js";
+import { errorResponse, type HttpResponse } from "./http-response.js";
+
+/** The web UI reads its data from here. */
+export interface PageSource {
+  live: LiveView;
+  history: LinkHistory;
+  nowMs: () => number;
+}
+
+export interface RouteContext {
+  reader: ClusterReader;
+  readiness: Readiness;
+  registry: Registry;
+  /** The field is absent in a server without the web UI. */
+  page?: PageSource;
+  /** Returns this sidecar's gRPC port if it is plain text. Otherwise gRPC messages are not served over HTTP. */
+  grpcPort?: () => number | undefined;
+}
+
+export interface HttpRequest {
+  body: Buffer;
+  query: URLSearchParams;
+  signal: AbortSignal;
+}
+
+export type ReadHandler = (context: RouteContext, request: HttpRequest) => HttpResponse | Promise<HttpResponse>;
+/** A handler of this type runs only for a caller that change-guard.ts has authenticated. */
+export type ChangeHandler = (request: HttpRequest, caller: Caller) => Promise<HttpResponse>;
+
+export type HttpMethod = "GET" | "HEAD" | "POST";
+
+export type Route = {
+  methods: readonly HttpMethod[];
+  /** A 405 response gives this reason, because clients of Vistara Hypercore expect other methods to work. */
+  whyNot?: string;
+  /** The response stays open for as long as the client wants. */
+  isStream?: true;
+} & ({ read: ReadHandler } | { change: ChangeHandler });
+
+/** The keys are paths. */
+export type Routes = Readonly<Record<string, Route>>;
+
+export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];
+export const NO_PAGE = errorResponse(404, "this server has no page. /list has the nodes");
+
+/** Serves a gRPC method over HTTP, under the same path and with the same bytes. A header names the gRPC port. */
+export function protobufRoute<Request, Response>(
+  { requestDeserialize, responseSerialize }: MethodDefinition<Request, Response>,
+  handler: (request: Request, call: Call) => Promise<Response>,
+): Route {
+  const read: ReadHandler = async ({ grpcPort }, { body, signal }) => {
+    const port = grpcPort?.();
+    if (port === undefined) return errorResponse(404, "use gRPC for this call");
+    return {
+      status: 200,
+      body: responseSerialize(await handler(requestDeserialize(body), { signal })),
+      contentType: "application/protobuf",
+      headers: { "ibrl-grpc-port": String(port) },
+    };
+  };
+  return { methods: ["POST"], read };
+}

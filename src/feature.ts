@@ -1,0 +1,38 @@
+/** The interface between the sidecar's core and its optional features. The core imports no feature. */
+import type { TlsFiles } from "./api/guard/tls-files.js";
+import type { ReadyStatus } from "./api/server/cluster-reader.js";
+import type { FeatureCalls } from "./api/server/feature-calls.js";
+import type { NodeView } from "./beacon/trust/node-view.js";
+import type { Loops } from "./runtime/loops.js";
+import type { SidecarContext } from "./sidecar/inputs.js";
+import type { Probe } from "./sidecar/probe/create.js";
+import type { Contribution } from "./sidecar/publish/contribution.js";
+import type { Attestor } from "./sidecar/view/attestor.js";
+import type { ClusterView } from "./sidecar/view/cluster-view.js";
+import type { Watch } from "./sidecar/watch/create.js";
+
+/** The parts of the core that a feature can use. */
+export interface Core extends SidecarContext {
+  watch: Watch;
+  probe: Probe;
+  view: ClusterView;
+  attestor: Attestor;
+  /** The field is undefined if the sidecar has no certificate. */
+  tls: TlsFiles | undefined;
+}
+
+/** What a feature adds to the core. A feature that is off has no loops, but keeps its calls and metrics. */
+export interface Feature {
+  loops: Loops;
+  calls?: readonly FeatureCalls[];
+  /** The core signs these values into this node's records. */
+  publishes?: Contribution;
+  /** Returns nodes of other clusters, which listings show after the local nodes. */
+  remoteNodes?: (local: readonly NodeView[]) => NodeView[];
+  /** Returns fields for the response of /readyz. */
+  status?: () => Partial<ReadyStatus>;
+  /** If a feature reads the whole cluster anyway, the core keeps the history of all links and not only of its own. */
+  readsWholeCluster?: boolean;
+  /** The core calls this function after all loops have ended and the servers are closed. */
+  close?: () => Promise<void>;
+}

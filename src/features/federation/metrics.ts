@@ -1,0 +1,21 @@
+/** The metrics of a sidecar's membership in a federation. They are registered also while the feature is off. */
+import type { Registry } from "prom-client";
+import { metricsIn } from "../../runtime/metrics.js";
+
+export type FederationMetrics = ReturnType<typeof createFederationMetrics>;
+
+export function createFederationMetrics(registry: Registry) {
+  const { counter, gauge } = metricsIn(registry);
+  return {
+    beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the federation answers."),
+    beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a federation is configured."),
+    networkStatements: counter(
+      "hypercore_ibrl_beacon_statements_total",
+      "Records of this node that the federation accepted.",
+    ),
+    networkRefused: counter(
+      "hypercore_ibrl_beacon_listed_refused_total",
+      "Nodes in the federation's list that failed the checks here.",
+    ),
+  };
+}

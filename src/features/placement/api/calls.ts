@@ -1,0 +1,91 @@
+/** The gRPC and HTTP calls of placement. */
+import { status } from "@grpc/grpc-js";
+import { legacyJson } from "../../../api/messages/legacy-json.js";
+import type { Caller } from "../../../api/guard/caller.js";
+import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
+import { grpcService } from "../../../api/server/calls.js";
+import type { FeatureCalls } from "../../../api/server/feature-calls.js";
+import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
+import { type ChangeHandler, type HttpRequest, protobufRoute } from "../../../api/server/http-route.js";
+import { readJson } from "../../../beacon/read-json.js";
+import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
+import { type PolicyQueries, PolicyQueryError } from "../choose/policy-queries.js";
+import { PlacementError } from "../placement-error.js";
+import { checkFields } from "../spawn-order.js";
+import type { Workloads } from "../workloads.js";
+import { pageRoutes } from "./page-routes.js";
+import { grpcStatusOf, PLACEMENT_STATUS } from "./placement-status.js";
+import { policyCalls, type PolicyService } from "./policy-calls.js";
+import { policyQueryEvent } from "./policy-query-event.js";
+import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
+
+const WHY_POST = "it changes the cluster, and any web page can make a browser send a GET request";
+
+/** Returns the calls that start, stop and read workloads. */
+export function workloadApi(workloads: Workloads): FeatureCalls {
+  const handlers = workloadHandlers(workloads);
+  const overHttp =
+    (name: JsonMethod): ChangeHandler =>
+    (request, caller) =>
+      respondInJson(name, handlers, request, caller);
+  return {
+    services: [grpcService(WorkloadsDefinition, handlers)],
+    routes: {
+      "/spawn": { methods: ["POST"], whyNot: WHY_POST, change: overHttp("Spawn") },
+      "/stop": { methods: ["POST"], whyNot: WHY_POST, change: overHttp("Stop") },
+      // Logs can contain secrets, so they need an authenticated caller, as changes do.
+      "/logs": { methods: ["GET", "POST"], change: overHttp("Logs") },
+      [WorkloadsDefinition.Workloads.path]: protobufRoute(WorkloadsDefinition.Workloads, handlers.Workloads),
+    },
+    statusOf,
+  };
+}
+
+/** Returns the calls that store, read and evaluate policies. */
+export function policyApi(service: PolicyService, queries: PolicyQueries): FeatureCalls {
+  return {
+    services: [grpcService(PoliciesDefinition, policyCalls(service))],
+    events: [policyQueryEvent(queries)],
+    routes: pageRoutes(service),
+    statusOf,
+  };
+}
+
+function statusOf(error: unknown) {
+  if (error instanceof PlacementError) return grpcStatusOf(error);
+  if (error instanceof WasmPolicyError) return { code: status.INVALID_ARGUMENT, details: error.message };
+  if (error instanceof PolicyQueryError)
+    return { code: error.code === "not-found" ? status.NOT_FOUND : status.DATA_LOSS, details: error.message };
+  return undefined;
+}
+
+type JsonMethod = "Spawn" | "Stop" | "Logs";
+
+/** Reads the request and writes the response in the JSON of Vistara Hypercore. */
+export async function respondInJson(
+  name: JsonMethod,
+  handlers: WorkloadHandlers,
+  { body, query, signal }: HttpRequest,
+  caller: Caller,
+): Promise<HttpResponse> {
+  try {
+    const fields = fieldsOf(body);
+    if (name === "Spawn") checkFields(fields);
+    // Vistara Hypercore has those of the others in the query.
+    const request = name === "Spawn" ? fields : { ...Object.fromEntries(query), ...fields };
+    const answer = await handlers[name](request as never, { signal, ...caller });
+    return jsonResponse(200, { response: legacyJson(answer) });
+  } catch (error) {
+    if (error instanceof PlacementError) return errorResponse(PLACEMENT_STATUS[error.code].http, error.message);
+    if (error instanceof SyntaxError) return errorResponse(400, `the body is not JSON: ${error.message}`);
+    throw error;
+  }
+}
+
+function fieldsOf(body: Buffer): Record<string, unknown> {
+  if (body.length === 0) return {};
+  const value = readJson(body);
+  if (typeof value !== "object" || value === null || Array.isArray(value))
+    throw new SyntaxError("it must be an object");
+  return value as Record<string, unknown>;
+}

@@ -1,0 +1,96 @@
+/** The routes with which the web UI explains a workload's node, and tries out a policy. */
+import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
+import {
+  type HttpRequest,
+  NO_PAGE,
+  READ_METHODS,
+  type RouteContext,
+  type Routes,
+} from "../../../api/server/http-route.js";
+import { decide } from "../../../policy/decide.js";
+import { verifyDecision } from "../../../policy/decision/decision-document.js";
+import { replay } from "../../../policy/decision/replay.js";
+import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
+import { readPolicy } from "../../../policy/file/policy-file.js";
+import { whatLacks, whatMoves, whyChosen } from "../../../policy/why.js";
+import { problemText } from "../../../policy/wording.js";
+import { servicesIn } from "../choose/service-nodes.js";
+import type { StoredRecords } from "../choose/stored-records.js";
+
+export interface PageRouteDeps {
+  stored: Pick<StoredRecords, "decision">;
+  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
+}
+
+export function pageRoutes(deps: PageRouteDeps): Routes {
+  return {
+    "/page/why": { methods: READ_METHODS, read: (context, request) => why(deps, context, request) },
+    "/page/rank": { methods: ["POST"], read: (context, request) => rank(deps, context, request) },
+  };
+}
+
+/** `?decision=ID&node=node-1`: why the workload is there, and what would move it. */
+async function why(deps: PageRouteDeps, { page }: RouteContext, { query, signal }: HttpRequest): Promise<HttpResponse> {
+  if (page === undefined) return NO_PAGE;
+  const id = query.get("decision") ?? "";
+  const value = /^[0-9a-f]{32}$/.test(id) ? await deps.stored.decision(id, { signal }) : undefined;
+  if (value === undefined) return errorResponse(404, "this decision is not stored any more");
+  const opened = verifyDecision(id, value);
+  const replayed = opened.ok ? await replay(opened.signed.record) : undefined;
+  if (!opened.ok || replayed?.ok !== true)
+    return errorResponse(409, "this decision cannot be computed again here. `hypercore cluster explain` can say more");
+  const { decision } = replayed;
+  const { record } = opened.signed;
+  const node = query.get("node") ?? "";
+  const others = decision
+    .all()
+    .filter(({ candidate }) => candidate.node !== node)
+    .map(({ candidate }) => ({ node: candidate.node, lacks: whatLacks(decision, candidate.node, node).join("; ") }));
+  return jsonResponse(200, {
+    why: whyChosen(decision, node, record.counts.eligible + record.counts.violating),
+    moves: whatMoves(decision),
+    others: [...others, ...record.leftOut.map(({ node: other, reason }) => ({ node: other, lacks: reason }))],
+    decidedAtMs: record.decidedAtMs,
+    decidedBy: record.node,
+  });
+}
+
+/** The body is a policy file. Nothing is stored, and nothing is placed. */
+async function rank(
+  deps: PageRouteDeps,
+  { page, reader }: RouteContext,
+  { body, signal }: HttpRequest,
+): Promise<HttpResponse> {
+  if (page === undefined) return NO_PAGE;
+  const read = readPolicy(body);
+  if (!read.ok) return jsonResponse(200, { problems: read.problems.map(problemText), nodes: [] });
+  const policies = { spawn: new JsonEvaluator(read.file) };
+  const names = servicesIn(policies);
+  const [nodes, services] = await Promise.all([
+    reader.list({ signal }),
+    names.length === 0 ? undefined : deps.services(names, { signal }),
+  ]);
+  const decision = await decide({ nodes, policies, services, nowMs: page.nowMs() });
+  const ranked = decision.all();
+  const first = ranked[0]?.candidate.node;
+  return jsonResponse(200, {
+    problems: read.file.warnings.map(problemText),
+    nodes: [
+      ...ranked.map(({ place, status, scorePpm, candidate: { node } }) => ({
+        node,
+        place: place ?? null,
+        status,
+        score: status === "excluded" ? null : scorePpm / 1_000_000,
+        lacks: node === first && place === 1 ? "" : whatLacks(decision, node, first).join("; "),
+      })),
+      ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({
+        node,
+        place: null,
+        status: "excluded",
+        score: null,
+        lacks: reason,
+      })),
+    ],
+  });
+}

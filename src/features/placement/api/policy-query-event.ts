@@ -1,0 +1,33 @@
+import { CallError } from "../../../api/server/calls.js";
+import { type EventEntry, eventHandler } from "../../../api/server/event-calls.js";
+import { policyMessage } from "../../../beacon/records/state-codec.js";
+import { cluster } from "../../../proto/messages.js";
+import type { PolicyQueries, PolicyQuestion } from "../choose/policy-queries.js";
+
+/**
+ * POLICY_QUERY: of the workload_id, else of context["node"], else of this sidecar; policy_type is cluster, spawn or
+ * empty.
+ */
+export function policyQueryEvent(queries: PolicyQueries): EventEntry {
+  return eventHandler(
+    cluster.services.api.ClusterEvent.POLICY_QUERY,
+    ["PolicyQuery", "PolicyContext"],
+    async (asked, signal) => policyMessage(await queries.answer(questionIn(asked), { signal })),
+  );
+}
+
+function questionIn({
+  workload_id: workload,
+  policy_type: type,
+  context,
+}: cluster.services.api.PolicyQuery): PolicyQuestion {
+  const node = context["node"];
+  if (type !== "" && type !== "cluster" && type !== "spawn")
+    throw new CallError(`policy_type ${JSON.stringify(type)} is not cluster or spawn`);
+  if (workload === "" && type === "spawn") throw new CallError("policy_type spawn needs a workload_id");
+  return {
+    ...(workload === "" ? {} : { workload }),
+    ...(node === undefined ? {} : { node }),
+    ...(type === "" ? {} : { role: type }),
+  };
+}

@@ -1,0 +1,35 @@
+/** Converts the response of the call Workloads to and from its protobuf message. */
+import { number, table, text } from "../../../api/messages/tables.js";
+import { filled, list, message, optional } from "../../../beacon/records/fields.js";
+import type { NodeRoom } from "../../../policy/evaluate/candidates.js";
+import type { cluster } from "../../../proto/messages.js";
+import { WORKLOAD_STATES, type WorkloadStatus } from "../workload-status.js";
+
+const texts = list(text, Infinity);
+const share = optional(number);
+
+const status = message({
+  id: text,
+  name: filled(text),
+  allocationId: filled(text),
+  node: text,
+  // One that this version does not know counts as `waiting`.
+  status: { ...text, read: (value) => WORKLOAD_STATES.find((known) => known === value) ?? "waiting" },
+  reason: text,
+  sinceMs: number,
+  exitCode: optional(number),
+  decisionId: text,
+  passedOver: list(message({ node: text, reason: text }), Infinity),
+});
+const room = message({
+  node: text,
+  problem: filled(text),
+  load: {
+    ...message({ jobs: texts, freeCpuPpm: share, freeMemoryPpm: share, freeBandwidthKbit: share }),
+    wire: "",
+  },
+});
+export const STATUSES = table<
+  cluster.services.api.WorkloadStatuses.$Properties,
+  { workloads: WorkloadStatus[]; rooms: NodeRoom[] }
+>({ workloads: list(status, Infinity), rooms: list(room, Infinity) });

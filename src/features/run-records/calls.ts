@@ -1,0 +1,26 @@
+/** The event PROOF_VERIFY, which is the one call of run records. */
+import { status } from "@grpc/grpc-js";
+import { CallError } from "../../api/server/calls.js";
+import { eventHandler } from "../../api/server/event-calls.js";
+import type { FeatureCalls } from "../../api/server/feature-calls.js";
+import { cluster } from "../../proto/messages.js";
+import { ProofCheckError, type ProofChecks } from "./proof-checks.js";
+
+/** The response repeats the request's workload_id and proof_hash, and adds the result and the registry's hash. */
+export function runRecordCalls(checks: ProofChecks): FeatureCalls {
+  const verify = eventHandler(
+    cluster.services.api.ClusterEvent.PROOF_VERIFY,
+    ["ProofVerification", "ProofVerification"],
+    async ({ workload_id, proof_hash }) => {
+      if (workload_id === "") throw new CallError("workload_id is missing");
+      if (!/^[0-9a-f]{64}$/i.test(proof_hash)) throw new CallError("proof_hash is not 64 hex digits");
+      const { newest, registryHash } = await checks.check(workload_id, proof_hash);
+      return { workload_id, proof_hash, verification_result: newest, beacon_registry_hash: registryHash };
+    },
+  );
+  return {
+    events: [verify],
+    statusOf: (error) =>
+      error instanceof ProofCheckError ? { code: status.NOT_FOUND, details: error.message } : undefined,
+  };
+}

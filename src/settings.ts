@@ -1,0 +1,48 @@
+/**
+ * All settings of the sidecar: those of the core and those of each feature. The flags of `hypercore sidecar` and
+ * docs/reference/settings.md are generated from this table.
+ */
+import { nearest } from "./beacon/nearest-name.js";
+import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
+import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/settings.js";
+import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
+import { RUN_RECORD_SETTINGS, runRecordSettings } from "./features/run-records/settings.js";
+import { readSettingValues } from "./runtime/setting-table.js";
+import type { SettingSources } from "./runtime/setting-values.js";
+import { CORE_SETTINGS, coreSettings } from "./runtime/settings.js";
+
+export const SETTINGS = [
+  ...CORE_SETTINGS,
+  ...PLACEMENT_SETTINGS,
+  ...RUN_RECORD_SETTINGS,
+  ...BANDWIDTH_SETTINGS,
+  ...FEDERATION_SETTINGS,
+] as const;
+
+export type SettingName = (typeof SETTINGS)[number]["name"];
+export type SidecarSettings = ReturnType<typeof resolveSettings>;
+
+/** Throws SettingsError for the first setting that is wrong. */
+export function resolveSettings(sources: SettingSources) {
+  const values = readSettingValues<SettingName>(SETTINGS, sources);
+  return {
+    ...coreSettings(values, sources),
+    placement: placementSettings(values),
+    ...runRecordSettings(values),
+    ...bandwidthSettings(values),
+    ...federationSettings(values),
+  };
+}
+
+/** Returns the variables that have no effect because of a typing mistake, each with the variable that was meant. */
+export function mistypedVariables(env: SettingSources["env"]): { variable: string; meant: string }[] {
+  const ours = (names: readonly string[]) =>
+    names.filter((name) => name.startsWith("IBRL_")).map((name) => name.slice("IBRL_".length));
+  const known = ours(SETTINGS.map((spec) => spec.env));
+  return ours(Object.keys(env))
+    .filter((name) => !known.includes(name))
+    .flatMap((name) => {
+      const meant = nearest(name, known);
+      return meant === undefined ? [] : [{ variable: `IBRL_${name}`, meant: `IBRL_${meant}` }];
+    });
+}
