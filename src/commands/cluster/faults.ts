@@ -11,7 +11,7 @@ import { involvesNode, faultListOf, type ListedFault } from "../../cli/views/nod
 import { documentHeader } from "../../cli/views/nodes/silence.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { clockText } from "../../beacon/time-text.js";
-import { parseTimeFlag } from "./usage.js";
+import { parseTimeFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {
   static override summary = "List the network faults of the last day.";

@@ -1,7 +1,7 @@
 import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { listDocument } from "../../cli/views/nodes/documents.js";
+import { listDocument } from "../../cli/views/nodes/list-document.js";
 import { nodeList } from "../../cli/views/nodes/node-list.js";
 import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes/workload-listing.js";
 

@@ -1,7 +1,7 @@
 /**
- * Builds the JSON output of `cluster metrics` and `cluster list` (schemas/cluster-metrics.schema.json and
- * schemas/cluster-list.schema.json). An unknown value is null, never 0. Fields can be added without a new
- * schemaVersion, but existing fields must stay and keep their meaning.
+ * Builds the JSON output of `cluster metrics` (schemas/cluster-metrics.schema.json), and the node fields that other
+ * documents share. An unknown value is null, never 0. Fields can be added without a new schemaVersion, but existing
+ * fields must stay and keep their meaning.
  */
 import {
   isTrusted,
@@ -11,35 +11,12 @@ import {
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
 import { valuesOf } from "../../../beacon/records/beacon-codec.js";
-import { workloadName } from "../../../beacon/records/workload-name.js";
 import { figuresOf } from "../../terminal/figures.js";
-import { undefinedToNull, pick } from "../../terminal/printable.js";
-import type { NotRunningWorkloads } from "./workload-listing.js";
+import { undefinedToNull } from "../../terminal/printable.js";
 import { documentHeader } from "./silence.js";
 
 export function metricsDocument(nodes: readonly NodeView[], silent: readonly DependencyOutage[] = []) {
   return { ...documentHeader(silent), nodes: nodes.map(metricsNodeJson) };
-}
-
-export function listDocument(
-  nodes: readonly NodeView[],
-  silent: readonly DependencyOutage[] = [],
-  notRunning?: NotRunningWorkloads,
-) {
-  return {
-    ...documentHeader(silent),
-    nodes: nodes.map(listNodeJson),
-    /** Lists the workloads placed by IBRL that are failed, lost, starting or waiting. It is null if unknown. */
-    notRunning: undefinedToNull(
-      typeof notRunning === "string"
-        ? undefined
-        : notRunning?.map((one) => ({
-            id: one.id,
-            name: one.name ?? one.id,
-            ...pick(one, "status", "node", "sinceMs", "reason", "exitCode", "decisionId"),
-          })),
-    ),
-  };
 }
 
 function metricsNodeJson(view: NodeView) {
@@ -66,20 +43,6 @@ function metricsNodeJson(view: NodeView) {
     /** Holds the raw values of the node's signed beacon. Later releases can add fields. */
     signed: view.beacon === undefined || !isShown(view.trust) ? undefined : valuesOf(view.beacon.record),
   });
-}
-
-function listNodeJson(view: NodeView) {
-  return {
-    ...nodeIdentityJson(view),
-    workloads: undefinedToNull(
-      figuresOf(view).workloads?.map((workload) => ({
-        id: workload.id,
-        /** The display name is the name given by the user, or else the image or command, or else the Nomad job. */
-        name: workloadName(workload),
-        ...pick(workload, "job", "namespace", "taskGroup", "status", "createdAtMs"),
-      })),
-    ),
-  };
 }
 
 export function nodeIdentityJson(view: NodeView) {
