@@ -11,7 +11,7 @@ import { MHZ_PER_CORE, readSpawn } from "../../features/placement/spawn-order.js
 import { UsageError } from "../command/failure.js";
 import { policyFlag } from "../sources/live-decision.js";
 import { loadPolicy } from "../sources/policy-source.js";
-import { withSource } from "../sources/source.js";
+import { withPlacementSource } from "../sources/placement-source.js";
 import { repeatable } from "./flags.js";
 import type { SidecarFlags } from "./sidecar-flags.js";
 
@@ -90,7 +90,9 @@ export async function spawnRequest(
     name: flags.name,
     bandwidth_mbit: flags.bandwidth,
     policy:
-      policy === undefined ? undefined : (await withSource(flags, ({ stored }) => loadPolicy(policy, stored))).bytes,
+      policy === undefined
+        ? undefined
+        : (await withPlacementSource(flags, ({ stored }) => loadPolicy(policy, stored))).bytes,
   });
   return { ...request, image_ref: validateAndGetImageRef(request) };
 }

@@ -18,7 +18,8 @@ import {
   type UsageQuery,
   type UsageStatement,
 } from "../../beacon/proofs/usage-record.js";
-import { readNodes, type Source } from "../sources/source.js";
+import type { PlacementSource } from "../sources/placement-source.js";
+import { readNodes } from "../sources/source.js";
 import { EXPORT_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { SeriesFolder, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
 import { asOwnerOf } from "./host-users.js";
@@ -34,7 +35,10 @@ export interface CheckedStatements {
 }
 
 /** Reads the reports from Consul KV through the source. Rejects with the source's errors. */
-export async function readStatementsFromCluster(source: Source, query: UsageQuery): Promise<CheckedStatements> {
+export async function readStatementsFromCluster(
+  source: PlacementSource,
+  query: UsageQuery,
+): Promise<CheckedStatements> {
   const views = (await readNodes(source)).filter(({ trust, beacon }) => isTrusted(trust) && beacon !== undefined);
   const rotations = views.flatMap((view) => view.rotations ?? []);
   const read: CheckedStatements = { statements: [], rejected: [], rotations };
@@ -62,12 +66,12 @@ export function readStatementsFromStateDir(stateDir: string, query: UsageQuery):
     const { publicKey, rotations } = readOwnIdentity(stateDir);
     const trust = { trusted: new Set([Buffer.from(publicKey).toString("hex")]), rotations };
     const read: CheckedStatements = { statements: [], rejected: [], rotations };
-    const folder = new SeriesFolder(stateDir, TRAFFIC_REPORTS);
-    for (const name of folder.list()) {
+    const series = new SeriesFolder(stateDir, TRAFFIC_REPORTS);
+    for (const name of series.list()) {
       const place = { node: "", periodStartMs: periodStartIn(name) };
       // Only the period is checked, because all reports here belong to this node.
       if (!isAskedFor({ fromMs: query.fromMs, toMs: query.toMs }, place)) continue;
-      const opened = verifyStatement(USAGE, folder.read(name) ?? new Uint8Array());
+      const opened = verifyStatement(USAGE, series.read(name) ?? new Uint8Array());
       acceptOrReject(read, `${stateDir}/usage/${name}`, opened, () => trust);
     }
     return sortStatements(read);

@@ -18,7 +18,7 @@ import { callOptionsFromFlags, type CallerFlags } from "../flags/sidecar-flags.j
 import type { LiveOptions } from "./live-decision.js";
 import { whyChosen } from "../../policy/why.js";
 import { type RawPolicy, loadPolicy } from "./policy-source.js";
-import { type Source, withSource } from "./source.js";
+import { type PlacementSource, withPlacementSource } from "./placement-source.js";
 import { resolveJobFlag } from "./workload-id.js";
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 
@@ -39,7 +39,7 @@ export async function recordDecision(
 ): Promise<{ kept: VerifiedDecision; policy: RawPolicy }> {
   const { askToDecide } = await import("../../features/placement/api/policy-client.js");
   const call = { ...callOptionsFromFlags(options), quiet: true };
-  const policy = await withSource(options, ({ stored }) => loadPolicy(policyRef, stored));
+  const policy = await withPlacementSource(options, ({ stored }) => loadPolicy(policyRef, stored));
   const order = omitUndefined({ policy: policy.bytes, name: policy.name, job: await resolveJobFlag(options) });
   const { name, value } = await askToDecide(order, call);
   const kept = verifyDecisionOrThrow(name, value);
@@ -65,7 +65,7 @@ export interface DecisionWithWorkload {
  */
 export async function findDecision(
   decisionOrWorkload: string,
-  { stored, workloads }: Pick<Source, "stored" | "workloads">,
+  { stored, workloads }: Pick<PlacementSource, "stored" | "workloads">,
   nodes: readonly NodeView[],
 ): Promise<DecisionWithWorkload> {
   if (DECISION_ID_RULE.test(decisionOrWorkload)) {
@@ -91,7 +91,7 @@ export async function findDecision(
  */
 export async function withFoundDecision<T>(
   decisionOrWorkload: string,
-  source: Source,
+  source: PlacementSource,
   nodes: readonly NodeView[],
   use: (found: DecisionWithWorkload, replayed: Replay, signer: NodeView | undefined) => Promise<T> | T,
 ): Promise<T> {
@@ -103,7 +103,7 @@ export async function withFoundDecision<T>(
 
 /** Returns undefined if Nomad is unreachable, because the other lookups may still find the decision. */
 async function workloadStatusIfAvailable(
-  workloads: Source["workloads"],
+  workloads: PlacementSource["workloads"],
   id: string,
 ): Promise<WorkloadStatus | undefined> {
   try {

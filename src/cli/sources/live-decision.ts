@@ -11,7 +11,9 @@ import { servicesIn } from "../../features/placement/choose/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";
-import { readNodes, type Source, withSource } from "./source.js";
+import type { ServiceNodes } from "../../policy/evaluate/candidates.js";
+import { type PlacementSource, withPlacementSource } from "./placement-source.js";
+import { readNodes } from "./source.js";
 import { resolveJobFlag } from "./workload-id.js";
 
 export const policyFlag = {
@@ -39,8 +41,8 @@ export interface LiveOptions extends SourceFlags {
 export interface LiveCluster {
   policies: Policies;
   /** Reads the nodes, and which of them run the services that the policies refer to. */
-  read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; services: Awaited<ReturnType<Source["services"]>> }>;
-  rooms: Source["rooms"];
+  read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; services: ServiceNodes }>;
+  freeCapacity: PlacementSource["freeCapacity"];
 }
 
 /**
@@ -52,7 +54,7 @@ export function withLiveCluster<T>(
   options: LiveOptions,
   use: (live: LiveCluster) => Promise<T>,
 ): Promise<T> {
-  return withSource(options, async (source) => {
+  return withPlacementSource(options, async (source) => {
     const policies: Policies = {};
     let warned = false;
     try {
@@ -62,7 +64,7 @@ export function withLiveCluster<T>(
       const names = servicesIn(policies);
       return await use({
         policies,
-        rooms: source.rooms,
+        freeCapacity: source.freeCapacity,
         read: async (signal) => {
           const [nodes, services] = await Promise.all([
             readNodes(source, signal),
@@ -92,8 +94,8 @@ export async function withLiveDecision<T>(
   options: LiveOptions,
   use: (decision: Decision) => Promise<T> | T,
 ): Promise<T> {
-  return withLiveCluster(policy, options, async ({ policies, read, rooms }) => {
-    const [{ nodes, services }, known, job] = await Promise.all([read(), rooms(), resolveJobFlag(options)]);
+  return withLiveCluster(policy, options, async ({ policies, read, freeCapacity }) => {
+    const [{ nodes, services }, known, job] = await Promise.all([read(), freeCapacity(), resolveJobFlag(options)]);
     const usable = known.filter(({ problem }) => problem === undefined);
     const leftOut = known.flatMap(({ node, problem }) => (problem === undefined ? [] : [{ node, reason: problem }]));
     const input = { nodes, policies, services, nowMs: Date.now(), request: { job } };
@@ -104,7 +106,7 @@ export async function withLiveDecision<T>(
 }
 
 /** Opens the cluster policy given on the command line, or else the sidecar's. Returns undefined if there is none. */
-async function openClusterPolicy(given: string | undefined, source: Source): Promise<Evaluator | undefined> {
+async function openClusterPolicy(given: string | undefined, source: PlacementSource): Promise<Evaluator | undefined> {
   if (given !== undefined) return (await loadPolicy(given, source.stored)).evaluator;
   const document = await source.clusterPolicy();
   if (document === undefined) return undefined;

@@ -3,11 +3,8 @@
  * record itself. Modules are imported only when a source is opened, which keeps `--help` fast.
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Listing } from "../../api/client/client.js";
-import type { NodeRoom, ServiceNodes } from "../../policy/evaluate/candidates.js";
-import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";
-import type { WorkloadStatus } from "../../features/placement/workload-status.js";
+import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { silenceLines } from "../views/nodes/silence.js";
@@ -23,19 +20,8 @@ export interface Source {
    * direct read from Consul fails instead. Rejects with ApiError or ConsulError.
    */
   read(signal: AbortSignal, onProgress: (step: string) => void): Promise<Listing>;
-  /**
-   * Returns Nomad's status of one workload or, without an ID, of all that should be running but are not. Returns
-   * undefined with --consul. Rejects with ApiError, also if Nomad is unreachable.
-   */
-  workloads(id?: string, signal?: AbortSignal): Promise<WorkloadStatus[] | undefined>;
-  /** Returns each node's free capacity. The list is empty with --consul, or if the sidecar cannot reach Nomad. */
-  rooms(): Promise<NodeRoom[]>;
-  /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
-  readonly stored: StoredRecords;
-  /** Returns the nodes that run each of these Consul services. Rejects with ApiError or ConsulError. */
-  services(names: readonly string[]): Promise<ServiceNodes>;
-  /** Returns the sidecar's cluster policy, unverified. It is undefined if there is none, and with --consul. */
-  clusterPolicy(): Promise<StoredDocument | undefined>;
+  /** Lets a feature make its own calls to the same sidecar or Consul agent. */
+  readonly endpoint: { kind: "sidecar"; options: CallOptions } | { kind: "consul"; consul: ConsulConnection };
   close(): void;
 }
 
@@ -58,9 +44,6 @@ export async function readNodes(source: Source, signal?: AbortSignal): Promise<N
   return (await readListing(source, signal)).views;
 }
 
-/** This timeout is short because the nodes can be listed without Nomad if it is slow or down. */
-const NOMAD_TIMEOUT_MS = 3_000;
-
 /**
  * Opens the source, calls `use`, and closes it. The source connects on its first read. Rejects with UsageError, with
  * SettingsError if a CONSUL_* variable is invalid, and with the errors of `use`.
@@ -75,31 +58,19 @@ export async function withSource<T>(flags: SourceFlags, use: (source: Source) =>
 }
 
 async function sidecarSource({ address, tls }: SidecarAddress): Promise<Source> {
-  const [{ listCluster }, { nodeRooms, workloadStatuses }, { askForClusterPolicy, findServices, storedAt }] =
-    await Promise.all([
-      import("../../api/client/client.js"),
-      import("../../features/placement/api/status-client.js"),
-      import("../../features/placement/api/policy-client.js"),
-    ]);
+  const { listCluster } = await import("../../api/client/client.js");
   const sidecar = { address, tls, quiet: true };
   return {
     name: `the sidecar at ${address}`,
     read: (signal) => listCluster({ ...sidecar, signal }),
-    workloads: (id, signal) =>
-      workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS, ...omitUndefined({ signal }) }),
-    rooms: () => nodeRooms({ ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS }).catch(() => []),
-    stored: storedAt(sidecar),
-    services: (names) => findServices(names, sidecar),
-    clusterPolicy: () => askForClusterPolicy(sidecar),
+    endpoint: { kind: "sidecar", options: sidecar },
     close: () => {},
   };
 }
 
 async function consulSource(flags: SourceFlags): Promise<Source> {
-  const [{ readCluster }, { storedIn }, { serviceNodes }, trust, { consul, datacenter }] = await Promise.all([
+  const [{ readCluster }, trust, { consul, datacenter }] = await Promise.all([
     import("./consul-reader.js"),
-    import("../../features/placement/choose/stored-records.js"),
-    import("../../features/placement/choose/service-nodes.js"),
     readerTrustFromFlags(flags),
     openConsul(flags.datacenter),
   ]);
@@ -109,11 +80,7 @@ async function consulSource(flags: SourceFlags): Promise<Source> {
       views: await readCluster(consul, { datacenter, trust, signal, onProgress }),
       silent: [],
     }),
-    workloads: async () => undefined,
-    rooms: async () => [],
-    stored: storedIn(consul),
-    services: (names) => serviceNodes(consul, names),
-    clusterPolicy: async () => undefined,
+    endpoint: { kind: "consul", consul },
     close: () => consul.close(),
   };
 }

@@ -3,7 +3,7 @@ import { WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags } from "../flags/flags.js";
-import { withSource } from "./source.js";
+import { withPlacementSource } from "./placement-source.js";
 
 export const UNKNOWN_NAME_HINT = "A name works while the sidecar answers and Nomad has the job. Otherwise use the ID.";
 
@@ -14,7 +14,7 @@ export const UNKNOWN_NAME_HINT = "A name works while the sidecar answers and Nom
  */
 export async function resolveWorkloadName(name: string, flags: SourceFlags): Promise<string | undefined> {
   if (!WORKLOAD_NAME.test(name)) return undefined;
-  return withSource(flags, async (source) => {
+  return withPlacementSource(flags, async (source) => {
     const listing = await source.read(new AbortController().signal, () => {}).catch(ignoreUnreachable);
     if (listing === undefined) return undefined;
     const all = listing.views.flatMap(({ trust, state }) => (isTrusted(trust) ? (state?.record.workloads ?? []) : []));

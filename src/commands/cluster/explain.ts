@@ -2,7 +2,8 @@ import { Args, Flags } from "@oclif/core";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { readNodes, withSource } from "../../cli/sources/source.js";
+import { withPlacementSource } from "../../cli/sources/placement-source.js";
+import { readNodes } from "../../cli/sources/source.js";
 import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/kept-decision.js";
 
 export default class ClusterExplain extends PlainCommand {
@@ -29,7 +30,7 @@ export default class ClusterExplain extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(ClusterExplain);
-    return withSource(flags, async (source) =>
+    return withPlacementSource(flags, async (source) =>
       withFoundDecision(args.decision, source, await readNodes(source), (found, replayed, signer) => {
         const { kept, workload = null } = found;
         this.log(

@@ -4,6 +4,7 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { failOnFlag, type readingFlags, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
+import { addPlacement } from "../../cli/sources/placement-source.js";
 import { type Columns, layOutTable, type TableOptions, withNotes } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { iso } from "../../cli/terminal/wording.js";
@@ -64,7 +65,7 @@ export default class ClusterFaults extends ReadingCommand {
     return this.present(
       { ...flags, sort: "name" },
       {
-        also: (source) => actions.read(source.stored),
+        also: async (source) => actions.read((await addPlacement(source)).stored),
         check: (nodes) =>
           args.node !== undefined && selectedFaults(nodes, verdictOf({ nodes, silent: [], nowMs: Date.now() })),
         text: (nodes, options) => {

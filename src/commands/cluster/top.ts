@@ -7,6 +7,7 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { failsOn } from "../../cli/command/reading-command.js";
 import { failOnFlag, intervalMs, sourceFlags } from "../../cli/flags/flags.js";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
+import { addPlacement } from "../../cli/sources/placement-source.js";
 import { type Source, withSource } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
 import { invalidKnownDateWarnings } from "../../cli/views/nodes/silence.js";
@@ -42,11 +43,11 @@ export default class ClusterTop extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterTop);
-    const everyMs = intervalMs(flags.interval);
+    const refreshIntervalMs = intervalMs(flags.interval);
     const failOn = flags["fail-on"] ?? (flags.strict ? "bad" : undefined);
     return withSource(flags, async (source) => {
       if (process.stdin.isTTY && process.stdout.isTTY && failOn === undefined && !this.jsonEnabled()) {
-        await untilEnded((signal) => this.#runInteractive(everyMs, source, signal));
+        await untilEnded((signal) => this.#runInteractive(refreshIntervalMs, source, signal));
         return undefined;
       }
       const cluster = await readWithVerdict(source, new AbortController().signal);
@@ -57,7 +58,7 @@ export default class ClusterTop extends PlainCommand {
     });
   }
 
-  async #runInteractive(everyMs: number, source: Source, signal: AbortSignal): Promise<void> {
+  async #runInteractive(refreshIntervalMs: number, source: Source, signal: AbortSignal): Promise<void> {
     const { stdin, stdout } = process;
     const screen = new Screen(stdout);
     const ending = new AbortController();
@@ -85,9 +86,9 @@ export default class ClusterTop extends PlainCommand {
       draw();
     };
     const explain = async (of: string, nodes: ClusterSnapshot["nodes"]): Promise<void> => {
-      const text = await withFoundDecision(of, source, nodes, explanationText).catch(
-        (error: unknown) => failureOf(error, this.ctor).message,
-      );
+      const text = await addPlacement(source)
+        .then((placement) => withFoundDecision(of, placement, nodes, explanationText))
+        .catch((error: unknown) => failureOf(error, this.ctor).message);
       if (top.detail?.of === of) top = { ...top, detail: { of, text } };
       draw();
     };
@@ -105,7 +106,7 @@ export default class ClusterTop extends PlainCommand {
     stdin.on("keypress", onKey);
     try {
       const read = (reading: AbortSignal): Promise<ClusterSnapshot> => readWithVerdict(source, reading);
-      await watch({ intervalMs: everyMs, read, show, failed }, ending.signal);
+      await watch({ intervalMs: refreshIntervalMs, read, show, failed }, ending.signal);
     } finally {
       stdin.off("keypress", onKey);
       stdin.setRawMode(false);

@@ -6,7 +6,7 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { textOptions } from "../../cli/terminal/columns.js";
 import { repeatable, sourceFlags } from "../../cli/flags/flags.js";
 import { parseTimeFlag } from "../../cli/flags/time-flag.js";
-import { withSource } from "../../cli/sources/source.js";
+import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import {
   readStatementsFromFile,
   readStatementsFromStateDir,
@@ -99,7 +99,7 @@ export default class ClusterUsage extends PlainCommand {
         ? readStatementsFromStateDir(flags["state-dir"], query)
         : flags.from !== undefined
           ? await readStatementsFromFile(flags.from, readPublicKeys("--trust", flags.trust ?? []), query)
-          : await withSource(flags, (source) => readStatementsFromCluster(source, query));
+          : await withPlacementSource(flags, (source) => readStatementsFromCluster(source, query));
     const hasTraffic = (workload: string): boolean => usageDocument(read, by, [workload]).rows.length > 0;
     const workloads: string[] = [];
     for (const given of flags.workload ?? []) {

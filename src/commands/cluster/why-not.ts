@@ -7,7 +7,8 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { withFoundDecision } from "../../cli/sources/kept-decision.js";
 import { liveFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { readNodes, withSource } from "../../cli/sources/source.js";
+import { withPlacementSource } from "../../cli/sources/placement-source.js";
+import { readNodes } from "../../cli/sources/source.js";
 import { UsageError } from "../../cli/command/failure.js";
 import type { SourceFlags } from "../../cli/flags/flags.js";
 import { printable } from "../../cli/terminal/printable.js";
@@ -60,7 +61,7 @@ function showStoredDecision(
   options: SourceFlags,
   show: (decision: Decision, passedOver?: readonly PassedOver[]) => Promise<object>,
 ): Promise<object> {
-  return withSource(options, async (source) => {
+  return withPlacementSource(options, async (source) => {
     const nodes = DECISION_ID_RULE.test(id) ? [] : await readNodes(source);
     return withFoundDecision(id, source, nodes, ({ workload }, replayed) => {
       if (replayed.ok && replayed.same) return show(replayed.decision, workload?.passedOver);

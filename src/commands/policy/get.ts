@@ -5,7 +5,7 @@ import { UsageError } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { fetchStoredPolicy } from "../../cli/sources/policy-source.js";
-import { withSource } from "../../cli/sources/source.js";
+import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { LogWriter } from "../../cli/terminal/printable.js";
 import { storedPolicyDocument } from "../../cli/views/work/stored-policies.js";
 
@@ -21,7 +21,7 @@ export default class PolicyGet extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyGet);
-    const { bytes, signed } = await withSource(flags, ({ stored }) => fetchStoredPolicy(args.policy, stored));
+    const { bytes, signed } = await withPlacementSource(flags, ({ stored }) => fetchStoredPolicy(args.policy, stored));
     const isModule = bytes[0] === 0;
     if (flags.output !== undefined) writeNewFile(flags.output, bytes);
     else if (isModule && !this.jsonEnabled())

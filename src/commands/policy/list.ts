@@ -3,7 +3,8 @@ import { verifyStoredPolicy } from "../../policy/stored-policy.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { textOptions } from "../../cli/terminal/columns.js";
-import { readNodes, withSource } from "../../cli/sources/source.js";
+import { withPlacementSource } from "../../cli/sources/placement-source.js";
+import { readNodes } from "../../cli/sources/source.js";
 import { type ListedPolicy, listedPolicyDocument, policyTable } from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyList extends PlainCommand {
@@ -14,7 +15,7 @@ export default class PolicyList extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(PolicyList);
-    return withSource(flags, async (source) => {
+    return withPlacementSource(flags, async (source) => {
       const [documents, nodes] = await Promise.all([source.stored.policies(), readNodes(source)]);
       const trusted = new Map(
         nodes.flatMap(({ name, trust, beacon }) =>

@@ -1,0 +1,74 @@
+/**
+ * Adds the reads that only placement commands need to a Source. They are kept out of source.ts, so that the commands
+ * that show the network do not load placement.
+ */
+import { omitUndefined } from "../../beacon/omit-undefined.js";
+import type { ConsulApi } from "../../agents/consul/api.js";
+import type { CallOptions } from "../../api/client/grpc-call.js";
+import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";
+import type { WorkloadStatus } from "../../features/placement/workload-status.js";
+import type { NodeRoom, ServiceNodes } from "../../policy/evaluate/candidates.js";
+import type { SourceFlags } from "../flags/flags.js";
+import { type Source, withSource } from "./source.js";
+
+/** This timeout is short because the nodes can be listed without Nomad if it is slow or down. */
+const NOMAD_TIMEOUT_MS = 3_000;
+
+export interface PlacementReader {
+  /**
+   * Returns Nomad's status of one workload or, without an ID, of all that should be running but are not. Returns
+   * undefined with --consul. Rejects with ApiError, also if Nomad is unreachable.
+   */
+  workloads(id?: string, signal?: AbortSignal): Promise<WorkloadStatus[] | undefined>;
+  /** Returns each node's free capacity. The list is empty with --consul, or if the sidecar cannot reach Nomad. */
+  freeCapacity(): Promise<NodeRoom[]>;
+  /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
+  readonly stored: StoredRecords;
+  /** Returns the nodes that run each of these Consul services. Rejects with ApiError or ConsulError. */
+  services(names: readonly string[]): Promise<ServiceNodes>;
+  /** Returns the sidecar's cluster policy, unverified. It is undefined if there is none, and with --consul. */
+  clusterPolicy(): Promise<StoredDocument | undefined>;
+}
+
+export interface PlacementSource extends Source, PlacementReader {}
+
+/** Works like withSource, but the source can also read workloads, policies and decisions. */
+export function withPlacementSource<T>(flags: SourceFlags, use: (source: PlacementSource) => Promise<T>): Promise<T> {
+  return withSource(flags, async (source) => use(await addPlacement(source)));
+}
+
+/** Extends a source that is already open. The result shares its connection. */
+export async function addPlacement(source: Source): Promise<PlacementSource> {
+  const { endpoint } = source;
+  const reader = await (endpoint.kind === "sidecar" ? sidecarReader(endpoint.options) : consulReader(endpoint.consul));
+  return { ...source, ...reader };
+}
+
+async function sidecarReader(sidecar: CallOptions): Promise<PlacementReader> {
+  const [{ nodeRooms, workloadStatuses }, { askForClusterPolicy, findServices, storedAt }] = await Promise.all([
+    import("../../features/placement/api/status-client.js"),
+    import("../../features/placement/api/policy-client.js"),
+  ]);
+  return {
+    workloads: (id, signal) =>
+      workloadStatuses(id, { ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS, ...omitUndefined({ signal }) }),
+    freeCapacity: () => nodeRooms({ ...sidecar, timeoutMs: NOMAD_TIMEOUT_MS }).catch(() => []),
+    stored: storedAt(sidecar),
+    services: (names) => findServices(names, sidecar),
+    clusterPolicy: () => askForClusterPolicy(sidecar),
+  };
+}
+
+async function consulReader(consul: ConsulApi): Promise<PlacementReader> {
+  const [{ storedIn }, { serviceNodes }] = await Promise.all([
+    import("../../features/placement/choose/stored-records.js"),
+    import("../../features/placement/choose/service-nodes.js"),
+  ]);
+  return {
+    workloads: async () => undefined,
+    freeCapacity: async () => [],
+    stored: storedIn(consul),
+    services: (names) => serviceNodes(consul, names),
+    clusterPolicy: async () => undefined,
+  };
+}
