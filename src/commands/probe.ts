@@ -184,8 +184,8 @@ export default class Probe extends PlainCommand {
           ? await this.#measure(target, port, run, sidecarUntil(signal))
           : await this.#ping({ ...target, address: await resolveProbeAddress(given.host, family) }, run, signal, key);
       const { summary, unreachable } = measured.findings;
-      const isSilent = !wasAnswered(measured.findings) && summary.sent > 0 && unreachable === undefined;
-      if (isSilent && sizeBytes > baseBytes && !signal.aborted) {
+      const hasNoReply = !wasAnswered(measured.findings) && summary.sent > 0 && unreachable === undefined;
+      if (hasNoReply && sizeBytes > baseBytes && !signal.aborted) {
         const sidecar = measured.target.sidecar === undefined ? undefined : sidecarUntil(signal);
         measured.findings.smallProbesPass = await doSmallProbesPass(measured.target, run, { sidecar, key, signal });
       }

@@ -101,7 +101,7 @@ export function moveState({ from, to, owner, replace }: StateMove): string | und
  */
 export function refuseIfTargetKeyIsPinned(from: string, to: string): void {
   const pinned = asOwnerOf(from, () => readPins(from)).map(({ publicKey }) => publicKey);
-  const [isSourcePinned, isTargetPinned] = [from, to].map((folder) => pinned.includes(readKeyInfo(folder)?.key ?? ""));
+  const [isSourcePinned, isTargetPinned] = [from, to].map((dir) => pinned.includes(readKeyInfo(dir)?.key ?? ""));
   if (isTargetPinned === true && isSourcePinned === false)
     throw new CommandError(
       "other-key",
@@ -113,31 +113,31 @@ export function copyState(from: string, to: string, owner: StateMove["owner"]): 
   for (const entry of STATE_ENTRIES) copyEntry(from, to, entry, owner);
 }
 
-export function removeState(folder: string): void {
-  for (const entry of STATE_ENTRIES) rmSync(join(folder, entry), { recursive: true, force: true });
-  if (readdirSync(folder).length === 0) rmdirSync(folder);
+export function removeState(dir: string): void {
+  for (const entry of STATE_ENTRIES) rmSync(join(dir, entry), { recursive: true, force: true });
+  if (readdirSync(dir).length === 0) rmdirSync(dir);
 }
 
 /** Makes a user the owner of a state directory and its state files. It does nothing unless the process runs as root. */
-export function chownState(folder: string, { uid, gid }: StateMove["owner"]): void {
+export function chownState(dir: string, { uid, gid }: StateMove["owner"]): void {
   if (process.geteuid?.() !== 0) return;
-  chownSync(folder, uid, gid);
-  for (const entry of STATE_ENTRIES) for (const path of pathsUnder(join(folder, entry))) lchownSync(path, uid, gid);
+  chownSync(dir, uid, gid);
+  for (const entry of STATE_ENTRIES) for (const path of pathsUnder(join(dir, entry))) lchownSync(path, uid, gid);
 }
 
 /** Returns the public key (hex), key ID and epoch in a directory, or undefined if it has no key. Throws StateError. */
-export function readKeyInfo(folder: string): { key: string; id: string; epoch: number } | undefined {
-  return asOwnerOf(folder, () => {
-    const identity = readIdentity(folder);
+export function readKeyInfo(dir: string): { key: string; id: string; epoch: number } | undefined {
+  return asOwnerOf(dir, () => {
+    const identity = readIdentity(dir);
     if (identity === null) return undefined;
-    return { key: Buffer.from(identity.publicKey).toString("hex"), id: identity.beaconId, epoch: readEpoch(folder) };
+    return { key: Buffer.from(identity.publicKey).toString("hex"), id: identity.beaconId, epoch: readEpoch(dir) };
   });
 }
 
-function moveStateAside(folder: string, aside: string): void {
+function moveStateAside(dir: string, aside: string): void {
   makeStateFolder(aside);
   for (const entry of STATE_ENTRIES)
-    if (statOf(join(folder, entry)) !== undefined) renameSync(join(folder, entry), join(aside, entry));
+    if (statOf(join(dir, entry)) !== undefined) renameSync(join(dir, entry), join(aside, entry));
 }
 
 /** Copies a file or directory, reading as its owner and writing as the new owner. Symbolic links are refused. */

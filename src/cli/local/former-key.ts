@@ -36,16 +36,16 @@ export async function copyFormerKey(
 
 /** Reads the key files. Returns undefined if the directory lacks this key, is in use, or is not readable. */
 async function readKeyFilesIfUnlocked(
-  folder: string,
+  dir: string,
   publicKey: string,
 ): Promise<{ epoch: number; files: [string, string | null][] } | undefined> {
-  const lock = new FolderLock(folder);
+  const lock = new FolderLock(dir);
   try {
-    const found = readKeyInfo(folder);
+    const found = readKeyInfo(dir);
     if (found?.key !== publicKey) return undefined;
     await lock.take();
-    const read = (file: string): [string, string | null] => [file, readPrivate(join(folder, file))];
-    return { epoch: found.epoch, files: asOwnerOf(folder, () => [ROTATIONS_FILE, IDENTITY_FILE].map(read)) };
+    const read = (file: string): [string, string | null] => [file, readPrivate(join(dir, file))];
+    return { epoch: found.epoch, files: asOwnerOf(dir, () => [ROTATIONS_FILE, IDENTITY_FILE].map(read)) };
   } catch {
     return undefined;
   } finally {

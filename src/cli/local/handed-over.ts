@@ -22,7 +22,7 @@ const HANDOVER_POLL_INTERVAL_MS = 5_000;
 /** Creates the handover directory for this key (lower-case hex) and removes other empty ones. Throws StateError. */
 export function awaitKey(stateDir: string, publicKey: string | undefined): void {
   const wanted = publicKey && join(stateDir, HANDOVER_DIR_PREFIX + publicKey.slice(0, 16));
-  for (const folder of handoverDirs(stateDir)) if (folder !== wanted && namesIn(folder).length === 0) rmdirSync(folder);
+  for (const dir of handoverDirs(stateDir)) if (dir !== wanted && namesIn(dir).length === 0) rmdirSync(dir);
   if (wanted !== undefined) makeStateFolder(wanted);
 }
 
@@ -31,11 +31,11 @@ export function awaitKey(stateDir: string, publicKey: string | undefined): void 
  * is not waiting for this key. Throws like moveState.
  */
 export function handOver(from: string, to: string): number | undefined {
-  const folder = join(to, `${HANDOVER_DIR_PREFIX}${readKeyInfo(from)?.id}`);
-  const owner = lstatSync(folder, { throwIfNoEntry: false });
+  const dir = join(to, `${HANDOVER_DIR_PREFIX}${readKeyInfo(from)?.id}`);
+  const owner = lstatSync(dir, { throwIfNoEntry: false });
   if (owner === undefined) return undefined;
   refuseIfTargetKeyIsPinned(from, to);
-  copyState(from, folder, owner);
+  copyState(from, dir, owner);
   removeState(from);
   return owner.uid;
 }
@@ -46,7 +46,7 @@ export async function withHandedOver(
   signal: AbortSignal,
   run: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const arrived = () => handoverDirs(stateDir).find((folder) => existsSync(join(folder, IDENTITY_FILE)));
+  const arrived = () => handoverDirs(stateDir).find((dir) => existsSync(join(dir, IDENTITY_FILE)));
   while (!signal.aborted) {
     const lock = new FolderLock(stateDir);
     try {

@@ -36,7 +36,7 @@ export function hostFolder(
   const all = new Set([...places, ...sudoCallerStateDirs(env)]);
   const token = env["IBRL_API_TOKEN_FILE"];
   const fallback = token && hasState(dirname(token), [IDENTITY_FILE]) ? dirname(token) : places[0];
-  const [path = fallback, ...others] = [...all].filter((folder) => hasState(folder));
+  const [path = fallback, ...others] = [...all].filter((dir) => hasState(dir));
   return {
     path,
     hasState: hasState(path),
@@ -56,8 +56,8 @@ export function serviceStateDir(given: string | undefined): string {
 
 /** Returns the state directories of manual runs: the sudo caller's if it has a key, or else those of all users. */
 export function manualRunStateDirs(service: string): string[] {
-  const used = (folders: string[]): string[] =>
-    [...new Set(folders)].filter((folder) => folder !== service && hasState(folder, [IDENTITY_FILE]));
+  const used = (dirs: string[]): string[] =>
+    [...new Set(dirs)].filter((dir) => dir !== service && hasState(dir, [IDENTITY_FILE]));
   const callers = used(sudoCallerStateDirs(process.env));
   return callers.length > 0 ? callers : used(hostUsers().map(defaultStateDirOf));
 }
@@ -81,10 +81,10 @@ function defaultStateDirOf({ home }: HostUser): string {
 }
 
 /** Returns true if one of the files exists, or if permissions prevent checking. */
-export function hasState(folder: string, files = [IDENTITY_FILE, PIN_FILE]): boolean {
+export function hasState(dir: string, files = [IDENTITY_FILE, PIN_FILE]): boolean {
   return files.some((file) => {
     try {
-      return statSync(join(folder, file), { throwIfNoEntry: false }) !== undefined;
+      return statSync(join(dir, file), { throwIfNoEntry: false }) !== undefined;
     } catch (error) {
       return (error as NodeJS.ErrnoException).code === "EACCES";
     }

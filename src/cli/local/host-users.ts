@@ -39,12 +39,12 @@ export function userName(uid: number): string {
  * as for the sidecar, gives new files the right owner, and stops symbolic links from reaching files that the owner
  * cannot access. Throws StateError if the directory cannot be opened.
  */
-export function asOwnerOf<T>(folder: string, act: () => T): T {
-  const owner = statOf(join(folder, IDENTITY_FILE)) ?? statOf(folder);
+export function asOwnerOf<T>(dir: string, act: () => T): T {
+  const owner = statOf(join(dir, IDENTITY_FILE)) ?? statOf(dir);
   if (owner === undefined) return act();
   const isRoot = process.geteuid?.() === 0;
   return asUser(owner, () => {
-    assertCanOpen(folder, owner, isRoot);
+    assertCanOpen(dir, owner, isRoot);
     return act();
   });
 }
@@ -63,15 +63,15 @@ export function asUser<T>({ uid, gid }: { uid: number; gid: number }, act: () =>
   }
 }
 
-function assertCanOpen(folder: string, { uid }: Stats, isRoot: boolean): void {
+function assertCanOpen(dir: string, { uid }: Stats, isRoot: boolean): void {
   try {
-    readdirSync(folder);
+    readdirSync(dir);
   } catch (error) {
     // The caller's own access will report any other error.
     if ((error as NodeJS.ErrnoException).code !== "EACCES") return;
     const found = `belongs to ${userName(uid)}${isRoot ? ", who cannot get there" : ""}`;
     const fix = isRoot ? "Let that user pass the directories above it (mode 0711)." : "Use sudo.";
-    throw new StateError("unreadable", folder, found, fix, { cause: error });
+    throw new StateError("unreadable", dir, found, fix, { cause: error });
   }
 }
 

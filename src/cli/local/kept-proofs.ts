@@ -23,12 +23,12 @@ export interface StoredRunLog {
  * stderr. Throws StateError or CommandError if all logs are damaged, or one whose allocation ID begins with `needed`.
  */
 export function keptProofs(stateDir: string, needed?: string): StoredRunLog[] {
-  const folder = new SeriesFolder(stateDir, RUN_LOGS);
+  const series = new SeriesFolder(stateDir, RUN_LOGS);
   const damaged: Error[] = [];
-  const allocations = folder.list().sort();
+  const allocations = series.list().sort();
   const kept = allocations.flatMap((allocation) => {
     try {
-      return readRunLog(folder, allocation) ?? [];
+      return readRunLog(series, allocation) ?? [];
     } catch (error) {
       const isDamage = error instanceof CommandError || (error instanceof StateError && error.code === "content");
       if (!isDamage || (needed !== undefined && allocation.startsWith(needed))) throw error;
@@ -41,8 +41,8 @@ export function keptProofs(stateDir: string, needed?: string): StoredRunLog[] {
   return kept;
 }
 
-function readRunLog(folder: SeriesFolder<RunLog>, allocation: string): StoredRunLog | undefined {
-  const { segments = [], beacons = [], decision } = folder.read(allocation) ?? {};
+function readRunLog(series: SeriesFolder<RunLog>, allocation: string): StoredRunLog | undefined {
+  const { segments = [], beacons = [], decision } = series.read(allocation) ?? {};
   const last = segments.at(-1);
   if (last === undefined) return undefined;
   const opened = verifyStatement(PROOF, last);

@@ -14,9 +14,9 @@ import { noIdentityError } from "./state-folder.js";
  */
 export function pinFolder(given: string | undefined, onlyHere = false): HostFolder {
   if (given !== undefined && !existsSync(given)) throw new UsageError(`--state-dir: ${given} does not exist`);
-  const folder = hostFolder(given);
-  if (onlyHere && !folder.hasState) throw noIdentityError(folder.path);
-  return folder;
+  const stateDir = hostFolder(given);
+  if (onlyHere && !stateDir.hasState) throw noIdentityError(stateDir.path);
+  return stateDir;
 }
 
 /** Describes the change to this host's pins. It is null if the host has no sidecar state. */
@@ -32,18 +32,18 @@ export type LocalPinChange = {
  * is returned in the result, so that the command can report both outcomes. Otherwise it is thrown.
  */
 export function changeLocalPin(
-  folder: HostFolder,
+  stateDir: HostFolder,
   at: { node: string; datacenter: string },
   pin: Pin | undefined,
   kvChanged: boolean,
 ): LocalPinChange {
-  if (!folder.hasState) return null;
+  if (!stateDir.hasState) return null;
   let before: string | null = null;
   const change = (): void => {
-    before = asOwnerOf(folder.path, () => writePin(folder, at, pin)) ?? null;
+    before = asOwnerOf(stateDir.path, () => writePin(stateDir, at, pin)) ?? null;
   };
   const error = kvChanged ? catchStateError(change) : (change(), null);
-  return { folder: folder.path, before, error };
+  return { folder: stateDir.path, before, error };
 }
 
 /** Runs `write` and returns the message of its StateError, or null on success. Other errors are thrown. */
@@ -59,12 +59,12 @@ export function catchStateError(write: () => void): string | null {
 
 /** Returns the previously pinned key. A running sidecar picks up the change within a second. Throws StateError. */
 function writePin(
-  folder: HostFolder,
+  stateDir: HostFolder,
   at: { node: string; datacenter: string },
   pin: Pin | undefined,
 ): string | undefined {
-  const pins = readPins(folder.path);
+  const pins = readPins(stateDir.path);
   const isAt = (each: Pin): boolean => each.node === at.node && each.datacenter === at.datacenter;
-  writePins(folder.path, [...pins.filter((each) => !isAt(each)), ...(pin === undefined ? [] : [pin])]);
+  writePins(stateDir.path, [...pins.filter((each) => !isAt(each)), ...(pin === undefined ? [] : [pin])]);
   return pins.find(isAt)?.publicKey;
 }

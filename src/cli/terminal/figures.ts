@@ -14,7 +14,7 @@ export function figuresOf(view: NodeView) {
   const [record, state] = [beacon?.record, seen.state?.record];
   const { source, ...network } = networkOf(seen);
   const latencySource: LatencySource = source === "estimated" ? "estimated" : "measured";
-  const isOwn = source === "own" && Object.keys(network).length > 0;
+  const isSelfReported = source === "own" && Object.keys(network).length > 0;
   const bandwidth = bandwidthOf(seen);
   const limitKbit = bandwidthKbit(bandwidth);
   const limitSource = capacity === undefined ? ("declared" as const) : ("measured" as const);
@@ -25,7 +25,7 @@ export function figuresOf(view: NodeView) {
     latencyMs: divideIfKnown(network.latencyUs, 1_000),
     latencySource: network.latencyUs === undefined ? undefined : latencySource,
     /** Says who measured latency, jitter and loss: other nodes, only the node itself, or nobody (undefined). */
-    measuredBy: source === "links" ? ("others" as const) : isOwn ? ("itself" as const) : undefined,
+    measuredBy: source === "links" ? ("others" as const) : isSelfReported ? ("itself" as const) : undefined,
     jitterMs: divideIfKnown(network.jitterUs, 1_000),
     /** The ratio ranges from 0 to 1. */
     lossRatio: network.lossRatio,

@@ -48,9 +48,9 @@ export class Screen {
   #paint(): void {
     if (this.#frame === undefined) return;
     const lines = this.#frame().split("\n");
-    const room = Math.max(2, this.terminal.rows);
-    const over = lines.length - room;
-    const shown = over > 0 ? [...lines.slice(0, room - 1), `… ${over + 1} more lines`] : lines;
+    const maxLines = Math.max(2, this.terminal.rows);
+    const over = lines.length - maxLines;
+    const shown = over > 0 ? [...lines.slice(0, maxLines - 1), `… ${over + 1} more lines`] : lines;
     this.terminal.write(`${CURSOR_HOME}${shown.map((line) => `${line}${CLEAR_LINE}`).join("\n")}${CLEAR_BELOW}`);
   }
 }

@@ -41,7 +41,7 @@ export default class ClusterRoute extends PlainCommand {
       args: { service },
       flags,
     } = await this.parse(ClusterRoute);
-    const everyMs = intervalMs(flags.interval);
+    const refreshIntervalMs = intervalMs(flags.interval);
     const live = await openInstances(service, flags.datacenter);
     try {
       return await withLiveCluster(flags.policy, flags, async ({ policies, read }) => {
@@ -49,7 +49,7 @@ export default class ClusterRoute extends PlainCommand {
           const [{ nodes, services }, instances] = await Promise.all([read(signal), live.read(signal)]);
           return route(instances, { nodes, policies, services, nowMs: Date.now() });
         };
-        if (flags.watch) return this.#watch(service, everyMs, current, live.waitForChange);
+        if (flags.watch) return this.#watch(service, refreshIntervalMs, current, live.waitForChange);
         const found = await current();
         if (found.decision.table.size === 0)
           throw new CommandError("no-instance", `service ${JSON.stringify(service)} has no live instance`);

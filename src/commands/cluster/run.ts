@@ -82,12 +82,12 @@ export default class ClusterRun extends WorkloadCommand {
       let finalStatus: WorkloadStatus | undefined;
       try {
         const now = await client.status(id, timeoutMs);
-        const answeredMs = performance.now();
+        const respondedAtMs = performance.now();
         if (now === undefined) throw new WorkloadGoneError(`Nomad does not have ${id} any more`);
-        failedSinceMs = now.status === "failed" ? Math.min(failedSinceMs, answeredMs) : Infinity;
+        failedSinceMs = now.status === "failed" ? Math.min(failedSinceMs, respondedAtMs) : Infinity;
         // A failure without an exit code means that the program could not start, and another node may still be tried.
         const hasFailed =
-          now.status === "failed" && (now.exitCode !== undefined || answeredMs - failedSinceMs > RETRY_TIMEOUT_MS);
+          now.status === "failed" && (now.exitCode !== undefined || respondedAtMs - failedSinceMs > RETRY_TIMEOUT_MS);
         const isOver = now.status === "ended" || now.status === "stopped" || hasFailed;
         // While the program runs, a successful status call resets the timeout, so its log is retried indefinitely.
         if (isOver) finalStatus = now;

@@ -133,7 +133,7 @@ export function topDocument({ silent, verdict, nowMs }: ClusterSnapshot) {
 export function topFrame(
   top: TopState,
   cluster: ClusterSnapshot,
-  { columns, rows: room, color }: { columns: number; rows: number; color: boolean },
+  { columns, rows: height, color }: { columns: number; rows: number; color: boolean },
 ): string {
   const inverted = (text: string): string => (color ? `\u001b[7m${text}\u001b[0m` : text);
   const head = [
@@ -144,7 +144,7 @@ export function topFrame(
     top.isTyping || top.filter !== "" ? `Filter: ${top.filter}${top.isTyping ? "▏" : ""}` : "",
   ].map((line) => fitToWidth(line, columns));
   const keys = fitToWidth("↑↓ select  Enter why  Tab next  s sort  / filter  Esc back  q quit", columns);
-  const left = room - head.length - 1;
+  const left = height - head.length - 1;
   const body =
     top.detail === undefined
       ? visibleTableLines(top, cluster, columns, left, inverted)
@@ -156,13 +156,13 @@ function visibleTableLines(
   top: TopState,
   cluster: ClusterSnapshot,
   columns: number,
-  room: number,
+  height: number,
   inverted: (text: string) => string,
 ): string[] {
   const { heading, rows, notes } = tabContent(top, cluster, columns);
   if (rows.length === 0) return [heading, "Nothing to show."];
   // The list scrolls so that the selected row stays visible.
-  const visible = Math.max(1, room - 1 - notes.length);
+  const visible = Math.max(1, height - 1 - notes.length);
   const first = Math.max(0, Math.min(top.selected - visible + 1, rows.length - visible));
   const shown = rows.map(({ line }, i) => (i === top.selected ? inverted(padTo(line, columns)) : line));
   return [heading, ...shown.slice(first, first + visible), ...notes];
@@ -171,8 +171,8 @@ function visibleTableLines(
 /** Returns the tab's filtered rows. The filter also matches columns that the terminal is too narrow to show. */
 function tabContent({ tab, sort, filter }: TopState, cluster: ClusterSnapshot, columns = UNLIMITED_WIDTH) {
   const { ids, text }: Tab = TABS[tab];
-  const linesAt = (room: number): string[] =>
-    text(cluster, { columns: room, color: false, verdict: cluster.verdict }, sort).split("\n");
+  const linesAt = (width: number): string[] =>
+    text(cluster, { columns: width, color: false, verdict: cluster.verdict }, sort).split("\n");
   const [heading = "", ...lines] = linesAt(columns);
   const wide = columns === UNLIMITED_WIDTH ? lines : linesAt(UNLIMITED_WIDTH).slice(1);
   const words = filter.toLowerCase().split(/\s+/);

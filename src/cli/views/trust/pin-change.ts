@@ -17,7 +17,7 @@ export interface PinChangeDocument {
 }
 
 /** Renders the change without a trailing newline. */
-export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDocument, folder: HostFolder): string {
+export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDocument, stateDir: HostFolder): string {
   const was = (before: string | null): string => (before === null ? "" : `, was ${before}`);
   const [set, which, more] =
     publicKey === null
@@ -27,7 +27,7 @@ export function pinChange({ node, datacenter, publicKey, kv, host }: PinChangeDo
     `${node} in ${datacenter}: expected key ${set}`,
     kv && `  KV: ${kv.change}${was(kv.before)}`,
     host === null
-      ? `  This host: ${folder.path} has no keys. If the sidecar uses another directory, add --state-dir.`
+      ? `  This host: ${stateDir.path} has no keys. If the sidecar uses another directory, add --state-dir.`
       : host.error !== null
         ? `  This host: not changed. ${host.error} Then repeat the command with --only-here.`
         : `  This host: changed in ${host.folder}${was(host.before)}. A running sidecar reads it within a second.`,
