@@ -1,7 +1,4 @@
-/**
- * The nodes that spawn and failover try for a job: which ones, in which order, what is said of the others, and what stays
- * reserved.
- */
+/** Tests which nodes spawn and failover try for a job, why they reject others, and what stays reserved. */
 import type { Logger } from "pino";
 import { type JobDocument, NomadError, type NomadJob, type NomadJobs } from "../../../../src/agents/nomad/api.js";
 import type { PassedOver } from "../../../../src/agents/nomad/job-meta.js";
@@ -12,13 +9,15 @@ import { someParts } from "../../../harness/selection.js";
 
 const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };
 let done: string[];
-/** Where the job is in Nomad. */
+/** The job has this modify index in Nomad. */
 let index: number;
 let rejected: PassedOver[];
 let register: () => Promise<number>;
 
 beforeEach(() => {
-  [done, index, rejected] = [[], 7, []];
+  done = [];
+  index = 7;
+  rejected = [];
   register = async () => 8;
 });
 
@@ -65,7 +64,7 @@ const job: Omit<JobToPlace, "rejected"> = {
 const documentFor = ({ node }: NodeChoice): JobDocument => ({ ID: `on ${node.name}` });
 const put = (choice: NodeChoice) => placement.register(choice, documentFor(choice), 7, budget);
 
-/** `start`: undefined if the job runs on the node, or why not. */
+/** Places the job. `start` resolves with undefined if the job runs on the node, and otherwise with the reason. */
 async function place(start: (choice: NodeChoice) => Promise<string | undefined>, more: Partial<JobToPlace> = {}) {
   const wanted = { ...job, rejected, ...more };
   for await (const choice of placement.choices(wanted, budget)) {
@@ -77,83 +76,85 @@ async function place(start: (choice: NodeChoice) => Promise<string | undefined>,
   return undefined;
 }
 
-test("the first node that passes every check and starts the job has it; the others are named with their reason", async () => {
-  const indexes: (number | undefined)[] = [];
-  const start = async (choice: NodeChoice) => {
-    indexes.push(await put(choice));
-    return choice.node.name === "d" ? "it failed there" : undefined;
-  };
-  expect(await place(start)).toBe("e");
-  expect(indexes).toEqual([8, 8]);
-  expect(rejected).toEqual([
-    { node: "a", reason: "it is down" },
-    { node: "b", reason: "nothing would stop it there" },
-    { node: "c", reason: "memory exhausted" },
-    { node: "d", reason: "it failed there" },
-  ]);
-  expect(done).toEqual([
-    "check a",
-    "check b",
-    "check c",
-    "plan on c",
-    "check d",
-    "plan on d",
-    "keep",
-    "register on d",
-    "check e",
-    "plan on e",
-    "keep",
-    "register on e",
-  ]);
-});
+describe("JobPlacement", () => {
+  test("takes the first node that passes every check and starts the job, and lists the others with their reasons", async () => {
+    const indexes: (number | undefined)[] = [];
+    const start = async (choice: NodeChoice) => {
+      indexes.push(await put(choice));
+      return choice.node.name === "d" ? "it failed there" : undefined;
+    };
+    expect(await place(start)).toBe("e");
+    expect(indexes).toEqual([8, 8]);
+    expect(rejected).toEqual([
+      { node: "a", reason: "it is down" },
+      { node: "b", reason: "nothing would stop it there" },
+      { node: "c", reason: "memory exhausted" },
+      { node: "d", reason: "it failed there" },
+    ]);
+    expect(done).toEqual([
+      "check a",
+      "check b",
+      "check c",
+      "plan on c",
+      "check d",
+      "plan on d",
+      "keep",
+      "register on d",
+      "check e",
+      "plan on e",
+      "keep",
+      "register on e",
+    ]);
+  });
 
-test("if a second copy may run, it does not matter whether the client can stop one", async () => {
-  expect(await place(async () => undefined)).toBe("d");
-  rejected = [];
-  expect(await place(async () => undefined, { allowOverlap: true })).toBe("b");
-});
+  test("accepts a client that cannot stop the workload if overlap is allowed", async () => {
+    expect(await place(async () => undefined)).toBe("d");
+    rejected = [];
+    expect(await place(async () => undefined, { allowOverlap: true })).toBe("b");
+  });
 
-test("no node is left, or enough were tried: nothing stays reserved", async () => {
-  expect(await place(async () => "no")).toBeUndefined();
-  expect(rejected).toHaveLength(5);
-  expect(done.at(-1)).toBe("release web");
-  rejected = [];
-  expect(await place(async () => "no", { dryRun: true, maxNodes: 3 })).toBeUndefined();
-  expect(rejected).toHaveLength(3);
-  expect(done.filter((what) => what.startsWith("release"))).toHaveLength(1);
-});
+  test("releases the reservation if no node is left or enough nodes were tried", async () => {
+    expect(await place(async () => "no")).toBeUndefined();
+    expect(rejected).toHaveLength(5);
+    expect(done.at(-1)).toBe("release web");
+    rejected = [];
+    expect(await place(async () => "no", { dryRun: true, maxNodes: 3 })).toBeUndefined();
+    expect(rejected).toHaveLength(3);
+    expect(done.filter((what) => what.startsWith("release"))).toHaveLength(1);
+  });
 
-test.each<[string, (choice: NodeChoice) => Promise<undefined>, string | undefined]>([
-  ["the caller went away before it was registered", () => Promise.reject(new Error("aborted")), "release web"],
-  [
-    "Nomad did not take it",
-    (choice) => {
-      register = () => Promise.reject(new NomadError("unreachable", "register", "no answer"));
-      return put(choice).then(() => undefined);
-    },
-    "release web",
-  ],
-  [
-    "the caller went away while it started",
-    (choice) => put(choice).then(() => Promise.reject(new Error("aborted"))),
-    undefined,
-  ],
-])("%s: only what Nomad has stays reserved", async (_, start, last) => {
-  await expect(place(start)).rejects.toThrow();
-  expect(done.filter((what) => what.startsWith("release")).at(-1)).toBe(last);
-});
+  test.each<[string, (choice: NodeChoice) => Promise<undefined>, string | undefined]>([
+    ["the caller went away before it was registered", () => Promise.reject(new Error("aborted")), "release web"],
+    [
+      "Nomad did not take it",
+      (choice) => {
+        register = () => Promise.reject(new NomadError("unreachable", "register", "no answer"));
+        return put(choice).then(() => undefined);
+      },
+      "release web",
+    ],
+    [
+      "the caller went away while it started",
+      (choice) => put(choice).then(() => Promise.reject(new Error("aborted"))),
+      undefined,
+    ],
+  ])("keeps the reservation only if Nomad has the job, when %s", async (_, start, last) => {
+    await expect(place(start)).rejects.toThrow();
+    expect(done.filter((what) => what.startsWith("release")).at(-1)).toBe(last);
+  });
 
-test.each<[string, () => void, string]>([
-  ["has changed since it was read", () => (index = 9), "keep"],
-  [
-    "changes while it is written",
-    () => (register = () => Promise.reject(new NomadError("conflict", "register", "index"))),
-    "register on d",
-  ],
-])("a job that %s is not written over", async (_, arrange, last) => {
-  arrange();
-  let written: number | undefined = 0;
-  await place(async (choice) => void (written = await put(choice)));
-  expect(written).toBeUndefined();
-  expect(done.slice(-2)).toEqual([last, "release web"]);
+  test.each<[string, () => void, string]>([
+    ["has changed since it was read", () => (index = 9), "keep"],
+    [
+      "changes while it is written",
+      () => (register = () => Promise.reject(new NomadError("conflict", "register", "index"))),
+      "register on d",
+    ],
+  ])("does not overwrite a job that %s", async (_, arrange, last) => {
+    arrange();
+    let written: number | undefined = 0;
+    await place(async (choice) => void (written = await put(choice)));
+    expect(written).toBeUndefined();
+    expect(done.slice(-2)).toEqual([last, "release web"]);
+  });
 });

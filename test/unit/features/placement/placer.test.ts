@@ -1,6 +1,6 @@
 /**
- * A spawn from the order to the job that runs: what it reads, which node it takes, and what its caller is told. Nomad is
- * in memory here. test/integration/workloads.test.ts has the same on a real one.
+ * Tests a spawn from the request to the running job, against an in-memory Nomad. test/integration/workloads.test.ts
+ * covers the same with a real Nomad.
  */
 import type { Logger } from "pino";
 import { readMeta } from "../../../../src/agents/nomad/job-meta.js";
@@ -16,7 +16,7 @@ import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { selectionIn, someParts } from "../../../harness/selection.js";
 
-/** The first is the cheapest. */
+/** node-1 is the cheapest node. */
 const NODES = [1, 2, 3].map((key) =>
   fullView({
     name: `node-${String(key)}`,
@@ -42,16 +42,20 @@ const JOB = jobIdOf("web");
 
 let job: { index: number; document: JobDocument; stopped: boolean } | undefined;
 let allocations: JobAllocation[];
-/** By client: why Nomad's plan refuses it, and how the program ends there. */
+/** These maps say, by client ID, why Nomad's plan refuses the client and how the program exits there. */
 let refuses: Record<string, string>;
 let ends: Record<string, TaskEvent>;
-/** Called before a registration. */
+/** The fake lock calls this before each registration. */
 let meanwhile: () => void;
 let placer: Placer;
 let budget: Budget;
 
 beforeEach(() => {
-  [job, allocations, refuses, ends, meanwhile] = [undefined, [], {}, {}, () => {}];
+  job = undefined;
+  allocations = [];
+  refuses = {};
+  ends = {};
+  meanwhile = () => {};
   let nowMs = NOW_MS;
   const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
   budget = { signal: new AbortController().signal, leftMs: () => NOW_MS + 60_000 - nowMs };
@@ -113,7 +117,7 @@ beforeEach(() => {
 const clientOf = (document: JobDocument): string =>
   (document["Constraints"] as { RTarget: string }[])[0]?.RTarget ?? "";
 
-/** Nomad starts it at once. */
+/** Registers the job and starts its allocation at once. */
 function run(document: JobDocument): number {
   const nodeId = clientOf(document);
   const end = ends[nodeId];
@@ -136,85 +140,91 @@ const spawn = (more: RawSpawn = {}) =>
   );
 const metaNow = () => readMeta(new Map(Object.entries((job?.document["Meta"] ?? {}) as Record<string, string>)));
 
-test("the best node that Nomad's plan takes has the job; the answer says which, why, and what was passed over", async () => {
-  refuses["client-1"] = "memory exhausted";
-  const passedOver = [{ node: "node-1", reason: "memory exhausted" }];
-  const answer = await spawn();
-  expect(answer).toMatchObject({
-    id: JOB,
-    requestId: "web",
-    node: "node-2",
-    status: "running",
-    allocationId: "allocation-1",
-    passedOver,
-    policyWarnings: [],
-    decision: { order: [{ node: "node-1", place: 1 }, { node: "node-2" }, { node: "node-3" }] },
+describe("Placer.spawn", () => {
+  test("places the job on the best node that Nomad's plan accepts, and reports the decision and the rejected nodes", async () => {
+    refuses["client-1"] = "memory exhausted";
+    const passedOver = [{ node: "node-1", reason: "memory exhausted" }];
+    const answer = await spawn();
+    expect(answer).toMatchObject({
+      id: JOB,
+      requestId: "web",
+      node: "node-2",
+      status: "running",
+      allocationId: "allocation-1",
+      passedOver,
+      policyWarnings: [],
+      decision: { order: [{ node: "node-1", place: 1 }, { node: "node-2" }, { node: "node-3" }] },
+    });
+    expect(metaNow()).toMatchObject({
+      source: { requestId: "web", decisionId: answer.decisionId, generation: 1, memoryMb: 64 },
+      placed: { node: "node-2", moves: 0, passedOver },
+      policy: ORDER.policy,
+    });
+    expect(metaNow()).not.toHaveProperty("batch");
   });
-  expect(metaNow()).toMatchObject({
-    source: { requestId: "web", decisionId: answer.decisionId, generation: 1, memoryMb: 64 },
-    placed: { node: "node-2", moves: 0, passedOver },
-    policy: ORDER.policy,
+
+  test("returns the same workload for a repeated request, and a conflict if the request differs or the job was stopped", async () => {
+    const first = await spawn();
+    expect(await spawn()).toMatchObject({ id: JOB, node: "node-1", allocationId: first.allocationId });
+    expect(job?.index).toBe(1);
+    await expect(spawn({ memory: 65 })).rejects.toMatchObject({ code: "conflict" });
+    if (job !== undefined) job.stopped = true;
+    await expect(spawn()).rejects.toMatchObject({
+      code: "conflict",
+      message: expect.stringContaining("was stopped") as string,
+    });
   });
-  expect(metaNow()).not.toHaveProperty("batch");
-});
 
-test("sent again, it is the same workload; as another order it is refused; stopped, it stays stopped", async () => {
-  const first = await spawn();
-  expect(await spawn()).toMatchObject({ id: JOB, node: "node-1", allocationId: first.allocationId });
-  expect(job?.index).toBe(1);
-  await expect(spawn({ memory: 65 })).rejects.toMatchObject({ code: "conflict" });
-  if (job !== undefined) job.stopped = true;
-  await expect(spawn()).rejects.toMatchObject({
-    code: "conflict",
-    message: expect.stringContaining("was stopped") as string,
+  test("reports the other sidecar's result if that sidecar registers the same request first", async () => {
+    let other: JobDocument | undefined;
+    await spawn();
+    [other, job, allocations] = [job?.document, undefined, []];
+    meanwhile = () => {
+      if (job === undefined && other !== undefined) run(other);
+    };
+    expect(await spawn()).toMatchObject({ node: "node-1", status: "running", allocationId: "allocation-1" });
+    expect(allocations).toHaveLength(1);
   });
-});
 
-test("another sidecar registers the same request in between: the answer is what became of that", async () => {
-  let other: JobDocument | undefined;
-  await spawn();
-  [other, job, allocations] = [job?.document, undefined, []];
-  meanwhile = () => {
-    if (job === undefined && other !== undefined) run(other);
-  };
-  expect(await spawn()).toMatchObject({ node: "node-1", status: "running", allocationId: "allocation-1" });
-  expect(allocations).toHaveLength(1);
-});
-
-test("where it fails to start, the next node gets it; a program that ends well is no service, and nothing is left of it", async () => {
-  ends["client-1"] = { type: "Driver Failure", message: "no such file", atNs: 1 };
-  expect(await spawn()).toMatchObject({
-    node: "node-2",
-    passedOver: [{ node: "node-1", reason: "task main: Driver Failure: no such file" }],
+  test("tries the next node after a start failure, and purges a service that exits with code 0", async () => {
+    ends["client-1"] = { type: "Driver Failure", message: "no such file", atNs: 1 };
+    expect(await spawn()).toMatchObject({
+      node: "node-2",
+      passedOver: [{ node: "node-1", reason: "task main: Driver Failure: no such file" }],
+    });
+    expect(metaNow()?.source.generation).toBe(2);
+    ends["client-2"] = { type: "Terminated", message: "", atNs: 1, exitCode: 0 };
+    [job, allocations] = [undefined, []];
+    await expect(spawn()).rejects.toMatchObject({
+      code: "nobody-runs-it",
+      message: expect.stringContaining("its program ends at once") as string,
+    });
+    expect(job).toBeUndefined();
   });
-  expect(metaNow()?.source.generation).toBe(2);
-  ends["client-2"] = { type: "Terminated", message: "", atNs: 1, exitCode: 0 };
-  [job, allocations] = [undefined, []];
-  await expect(spawn()).rejects.toMatchObject({
-    code: "nobody-runs-it",
-    message: expect.stringContaining("its program ends at once") as string,
+
+  test("returns the decision and the plan of a dry run, and registers nothing", async () => {
+    expect(await spawn({ dry_run: true })).toMatchObject({
+      status: "planned",
+      node: "node-1",
+      plan: { planned: true },
+    });
+    expect(job).toBeUndefined();
   });
-  expect(job).toBeUndefined();
-});
 
-test("a dry run has the decision and the plan, and registers nothing", async () => {
-  expect(await spawn({ dry_run: true })).toMatchObject({ status: "planned", node: "node-1", plan: { planned: true } });
-  expect(job).toBeUndefined();
-});
+  test("returns policy warnings, also for a repeated request, and rejects an invalid policy", async () => {
+    const policy = Buffer.from(JSON.stringify({ name: "near", mode: "enforce", rules: { max_latency: 1 } }));
+    const policyWarnings = ["rules.max_latency: unknown field. Did you mean max_latency_ms?"];
+    expect(await spawn({ policy })).toMatchObject({ policyWarnings });
+    expect(await spawn({ policy })).toMatchObject({ policyWarnings });
+    await expect(spawn({ request_id: "other", policy: Buffer.from("{}") })).rejects.toMatchObject({ code: "invalid" });
+  });
 
-test("what has no effect in the policy is told, also if the request is sent again; one that is not valid is refused", async () => {
-  const policy = Buffer.from(JSON.stringify({ name: "near", mode: "enforce", rules: { max_latency: 1 } }));
-  const policyWarnings = ["rules.max_latency: unknown field. Did you mean max_latency_ms?"];
-  expect(await spawn({ policy })).toMatchObject({ policyWarnings });
-  expect(await spawn({ policy })).toMatchObject({ policyWarnings });
-  await expect(spawn({ request_id: "other", policy: Buffer.from("{}") })).rejects.toMatchObject({ code: "invalid" });
-});
-
-test("a request that failed and was changed is a new one: its policy is read as strictly", async () => {
-  for (const client of ["client-1", "client-2"])
-    ends[client] = { type: "Terminated", message: "", atNs: 1, exitCode: 1 };
-  await expect(spawn()).rejects.toMatchObject({ code: "nobody-runs-it" });
-  expect(job?.stopped).toBe(true);
-  const policy = Buffer.from('{"version": 2, "name": "a", "mode": "permissive", "mode": "enforce"}');
-  await expect(spawn({ policy })).rejects.toMatchObject({ code: "invalid" });
+  test("validates the policy as for a new request if a failed request is changed and sent again", async () => {
+    for (const client of ["client-1", "client-2"])
+      ends[client] = { type: "Terminated", message: "", atNs: 1, exitCode: 1 };
+    await expect(spawn()).rejects.toMatchObject({ code: "nobody-runs-it" });
+    expect(job?.stopped).toBe(true);
+    const policy = Buffer.from('{"version": 2, "name": "a", "mode": "permissive", "mode": "enforce"}');
+    await expect(spawn({ policy })).rejects.toMatchObject({ code: "invalid" });
+  });
 });

@@ -1,4 +1,4 @@
-/** The body of HTTP POST /spawn, as programs send it, and what the answer says of its policy. */
+/** Tests the request body of HTTP POST /spawn, and the policy warnings in its response. */
 import { respondInJson } from "../../../../../src/features/placement/api/calls.js";
 import { workloadHandlers } from "../../../../../src/features/placement/api/workload-handlers.js";
 import type { SpawnOrder } from "../../../../../src/features/placement/spawn-order.js";
@@ -6,7 +6,7 @@ import { someWorkloads } from "../../../../harness/some-workloads.js";
 
 const ORDER = { image_ref: "nginx", cores: 1, memory: 64 };
 
-/** The last step is left out: Nomad. */
+/** Sends the body to the route's handler, with a fake in place of the placement. */
 async function post(
   body: string | Buffer,
 ): Promise<{ status: number; answer: unknown; order: SpawnOrder | undefined }> {
@@ -23,23 +23,25 @@ async function post(
   return { status: answer.status, answer: JSON.parse(String(answer.body)), order };
 }
 
-test("a body in UTF-16 or with a mark orders the same, and a wrong one is told its line", async () => {
-  const text = JSON.stringify(ORDER);
-  const { requestId: _, ...order } = (await post(text)).order as SpawnOrder;
-  for (const body of [`\ufeff${text}`, Buffer.from(text, "utf16le")])
-    expect(await post(body)).toMatchObject({ status: 200, order });
-  expect(await post('{\n"image_ref": "nginx",\n}')).toMatchObject({
-    status: 400,
-    answer: { error: "the body is not JSON: line 3: there is a comma before the closing bracket. Delete it" },
+describe("POST /spawn", () => {
+  test("accepts a body in UTF-16 or with a byte order mark, and names the line of a syntax error", async () => {
+    const text = JSON.stringify(ORDER);
+    const { requestId: _, ...order } = (await post(text)).order as SpawnOrder;
+    for (const body of [`\ufeff${text}`, Buffer.from(text, "utf16le")])
+      expect(await post(body)).toMatchObject({ status: 200, order });
+    expect(await post('{\n"image_ref": "nginx",\n}')).toMatchObject({
+      status: 400,
+      answer: { error: "the body is not JSON: line 3: there is a comma before the closing bracket. Delete it" },
+    });
+    expect(await post('{"image_ref": "nginx", "image_ref": "redis"}')).toMatchObject({ status: 400, order: undefined });
   });
-  expect(await post('{"image_ref": "nginx", "image_ref": "redis"}')).toMatchObject({ status: 400, order: undefined });
-});
 
-test("what has no effect in its policy is in the answer", async () => {
-  const policy = JSON.stringify({ name: "near", mode: "enforce", rules: { max_latency: 1 } });
-  expect(await post(JSON.stringify({ ...ORDER, policy }))).toMatchObject({
-    answer: {
-      response: { node: "node-1", policy_warnings: ["rules.max_latency"] },
-    },
+  test("returns warnings about parts of the policy that have no effect", async () => {
+    const policy = JSON.stringify({ name: "near", mode: "enforce", rules: { max_latency: 1 } });
+    expect(await post(JSON.stringify({ ...ORDER, policy }))).toMatchObject({
+      answer: {
+        response: { node: "node-1", policy_warnings: ["rules.max_latency"] },
+      },
+    });
   });
 });

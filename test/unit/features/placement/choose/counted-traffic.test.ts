@@ -1,4 +1,4 @@
-/** Where a workload's traffic went, for its next node. */
+/** Tests how a workload's traffic destinations are read from its node's signed reports. */
 import { usageDocument } from "../../../../../src/beacon/proofs/usage-record.js";
 import { readMeasuredTraffic } from "../../../../../src/features/placement/choose/counted-traffic.js";
 import { identity } from "../../../../harness/records.js";
@@ -14,24 +14,26 @@ const counted = (documents: string[], job = "web") =>
     own,
   );
 
-test("by peer, and the rest to the internet, over all reports of the node", async () => {
-  const rows = [row({ bytesIn: 0, bytesOut: 40_000_000, peers: [peer] })];
-  expect(await counted([usageDocument(statement({ rows })), usageDocument(statement({ rows, part: 1 }))])).toEqual([
-    { to: "internet", share: 60_000_000 },
-    { to: { node: "node-2" }, share: 20_000_000 },
-  ]);
-  expect(
-    await counted([
-      usageDocument(statement({ rows: [row({ bytesIn: 1_000_000, bytesOut: 9_000_000, peers: [peer] })] })),
-    ]),
-  ).toEqual([{ to: { node: "node-2" }, share: 10_000_000 }]);
-});
+describe("readMeasuredTraffic", () => {
+  test("sums all reports of the node by peer, and attributes the rest to the internet", async () => {
+    const rows = [row({ bytesIn: 0, bytesOut: 40_000_000, peers: [peer] })];
+    expect(await counted([usageDocument(statement({ rows })), usageDocument(statement({ rows, part: 1 }))])).toEqual([
+      { to: "internet", share: 60_000_000 },
+      { to: { node: "node-2" }, share: 20_000_000 },
+    ]);
+    expect(
+      await counted([
+        usageDocument(statement({ rows: [row({ bytesIn: 1_000_000, bytesOut: 9_000_000, peers: [peer] })] })),
+      ]),
+    ).toEqual([{ to: { node: "node-2" }, share: 10_000_000 }]);
+  });
 
-test("nothing is known: of another job, of little traffic, of reports by another key, and if none can be read", async () => {
-  expect(await counted([usageDocument(statement())], "other")).toBeUndefined();
-  expect(await counted([usageDocument(statement({ rows: [row({ bytesIn: 0, bytesOut: 100 })] }))])).toBeUndefined();
-  expect(await counted([usageDocument(statement({}, identity(3))), "{}"])).toBeUndefined();
-  expect(
-    await readMeasuredTraffic({ usage: () => Promise.reject(new Error("no Consul")) }, 0, "web", own),
-  ).toBeUndefined();
+  test("returns undefined for another job, too little traffic, another node's key, or unreadable reports", async () => {
+    expect(await counted([usageDocument(statement())], "other")).toBeUndefined();
+    expect(await counted([usageDocument(statement({ rows: [row({ bytesIn: 0, bytesOut: 100 })] }))])).toBeUndefined();
+    expect(await counted([usageDocument(statement({}, identity(3))), "{}"])).toBeUndefined();
+    expect(
+      await readMeasuredTraffic({ usage: () => Promise.reject(new Error("no Consul")) }, 0, "web", own),
+    ).toBeUndefined();
+  });
 });

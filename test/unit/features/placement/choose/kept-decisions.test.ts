@@ -1,4 +1,4 @@
-/** Decisions that a sidecar keeps: under their own IDs, the last ones only, and the older ones taken away. */
+/** Tests how a sidecar signs its decisions, stores them under their IDs, and prunes old ones. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,17 +16,17 @@ import { someParts } from "../../../../harness/selection.js";
 import { metaOf } from "../../../../../src/agents/nomad/job-meta.js";
 import type { NomadJob } from "../../../../../src/agents/nomad/api.js";
 
-let folder: string;
-beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-kept-"))));
-afterEach(() => rmSync(folder, { recursive: true }));
+let directory: string;
+beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-kept-"))));
+afterEach(() => rmSync(directory, { recursive: true }));
 
-/** A store that holds what is put, and refuses deletions while `refuses`. */
+/** Builds Decisions on an in-memory KV store, which refuses deletions while `state.refuses` is true. */
 function someDecisions({ joined = true } = {}) {
   const store = new Map<string, string>();
-  const stale: unknown[] = [];
+  const pruneErrors: unknown[] = [];
   const state = { refuses: false, unreadable: "", nowMs: NOW_MS };
-  /** The decision that a job names. */
-  const named = new Map<string, string>();
+  /** The map holds the decision ID that each job refers to. */
+  const referenced = new Map<string, string>();
   const decisions = new Decisions(
     someParts({
       consul: {
@@ -37,11 +37,11 @@ function someDecisions({ joined = true } = {}) {
         },
       },
       self: { identity: identity(1), nodeRef: joined ? { node: "node-1", datacenter: "dc1" } : undefined },
-      stateDir: folder,
+      stateDir: directory,
       nomad: {
         job: async (job) => {
           if (job === state.unreadable) throw new Error("Nomad does not answer");
-          const decisionId = named.get(job);
+          const decisionId = referenced.get(job);
           if (decisionId === undefined) return null;
           const source = {
             requestId: job,
@@ -60,7 +60,7 @@ function someDecisions({ joined = true } = {}) {
 
       clock: { monoMs: () => 0, nowMs: () => state.nowMs },
       metrics: allMetrics({ defaults: false }),
-      logger: { warn: ({ err }: { err?: unknown }) => void (err !== undefined && stale.push(err)) },
+      logger: { warn: ({ err }: { err?: unknown }) => void (err !== undefined && pruneErrors.push(err)) },
     }),
   );
   const make = async (second: number, job?: string) => {
@@ -72,138 +72,140 @@ function someDecisions({ joined = true } = {}) {
     });
     return { id: made.sealed.id, ...made };
   };
-  return { decisions, make, store, stale, state, named };
+  return { decisions, make, store, pruneErrors, state, referenced };
 }
 
-test("a decision that was made is signed, and is nowhere until it is kept: then it opens from under its own ID", async () => {
-  const { decisions, make, store } = someDecisions();
-  const { id, decision, sealed } = await make(0);
-  expect(decision.best(1)).toMatchObject([{ candidate: { node: "node-1" } }]);
-  expect(store.size).toBe(0);
-  await decisions.store(sealed);
-  const document = store.get(`ibrl/v1/decisions/${id}`) ?? "";
-  expect(verifyDecision(id, Buffer.from(document))).toMatchObject({
-    ok: true,
-    id,
-    signed: { record: { node: "node-1", decidedAtMs: NOW_MS } },
+describe("Decisions", () => {
+  test("signs a decision in make(), and writes it to KV under its ID only in store()", async () => {
+    const { decisions, make, store } = someDecisions();
+    const { id, decision, sealed } = await make(0);
+    expect(decision.best(1)).toMatchObject([{ candidate: { node: "node-1" } }]);
+    expect(store.size).toBe(0);
+    await decisions.store(sealed);
+    const document = store.get(`ibrl/v1/decisions/${id}`) ?? "";
+    expect(verifyDecision(id, Buffer.from(document))).toMatchObject({
+      ok: true,
+      id,
+      signed: { record: { node: "node-1", decidedAtMs: NOW_MS } },
+    });
   });
-});
 
-test("after a key rotation, decisions and stored policies are signed with the new key", async () => {
-  const store = new Map<string, string>();
-  const self = { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" }, problems: new Map() };
-  const policies = createPolicies(
-    {
-      settings: { stateDir: folder },
-      runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS } },
-      agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
-      self,
-      view: {},
-    } as unknown as Parameters<typeof createPolicies>[0],
-    { clusterPolicy: undefined, metrics: allMetrics({ defaults: false }), settings: {} as never },
-  );
-  self.identity = identity(2);
-  const { sealed } = await policies.parts.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
-  const key = { hex: Buffer.from(identity(2).publicKey).toString("hex") };
-  expect(verifyDecision(sealed.id, Buffer.from(sealed.document))).toMatchObject({ ok: true, signed: { key } });
-  const bytes = Buffer.from(JSON.stringify({ v: 1, name: "any", mode: "enforce" }));
-  const { value } = await policies.service.requests.put({ name: "any", bytes, putBy: "a test" });
-  expect(verifyStoredPolicy("any", value)).toMatchObject({ ok: true, signed: { key } });
-});
+  test("signs decisions and stored policies with the new key after a key rotation", async () => {
+    const store = new Map<string, string>();
+    const self = { identity: identity(1), nodeRef: { node: "node-1", datacenter: "dc1" }, problems: new Map() };
+    const policies = createPolicies(
+      {
+        settings: { stateDir: directory },
+        runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS } },
+        agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
+        self,
+        view: {},
+      } as unknown as Parameters<typeof createPolicies>[0],
+      { clusterPolicy: undefined, metrics: allMetrics({ defaults: false }), settings: {} as never },
+    );
+    self.identity = identity(2);
+    const { sealed } = await policies.parts.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
+    const key = { hex: Buffer.from(identity(2).publicKey).toString("hex") };
+    expect(verifyDecision(sealed.id, Buffer.from(sealed.document))).toMatchObject({ ok: true, signed: { key } });
+    const bytes = Buffer.from(JSON.stringify({ v: 1, name: "any", mode: "enforce" }));
+    const { value } = await policies.service.requests.put({ name: "any", bytes, putBy: "a test" });
+    expect(verifyStoredPolicy("any", value)).toMatchObject({ ok: true, signed: { key } });
+  });
 
-test("without any policy, every trusted node can be chosen", async () => {
-  const { decisions } = someDecisions();
-  const { decision } = await decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
-  expect(decision.applied.map(({ evaluator: { identity: of } }) => of)).toMatchObject([
-    { name: "default", mode: "permissive" },
-  ]);
-  expect(decision.best(1)).toMatchObject([{ candidate: { node: "node-1" } }]);
-});
+  test("can choose any trusted node if there is no policy", async () => {
+    const { decisions } = someDecisions();
+    const { decision } = await decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
+    expect(decision.applied.map(({ evaluator: { identity: of } }) => of)).toMatchObject([
+      { name: "default", mode: "permissive" },
+    ]);
+    expect(decision.best(1)).toMatchObject([{ candidate: { node: "node-1" } }]);
+  });
 
-test("the last ones stay, and those before a restart count", async () => {
-  const first = someDecisions();
-  const { sealed: oldest } = await first.make(0);
-  await first.decisions.store(oldest);
-  const again = someDecisions(); // the same folder
-  again.store.set(oldest.key, oldest.document);
-  const made = [];
-  for (let i = 1; i <= MAX_RECENT_DECISIONS; i++) made.push(await again.make(i));
-  for (const { sealed } of made.slice(0, -1)) await again.decisions.store(sealed);
-  expect(again.store.size).toBe(MAX_RECENT_DECISIONS);
-  await again.decisions.store(made.at(-1)?.sealed ?? oldest);
-  expect([...again.store.keys()]).toEqual(made.map(({ sealed }) => sealed.key));
-  expect(readDecisionList(folder)).toEqual(made.map(({ id }) => ({ id })));
-});
+  test("keeps only the newest decisions, counting those from before a restart", async () => {
+    const first = someDecisions();
+    const { sealed: oldest } = await first.make(0);
+    await first.decisions.store(oldest);
+    const again = someDecisions(); // The second instance uses the same state directory.
+    again.store.set(oldest.key, oldest.document);
+    const made = [];
+    for (let i = 1; i <= MAX_RECENT_DECISIONS; i++) made.push(await again.make(i));
+    for (const { sealed } of made.slice(0, -1)) await again.decisions.store(sealed);
+    expect(again.store.size).toBe(MAX_RECENT_DECISIONS);
+    await again.decisions.store(made.at(-1)?.sealed ?? oldest);
+    expect([...again.store.keys()]).toEqual(made.map(({ sealed }) => sealed.key));
+    expect(readDecisionList(directory)).toEqual(made.map(({ id }) => ({ id })));
+  });
 
-test("one that a job names stays however many are newer, until the job names another or is gone", async () => {
-  const { decisions, make, store, named } = someDecisions();
-  const placed: Awaited<ReturnType<typeof make>>[] = [];
-  for (const job of ["web", "db", "moved", "gone"]) {
-    const made = await make(placed.length, job);
-    await decisions.store(made.sealed);
-    named.set(job, made.id);
-    placed.push(made);
-  }
-  const isThere = () => placed.map(({ sealed }) => store.has(sealed.key));
-  named.set("moved", "f".repeat(32));
-  named.delete("gone");
-  const newer = Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") }));
-  writeDecisionList(folder, [...readDecisionList(folder), ...newer]);
-  let second = placed.length;
-  const more = async (count: number) => {
-    for (let i = 0; i < count; i++) await decisions.store((await make(second++)).sealed);
-  };
-  await more(4);
-  expect(isThere()).toEqual([true, true, false, false]);
-  expect(readDecisionList(folder).length).toBeLessThanOrEqual(MAX_RECENT_DECISIONS + 4);
-  named.clear();
-  await more(4);
-  expect(isThere()).toEqual([false, false, false, false]);
-  expect(readDecisionList(folder)).toHaveLength(MAX_RECENT_DECISIONS);
-});
+  test("keeps an old decision for as long as a job refers to it", async () => {
+    const { decisions, make, store, referenced } = someDecisions();
+    const placed: Awaited<ReturnType<typeof make>>[] = [];
+    for (const job of ["web", "db", "moved", "gone"]) {
+      const made = await make(placed.length, job);
+      await decisions.store(made.sealed);
+      referenced.set(job, made.id);
+      placed.push(made);
+    }
+    const isThere = () => placed.map(({ sealed }) => store.has(sealed.key));
+    referenced.set("moved", "f".repeat(32));
+    referenced.delete("gone");
+    const newer = Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") }));
+    writeDecisionList(directory, [...readDecisionList(directory), ...newer]);
+    let second = placed.length;
+    const more = async (count: number) => {
+      for (let i = 0; i < count; i++) await decisions.store((await make(second++)).sealed);
+    };
+    await more(4);
+    expect(isThere()).toEqual([true, true, false, false]);
+    expect(readDecisionList(directory).length).toBeLessThanOrEqual(MAX_RECENT_DECISIONS + 4);
+    referenced.clear();
+    await more(4);
+    expect(isThere()).toEqual([false, false, false, false]);
+    expect(readDecisionList(directory)).toHaveLength(MAX_RECENT_DECISIONS);
+  });
 
-test("one whose job cannot be read stays, and holds up none of the others", async () => {
-  const { decisions, make, store, state, stale } = someDecisions();
-  state.unreadable = "web";
-  const [web, old] = [await make(0, "web"), await make(1)];
-  for (const { sealed } of [web, old]) await decisions.store(sealed);
-  writeDecisionList(folder, [
-    ...readDecisionList(folder),
-    ...Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
-  ]);
-  await decisions.store((await make(2)).sealed);
-  expect([store.has(web.sealed.key), store.has(old.sealed.key), stale]).toEqual([true, false, []]);
-});
+  test("keeps a decision whose job cannot be read, and still prunes the others", async () => {
+    const { decisions, make, store, state, pruneErrors } = someDecisions();
+    state.unreadable = "web";
+    const [web, old] = [await make(0, "web"), await make(1)];
+    for (const { sealed } of [web, old]) await decisions.store(sealed);
+    writeDecisionList(directory, [
+      ...readDecisionList(directory),
+      ...Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
+    ]);
+    await decisions.store((await make(2)).sealed);
+    expect([store.has(web.sealed.key), store.has(old.sealed.key), pruneErrors]).toEqual([true, false, []]);
+  });
 
-test("one kept twice counts once", async () => {
-  const { decisions, make } = someDecisions();
-  const { id, sealed } = await make(0);
-  await decisions.store(sealed);
-  await decisions.store(sealed);
-  expect(readDecisionList(folder)).toEqual([{ id }]);
-});
+  test("lists a decision once if it is stored twice", async () => {
+    const { decisions, make } = someDecisions();
+    const { id, sealed } = await make(0);
+    await decisions.store(sealed);
+    await decisions.store(sealed);
+    expect(readDecisionList(directory)).toEqual([{ id }]);
+  });
 
-test("where an old one cannot be taken away the new one stands, it is told, and the next one tries again", async () => {
-  const { decisions, make, store, stale, state } = someDecisions();
-  writeDecisionList(
-    folder,
-    Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
-  );
-  store.set(`ibrl/v1/decisions/${"0".repeat(32)}`, "old");
-  state.refuses = true;
-  const { sealed } = await make(0);
-  await decisions.store(sealed);
-  expect(store.has(sealed.key)).toBe(true);
-  expect(stale).toEqual([expect.objectContaining({ code: "permission" })]);
-  state.refuses = false;
-  await decisions.store((await make(1)).sealed);
-  expect(store.has(`ibrl/v1/decisions/${"0".repeat(32)}`)).toBe(false);
-  expect(readDecisionList(folder)).toHaveLength(MAX_RECENT_DECISIONS);
-});
+  test("stores the new decision if pruning fails, logs the failure, and retries with the next decision", async () => {
+    const { decisions, make, store, pruneErrors, state } = someDecisions();
+    writeDecisionList(
+      directory,
+      Array.from({ length: MAX_RECENT_DECISIONS }, (_, i) => ({ id: i.toString(16).padStart(32, "0") })),
+    );
+    store.set(`ibrl/v1/decisions/${"0".repeat(32)}`, "old");
+    state.refuses = true;
+    const { sealed } = await make(0);
+    await decisions.store(sealed);
+    expect(store.has(sealed.key)).toBe(true);
+    expect(pruneErrors).toEqual([expect.objectContaining({ code: "permission" })]);
+    state.refuses = false;
+    await decisions.store((await make(1)).sealed);
+    expect(store.has(`ibrl/v1/decisions/${"0".repeat(32)}`)).toBe(false);
+    expect(readDecisionList(directory)).toHaveLength(MAX_RECENT_DECISIONS);
+  });
 
-test("a sidecar that has joined no cluster decides nothing", async () => {
-  await expect(someDecisions({ joined: false }).make(0)).rejects.toMatchObject({
-    code: "unavailable",
-    message: "this sidecar has not joined a cluster yet, so it cannot place workloads",
+  test("rejects with `unavailable` before the sidecar has joined a cluster", async () => {
+    await expect(someDecisions({ joined: false }).make(0)).rejects.toMatchObject({
+      code: "unavailable",
+      message: "this sidecar has not joined a cluster yet, so it cannot place workloads",
+    });
   });
 });

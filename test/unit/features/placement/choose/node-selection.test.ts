@@ -1,6 +1,5 @@
 /**
- * Three sidecars place at the same moment, and Nomad does not show any of it yet: each selection still counts all
- * others.
+ * Several sidecars place jobs at the same moment, before Nomad shows any of them. Each selection must count the others.
  */
 import type { NodeSelection, SelectionRequest } from "../../../../../src/features/placement/choose/node-selection.js";
 import type { ReservationStore } from "../../../../../src/features/placement/choose/reservations.js";
@@ -49,44 +48,46 @@ const sidecar = (more: Some<Parts> = {}): NodeSelection => selectionIn(world(), 
 const counts = (names: readonly (string | undefined)[]): number[] =>
   NODES.map(({ name }) => names.filter((one) => one === name).length);
 
-test("50 jobs asked of three sidecars at once are ten on each of five equal nodes", async () => {
-  const sidecars = [sidecar(), sidecar(), sidecar()];
-  const selected = await Promise.all(
-    Array.from({ length: 50 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`), budget)),
-  );
-  expect(counts(selected.map((one) => one?.node.name))).toEqual([10, 10, 10, 10, 10]);
-}, 30_000);
+describe("NodeSelection with concurrent sidecars", () => {
+  test("spreads 50 jobs from three sidecars evenly over five equal nodes", async () => {
+    const sidecars = [sidecar(), sidecar(), sidecar()];
+    const selected = await Promise.all(
+      Array.from({ length: 50 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`), budget)),
+    );
+    expect(counts(selected.map((one) => one?.node.name))).toEqual([10, 10, 10, 10, 10]);
+  }, 30_000);
 
-test("anti-affinity holds among them: five nodes for five jobs, and none for the sixth until one is stopped", async () => {
-  const policy = evaluator({ mode: "enforce", unknown: {}, rules: { anti_affinity: { jobs: ["ibrl-*"] } } });
-  const sidecars = [sidecar(), sidecar(), sidecar()];
-  const selected = await Promise.allSettled(
-    Array.from({ length: 6 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`, { policy }), budget)),
-  );
-  expect(counts(selected.map((one) => (one.status === "fulfilled" ? one.value?.node.name : undefined)))).toEqual([
-    1, 1, 1, 1, 1,
-  ]);
-  expect(selected.filter(({ status }) => status === "rejected")).toMatchObject([{ reason: { code: "no-match" } }]);
-  const [stopped] = selected;
-  await reservations().release("ibrl-0");
-  expect((await sidecars[1]?.select(request("ibrl-7", { policy }), budget))?.node.name).toBe(
-    stopped?.status === "fulfilled" ? stopped.value?.node.name : "",
-  );
-});
-
-test("nodes of a local cluster are one host: a host port that one of them uses is taken on all", async () => {
-  const nomad = {
-    capacities: async () => new Map(NODES.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
-    reservedWork: async () => [{ jobId: "web", nodeId: "client-1", cpuMhz: 1, memoryMb: 1, loopbackPorts: [8_080] }],
-  } as unknown as Parts["nomad"];
-  await expect(sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_080] }), budget)).rejects.toMatchObject({
-    code: "no-match",
-    message: expect.stringContaining("web has the same host port") as string,
+  test("upholds anti-affinity: five jobs get five nodes, and a sixth gets none until one is stopped", async () => {
+    const policy = evaluator({ mode: "enforce", unknown: {}, rules: { anti_affinity: { jobs: ["ibrl-*"] } } });
+    const sidecars = [sidecar(), sidecar(), sidecar()];
+    const selected = await Promise.allSettled(
+      Array.from({ length: 6 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`, { policy }), budget)),
+    );
+    expect(counts(selected.map((one) => (one.status === "fulfilled" ? one.value?.node.name : undefined)))).toEqual([
+      1, 1, 1, 1, 1,
+    ]);
+    expect(selected.filter(({ status }) => status === "rejected")).toMatchObject([{ reason: { code: "no-match" } }]);
+    const [stopped] = selected;
+    await reservations().release("ibrl-0");
+    expect((await sidecars[1]?.select(request("ibrl-7", { policy }), budget))?.node.name).toBe(
+      stopped?.status === "fulfilled" ? stopped.value?.node.name : "",
+    );
   });
-  expect(await sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_081] }), budget)).toBeDefined();
+
+  test("treats a host port as taken on all nodes of a local cluster, which share one address", async () => {
+    const nomad = {
+      capacities: async () => new Map(NODES.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
+      reservedWork: async () => [{ jobId: "web", nodeId: "client-1", cpuMhz: 1, memoryMb: 1, loopbackPorts: [8_080] }],
+    } as unknown as Parts["nomad"];
+    await expect(sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_080] }), budget)).rejects.toMatchObject({
+      code: "no-match",
+      message: expect.stringContaining("web has the same host port") as string,
+    });
+    expect(await sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_081] }), budget)).toBeDefined();
+  });
 });
 
-describe("bandwidth", () => {
+describe("NodeSelection with bandwidth reservations", () => {
   const limits = { bandwidthLimitKbit: 500_000, bandwidthUsedKbit: 100_000 };
   const limited = NODES.slice(0, 2).map(({ name, state }, i) =>
     fullView({
@@ -100,7 +101,7 @@ describe("bandwidth", () => {
   const asks = (job: string, mbit: number, more: Partial<SelectionRequest> = {}) =>
     request(job, { promisedKbit: mbit * 1_000, ...more });
 
-  test("the last 200 Mbit/s are given once, also if two sidecars are asked for them at once", async () => {
+  test("reserves the last 200 Mbit/s only once if two sidecars want them at the same time", async () => {
     await sidecar({ nodes }).select(asks("ibrl-1", 200), budget);
     const both = await Promise.allSettled(
       [2, 3].map((n) => sidecar({ nodes }).select(asks(`ibrl-${String(n)}`, 200), budget)),
@@ -115,7 +116,7 @@ describe("bandwidth", () => {
     });
   });
 
-  test("who asks for nothing is never refused; other jobs' promises count; after a failure work runs with less", async () => {
+  test("counts other jobs' reservations, never refuses a job that needs no bandwidth, and waives the need in a failover", async () => {
     const nomad = {
       capacities: async () => new Map(NODES.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
       reservedWork: async () => [
@@ -132,61 +133,63 @@ describe("bandwidth", () => {
   });
 });
 
-test("a dry run reserves nothing, another attempt does not count its own job, and after 15 s Nomad has it", async () => {
-  await sidecar().select(request("ibrl-plan", { dryRun: true }), budget);
-  expect(kv.writes).toEqual([]);
-  const first = await sidecar().select(request("ibrl-1"), budget);
-  expect((await sidecar().select(request("ibrl-1"), budget))?.node.name).toBe(first?.node.name);
-  nowMs += 16_000;
-  await sidecar().select(request("ibrl-2"), budget);
-  expect(JSON.parse(Buffer.from([...kv.entries.values()][0]?.value ?? []).toString())).toMatchObject([
-    { job: "ibrl-2" },
-  ]);
-});
-
-test("without the right to write there, jobs are placed all the same, and the log says so", async () => {
-  kv.kvPut = () => Promise.reject(new Error("no key:write"));
-  expect(await sidecar().select(request("ibrl-1"), budget)).toBeDefined();
-  expect(down).toEqual(["no key:write"]);
-});
-
-test("what a sidecar placed and stopped does not count, though its node still signs it", async () => {
-  const workload = { id: "a", taskGroup: "a", namespace: "default", status: "running", createdAtMs: NOW_MS } as const;
-  const source = {
-    requestId: "r",
-    decisionId: "d",
-    generation: 1,
-    imageRef: "i",
-    cores: 1,
-    memoryMb: 1,
-    ports: [],
-    allowOverlap: true,
-  };
-  const nodes = NODES.slice(0, 2).map((view, i) => {
-    const workloads = ["web-1", "web-2"].map((job) => ({ ...workload, job, ...(i === 0 ? { source } : {}) }));
-    return { ...view, state: { ...view.state, record: { ...view.state?.record, workloads } } } as typeof view;
+describe("NodeSelection", () => {
+  test("reserves nothing in a dry run, ignores the job's own reservation, and drops reservations after 15 s", async () => {
+    await sidecar().select(request("ibrl-plan", { dryRun: true }), budget);
+    expect(kv.writes).toEqual([]);
+    const first = await sidecar().select(request("ibrl-1"), budget);
+    expect((await sidecar().select(request("ibrl-1"), budget))?.node.name).toBe(first?.node.name);
+    nowMs += 16_000;
+    await sidecar().select(request("ibrl-2"), budget);
+    expect(JSON.parse(Buffer.from([...kv.entries.values()][0]?.value ?? []).toString())).toMatchObject([
+      { job: "ibrl-2" },
+    ]);
   });
-  const own = sidecar({ nodes: async () => nodes });
-  const free = { cpuMhz: 0, memoryMb: 0 };
-  for (const job of ["ibrl-1", "ibrl-2"])
-    expect((await own.select(request(job, free), budget))?.node.name).toBe("node-1");
-});
 
-test("a policy module has its worker only while it is asked, one at a time, also if many requests wait", async () => {
-  const open = new Set<object>();
-  let most = 0;
-  const module = () => {
-    const policy = evaluator();
-    const evaluate = policy.evaluate.bind(policy);
-    return Object.assign(policy, {
-      evaluate: (batch: Parameters<typeof evaluate>[0]) => {
-        most = Math.max(most, open.add(policy).size);
-        return evaluate(batch);
-      },
-      close: async () => void open.delete(policy),
+  test("still selects a node if it may not write reservations, and logs that", async () => {
+    kv.kvPut = () => Promise.reject(new Error("no key:write"));
+    expect(await sidecar().select(request("ibrl-1"), budget)).toBeDefined();
+    expect(down).toEqual(["no key:write"]);
+  });
+
+  test("does not count a stopped IBRL workload that is still in its node's signed record", async () => {
+    const workload = { id: "a", taskGroup: "a", namespace: "default", status: "running", createdAtMs: NOW_MS } as const;
+    const source = {
+      requestId: "r",
+      decisionId: "d",
+      generation: 1,
+      imageRef: "i",
+      cores: 1,
+      memoryMb: 1,
+      ports: [],
+      allowOverlap: true,
+    };
+    const nodes = NODES.slice(0, 2).map((view, i) => {
+      const workloads = ["web-1", "web-2"].map((job) => ({ ...workload, job, ...(i === 0 ? { source } : {}) }));
+      return { ...view, state: { ...view.state, record: { ...view.state?.record, workloads } } } as typeof view;
     });
-  };
-  const one = sidecar();
-  await Promise.all([1, 2, 3].map((n) => one.select(request(`ibrl-${String(n)}`, { policy: module() }), budget)));
-  expect([most, open.size]).toEqual([1, 0]);
+    const own = sidecar({ nodes: async () => nodes });
+    const free = { cpuMhz: 0, memoryMb: 0 };
+    for (const job of ["ibrl-1", "ibrl-2"])
+      expect((await own.select(request(job, free), budget))?.node.name).toBe("node-1");
+  });
+
+  test("keeps at most one policy worker open, and none afterwards, even if many requests wait", async () => {
+    const open = new Set<object>();
+    let maxOpen = 0;
+    const module = () => {
+      const policy = evaluator();
+      const evaluate = policy.evaluate.bind(policy);
+      return Object.assign(policy, {
+        evaluate: (batch: Parameters<typeof evaluate>[0]) => {
+          maxOpen = Math.max(maxOpen, open.add(policy).size);
+          return evaluate(batch);
+        },
+        close: async () => void open.delete(policy),
+      });
+    };
+    const one = sidecar();
+    await Promise.all([1, 2, 3].map((n) => one.select(request(`ibrl-${String(n)}`, { policy: module() }), budget)));
+    expect([maxOpen, open.size]).toEqual([1, 0]);
+  });
 });

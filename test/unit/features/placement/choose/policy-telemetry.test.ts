@@ -1,4 +1,4 @@
-/** Metrics and log lines of decisions, moved by what a sidecar's decisions really do. */
+/** Tests the metrics and log lines that real decisions produce. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Evaluator } from "../../../../../src/policy/evaluate/evaluator.js";
 import { kindOf, RULE_KINDS, rulesOf } from "../../../../../src/policy/evaluate/rules.js";
@@ -60,78 +60,82 @@ const near = (more: object = {}) =>
     ...more,
   });
 
-test("decisions are counted by their result, broken rules by their name, and each decision is timed", async () => {
-  const { decide, sample, lines } = sidecar();
-  await decide(near());
-  expect(await sample("evaluations_total")).toEqual({ match: 1 });
-  expect(await sample("violations_total")).toEqual({ verified_only: 1, max_latency_ms: 2 });
-  expect(lines).toEqual([]);
-  await decide(near(), [bareView("node-3")]);
-  expect(await sample("evaluations_total")).toEqual({ match: 1, "no-match": 1 });
-  expect(lines).toMatchObject([
-    { level: 40, msg: "no node satisfies the policy: no node was chosen", policies: ["test"], nodes: 1 },
-  ]);
-  const timed = await sample("decision_seconds");
-  expect({ ...timed, sum: Number(timed["sum"]).toFixed(6) }).toEqual({ count: 2, sum: "0.004000" });
-});
-
-test("a violator that a permissive policy puts first is counted and logged", async () => {
-  const { decide, sample, lines } = sidecar();
-  await decide(near({ mode: "permissive" }), [NODES[1] as NodeView]);
-  expect(await sample("evaluations_total")).toEqual({ match: 1 });
-  expect(await sample("violations_total")).toEqual({ max_latency_ms: 1 });
-  expect(lines).toMatchObject([
-    { level: 40, node: "node-2", msg: "every node violates the permissive policy: chose the best of them" },
-  ]);
-});
-
-test("modules: each batch is timed, a fault and a kill are counted, and a decision that fails is one", async () => {
-  const { decide, sample, lines, wasm } = sidecar();
-  for (const [body, fault, deadlineMs] of [
-    [[OP.unreachable], "trap", 60_000],
-    [LOOP_FOREVER, "deadline", 200],
-  ] as const) {
-    const module = new WasmEvaluator(wasmModule(onlyOne([...body])), "m", { observer: wasm, deadlineMs });
-    await expect(decide(module)).rejects.toMatchObject({ fault });
-    await module.close();
-  }
-  const sound = new WasmEvaluator(wasmModule(onlyOne([OP.unreachable])), "m", {
-    observer: wasm,
-    deadlineMs: 60_000,
+describe("Decisions: metrics and logs", () => {
+  test("counts decisions by result and violations by rule, and times each decision", async () => {
+    const { decide, sample, lines } = sidecar();
+    await decide(near());
+    expect(await sample("evaluations_total")).toEqual({ match: 1 });
+    expect(await sample("violations_total")).toEqual({ verified_only: 1, max_latency_ms: 2 });
+    expect(lines).toEqual([]);
+    await decide(near(), [bareView("node-3")]);
+    expect(await sample("evaluations_total")).toEqual({ match: 1, "no-match": 1 });
+    expect(lines).toMatchObject([
+      { level: 40, msg: "no node satisfies the policy: no node was chosen", policies: ["test"], nodes: 1 },
+    ]);
+    const timed = await sample("decision_seconds");
+    expect({ ...timed, sum: Number(timed["sum"]).toFixed(6) }).toEqual({ count: 2, sum: "0.004000" });
   });
-  await decide(sound, [NODES[0] as NodeView]);
-  await sound.close();
-  expect(await sample("wasm_faults_total")).toEqual({ trap: 1, deadline: 1 });
-  expect(await sample("wasm_kills_total")).toEqual({ total: 1 });
-  expect(await sample("wasm_seconds")).toEqual({ count: 3, sum: expect.any(Number) as number });
-  expect(await sample("evaluations_total")).toEqual({ failed: 2, match: 1 });
-  expect(lines.map(({ msg }) => msg)).toEqual(Array(2).fill("the policy failed: no node was chosen"));
+
+  test("counts and logs a violating node that a permissive policy ranks first", async () => {
+    const { decide, sample, lines } = sidecar();
+    await decide(near({ mode: "permissive" }), [NODES[1] as NodeView]);
+    expect(await sample("evaluations_total")).toEqual({ match: 1 });
+    expect(await sample("violations_total")).toEqual({ max_latency_ms: 1 });
+    expect(lines).toMatchObject([
+      { level: 40, node: "node-2", msg: "every node violates the permissive policy: chose the best of them" },
+    ]);
+  });
+
+  test("times each WebAssembly evaluation, and counts faults, killed workers and failed decisions", async () => {
+    const { decide, sample, lines, wasm } = sidecar();
+    for (const [body, fault, deadlineMs] of [
+      [[OP.unreachable], "trap", 60_000],
+      [LOOP_FOREVER, "deadline", 200],
+    ] as const) {
+      const module = new WasmEvaluator(wasmModule(onlyOne([...body])), "m", { observer: wasm, deadlineMs });
+      await expect(decide(module)).rejects.toMatchObject({ fault });
+      await module.close();
+    }
+    const sound = new WasmEvaluator(wasmModule(onlyOne([OP.unreachable])), "m", {
+      observer: wasm,
+      deadlineMs: 60_000,
+    });
+    await decide(sound, [NODES[0] as NodeView]);
+    await sound.close();
+    expect(await sample("wasm_faults_total")).toEqual({ trap: 1, deadline: 1 });
+    expect(await sample("wasm_kills_total")).toEqual({ total: 1 });
+    expect(await sample("wasm_seconds")).toEqual({ count: 3, sum: expect.any(Number) as number });
+    expect(await sample("evaluations_total")).toEqual({ failed: 2, match: 1 });
+    expect(lines.map(({ msg }) => msg)).toEqual(Array(2).fill("the policy failed: no node was chosen"));
+  });
 });
 
-test("every rule that a policy can have is of a known kind", () => {
-  const all = {
-    rules: {
-      required_capabilities: ["vm"],
-      max_latency_ms: 1,
-      max_jitter_ms: 1,
-      max_packet_loss: 1,
-      max_queue_depth: 1,
-      max_price_per_gb: 1,
-      min_reputation_score: 1,
-      min_bandwidth_mbit: 1,
-      max_disputed_links: 1,
-      budget: { expected_gb: 1, max_usd: 1 },
-      links: [
-        { node: "a", max_latency_ms: 1, max_packet_loss: 1 },
-        { service: "b", max_latency_ms: 2 },
-      ],
-      anti_affinity: {},
-      spread: { by: "node", max: 1 },
-    },
-    disputed: "reject",
-  };
-  const kinds = [true, false].flatMap((verified_only) =>
-    rulesOf(evaluator({ ...all, verified_only }).policy).map(({ statement }) => kindOf(statement.name)),
-  );
-  expect(new Set(kinds)).toEqual(new Set(RULE_KINDS.filter((kind) => kind !== "module")));
+describe("kindOf", () => {
+  test("maps every rule that a policy can have to a known kind", () => {
+    const all = {
+      rules: {
+        required_capabilities: ["vm"],
+        max_latency_ms: 1,
+        max_jitter_ms: 1,
+        max_packet_loss: 1,
+        max_queue_depth: 1,
+        max_price_per_gb: 1,
+        min_reputation_score: 1,
+        min_bandwidth_mbit: 1,
+        max_disputed_links: 1,
+        budget: { expected_gb: 1, max_usd: 1 },
+        links: [
+          { node: "a", max_latency_ms: 1, max_packet_loss: 1 },
+          { service: "b", max_latency_ms: 2 },
+        ],
+        anti_affinity: {},
+        spread: { by: "node", max: 1 },
+      },
+      disputed: "reject",
+    };
+    const kinds = [true, false].flatMap((verified_only) =>
+      rulesOf(evaluator({ ...all, verified_only }).policy).map(({ statement }) => kindOf(statement.name)),
+    );
+    expect(new Set(kinds)).toEqual(new Set(RULE_KINDS.filter((kind) => kind !== "module")));
+  });
 });

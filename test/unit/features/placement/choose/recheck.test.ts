@@ -1,4 +1,4 @@
-/** The last look at a chosen node: what Consul and the node's signed state say now, whatever a listing said. */
+/** Tests the last check of a chosen node against fresh reads of Consul's catalog and the signed node record. */
 import { SERVICE_NAME, stateDocument, stateKey } from "../../../../../src/beacon/records/consul-documents.js";
 import type { KvEntry, ReadOptions, ServiceInstance } from "../../../../../src/agents/consul/api.js";
 import { type PeerAnswers, Recheck } from "../../../../../src/features/placement/choose/recheck.js";
@@ -49,57 +49,64 @@ async function problem(
   return found;
 }
 
-test("healthy, with a state of its own that is not too old: it can be chosen", async () => {
-  expect(await problem([healthy], stateOf("node-1"))).toBeUndefined();
-});
-
-test("one that can be reached over mTLS is asked, by where Consul says it is; one that cannot is not", async () => {
-  const asked: object[] = [];
-  const answers: PeerAnswers = async (at, state) => {
-    asked.push({ ...at, node: state.record.node });
-    return "its sidecar does not answer";
-  };
-  expect(await problem([healthy], stateOf("node-1"), NOW_MS, answers)).toBeUndefined();
-  expect(await problem([{ ...healthy, port: 8000 }], stateOf("node-1"), NOW_MS, answers)).toBe(
-    "its sidecar does not answer",
-  );
-  expect(asked).toEqual([{ host: healthy.address, port: 8000, node: "node-1" }]);
-});
-
-test("Recheck accepts a node whose check Network warns, and refuses one with another warning", async () => {
-  const warning = (id: string): ServiceInstance => ({
-    ...healthy,
-    checks: [...healthy.checks, { id, status: "warning" }],
+describe("Recheck.findNodeProblem", () => {
+  test("accepts a healthy node with a fresh record of its own", async () => {
+    expect(await problem([healthy], stateOf("node-1"))).toBeUndefined();
   });
-  expect(await problem([warning("ibrl-network")], stateOf("node-1"))).toBeUndefined();
-  expect(await problem([warning("disk")], stateOf("node-1"))).toBe("Consul's check disk is warning");
-});
 
-test.each<[string, ServiceInstance[], string | null, RegExp, number?]>([
-  ["gone from the catalog", [], stateOf("node-1"), /no longer in Consul's catalog/],
-  [
-    "another node's instance alone",
-    [{ ...healthy, node: "node-2" }],
-    stateOf("node-1"),
-    /no longer in Consul's catalog/,
-  ],
-  [
-    "a failing check",
-    [{ ...healthy, checks: [{ id: "serfHealth", status: "critical" }] }],
-    stateOf("node-1"),
-    /check serfHealth is critical/,
-  ],
-  ["no state", [healthy], null, /no signed node record/],
-  ["bytes that are no state", [healthy], "{}", /no signed node record/],
-  ["another node's state in its place", [healthy], stateOf("node-2"), /node record fails verification: wrong-node/],
-  ["a state by another key", [healthy], stateOf("node-1", 2), /another key than its beacon/],
-  [
-    "a state that is too old",
-    [healthy],
-    stateOf("node-1"),
-    /node record fails verification: expired/,
-    NOW_MS + 24 * 3_600_000,
-  ],
-])("%s: it cannot", async (_, instances, document, expected, nowMs = NOW_MS) => {
-  expect(await problem(instances, document, nowMs)).toMatch(expected);
+  test("asks the node's sidecar at its address in Consul, but only if it has an mTLS port", async () => {
+    const asked: object[] = [];
+    const answers: PeerAnswers = async (at, state) => {
+      asked.push({ ...at, node: state.record.node });
+      return "its sidecar does not answer";
+    };
+    expect(await problem([healthy], stateOf("node-1"), NOW_MS, answers)).toBeUndefined();
+    expect(await problem([{ ...healthy, port: 8000 }], stateOf("node-1"), NOW_MS, answers)).toBe(
+      "its sidecar does not answer",
+    );
+    expect(asked).toEqual([{ host: healthy.address, port: 8000, node: "node-1" }]);
+  });
+
+  test("ignores a warning of the Network check, and rejects a node with any other warning", async () => {
+    const warning = (id: string): ServiceInstance => ({
+      ...healthy,
+      checks: [...healthy.checks, { id, status: "warning" }],
+    });
+    expect(await problem([warning("ibrl-network")], stateOf("node-1"))).toBeUndefined();
+    expect(await problem([warning("disk")], stateOf("node-1"))).toBe("Consul's check disk is warning");
+  });
+
+  test.each<[string, ServiceInstance[], string | null, RegExp, number?]>([
+    ["it is missing from the catalog", [], stateOf("node-1"), /no longer in Consul's catalog/],
+    [
+      "the catalog has only another node's instance",
+      [{ ...healthy, node: "node-2" }],
+      stateOf("node-1"),
+      /no longer in Consul's catalog/,
+    ],
+    [
+      "a check fails",
+      [{ ...healthy, checks: [{ id: "serfHealth", status: "critical" }] }],
+      stateOf("node-1"),
+      /check serfHealth is critical/,
+    ],
+    ["it has no record", [healthy], null, /no signed node record/],
+    ["its record is malformed", [healthy], "{}", /no signed node record/],
+    [
+      "its key in KV has another node's record",
+      [healthy],
+      stateOf("node-2"),
+      /node record fails verification: wrong-node/,
+    ],
+    ["its record is signed with another key", [healthy], stateOf("node-1", 2), /another key than its beacon/],
+    [
+      "its record has expired",
+      [healthy],
+      stateOf("node-1"),
+      /node record fails verification: expired/,
+      NOW_MS + 24 * 3_600_000,
+    ],
+  ])("rejects the node in this case: %s", async (_, instances, document, expected, nowMs = NOW_MS) => {
+    expect(await problem(instances, document, nowMs)).toMatch(expected);
+  });
 });

@@ -1,6 +1,6 @@
 /**
- * Lists of KV that anybody can ask a sidecar for: sixteen calls cost what one does, and what is not asked for is not
- * decoded.
+ * Anybody can ask a sidecar for KV lists, so equal concurrent calls must share one read and decode only what was
+ * requested.
  */
 import { storedIn } from "../../../../../src/features/placement/choose/stored-records.js";
 import { answerJson, MisbehavingServer } from "../../../../harness/misbehaving-server.js";
@@ -16,44 +16,46 @@ const entry = (node: string, value: string) => ({
   ModifyIndex: 7,
 });
 
-test("one read for all who ask, and one at a time for what differs; nothing is decoded that was not asked for", async () => {
-  const skipped: string[] = [];
-  const stored = storedIn(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));
-  let open = 0;
-  let most = 0;
-  server.behave = (request, response, socket) => {
-    most = Math.max(most, (open += 1));
-    setTimeout(() => {
-      open -= 1;
-      answerJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!")]))(
-        request,
-        response,
-        socket,
-      );
-    }, 20);
-  };
-  const ask = (fromMs: number) => stored.usage({ node: "node-1", fromMs, toMs: 0 });
-  const answers = await Promise.all(Array.from({ length: 16 }, () => ask(0)));
-  expect(answers.map((documents) => documents.map(({ value }) => Buffer.from(value).toString()))).toEqual(
-    Array.from({ length: 16 }, () => ["one"]),
-  );
-  expect(server.requests).toHaveLength(1);
-  expect(skipped).toEqual([]);
-  await Promise.all([ask(1), ask(2), ask(3)]);
-  expect(server.requests).toHaveLength(4);
-  expect(most).toBe(1);
-});
+describe("storedIn", () => {
+  test("shares one read among equal calls, runs different reads one at a time, and decodes only requested entries", async () => {
+    const skipped: string[] = [];
+    const stored = storedIn(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));
+    let open = 0;
+    let maxOpen = 0;
+    server.behave = (request, response, socket) => {
+      maxOpen = Math.max(maxOpen, (open += 1));
+      setTimeout(() => {
+        open -= 1;
+        answerJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!")]))(
+          request,
+          response,
+          socket,
+        );
+      }, 20);
+    };
+    const ask = (fromMs: number) => stored.usage({ node: "node-1", fromMs, toMs: 0 });
+    const answers = await Promise.all(Array.from({ length: 16 }, () => ask(0)));
+    expect(answers.map((documents) => documents.map(({ value }) => Buffer.from(value).toString()))).toEqual(
+      Array.from({ length: 16 }, () => ["one"]),
+    );
+    expect(server.requests).toHaveLength(1);
+    expect(skipped).toEqual([]);
+    await Promise.all([ask(1), ask(2), ask(3)]);
+    expect(server.requests).toHaveLength(4);
+    expect(maxOpen).toBe(1);
+  });
 
-test("for who has left nothing is read", async () => {
-  server.behave = answerJson("[]");
-  const stored = storedIn(server.connect());
-  const left = new AbortController();
-  const [first, second] = [
-    stored.usage({ fromMs: 0, toMs: 0 }),
-    stored.usage({ fromMs: 1, toMs: 0 }, { signal: left.signal }),
-  ];
-  left.abort();
-  expect(await first).toEqual([]);
-  await expect(second).rejects.toThrow("all callers have aborted");
-  expect(server.requests).toHaveLength(1);
+  test("skips a read whose callers have all aborted", async () => {
+    server.behave = answerJson("[]");
+    const stored = storedIn(server.connect());
+    const left = new AbortController();
+    const [first, second] = [
+      stored.usage({ fromMs: 0, toMs: 0 }),
+      stored.usage({ fromMs: 1, toMs: 0 }, { signal: left.signal }),
+    ];
+    left.abort();
+    expect(await first).toEqual([]);
+    await expect(second).rejects.toThrow("all callers have aborted");
+    expect(server.requests).toHaveLength(1);
+  });
 });

@@ -1,4 +1,4 @@
-/** --nomad-eligibility in virtual time. */
+/** Tests --nomad-eligibility in virtual time, against a model of Nomad. */
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
@@ -7,8 +7,8 @@ import { ledgerKey } from "../../../../../src/features/placement/eligibility/led
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";
 
-/** Host 3 has been bad for long enough, and is ineligible. */
-async function withIneligibleHost(size = 4, prepare: (model: EligibilityModel) => unknown = () => {}) {
+/** Returns a model in which node 3 has been bad for long enough and is ineligible. */
+async function withIneligibleNode(size = 4, prepare: (model: EligibilityModel) => unknown = () => {}) {
   const model = new EligibilityModel(size);
   prepare(model);
   const stop = model.startLeader();
@@ -18,7 +18,7 @@ async function withIneligibleHost(size = 4, prepare: (model: EligibilityModel) =
   return Object.assign(model, { stop });
 }
 
-/** The leader dies at its next change in Nomad, before or after that arrives. */
+/** Kills the leader at its next change in Nomad, either before or after the change takes effect. */
 function crashAt(model: EligibilityModel, when: "beforeCall" | "afterCall"): void {
   model[when] = () => {
     model[when] = () => {};
@@ -27,8 +27,8 @@ function crashAt(model: EligibilityModel, when: "beforeCall" | "afterCall"): voi
   };
 }
 
-describe("eligibility: times", () => {
-  test("a host becomes ineligible after two bad minutes, and eligible after five good ones", async () => {
+describe("EligibilityKeeper: timing", () => {
+  test("makes a node ineligible after two bad minutes, and eligible after five good minutes", async () => {
     const model = new EligibilityModel(3);
     model.set(3, "bad");
     model.startLeader();
@@ -51,7 +51,7 @@ describe("eligibility: times", () => {
     ]);
   });
 
-  test("two shorter faults do not add up", async () => {
+  test("does not add up two shorter faults", async () => {
     const model = new EligibilityModel(3);
     model.startLeader();
     for (const condition of ["bad", "good", "bad", "good"] as const) {
@@ -61,8 +61,8 @@ describe("eligibility: times", () => {
     expect(model.calls).toEqual([]);
   });
 
-  test.each(["bad", "unclear"] as const)("a moment in which the host is %s restarts the five minutes", async (now) => {
-    const model = await withIneligibleHost();
+  test.each(["bad", "unclear"] as const)("restarts the five good minutes if the node is briefly %s", async (now) => {
+    const model = await withIneligibleNode();
     for (const [condition, seconds] of [
       ["good", 280],
       [now, 10],
@@ -74,15 +74,15 @@ describe("eligibility: times", () => {
     expect(model.ineligible).toEqual([3]);
   });
 
-  test("a lasting fault causes no further writes", async () => {
-    const model = await withIneligibleHost();
+  test("writes nothing more while a fault lasts", async () => {
+    const model = await withIneligibleNode();
     await model.pass(3_600);
     expect([model.kv.writes.length, model.calls.length]).toEqual([2, 1]);
   });
 });
 
-describe("eligibility: the tenth", () => {
-  test("limitOf is a tenth, and one from three hosts on", () => {
+describe("EligibilityKeeper: limit on ineligible nodes", () => {
+  test("maxIneligibleNodes allows a tenth of the nodes, and at least one in a cluster of three or more", () => {
     expect([1, 2, 3, 19, 20, 29, 30, 100].map(maxIneligibleNodes)).toEqual([0, 0, 1, 1, 2, 2, 3, 10]);
   });
 
@@ -91,7 +91,7 @@ describe("eligibility: the tenth", () => {
     [3, 1],
     [19, 1],
     [35, 3],
-  ])("of %i bad hosts, %i become ineligible", async (size, limit) => {
+  ])("with %i bad nodes, makes %i ineligible", async (size, limit) => {
     const model = new EligibilityModel(size);
     for (let n = 1; n <= size; n++) model.set(n, "bad");
     model.startLeader();
@@ -100,15 +100,15 @@ describe("eligibility: the tenth", () => {
     expect(model.log.filter((line) => line.startsWith("a bad host stays eligible"))).toHaveLength(size - limit);
   });
 
-  test("a second bad host gets its turn only after the first is eligible again", async () => {
-    const model = await withIneligibleHost();
+  test("makes a second bad node ineligible only after the first is eligible again", async () => {
+    const model = await withIneligibleNode();
     model.set(2, "bad");
     model.set(3, "good");
     await model.pass(320);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-2 ineligible"]);
   });
 
-  test("hosts that an operator has drained do not count", async () => {
+  test("does not count nodes that an operator has drained toward the cluster's size", async () => {
     const model = new EligibilityModel(3);
     model.drain(1);
     model.set(3, "bad");
@@ -117,8 +117,8 @@ describe("eligibility: the tenth", () => {
     expect(model.calls).toEqual([]);
   });
 
-  test("the host is released if the cluster shrinks to two, but not for a sidecar's restart", async () => {
-    const model = await withIneligibleHost(3);
+  test("makes the node eligible if the cluster shrinks to two nodes, but not while a sidecar restarts", async () => {
+    const model = await withIneligibleNode(3);
     model.set(1, "unresponsive");
     await model.pass(25);
     expect(model.ineligible).toEqual([3]);
@@ -128,12 +128,12 @@ describe("eligibility: the tenth", () => {
   });
 });
 
-describe("eligibility: which client", () => {
+describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
   test.each([
-    ["falls silent", (model: EligibilityModel) => model.set(3, "unresponsive")],
+    ["stops publishing", (model: EligibilityModel) => model.set(3, "unresponsive")],
     ["leaves the cluster", (model: EligibilityModel) => model.hosts.delete("node-3")],
-  ])("a host is released 30 s after its sidecar %s", async (_, end) => {
-    const model = await withIneligibleHost();
+  ])("makes a node eligible 30 s after its sidecar %s", async (_, end) => {
+    const model = await withIneligibleNode();
     end(model);
     await model.pass(25);
     expect(model.ineligible).toEqual([3]);
@@ -142,14 +142,14 @@ describe("eligibility: which client", () => {
   });
 
   test.each([
-    ["signs another host's client", (model: EligibilityModel) => model.set(3, "bad", "client-1")],
+    ["signs another node's client", (model: EligibilityModel) => model.set(3, "bad", "client-1")],
     ["signs a client that does not exist", (model: EligibilityModel) => model.set(3, "bad", "../jobs")],
     [
-      "has its namesake's client in another datacenter",
+      "signs the client of a same-named node in another datacenter",
       (m: EligibilityModel) => (m.client(3).consulDatacenter = "dc2"),
     ],
     ["has a client that is down", (model: EligibilityModel) => (model.client(3).isReady = false)],
-  ])("a bad host that %s changes nothing, and does not use up the tenth", async (_, arrange) => {
+  ])("ignores a bad node that %s, and does not count it toward the limit", async (_, arrange) => {
     const model = new EligibilityModel(5);
     model.set(3, "bad");
     arrange(model);
@@ -161,30 +161,30 @@ describe("eligibility: which client", () => {
     expect(model.ineligible).toEqual([2]);
   });
 
-  test("an ineligible host that then signs another host's client gets only its own released", async () => {
-    const model = await withIneligibleHost(5);
+  test("releases only the node's own client if an ineligible node then signs another node's client", async () => {
+    const model = await withIneligibleNode(5);
     model.set(3, "bad", "client-1");
     await model.pass(600);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible"]);
   });
 
-  test("the note of a purged client is deleted", async () => {
-    const model = await withIneligibleHost();
+  test("deletes the ledger entry of a purged client", async () => {
+    const model = await withIneligibleNode();
     model.clients.delete("client-3");
     await model.pass(10);
     expect([(await model.ledger()).notes, model.errors]).toEqual([[], []]);
   });
 });
 
-describe("eligibility: operators", () => {
+describe("EligibilityKeeper: changes by an operator", () => {
   test.each([
-    ["drains the host", (model: EligibilityModel) => model.drain(3)],
+    ["drains the node", (model: EligibilityModel) => model.drain(3)],
     [
       "makes it eligible and ineligible between two rounds",
       (model: EligibilityModel) => [true, false].forEach((value) => model.setEligible(model.client(3), value)),
     ],
-  ])("nothing is undone after an operator %s", async (_, act) => {
-    const model = await withIneligibleHost();
+  ])("undoes nothing after an operator %s", async (_, act) => {
+    const model = await withIneligibleNode();
     act(model);
     model.set(3, "good");
     await model.pass(900);
@@ -193,8 +193,8 @@ describe("eligibility: operators", () => {
     expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 left-to-operator"]);
   });
 
-  test("an operator who makes it eligible is not overruled for that fault, also by the next leader", async () => {
-    const model = await withIneligibleHost();
+  test("does not overrule an operator who makes the node eligible until the fault is over, even under a new leader", async () => {
+    const model = await withIneligibleNode();
     model.setEligible(model.client(3), true);
     await model.pass(600);
     await model.stop();
@@ -211,18 +211,18 @@ describe("eligibility: operators", () => {
     expect(model.ineligible).toEqual([3]);
   });
 
-  test("a host that an operator had made ineligible before is never changed for that fault", async () => {
-    const model = await withIneligibleHost(4, (m) => m.setEligible(m.client(3), false));
+  test("leaves a node alone for the whole fault if an operator had already made it ineligible", async () => {
+    const model = await withIneligibleNode(4, (m) => m.setEligible(m.client(3), false));
     model.setEligible(model.client(3), true);
     await model.pass(600);
     expect([model.calls, await model.actions()]).toEqual([[], ["node-3 left-to-operator"]]);
   });
 });
 
-describe("eligibility: leaders and outages", () => {
-  test("the note is in KV before Nomad is called", async () => {
+describe("EligibilityKeeper: leader changes and outages", () => {
+  test("writes the ledger entry to KV before it calls Nomad", async () => {
     const phases: unknown[] = [];
-    const model = await withIneligibleHost(4, (m) => {
+    const model = await withIneligibleNode(4, (m) => {
       m.beforeCall = () => {
         const value = Buffer.from(m.kv.entries.get(ledgerKey("dc1"))?.value ?? []).toString();
         phases.push(/"phase":"(\w+)"/.exec(value)?.[1]);
@@ -232,8 +232,8 @@ describe("eligibility: leaders and outages", () => {
     expect(phases).toEqual(["disabling", "enabling"]);
   });
 
-  test("the next leader releases the host after five minutes that it has seen itself", async () => {
-    const model = await withIneligibleHost();
+  test("a new leader makes the node eligible only after it has seen five good minutes itself", async () => {
+    const model = await withIneligibleNode();
     model.set(3, "good");
     await model.pass(200);
     model.startLeader();
@@ -243,31 +243,37 @@ describe("eligibility: leaders and outages", () => {
     expect(model.ineligible).toEqual([]);
   });
 
-  test.each(["beforeCall", "afterCall"] as const)("a crash (%s) while disabling is finished once", async (when) => {
-    const model = new EligibilityModel(4);
-    crashAt(model, when);
-    model.set(3, "bad");
-    model.startLeader();
-    await model.pass(600);
-    model.startLeader();
-    await model.pass(130);
-    expect([model.calls, await model.actions()]).toEqual([["client-3 ineligible"], ["node-3 ineligible"]]);
-    model.set(3, "good");
-    await model.pass(310);
-    expect(model.ineligible).toEqual([]);
-  });
+  test.each(["beforeCall", "afterCall"] as const)(
+    "completes the change exactly once after a crash (%s) while disabling",
+    async (when) => {
+      const model = new EligibilityModel(4);
+      crashAt(model, when);
+      model.set(3, "bad");
+      model.startLeader();
+      await model.pass(600);
+      model.startLeader();
+      await model.pass(130);
+      expect([model.calls, await model.actions()]).toEqual([["client-3 ineligible"], ["node-3 ineligible"]]);
+      model.set(3, "good");
+      await model.pass(310);
+      expect(model.ineligible).toEqual([]);
+    },
+  );
 
-  test.each(["beforeCall", "afterCall"] as const)("a crash (%s) while enabling is finished once", async (when) => {
-    const model = await withIneligibleHost();
-    crashAt(model, when);
-    model.set(3, "good");
-    await model.pass(600);
-    model.startLeader();
-    await model.pass(10);
-    expect([model.ineligible, await model.actions()]).toEqual([[], ["node-3 ineligible", "node-3 eligible"]]);
-  });
+  test.each(["beforeCall", "afterCall"] as const)(
+    "completes the change exactly once after a crash (%s) while enabling",
+    async (when) => {
+      const model = await withIneligibleNode();
+      crashAt(model, when);
+      model.set(3, "good");
+      await model.pass(600);
+      model.startLeader();
+      await model.pass(10);
+      expect([model.ineligible, await model.actions()]).toEqual([[], ["node-3 ineligible", "node-3 eligible"]]);
+    },
+  );
 
-  test("a note without its call does not claim what an operator does later", async () => {
+  test("does not mistake an operator's later change for the result of its own lost call", async () => {
     const model = new EligibilityModel(4);
     crashAt(model, "beforeCall");
     model.set(3, "bad");
@@ -280,7 +286,7 @@ describe("eligibility: leaders and outages", () => {
     expect([model.ineligible, model.calls]).toEqual([[3], []]);
   });
 
-  test("a leader that has lost its lock without noticing does nothing", async () => {
+  test("does nothing if it has lost the leader lock without noticing", async () => {
     const model = new EligibilityModel(4);
     model.set(3, "bad");
     model.startLeader("on", { stillLeads: async () => false });
@@ -288,7 +294,7 @@ describe("eligibility: leaders and outages", () => {
     expect([model.calls, model.kv.writes]).toEqual([[], []]);
   });
 
-  test("Nomad is not called if the write of the note loses its check-and-set", async () => {
+  test("does not call Nomad if the ledger's check-and-set fails", async () => {
     const model = new EligibilityModel(4);
     model.set(3, "bad");
     model.startLeader("on", { consul: { kvGet: (key) => model.kv.kvGet(key), kvPut: async () => false } });
@@ -296,26 +302,29 @@ describe("eligibility: leaders and outages", () => {
     expect(model.calls).toEqual([]);
   });
 
-  test.each(["consul", "view"] as const)("an outage (%s) is neither good time nor silence", async (source) => {
-    const model = await withIneligibleHost();
-    model.set(3, "good");
-    await model.pass(280);
-    model.answers[source] = false;
-    await model.pass(40);
-    model.answers[source] = true;
-    await model.pass(10);
-    expect(model.ineligible).toEqual([3]);
-    model.answers[source] = false;
-    await model.pass(3_600);
-    model.answers[source] = true;
-    await model.pass(290);
-    expect(model.ineligible).toEqual([3]);
-    await model.pass(20);
-    expect(model.ineligible).toEqual([]);
-  });
+  test.each(["consul", "view"] as const)(
+    "counts an outage (%s) neither as good time nor as an unresponsive sidecar",
+    async (source) => {
+      const model = await withIneligibleNode();
+      model.set(3, "good");
+      await model.pass(280);
+      model.answers[source] = false;
+      await model.pass(40);
+      model.answers[source] = true;
+      await model.pass(10);
+      expect(model.ineligible).toEqual([3]);
+      model.answers[source] = false;
+      await model.pass(3_600);
+      model.answers[source] = true;
+      await model.pass(290);
+      expect(model.ineligible).toEqual([3]);
+      await model.pass(20);
+      expect(model.ineligible).toEqual([]);
+    },
+  );
 
-  test("while Nomad does not answer, the note stays, and the host is released afterwards", async () => {
-    const model = await withIneligibleHost();
+  test("keeps the ledger entry during a Nomad outage, and makes the node eligible afterwards", async () => {
+    const model = await withIneligibleNode();
     model.answers.nomad = false;
     model.set(3, "good");
     await model.pass(900);
@@ -326,7 +335,7 @@ describe("eligibility: leaders and outages", () => {
   });
 
   test.each(["{", '{"version":2}', '{"version":1,"notes":[{}]}'])(
-    "the ledger %s is reported and kept",
+    "reports the invalid ledger %s and does not overwrite it",
     async (value) => {
       const model = new EligibilityModel(4);
       await model.kv.kvPut(ledgerKey("dc1"), value);
@@ -339,17 +348,20 @@ describe("eligibility: leaders and outages", () => {
   );
 });
 
-describe("eligibility: modes", () => {
-  test.each(["off", "dry-run"] as const)("a leader with %s releases what an earlier one left", async (mode) => {
-    const model = await withIneligibleHost();
-    model.startLeader(mode);
-    await model.pass(10);
-    expect(model.ineligible).toEqual([]);
-    await model.pass(600);
-    expect(model.calls).toHaveLength(2);
-  });
+describe("EligibilityKeeper: modes", () => {
+  test.each(["off", "dry-run"] as const)(
+    "in mode %s, releases the nodes that an earlier leader made ineligible",
+    async (mode) => {
+      const model = await withIneligibleNode();
+      model.startLeader(mode);
+      await model.pass(10);
+      expect(model.ineligible).toEqual([]);
+      await model.pass(600);
+      expect(model.calls).toHaveLength(2);
+    },
+  );
 
-  test("with off, a leader reads the ledger once and nothing else", async () => {
+  test("in mode off, reads the ledger once and nothing else", async () => {
     const model = new EligibilityModel(4);
     model.set(3, "bad");
     model.answers.nomad = false;
@@ -360,8 +372,8 @@ describe("eligibility: modes", () => {
     expect([model.errors, model.kv.writes]).toEqual([[], []]);
   });
 
-  test("a leader that stops releases the host, and the next one does not wait two minutes", async () => {
-    const model = await withIneligibleHost();
+  test("makes the node eligible at shutdown, and the next leader makes it ineligible without waiting two minutes", async () => {
+    const model = await withIneligibleNode();
     await model.stop();
     expect([model.ineligible, (await model.ledger()).notes]).toEqual([[], []]);
     model.startLeader();
@@ -369,14 +381,14 @@ describe("eligibility: modes", () => {
     expect(model.ineligible).toEqual([3]);
   });
 
-  test("a leader that stops while Nomad does not answer says that hosts may stay ineligible", async () => {
-    const model = await withIneligibleHost();
+  test("warns that nodes may stay ineligible if it shuts down during a Nomad outage", async () => {
+    const model = await withIneligibleNode();
     model.answers.nomad = false;
     await model.stop();
     expect(model.log.at(-1)).toMatch("hosts may stay ineligible");
   });
 
-  test("a dry run reports each action once, and changes nothing in Nomad", async () => {
+  test("in a dry run, reports each action once and changes nothing in Nomad", async () => {
     const model = new EligibilityModel(4);
     model.addJob("shop", [1, 2, 3]);
     model.set(3, "bad");
@@ -388,7 +400,7 @@ describe("eligibility: modes", () => {
     expect([model.calls, model.log.map((line) => line.slice(0, 14))]).toEqual([[], Array(3).fill("dry run: would")]);
   });
 
-  test("after a dry run, on makes the host ineligible", async () => {
+  test("makes the node ineligible when the mode changes from dry-run to on", async () => {
     const model = new EligibilityModel(4);
     model.set(3, "bad");
     model.startLeader("dry-run");
@@ -399,14 +411,14 @@ describe("eligibility: modes", () => {
   });
 });
 
-describe("eligibility: moving allocations", () => {
+describe("EligibilityKeeper: moving allocations", () => {
   const stops = (model: EligibilityModel) => model.calls.filter((call) => call.startsWith("stop"));
   const becomeHealthy = (model: EligibilityModel) => {
     for (const { allocations } of model.jobs.values()) for (const one of allocations) one.isHealthy = one.isLive;
   };
 
-  test("one moves at a time, over all jobs and leaders", async () => {
-    const model = await withIneligibleHost(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
+  test("moves one allocation at a time, across jobs and leader changes", async () => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
     await model.pass(100);
     model.startLeader();
     await model.pass(100);
@@ -420,31 +432,31 @@ describe("eligibility: moving allocations", () => {
     expect((await model.actions()).filter((action) => action === "node-3 moved")).toHaveLength(3);
   });
 
-  test("a replacement that never becomes healthy holds up its own group, and others for ten minutes", async () => {
-    const model = await withIneligibleHost(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
+  test("lets an unhealthy replacement block its own group for good, and other groups for ten minutes", async () => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
     await model.pass(3_600);
     expect(stops(model)).toEqual(["stop a-2", "stop b-2"]);
   });
 
   test.each<[string, (model: EligibilityModel) => unknown]>([
     ["has no meta", (m) => m.addJob("a", [1, 2, 3], { hasMeta: false })],
-    ["has one copy elsewhere", (m) => m.addJob("a", [1, 3, 3])],
-    ["has no room", (m) => m.addJob("a", [1, 2, 3], { hasRoom: false })],
-    ["lacks a copy", (m) => m.addJob("a", [1, 2, 3], { count: 4 })],
+    ["has only one allocation elsewhere", (m) => m.addJob("a", [1, 3, 3])],
+    ["finds no free capacity", (m) => m.addJob("a", [1, 2, 3], { hasRoom: false })],
+    ["lacks an allocation", (m) => m.addJob("a", [1, 2, 3], { count: 4 })],
     ["has a canary", (m) => m.addJob("a", [1, 2, 3, 4], { count: 3 })],
     [
-      "has an unhealthy copy",
+      "has an unhealthy allocation",
       (m) => Object.assign(m.addJob("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
     ],
-    ["has a copy on a silent host", (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")]],
-  ])("nothing moves if the job %s", async (_, prepare) => {
-    const model = await withIneligibleHost(5, prepare);
+    ["has an allocation on an unresponsive node", (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")]],
+  ])("moves nothing if the job %s", async (_, prepare) => {
+    const model = await withIneligibleNode(5, prepare);
     await model.pass(600);
     expect(stops(model)).toEqual([]);
   });
 
-  test("an allocation moves once there is room", async () => {
-    const model = await withIneligibleHost(4, (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }));
+  test("moves an allocation once another node has free capacity", async () => {
+    const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }));
     await model.pass(100);
     expect(model.log.filter((line) => line.includes("memory exhausted"))).toHaveLength(1);
     Object.assign(model.jobs.get("a") ?? {}, { hasRoom: true });
@@ -452,15 +464,18 @@ describe("eligibility: moving allocations", () => {
     expect(stops(model)).toEqual(["stop a-2"]);
   });
 
-  test.each(["beforeCall", "afterCall"] as const)("a crash (%s) stops and reports it once", async (when) => {
-    const model = await withIneligibleHost();
-    crashAt(model, when);
-    model.addJob("a", [1, 2, 3]);
-    await model.pass(10);
-    model.startLeader();
-    await model.pass(100);
-    expect([stops(model), await model.actions()]).toEqual([["stop a-2"], ["node-3 ineligible", "node-3 moved"]]);
-  });
+  test.each(["beforeCall", "afterCall"] as const)(
+    "stops and reports the allocation exactly once after a crash (%s)",
+    async (when) => {
+      const model = await withIneligibleNode();
+      crashAt(model, when);
+      model.addJob("a", [1, 2, 3]);
+      await model.pass(10);
+      model.startLeader();
+      await model.pass(100);
+      expect([stops(model), await model.actions()]).toEqual([["stop a-2"], ["node-3 ineligible", "node-3 moved"]]);
+    },
+  );
 });
 
 describe("conditionsOf", () => {
@@ -479,7 +494,7 @@ describe("conditionsOf", () => {
     await network.time.pass(120_000);
   });
 
-  test("only the host that loses packets is bad", () => {
+  test("classifies only the node that loses packets as bad", () => {
     expect(conditions()).toEqual(["good", "good", "bad", "good"]);
   });
 
@@ -490,11 +505,11 @@ describe("conditionsOf", () => {
     ["has an expired record", { trust: "expired" }, "unresponsive"],
     ["is in maintenance", { fault: { what: "unhealthy", isMaintenance: true } }, "unclear"],
     ["has a known fault", { knownUntilMs: Number.MAX_SAFE_INTEGER }, "unclear"],
-  ])("a lossy host that %s is not bad and not good", (_, change, expected) => {
+  ])("classifies a lossy node that %s as neither bad nor good", (_, change, expected) => {
     expect(conditions(change)?.[2]).toBe(expected);
   });
 
-  test("there are none while Consul's servers do not answer", () => {
+  test("returns undefined during an outage of Consul's servers", () => {
     expect(conditions({}, [{ source: "consul-servers", reason: "no-leader", sinceMs: 0, forMs: 1 }])).toBeUndefined();
   });
 });

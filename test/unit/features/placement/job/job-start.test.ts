@@ -1,7 +1,4 @@
-/**
- * Whether an allocation has started, as its task events say it; and logs of many sources read no faster than somebody
- * takes them.
- */
+/** Tests how a job's start is read from its task events, and how logs are streamed with backpressure. */
 import type { JobAllocation, NomadJobs } from "../../../../../src/agents/nomad/api.js";
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
@@ -39,132 +36,143 @@ const allocation = (clientStatus: string, events: Event[], desiredStatus = "run"
   ]),
 });
 
-test.each([
-  ["running", [["Received"], ["Started"]], { state: "running" }],
-  ["pending", [["Received"], ["Downloading Artifacts"]], { state: "pending" }],
-  [
-    "pending",
-    [["Received"], ["Driver Failure", "no such image"]],
-    { state: "failed", reason: "task main: Driver Failure: no such image" },
-  ],
-  [
-    "pending",
-    [["Failed Artifact Download", "404"]],
-    { state: "failed", reason: "task main: Failed Artifact Download: 404" },
-  ],
-  // It ran, and Nomad restarts it: that is the restart policy's.
-  ["running", [["Started"], ["Terminated"], ["Driver Failure"]], { state: "running" }],
-  [
-    "failed",
-    [["Started"], ["Terminated", "", 3]],
-    { state: "failed", reason: "task main: ended with exit code 3", exitCode: 3 },
-  ],
-  // Nomad restarts it, but it has done what it had to.
-  [
-    "pending",
-    [["Started"], ["Terminated", "", 0], ["Restarting"]],
-    { state: "failed", reason: "task main: ended with exit code 0", exitCode: 0 },
-  ],
-  ["pending", [["Started"], ["Terminated", "", 1], ["Restarting"]], { state: "pending" }],
-  ["lost", [], { state: "failed", reason: "the allocation is lost" }],
-] as [string, Event[], object][])("%s with %j", (status, events, expected) => {
-  expect(startStateOf(allocation(status, events))).toEqual(expected);
-});
+describe("startStateOf", () => {
+  test.each([
+    ["running", [["Received"], ["Started"]], { state: "running" }],
+    ["pending", [["Received"], ["Downloading Artifacts"]], { state: "pending" }],
+    [
+      "pending",
+      [["Received"], ["Driver Failure", "no such image"]],
+      { state: "failed", reason: "task main: Driver Failure: no such image" },
+    ],
+    [
+      "pending",
+      [["Failed Artifact Download", "404"]],
+      { state: "failed", reason: "task main: Failed Artifact Download: 404" },
+    ],
+    // The task has run before, so Nomad's restart policy handles the failure.
+    ["running", [["Started"], ["Terminated"], ["Driver Failure"]], { state: "running" }],
+    [
+      "failed",
+      [["Started"], ["Terminated", "", 3]],
+      { state: "failed", reason: "task main: ended with exit code 3", exitCode: 3 },
+    ],
+    // Nomad restarts the task, but the program has finished.
+    [
+      "pending",
+      [["Started"], ["Terminated", "", 0], ["Restarting"]],
+      { state: "failed", reason: "task main: ended with exit code 0", exitCode: 0 },
+    ],
+    ["pending", [["Started"], ["Terminated", "", 1], ["Restarting"]], { state: "pending" }],
+    ["lost", [], { state: "failed", reason: "the allocation is lost" }],
+  ] as [string, Event[], object][])("classifies a %s allocation with the events %j", (status, events, expected) => {
+    expect(startStateOf(allocation(status, events))).toEqual(expected);
+  });
 
-test("pending and told to stop is not on its way", () => {
-  expect(startStateOf(allocation("pending", [], "stop"))).toEqual({
-    state: "failed",
-    reason: "the allocation is pending",
+  test("reports a pending allocation that Nomad wants to stop as failed", () => {
+    expect(startStateOf(allocation("pending", [], "stop"))).toEqual({
+      state: "failed",
+      reason: "the allocation is pending",
+    });
   });
 });
 
-test("without an allocation after 5 s it has failed there, unless Nomad's scheduler has not looked at it yet", async () => {
-  const start = (queuedReads: number, allocations: JobAllocation[]) => {
-    let [reads, leftMs] = [0, 60_000];
-    const nomad = {
-      isQueued: async () => reads < queuedReads,
-      jobAllocations: async () => {
-        leftMs -= 2_000;
-        return { value: ++reads > 8 ? allocations : [], index: "1" };
-      },
+describe("waitForStart", () => {
+  test("fails if there is no allocation after 5 s, unless the job is still queued in Nomad's scheduler", async () => {
+    const start = (queuedReads: number, allocations: JobAllocation[]) => {
+      let reads = 0;
+      let leftMs = 60_000;
+      const nomad = {
+        isQueued: async () => reads < queuedReads,
+        jobAllocations: async () => {
+          leftMs -= 2_000;
+          return { value: ++reads > 8 ? allocations : [], index: "1" };
+        },
+      };
+      return waitForStart(nomad, "j", [], { signal: new AbortController().signal, leftMs: () => leftMs });
     };
-    return waitForStart(nomad, "j", [], { signal: new AbortController().signal, leftMs: () => leftMs });
-  };
-  expect(await start(0, [])).toEqual({ state: "failed", reason: "Nomad made no allocation" });
-  expect(await start(8, [allocation("running", [["Started"]])])).toMatchObject({
-    state: "running",
-    allocation: { id: "a" },
+    expect(await start(0, [])).toEqual({ state: "failed", reason: "Nomad made no allocation" });
+    expect(await start(8, [allocation("running", [["Started"]])])).toMatchObject({
+      state: "running",
+      allocation: { id: "a" },
+    });
+    expect(await start(100, [])).toEqual({ state: "pending" });
   });
-  expect(await start(100, [])).toEqual({ state: "pending" });
 });
 
-test("merged sources: everything arrives, at most one item of each waits, and leaving ends them", async () => {
-  const made = { a: 0, b: 0 };
-  const ended: string[] = [];
-  async function* source(name: "a" | "b", count: number): AsyncGenerator<string> {
-    try {
-      for (; made[name] < count;) yield `${name}${String(made[name]++)}`;
-    } finally {
-      ended.push(name);
+describe("mergeStreams", () => {
+  test("yields every item, buffers at most one per source, and ends the sources when the reader leaves", async () => {
+    const made = { a: 0, b: 0 };
+    const ended: string[] = [];
+    async function* source(name: "a" | "b", count: number): AsyncGenerator<string> {
+      try {
+        for (; made[name] < count;) yield `${name}${String(made[name]++)}`;
+      } finally {
+        ended.push(name);
+      }
     }
-  }
-  const all: string[] = [];
-  for await (const item of mergeStreams([source("a", 3), source("b", 2)])) all.push(item);
-  expect(all.sort()).toEqual(["a0", "a1", "a2", "b0", "b1"]);
+    const all: string[] = [];
+    for await (const item of mergeStreams([source("a", 3), source("b", 2)])) all.push(item);
+    expect(all.sort()).toEqual(["a0", "a1", "a2", "b0", "b1"]);
 
-  Object.assign(made, { a: 0, b: 0 });
-  ended.length = 0;
-  for await (const item of mergeStreams([source("a", 1_000_000), source("b", 1_000_000)])) if (item === "a2") break;
-  await new Promise(setImmediate);
-  expect(made.a).toBeLessThanOrEqual(5);
-  expect(made.b).toBeLessThanOrEqual(5);
-  expect(ended.sort()).toEqual(["a", "b"]);
-});
+    Object.assign(made, { a: 0, b: 0 });
+    ended.length = 0;
+    for await (const item of mergeStreams([source("a", 1_000_000), source("b", 1_000_000)])) if (item === "a2") break;
+    await new Promise(setImmediate);
+    expect(made.a).toBeLessThanOrEqual(5);
+    expect(made.b).toBeLessThanOrEqual(5);
+    expect(ended.sort()).toEqual(["a", "b"]);
+  });
 
-test("a source that fails ends them all, with its error", async () => {
-  async function* failing(): AsyncGenerator<string> {
-    yield "first";
-    throw new Error("gone");
-  }
-  async function* endless(): AsyncGenerator<string> {
-    for (;;) {
-      await new Promise(setImmediate);
-      yield "more";
+  test("throws the error of a source that fails", async () => {
+    async function* failing(): AsyncGenerator<string> {
+      yield "first";
+      throw new Error("gone");
     }
-  }
-  const read = async () => {
-    for await (const _ of mergeStreams([failing(), endless()]));
-  };
-  await expect(read()).rejects.toThrow("gone");
+    async function* endless(): AsyncGenerator<string> {
+      for (;;) {
+        await new Promise(setImmediate);
+        yield "more";
+      }
+    }
+    const read = async () => {
+      for await (const _ of mergeStreams([failing(), endless()]));
+    };
+    await expect(read()).rejects.toThrow("gone");
+  });
 });
 
-test("a log is followed until its workload ends, and Nomad answers sooner than a proxy ends a quiet connection", async () => {
-  const waits: number[] = [];
-  const nomad = {
-    jobAllocations: async (_: string, { index, waitMs = 0 }: { index?: string; waitMs?: number }) => {
-      if (index !== undefined) waits.push(waitMs);
-      return { value: [allocation(waits.length < 2 ? "running" : "complete", [])], index: "7" };
-    },
-    logs: async (_: unknown, { signal }: { signal: AbortSignal }) =>
-      (async function* () {
-        yield Buffer.from("line");
-        await new Promise((resolve) => signal.addEventListener("abort", resolve));
-      })(),
-  } as unknown as NomadJobs;
-  const { signal } = new AbortController();
-  const parts: string[] = [];
-  const query = { id: "a", stream: "stdout" } as const;
-  for await (const { bytes } of followLogs(nomad, allocation("running", []), query, { signal }))
-    parts.push(Buffer.from(bytes).toString());
-  expect(parts).toEqual(["line"]);
-  expect(waits).toEqual([30_000, 30_000]);
+describe("followLogs: polling", () => {
+  test("follows a log until the workload ends, with blocking queries shorter than a proxy's idle timeout", async () => {
+    const waits: number[] = [];
+    const nomad = {
+      jobAllocations: async (_: string, { index, waitMs = 0 }: { index?: string; waitMs?: number }) => {
+        if (index !== undefined) waits.push(waitMs);
+        return { value: [allocation(waits.length < 2 ? "running" : "complete", [])], index: "7" };
+      },
+      logs: async (_: unknown, { signal }: { signal: AbortSignal }) =>
+        (async function* () {
+          yield Buffer.from("line");
+          await new Promise((resolve) => signal.addEventListener("abort", resolve));
+        })(),
+    } as unknown as NomadJobs;
+    const { signal } = new AbortController();
+    const parts: string[] = [];
+    const query = { id: "a", stream: "stdout" } as const;
+    for await (const { bytes } of followLogs(nomad, allocation("running", []), query, { signal }))
+      parts.push(Buffer.from(bytes).toString());
+    expect(parts).toEqual(["line"]);
+    expect(waits).toEqual([30_000, 30_000]);
+  });
 });
 
 describe("followLogs", () => {
   const refusal = (code: "no-leader" | "permission") => new NomadError(code, "job allocations", code);
   const never = (signal: AbortSignal) => systemClock.sleep(60_000, signal);
 
-  /** `polls`: what each poll finds, after which Nomad stays quiet. `log`: each read of the log. */
+  /**
+   * Follows a log. `polls` has the result of each poll, after which Nomad blocks. `log` produces each read of the log.
+   */
   async function followed(
     polls: (string | Error)[],
     log: (request: { follow: boolean }, signal: AbortSignal) => AsyncGenerator<string>,
@@ -188,7 +196,7 @@ describe("followLogs", () => {
     await never(signal);
   }
 
-  test("repeats a failed poll until the workload has ended", async () => {
+  test("retries a failed poll until the workload has ended", async () => {
     const polls = ["running", refusal("no-leader"), new Error("lost"), "running", "complete"];
     expect([await followed(polls, oneLine), polls]).toEqual([["line"], []]);
   });
@@ -204,7 +212,7 @@ describe("followLogs", () => {
     await expect(closed).rejects.toMatchObject({ code: "unavailable", message: expect.stringContaining("still runs") });
   });
 
-  test("reads the log of an ended workload if Nomad was slow to begin its stream", async () => {
+  test("reads the log of an ended workload if Nomad was slow to start the stream", async () => {
     const lines = await followed(["complete"], async function* ({ follow }, signal) {
       if (follow) await never(signal);
       else yield "late";

@@ -1,4 +1,4 @@
-/** A policy that is too large for the environment of a program is in Consul KV, and the job names its hash. */
+/** A policy that is too large for an environment variable is stored in Consul KV, and the job has only its hash. */
 import type { ConsulApi } from "../../../../../src/agents/consul/api.js";
 import type { JobDocument, NomadJob, NomadJobs } from "../../../../../src/agents/nomad/api.js";
 import { policyBytesKey, policyHash } from "../../../../../src/policy/stored-policy.js";
@@ -17,22 +17,26 @@ const nomad = {
 } as unknown as NomadJobs;
 const jobs = () => withLargePolicies(nomad, consul);
 
-test.each([
-  [1_000, false],
-  [200_000, true],
-])("a policy of %i bytes comes back whole", async (size, isStored) => {
-  const policy = Buffer.alloc(size, "p");
-  const Meta = { ibrl_policy: policy.toString("base64"), other: "x" };
-  await jobs().register({ ID: "j", Meta }, 0);
-  expect(registered.at(-1)?.["Meta"]).toEqual(isStored ? { other: "x", ibrl_policy_sha256: policyHash(policy) } : Meta);
-  expect(kv.has(policyBytesKey(policyHash(policy)))).toBe(isStored);
-  expect((await jobs().job("j"))?.meta.get("ibrl_policy")).toBe(Meta.ibrl_policy);
-});
+describe("withLargePolicies", () => {
+  test.each([
+    [1_000, false],
+    [200_000, true],
+  ])("returns a policy of %i bytes unchanged", async (size, isStored) => {
+    const policy = Buffer.alloc(size, "p");
+    const Meta = { ibrl_policy: policy.toString("base64"), other: "x" };
+    await jobs().register({ ID: "j", Meta }, 0);
+    expect(registered.at(-1)?.["Meta"]).toEqual(
+      isStored ? { other: "x", ibrl_policy_sha256: policyHash(policy) } : Meta,
+    );
+    expect(kv.has(policyBytesKey(policyHash(policy)))).toBe(isStored);
+    expect((await jobs().job("j"))?.meta.get("ibrl_policy")).toBe(Meta.ibrl_policy);
+  });
 
-test("without its policy, a job cannot be placed again", async () => {
-  kv.clear();
-  await expect(jobs().job("j")).rejects.toMatchObject({
-    code: "unavailable",
-    message: expect.stringContaining("no longer in Consul KV") as string,
+  test("rejects with `unavailable` if the job's policy is missing from KV", async () => {
+    kv.clear();
+    await expect(jobs().job("j")).rejects.toMatchObject({
+      code: "unavailable",
+      message: expect.stringContaining("no longer in Consul KV") as string,
+    });
   });
 });

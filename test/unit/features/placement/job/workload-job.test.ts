@@ -1,6 +1,5 @@
 /**
- * From an order to Nomad's job: references, templates that an operator may replace, the pin, and the meta that is read
- * back.
+ * Tests the steps from a spawn request to a Nomad job: image references, templates, the node constraint and the meta.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -64,133 +63,147 @@ const jobWith = (imageRef: string, allowOverlap = false, template?: JsonObject) 
   });
 };
 
-test.each([
-  ["nginx:1.27", { driver: "docker", target: "nginx:1.27" }],
-  ["registry:5000/a/b@sha256:0123", { driver: "docker", target: "registry:5000/a/b@sha256:0123" }],
-  ["Registry.example:5000/team/my_app--x", { driver: "docker", target: "Registry.example:5000/team/my_app--x" }],
-  ["podman://oci-archive:/images/web.tar", { driver: "podman", target: "oci-archive:/images/web.tar" }],
-  ["podman://docker.io/library/nginx:1.27", { driver: "podman", target: "docker.io/library/nginx:1.27" }],
-  ["exec:///usr/bin/env?arg=-a&arg=b%20c", { driver: "exec", target: "/usr/bin/env", args: ["-a", "b c"] }],
-  ["raw_exec:///a%20b", { driver: "raw_exec", target: "/a b" }],
-  [
-    "java:///app.jar?jvm=-Xmx64m&artifact=https://host/app.jar",
-    { driver: "java", target: "local/app.jar", jvmArgs: ["-Xmx64m"], artifacts: ["https://host/app.jar"] },
-  ],
-])("%s names what to run", (imageRef, expected) => {
-  expect(readReference(imageRef)).toEqual({ args: [], jvmArgs: [], artifacts: [], ...expected });
-});
-
-test.each([
-  ["vbox://x", /unknown driver vbox:\/\//],
-  ["exec://usr/bin/env", /absolute path/],
-  ["exec:///../etc/shadow", /absolute path/],
-  ["exec:///%2e%2e/etc", /absolute path/],
-  ["exec:///a%00b", /absolute path/],
-  ["exec:///a%zz", /not begin a valid escape/],
-  ["exec:///a?shell=x", /parameter "shell"/],
-  ["exec:///a?artifact=file:///etc/shadow", /http or https/],
-  ["nginx;rm", /not a valid image name/],
-  ["Nginx", /lower case/],
-  ["nginx:", /not a valid image name/],
-  ["nginx@latest", /not a valid image name/],
-  ["docker://oci-archive:/images/web.tar", /not a valid image name/],
-])("%s is refused", (imageRef, problem) => {
-  expect(() => readReference(imageRef)).toThrow(problem);
-});
-
-test("a batch program is a job that runs once, whatever the template says", () => {
-  const reference = readReference("raw_exec:///bin/true");
-  const job = jobOf({
-    template: loadTemplates(PACKAGED).get("raw_exec") as JsonObject,
-    reference,
-    order: { ...order, batch: true },
-    meta: { ...META, batch: true },
-    nomadNodeId: NOMAD_NODE,
-    stop: STOP,
+describe("readReference", () => {
+  test.each([
+    ["nginx:1.27", { driver: "docker", target: "nginx:1.27" }],
+    ["registry:5000/a/b@sha256:0123", { driver: "docker", target: "registry:5000/a/b@sha256:0123" }],
+    ["Registry.example:5000/team/my_app--x", { driver: "docker", target: "Registry.example:5000/team/my_app--x" }],
+    ["podman://oci-archive:/images/web.tar", { driver: "podman", target: "oci-archive:/images/web.tar" }],
+    ["podman://docker.io/library/nginx:1.27", { driver: "podman", target: "docker.io/library/nginx:1.27" }],
+    ["exec:///usr/bin/env?arg=-a&arg=b%20c", { driver: "exec", target: "/usr/bin/env", args: ["-a", "b c"] }],
+    ["raw_exec:///a%20b", { driver: "raw_exec", target: "/a b" }],
+    [
+      "java:///app.jar?jvm=-Xmx64m&artifact=https://host/app.jar",
+      { driver: "java", target: "local/app.jar", jvmArgs: ["-Xmx64m"], artifacts: ["https://host/app.jar"] },
+    ],
+  ])("parses %s", (imageRef, expected) => {
+    expect(readReference(imageRef)).toEqual({ args: [], jvmArgs: [], artifacts: [], ...expected });
   });
-  expect(job).toMatchObject({
-    Type: "batch",
-    Meta: { ibrl_batch: "true" },
-    TaskGroups: [{ RestartPolicy: { Attempts: 0 }, ReschedulePolicy: { Attempts: 0 }, ...STOP }],
+
+  test.each([
+    ["vbox://x", /unknown driver vbox:\/\//],
+    ["exec://usr/bin/env", /absolute path/],
+    ["exec:///../etc/shadow", /absolute path/],
+    ["exec:///%2e%2e/etc", /absolute path/],
+    ["exec:///a%00b", /absolute path/],
+    ["exec:///a%zz", /not begin a valid escape/],
+    ["exec:///a?shell=x", /parameter "shell"/],
+    ["exec:///a?artifact=file:///etc/shadow", /http or https/],
+    ["nginx;rm", /not a valid image name/],
+    ["Nginx", /lower case/],
+    ["nginx:", /not a valid image name/],
+    ["nginx@latest", /not a valid image name/],
+    ["docker://oci-archive:/images/web.tar", /not a valid image name/],
+  ])("rejects %s", (imageRef, problem) => {
+    expect(() => readReference(imageRef)).toThrow(problem);
   });
-  expect(readMeta(new Map(Object.entries(job["Meta"] as Record<string, string>)))?.batch).toBe(true);
 });
 
-test("each packaged template makes a job of one group, pinned to the node, with its ports and its environment", () => {
-  for (const driver of DRIVERS) {
-    const job = jobWith(
-      driver === "docker" || driver === "podman" ? `${driver}://nginx` : `${driver}:///opt/thing?arg=x`,
-    );
+describe("jobOf", () => {
+  test("makes a batch program run once, whatever the template says", () => {
+    const reference = readReference("raw_exec:///bin/true");
+    const job = jobOf({
+      template: loadTemplates(PACKAGED).get("raw_exec") as JsonObject,
+      reference,
+      order: { ...order, batch: true },
+      meta: { ...META, batch: true },
+      nomadNodeId: NOMAD_NODE,
+      stop: STOP,
+    });
     expect(job).toMatchObject({
-      ID: jobIdOf("request"),
-      Type: "service",
-      Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: NOMAD_NODE }],
+      Type: "batch",
+      Meta: { ibrl_batch: "true" },
+      TaskGroups: [{ RestartPolicy: { Attempts: 0 }, ReschedulePolicy: { Attempts: 0 }, ...STOP }],
     });
-    const [group] = job["TaskGroups"] as { Networks: object[]; Tasks: { Resources: { Networks: object[] } }[] }[];
-    expect(group).toMatchObject({
-      Name: "work",
-      Count: 1,
-      ReschedulePolicy: { Attempts: 0, Unlimited: false },
-      ...STOP,
+    expect(readMeta(new Map(Object.entries(job["Meta"] as Record<string, string>)))?.batch).toBe(true);
+  });
+
+  test("builds from each packaged template a job with one group, pinned to the node, with its ports and environment", () => {
+    for (const driver of DRIVERS) {
+      const job = jobWith(
+        driver === "docker" || driver === "podman" ? `${driver}://nginx` : `${driver}:///opt/thing?arg=x`,
+      );
+      expect(job).toMatchObject({
+        ID: jobIdOf("request"),
+        Type: "service",
+        Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: NOMAD_NODE }],
+      });
+      const [group] = job["TaskGroups"] as { Networks: object[]; Tasks: { Resources: { Networks: object[] } }[] }[];
+      expect(group).toMatchObject({
+        Name: "work",
+        Count: 1,
+        ReschedulePolicy: { Attempts: 0, Unlimited: false },
+        ...STOP,
+      });
+      // Nomad's QEMU driver forwards only the ports of the task, not those of the group.
+      expect(driver === "qemu" ? group?.Tasks[0]?.Resources.Networks : group?.Networks).toMatchObject([
+        { ReservedPorts: [{ Label: "p80", Value: 8080 }], DynamicPorts: [{ Label: "p90" }] },
+      ]);
+      expect(group?.Tasks).toMatchObject([{ Driver: driver, Env: { A: "b=c", NOMAD_META_x: "${node.unique.name}" } }]);
+      expect(JSON.stringify(job)).not.toContain("{{");
+    }
+  });
+
+  test("names the group after the generation and sets no stop timeout if overlap is allowed", () => {
+    const job = jobWith("raw_exec:///x", true);
+    expect(job["TaskGroups"]).toMatchObject([{ Name: "work-2" }]);
+    expect(JSON.stringify(job)).not.toContain("Disconnect");
+  });
+});
+
+describe("movedJob", () => {
+  test("changes the node and the meta, and also the group's name if Nomad must not wait for the old allocation", () => {
+    const registered = {
+      ...jobWith("nginx"),
+      Version: 3,
+      Meta: { ...(jobWith("nginx")["Meta"] as object), owner: "me" },
+    };
+    const meta = {
+      ...META,
+      source: { ...META.source, generation: 3 },
+      placed: { ...(META.placed as Placed), node: "node-9", moves: 2 },
+    };
+    const waiting = movedJob(registered, meta, "other", false);
+    expect(waiting).toEqual({
+      ...registered,
+      Meta: { owner: "me", ...metaOf(meta) },
+      Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: "other" }],
     });
-    // Nomad's driver for QEMU forwards the ports of the task, and no others.
-    expect(driver === "qemu" ? group?.Tasks[0]?.Resources.Networks : group?.Networks).toMatchObject([
-      { ReservedPorts: [{ Label: "p80", Value: 8080 }], DynamicPorts: [{ Label: "p90" }] },
-    ]);
-    expect(group?.Tasks).toMatchObject([{ Driver: driver, Env: { A: "b=c", NOMAD_META_x: "${node.unique.name}" } }]);
-    expect(JSON.stringify(job)).not.toContain("{{");
-  }
-});
-
-test("overlap allowed: a group of another name for each generation, and no stop on the client", () => {
-  const job = jobWith("raw_exec:///x", true);
-  expect(job["TaskGroups"]).toMatchObject([{ Name: "work-2" }]);
-  expect(JSON.stringify(job)).not.toContain("Disconnect");
-});
-
-test("a moved job differs in its node, its meta, and where nobody has to wait for the old copy in its group's name", () => {
-  const standing = { ...jobWith("nginx"), Version: 3, Meta: { ...(jobWith("nginx")["Meta"] as object), owner: "me" } };
-  const meta = {
-    ...META,
-    source: { ...META.source, generation: 3 },
-    placed: { ...(META.placed as Placed), node: "node-9", moves: 2 },
-  };
-  const waiting = movedJob(standing, meta, "other", false);
-  expect(waiting).toEqual({
-    ...standing,
-    Meta: { owner: "me", ...metaOf(meta) },
-    Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: "other" }],
-  });
-  expect(movedJob(standing, meta, "other", true)).toMatchObject({
-    TaskGroups: [{ Name: "work-3", Tasks: [{ Env: { A: "b=c" } }] }],
+    expect(movedJob(registered, meta, "other", true)).toMatchObject({
+      TaskGroups: [{ Name: "work-3", Tasks: [{ Env: { A: "b=c" } }] }],
+    });
   });
 });
 
-test("what the tasks get to end is the template's: the longest kill timeout with its delays, Nomad's 5 s where it has none", () => {
-  for (const template of loadTemplates(PACKAGED).values()) expect(shutdownTimeoutMs(template)).toBe(2_000);
-  expect(
-    shutdownTimeoutMs({
-      TaskGroups: [{ ShutdownDelay: 1e9, Tasks: [{ KillTimeout: 20e9 }, { ShutdownDelay: 17e9 }] }],
-    }),
-  ).toBe(23_000);
-});
-
-test("what a request says never becomes a part of the job's structure", () => {
-  const values = { args: ["{{path}}", '"},{"'], path: "{{env}}" } as unknown as TemplateValues;
-  expect(fillTemplate({ a: "{{args}}", b: ["{{path}}"], c: { d: "{{path}} " } }, values)).toEqual({
-    a: ["{{path}}", '"},{"'],
-    b: ["{{env}}"],
-    c: { d: "{{path}} " },
+describe("shutdownTimeoutMs", () => {
+  test("returns the template's longest kill timeout plus its shutdown delays, with Nomad's 5 s as the default", () => {
+    for (const template of loadTemplates(PACKAGED).values()) expect(shutdownTimeoutMs(template)).toBe(2_000);
+    expect(
+      shutdownTimeoutMs({
+        TaskGroups: [{ ShutdownDelay: 1e9, Tasks: [{ KillTimeout: 20e9 }, { ShutdownDelay: 17e9 }] }],
+      }),
+    ).toBe(23_000);
   });
 });
 
-describe("an operator's folder of templates", () => {
-  let folder: string;
-  beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-templates-"))));
-  afterEach(() => rmSync(folder, { recursive: true }));
-  const put = (text: string) => writeFileSync(join(folder, "docker.json"), text);
+describe("fillTemplate", () => {
+  test("never lets a value from the request change the job's structure", () => {
+    const values = { args: ["{{path}}", '"},{"'], path: "{{env}}" } as unknown as TemplateValues;
+    expect(fillTemplate({ a: "{{args}}", b: ["{{path}}"], c: { d: "{{path}} " } }, values)).toEqual({
+      a: ["{{path}}", '"},{"'],
+      b: ["{{env}}"],
+      c: { d: "{{path}} " },
+    });
+  });
+});
 
-  test("replaces the drivers that it has, and those alone", () => {
+describe("loadTemplates with an operator's directory", () => {
+  let directory: string;
+  beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-templates-"))));
+  afterEach(() => rmSync(directory, { recursive: true }));
+  const put = (text: string) => writeFileSync(join(directory, "docker.json"), text);
+
+  test("overrides only the drivers that have a file in the directory", () => {
     put(
       JSON.stringify({
         Type: "service",
@@ -201,7 +214,7 @@ describe("an operator's folder of templates", () => {
         ],
       }),
     );
-    const templates = loadTemplates(PACKAGED, folder);
+    const templates = loadTemplates(PACKAGED, directory);
     expect(templates.get("exec")).toEqual(loadTemplates(PACKAGED).get("exec"));
     expect(jobWith("nginx", false, templates.get("docker"))).toMatchObject({
       Meta: { owner: "me", ibrl_request_id: "request" },
@@ -210,14 +223,14 @@ describe("an operator's folder of templates", () => {
     });
   });
 
-  test("a file that is not used is named, and a folder that does not exist is refused", () => {
+  test("reports an unused file, and rejects a directory that does not exist", () => {
     const unused: string[] = [];
-    writeFileSync(join(folder, "docker.nomad.json"), "{}");
-    writeFileSync(join(folder, "Docker.json"), "{}");
-    expect(loadTemplates(PACKAGED, folder, (file) => unused.push(file))).toEqual(loadTemplates(PACKAGED));
+    writeFileSync(join(directory, "docker.nomad.json"), "{}");
+    writeFileSync(join(directory, "Docker.json"), "{}");
+    expect(loadTemplates(PACKAGED, directory, (file) => unused.push(file))).toEqual(loadTemplates(PACKAGED));
     expect(unused.sort()).toEqual(["Docker.json", "docker.nomad.json"]);
-    expect(() => loadTemplates(PACKAGED, join(folder, "none"))).toThrow(/^--job-templates: .*none: is not a folder/);
-    expect(() => loadTemplates(PACKAGED, join(folder, "Docker.json"))).toThrow(SettingsError);
+    expect(() => loadTemplates(PACKAGED, join(directory, "none"))).toThrow(/^--job-templates: .*none: is not a folder/);
+    expect(() => loadTemplates(PACKAGED, join(directory, "Docker.json"))).toThrow(SettingsError);
   });
 
   test.each([
@@ -226,55 +239,57 @@ describe("an operator's folder of templates", () => {
     ['{"TaskGroups": [{}, {}]}', /one group/],
     ['{"TaskGroups": [{"Name": "{{pth}}"}]}', /has "\{\{pth\}\}"; a placeholder must be/],
     ['{"TaskGroups": [{"Name": "x{{path}}"}]}', /a whole string/],
-  ])("%s is refused by the file's name", (text, problem) => {
+  ])("rejects the template %s", (text, problem) => {
     put(text);
-    expect(() => loadTemplates(PACKAGED, folder)).toThrow(problem);
+    expect(() => loadTemplates(PACKAGED, directory)).toThrow(problem);
   });
 });
 
-test("meta is read back as it was written, and into a signed state and out of it", () => {
-  expect(readMeta(new Map(Object.entries(metaOf(META))))).toEqual(META);
-  const placed = { ...workload(1), source: META.source };
-  expect(decodeState(encodeState(state({ workloads: [placed, workload(2)] }))).workloads).toEqual([
-    placed,
-    workload(2),
-  ]);
-});
-
-test.each([
-  ["200", 200_000],
-  ["0.5", 500],
-  ["-1", 0],
-  ["much", 0],
-  ["", 0],
-  ["1e9", 0],
-])("a job whose meta promises %j of bandwidth is promised %d kbit/s", (text, kbit) => {
-  expect(promisedKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
-});
-
-test("meta that anybody wrote is ours whole or not at all, and never thrown at", () => {
-  const written = metaOf(META);
-  const spoilt = fc.record({
-    key: fc.constantFrom(...Object.keys(written)),
-    value: fc.oneof(fc.string(), fc.json(), fc.integer().map(String)),
+describe("job meta", () => {
+  test("survives a round trip through Nomad's meta and through a signed node record", () => {
+    expect(readMeta(new Map(Object.entries(metaOf(META))))).toEqual(META);
+    const placed = { ...workload(1), source: META.source };
+    expect(decodeState(encodeState(state({ workloads: [placed, workload(2)] }))).workloads).toEqual([
+      placed,
+      workload(2),
+    ]);
   });
-  fc.assert(
-    fc.property(spoilt, ({ key, value }) => {
-      const read = readMeta(new Map(Object.entries({ ...written, [key]: value })));
-      if (read !== undefined)
-        expect(() => encodeState(state({ workloads: [{ ...workload(1), source: read.source }] }))).not.toThrow();
-    }),
-    { numRuns: 500 },
-  );
-  expect(readMeta(new Map())).toBeUndefined();
-});
 
-test.each(["atMs", "moves", "tried", "stopAfterMs", "killMs"])("a place without %s is not one of ours", (name) => {
-  const { ibrl_placed: written = "", ...others } = metaOf(META);
-  const spoilt = (value: unknown) => JSON.stringify({ ...(JSON.parse(written) as object), [name]: value });
-  for (const value of [undefined, null]) {
-    const read = readMeta(new Map(Object.entries({ ...others, ibrl_placed: spoilt(value) })));
-    expect(read?.source).toEqual(META.source);
-    expect(read?.placed).toBeUndefined();
-  }
+  test.each([
+    ["200", 200_000],
+    ["0.5", 500],
+    ["-1", 0],
+    ["much", 0],
+    ["", 0],
+    ["1e9", 0],
+  ])("promisedKbit reads the bandwidth %j as %d kbit/s", (text, kbit) => {
+    expect(promisedKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
+  });
+
+  test("readMeta returns valid meta or undefined for arbitrary values, and never throws", () => {
+    const written = metaOf(META);
+    const corrupted = fc.record({
+      key: fc.constantFrom(...Object.keys(written)),
+      value: fc.oneof(fc.string(), fc.json(), fc.integer().map(String)),
+    });
+    fc.assert(
+      fc.property(corrupted, ({ key, value }) => {
+        const read = readMeta(new Map(Object.entries({ ...written, [key]: value })));
+        if (read !== undefined)
+          expect(() => encodeState(state({ workloads: [{ ...workload(1), source: read.source }] }))).not.toThrow();
+      }),
+      { numRuns: 500 },
+    );
+    expect(readMeta(new Map())).toBeUndefined();
+  });
+
+  test.each(["atMs", "moves", "tried", "stopAfterMs", "killMs"])("readMeta drops a placement that lacks %s", (name) => {
+    const { ibrl_placed: written = "", ...others } = metaOf(META);
+    const corrupted = (value: unknown) => JSON.stringify({ ...(JSON.parse(written) as object), [name]: value });
+    for (const value of [undefined, null]) {
+      const read = readMeta(new Map(Object.entries({ ...others, ibrl_placed: corrupted(value) })));
+      expect(read?.source).toEqual(META.source);
+      expect(read?.placed).toBeUndefined();
+    }
+  });
 });

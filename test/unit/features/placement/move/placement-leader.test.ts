@@ -1,4 +1,4 @@
-/** The placement leader's check of many jobs: a failure of one affects no other, and only what has changed is read. */
+/** Tests the placement leader with many jobs: one job's failure affects no other, and only changed jobs are read. */
 import { setImmediate as immediate, setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "pino";
 import { DEFAULT_KILL_MS, metaOf } from "../../../../../src/agents/nomad/job-meta.js";
@@ -26,7 +26,7 @@ import { eventually } from "../../../../harness/cluster.js";
 import { heldBytes } from "../../../../harness/heap.js";
 import { type Some, someParts } from "../../../../harness/selection.js";
 
-/** So many times as fast as the machine's. */
+/** The test's clock runs this many times faster than real time. */
 const SPEED = 50;
 const clock = {
   nowMs: () => performance.now() * SPEED,
@@ -43,16 +43,16 @@ const forever = (signal?: AbortSignal) =>
     else signal?.addEventListener("abort", end);
   });
 
-/** Jobs on node-1, each with one allocation; node-2 takes what is moved. */
+/** Models Nomad with jobs that start on node-1, each with one allocation. node-2 receives the jobs that move. */
 class Nomad {
   readonly jobs = new Map<string, { node: string; status: string; index: number; meta: ReadonlyMap<string, string> }>();
   readonly asked: string[] = [];
   readonly lists = { jobs: 0, allocations: 0 };
-  /** By call and job. */
+  /** The map holds the calls that fail, keyed by "operation jobId". */
   readonly failing = new Map<string, (signal?: AbortSignal) => Promise<never>>();
-  /** By job: how its task ended last. Nomad's list of all allocations does not have it. */
+  /** The map holds each job's last task exit, which Nomad's list of all allocations does not include. */
   readonly ends = new Map<string, TaskEvent>();
-  /** Jobs that Nomad's scheduler has not looked at yet. */
+  /** Nomad's scheduler has not evaluated these jobs yet. */
   readonly queued = new Set<string>();
   index = 1;
   #changed: (() => void)[] = [];
@@ -124,7 +124,7 @@ class Nomad {
         };
   }
 
-  /** A job of the status "unplaced" has none. */
+  /** A job with the status "unplaced" has no allocation. */
   #allocations(ids: Iterable<string>): JobAllocation[] {
     return [...ids].filter((id) => this.jobs.get(id)?.status !== "unplaced").map((id) => this.#allocation(id));
   }
@@ -204,36 +204,36 @@ class Nomad {
 }
 
 let nomad: Nomad;
-let ending: AbortController;
+let stopping: AbortController;
 let running: Promise<void>;
-/** Why workloads find no node, as other sidecars can read it. */
-let noted: ReadonlyMap<string, string>;
+/** The leader has published these reasons why workloads cannot move. */
+let blockedMoves: ReadonlyMap<string, string>;
 let warned: { job?: string; err?: Error }[];
-/** What the placement leader asked of the policies' limits, for each job. */
+/** The map holds, by job, the `limits` that the leader passed to the node selection. */
 let limits: Map<string, unknown>;
-/** What Consul has lost. */
+/** Consul reports these nodes as failed. */
 let failed: string[];
-/** Its catalog. */
+/** Consul's catalog lists these nodes. */
 let listed: string[];
-/** The Nomad clients that nodes sign as theirs. */
+/** The map holds the Nomad client ID that each node reports. */
 let clients: Map<string, string>;
 
 beforeEach(() => {
   nomad = new Nomad();
-  ending = new AbortController();
+  stopping = new AbortController();
   warned = [];
-  noted = new Map();
+  blockedMoves = new Map();
   limits = new Map();
   failed = [];
   listed = ["node-1", "node-2"];
   clients = new Map([["node-1", "client-of-node-1"]]);
 });
 afterEach(async () => {
-  ending.abort();
+  stopping.abort();
   await running;
 });
 
-function begin(more: Some<LeaderDeps> = {}): void {
+function startLeader(more: Some<LeaderDeps> = {}): void {
   const log = () => {};
   const logger = {
     debug: log,
@@ -248,7 +248,7 @@ function begin(more: Some<LeaderDeps> = {}): void {
   const consul: Pick<ConsulApi, "nodes" | "failedNodes"> = {
     nodes: (options) => read(listed.map(node), options),
     failedNodes: async (options) => ({ ...(await read(failed, options)), filteredByAcl: true }),
-  }; // as Consul 1.20 says if another service's check was withheld
+  }; // Consul 1.20 sets filteredByAcl if it withheld another service's check.
   const select = async ({ job, limits: asked, mayTake }: SelectionRequest): Promise<NodeChoice | undefined> => {
     limits.set(job, asked);
     const name = ["node-1", "node-2"].find((one) => mayTake?.(one));
@@ -286,7 +286,7 @@ function begin(more: Some<LeaderDeps> = {}): void {
       hold: async () => true,
       stillHeld: async () => true,
       release: async () => {},
-      publishBlockedMoves: async (all: ReadonlyMap<string, string>) => void (noted = all),
+      publishBlockedMoves: async (all: ReadonlyMap<string, string>) => void (blockedMoves = all),
     } as unknown as LeaderLock,
     health: new HealthLog({ dependency: "placement", logger, clock }),
     metrics: allMetrics({ defaults: false }),
@@ -295,225 +295,233 @@ function begin(more: Some<LeaderDeps> = {}): void {
     settings: { nomadDownAfterMs: 20_000 },
     ...more,
   } satisfies Some<LeaderDeps> as LeaderDeps);
-  running = leader.run(ending.signal);
+  running = leader.run(stopping.signal);
 }
 
 const at = (id: string) => nomad.jobs.get(id)?.node;
 
-test.each<[string, string, (signal?: AbortSignal) => Promise<never>, number]>([
-  ["Nomad refuses its plan", "plan ibrl-bad", () => Promise.reject(refused), 1],
-  [
-    "its document is not one of Nomad's",
-    "document ibrl-bad",
-    () => Promise.reject(new NomadError("protocol", "job", "ID is not a text")),
-    1,
-  ],
-  ["it cannot be read", "job ibrl-bad", () => Promise.reject(new NomadError("too-large", "job", "over 16 MiB")), 1],
-  [
-    "its allocations cannot be read",
-    "allocations ibrl-bad",
-    () => Promise.reject(new NomadError("server", "job allocations", "500 boom")),
-    1,
-  ],
-  ["a call for it never ends", "plan ibrl-bad", forever, 0],
-])("where one job fails, as %s, the others are moved, and it is told once", async (_, call, fail, told) => {
-  nomad.add("ibrl-bad", "failed");
-  for (let i = 0; i < 20; i++) nomad.add(`ibrl-good-${String(i)}`, "failed");
-  nomad.failing.set(call, fail);
-  begin();
-  const tries = () => nomad.asked.filter((asked) => asked === call).length;
-  await eventually(
-    () => {
-      expect([...nomad.jobs.values()].filter(({ node }) => node === "node-2")).toHaveLength(20);
-      expect(tries()).toBeGreaterThan(told === 0 ? 0 : 2);
-    },
-    { everyMs: 10 },
-  );
-  expect(at("ibrl-bad")).toBe("node-1");
-  expect(warned.map(({ job }) => job)).toEqual(Array(told).fill("ibrl-bad"));
-});
-
-test("why a workload finds no node is noted for the listings, until it has one", async () => {
-  nomad.add("ibrl-bad", "failed");
-  nomad.failing.set("plan ibrl-bad", () => Promise.reject(refused));
-  begin();
-  await eventually(() => expect([...noted]).toEqual([["ibrl-bad", refused.message]]), { everyMs: 10 });
-  nomad.failing.clear();
-  await eventually(() => expect([at("ibrl-bad"), noted.size]).toEqual(["node-2", 0]), { everyMs: 10 });
-});
-
-test("a node that Nomad has forgotten is gone: the others' failover goes on, and its own exclusive work moves once its client must have ended it", async () => {
-  failed = ["node-1"];
-  nomad.failing.set("node client-of-node-1", () => Promise.reject(gone));
-  nomad.add("ibrl-exclusive", "lost");
-  nomad.add("ibrl-overlap", "lost", true);
-  begin();
-  await eventually(() => expect(at("ibrl-overlap")).toBe("node-2"), { everyMs: 10 });
-  const overlapAtMs = clock.nowMs();
-  expect(at("ibrl-exclusive")).toBe("node-1");
-  await eventually(() => expect(at("ibrl-exclusive")).toBe("node-2"), { everyMs: 10 });
-  expect(clock.nowMs() - overlapAtMs).toBeGreaterThan(30_000);
-});
-
-test("a node that vanishes from Consul's catalog may have failed: exclusive work waits until Nomad must have noticed", async () => {
-  listed = ["node-2"];
-  nomad.add("ibrl-exclusive", "running");
-  nomad.add("ibrl-overlap", "running", true);
-  begin();
-  await eventually(() => expect(at("ibrl-overlap")).toBe("node-2"), { everyMs: 10 });
-  const overlapAtMs = clock.nowMs();
-  await eventually(() => expect(at("ibrl-exclusive")).toBe("node-2"), { everyMs: 10 });
-  expect(clock.nowMs() - overlapAtMs).toBeGreaterThan(35_000);
-});
-
-test("what was lost on a node that is alive stays for its Nomad client to come back, or is started there again where the node has a new one", async () => {
-  nomad.add("ibrl-0", "lost");
-  begin();
-  await clock.sleep(30_000);
-  expect(at("ibrl-0")).toBe("node-1");
-  ending.abort();
-  await running;
-  ending = new AbortController();
-  clients.set("node-1", "new-client");
-  begin();
-  await eventually(() => expect(nomad.jobs.get("ibrl-0")).toMatchObject({ node: "new-client", status: "running" }), {
-    everyMs: 10,
-  });
-});
-
-test("after a move, a batch program that could not start is tried on the next node; one that ran and failed is over", async () => {
-  for (const id of ["ibrl-unstarted", "ibrl-ran"]) nomad.add(id, "failed", false, { batch: true, moves: 1 });
-  nomad.ends.set("ibrl-unstarted", { type: "Driver Failure", message: "no such file", atNs: 1 });
-  nomad.ends.set("ibrl-ran", { type: "Terminated", message: "", atNs: 1, exitCode: 1 });
-  begin();
-  await eventually(() => expect(at("ibrl-unstarted")).toBe("node-2"), { everyMs: 10 });
-  await clock.sleep(10_000);
-  expect([at("ibrl-ran"), nomad.asked.filter((call) => call === "allocations ibrl-ran").length]).toEqual(["node-1", 1]);
-});
-
-test("a workload that a placer with a clock an hour ahead placed is moved at once", async () => {
-  nomad.add("ibrl-ahead", "failed", false, { atMs: Math.ceil(clock.nowMs()) + 3_600_000 });
-  begin();
-  await eventually(() => expect(at("ibrl-ahead")).toBe("node-2"), { everyMs: 10 });
-});
-
-test("a job without an allocation is moved if Nomad has refused it, and not while its scheduler is busy", async () => {
-  for (const id of ["ibrl-refused", "ibrl-queued"]) nomad.add(id, "unplaced");
-  nomad.queued.add("ibrl-queued");
-  begin();
-  await eventually(() => expect(at("ibrl-refused")).toBe("node-2"), { everyMs: 10 });
-  await clock.sleep(10_000);
-  expect(at("ibrl-queued")).toBe("node-1");
-  nomad.queued.clear();
-  await eventually(() => expect(at("ibrl-queued")).toBe("node-2"), { everyMs: 10 });
-});
-
-test("the limits of the policy give way for work that runs nowhere, and not for work that runs on a node that breaks them", async () => {
-  nomad.add("ibrl-failed", "failed");
-  nomad.add("ibrl-running", "running");
-  const violations = {
-    violationOf: (node: string) =>
-      node === "node-1" ? { broken: ["max_latency_ms"], brokenForMs: 61_000 } : undefined,
-    isStableTarget: () => true,
-  };
-  const check = () => clock.sleep(1_000);
-  begin({
-    policies: {
-      check,
-      resultsFor: () => ({ violations, targets: { targetFor: () => undefined } }),
-      forget: () => {},
-    } as unknown as PolicyWatch,
-  });
-  await eventually(() => expect([at("ibrl-failed"), at("ibrl-running")]).toEqual(["node-2", "node-2"]), {
-    everyMs: 10,
-  });
-  expect(Object.fromEntries(limits)).toEqual({ "ibrl-failed": "rank", "ibrl-running": "hard" });
-});
-
-test("a leader that has lost the lock meanwhile moves nothing", async () => {
-  nomad.add("ibrl-0", "failed");
-  let asked = 0;
-  const lock = {
-    hold: async () => true,
-    stillHeld: async () => (asked++, false),
-    release: async () => {},
-    publishBlockedMoves: async () => {},
-  };
-  begin({ lock: lock as unknown as LeaderLock });
-  await eventually(() => expect(asked).toBeGreaterThan(1), { everyMs: 10 });
-  expect(at("ibrl-0")).toBe("node-1");
-});
-
-test("while nothing changes nothing is asked for", async () => {
-  for (let i = 0; i < 5; i++) nomad.add(`ibrl-${String(i)}`, "running");
-  begin();
-  await eventually(() => expect(nomad.lists).toEqual({ jobs: 2, allocations: 2 }), { everyMs: 10 }); // the list, and the wait for the next one
-  const asked = nomad.asked.length;
-  await clock.sleep(20_000);
-  expect([nomad.lists, nomad.asked.length]).toEqual([{ jobs: 2, allocations: 2 }, asked]);
-  nomad.put("ibrl-0", { ...(nomad.jobs.get("ibrl-0") ?? { node: "", meta: new Map() }), status: "failed" });
-  await eventually(() => expect(at("ibrl-0")).toBe("node-2"), { everyMs: 10 });
-  expect(nomad.asked.slice(asked).filter((call) => !call.endsWith(" ibrl-0"))).toEqual([]);
-});
-
-test("a list that cannot be read is a dependency that is down, and is read again", async () => {
-  nomad.add("ibrl-0", "failed");
-  let fails = true;
-  const told: string[] = [];
-  const logger = {
-    info: (_: object, message: string) => told.push(message),
-    warn: (_: object, message: string) => told.push(message),
-    error: () => {},
-  };
-  const node = (name: string) => ({ node: name, nodeId: "", datacenter: "dc1", address: "" });
-  begin({
-    health: new HealthLog({ dependency: "placement", logger, clock }),
-    consul: {
-      nodes: async () => {
-        if (fails) throw new ConsulError("no-leader", "catalog.nodes", "No cluster leader");
-        return { value: ["node-1", "node-2"].map(node), index: "1", lastContactMs: 0, knownLeader: true };
+describe("PlacementLeader", () => {
+  test.each<[string, string, (signal?: AbortSignal) => Promise<never>, number]>([
+    ["Nomad refuses its plan", "plan ibrl-bad", () => Promise.reject(refused), 1],
+    [
+      "its job document is malformed",
+      "document ibrl-bad",
+      () => Promise.reject(new NomadError("protocol", "job", "ID is not a text")),
+      1,
+    ],
+    ["it cannot be read", "job ibrl-bad", () => Promise.reject(new NomadError("too-large", "job", "over 16 MiB")), 1],
+    [
+      "its allocations cannot be read",
+      "allocations ibrl-bad",
+      () => Promise.reject(new NomadError("server", "job allocations", "500 boom")),
+      1,
+    ],
+    ["a call for it never ends", "plan ibrl-bad", forever, 0],
+  ])("moves the other jobs and warns at most once if one job fails because %s", async (_, call, fail, logged) => {
+    nomad.add("ibrl-bad", "failed");
+    for (let i = 0; i < 20; i++) nomad.add(`ibrl-good-${String(i)}`, "failed");
+    nomad.failing.set(call, fail);
+    startLeader();
+    const tries = () => nomad.asked.filter((asked) => asked === call).length;
+    await eventually(
+      () => {
+        expect([...nomad.jobs.values()].filter(({ node }) => node === "node-2")).toHaveLength(20);
+        expect(tries()).toBeGreaterThan(logged === 0 ? 0 : 2);
       },
-      failedNodes: async () => ({ value: [], index: "1", lastContactMs: 0, knownLeader: true }),
-    },
+      { everyMs: 10 },
+    );
+    expect(at("ibrl-bad")).toBe("node-1");
+    expect(warned.map(({ job }) => job)).toEqual(Array(logged).fill("ibrl-bad"));
   });
-  await eventually(() => expect(told).toEqual(["Dependency is down"]), { everyMs: 10 });
-  expect(at("ibrl-0")).toBe("node-1");
-  fails = false;
-  await eventually(
-    () => expect([at("ibrl-0"), ...told]).toEqual(["node-2", "Dependency is down", "Dependency is up"]),
-    { everyMs: 10 },
-  );
-});
 
-test("thousands of checks leave nothing in memory", async () => {
-  const [warmUp, counted] = [500, 4_000];
-  nomad.add("ibrl-0", "running");
-  let checks = 0;
-  let heldBefore = 0;
-  let nowMs = 0;
-  const over = new Promise<number>((resolve) => {
-    const hold = async () => {
-      checks += 1;
-      if (checks === warmUp) heldBefore = heldBytes();
-      if (checks === warmUp + counted) resolve(heldBytes() - heldBefore);
-      return true;
-    };
-    begin({
-      clock: {
-        nowMs: () => nowMs,
-        monoMs: () => nowMs,
-        sleep: async (ms) => {
-          await immediate();
-          nowMs += ms;
-        },
-      },
-      lock: {
-        hold,
-        stillHeld: async () => true,
-        release: async () => {},
-        publishBlockedMoves: async () => {},
-      } as unknown as LeaderLock,
+  test("publishes why a workload cannot move, until it has moved", async () => {
+    nomad.add("ibrl-bad", "failed");
+    nomad.failing.set("plan ibrl-bad", () => Promise.reject(refused));
+    startLeader();
+    await eventually(() => expect([...blockedMoves]).toEqual([["ibrl-bad", refused.message]]), { everyMs: 10 });
+    nomad.failing.clear();
+    await eventually(() => expect([at("ibrl-bad"), blockedMoves.size]).toEqual(["node-2", 0]), { everyMs: 10 });
+  });
+
+  test("if Nomad has forgotten a node, moves workloads with overlap at once and the others after their stop timeout", async () => {
+    failed = ["node-1"];
+    nomad.failing.set("node client-of-node-1", () => Promise.reject(gone));
+    nomad.add("ibrl-exclusive", "lost");
+    nomad.add("ibrl-overlap", "lost", true);
+    startLeader();
+    await eventually(() => expect(at("ibrl-overlap")).toBe("node-2"), { everyMs: 10 });
+    const overlapAtMs = clock.nowMs();
+    expect(at("ibrl-exclusive")).toBe("node-1");
+    await eventually(() => expect(at("ibrl-exclusive")).toBe("node-2"), { everyMs: 10 });
+    expect(clock.nowMs() - overlapAtMs).toBeGreaterThan(30_000);
+  });
+
+  test("if a node vanishes from Consul's catalog, delays workloads without overlap until Nomad must have noticed a failure", async () => {
+    listed = ["node-2"];
+    nomad.add("ibrl-exclusive", "running");
+    nomad.add("ibrl-overlap", "running", true);
+    startLeader();
+    await eventually(() => expect(at("ibrl-overlap")).toBe("node-2"), { everyMs: 10 });
+    const overlapAtMs = clock.nowMs();
+    await eventually(() => expect(at("ibrl-exclusive")).toBe("node-2"), { everyMs: 10 });
+    expect(clock.nowMs() - overlapAtMs).toBeGreaterThan(35_000);
+  });
+
+  test("leaves a lost workload on a live node, and restarts it there if the node has a new Nomad client", async () => {
+    nomad.add("ibrl-0", "lost");
+    startLeader();
+    await clock.sleep(30_000);
+    expect(at("ibrl-0")).toBe("node-1");
+    stopping.abort();
+    await running;
+    stopping = new AbortController();
+    clients.set("node-1", "new-client");
+    startLeader();
+    await eventually(() => expect(nomad.jobs.get("ibrl-0")).toMatchObject({ node: "new-client", status: "running" }), {
+      everyMs: 10,
     });
   });
-  expect(await over).toBeLessThan(800_000); // 0.1 MB. If the leader makes its signals with AbortSignal.any, 2.6 MB
-}, 60_000);
+
+  test("after a move, retries a batch program that could not start, but not one that ran and failed", async () => {
+    for (const id of ["ibrl-unstarted", "ibrl-ran"]) nomad.add(id, "failed", false, { batch: true, moves: 1 });
+    nomad.ends.set("ibrl-unstarted", { type: "Driver Failure", message: "no such file", atNs: 1 });
+    nomad.ends.set("ibrl-ran", { type: "Terminated", message: "", atNs: 1, exitCode: 1 });
+    startLeader();
+    await eventually(() => expect(at("ibrl-unstarted")).toBe("node-2"), { everyMs: 10 });
+    await clock.sleep(10_000);
+    expect([at("ibrl-ran"), nomad.asked.filter((call) => call === "allocations ibrl-ran").length]).toEqual([
+      "node-1",
+      1,
+    ]);
+  });
+
+  test("moves a workload at once if the sidecar that placed it had a clock an hour ahead", async () => {
+    nomad.add("ibrl-ahead", "failed", false, { atMs: Math.ceil(clock.nowMs()) + 3_600_000 });
+    startLeader();
+    await eventually(() => expect(at("ibrl-ahead")).toBe("node-2"), { everyMs: 10 });
+  });
+
+  test("moves a job without an allocation, but not while it is queued in Nomad's scheduler", async () => {
+    for (const id of ["ibrl-refused", "ibrl-queued"]) nomad.add(id, "unplaced");
+    nomad.queued.add("ibrl-queued");
+    startLeader();
+    await eventually(() => expect(at("ibrl-refused")).toBe("node-2"), { everyMs: 10 });
+    await clock.sleep(10_000);
+    expect(at("ibrl-queued")).toBe("node-1");
+    nomad.queued.clear();
+    await eventually(() => expect(at("ibrl-queued")).toBe("node-2"), { everyMs: 10 });
+  });
+
+  test("relaxes the policy's limits for a failed workload, but not for a running one that violates them", async () => {
+    nomad.add("ibrl-failed", "failed");
+    nomad.add("ibrl-running", "running");
+    const violations = {
+      violationOf: (node: string) =>
+        node === "node-1" ? { broken: ["max_latency_ms"], brokenForMs: 61_000 } : undefined,
+      isStableTarget: () => true,
+    };
+    const check = () => clock.sleep(1_000);
+    startLeader({
+      policies: {
+        check,
+        resultsFor: () => ({ violations, targets: { targetFor: () => undefined } }),
+        forget: () => {},
+      } as unknown as PolicyWatch,
+    });
+    await eventually(() => expect([at("ibrl-failed"), at("ibrl-running")]).toEqual(["node-2", "node-2"]), {
+      everyMs: 10,
+    });
+    expect(Object.fromEntries(limits)).toEqual({ "ibrl-failed": "rank", "ibrl-running": "hard" });
+  });
+
+  test("moves nothing after it has lost the leader lock", async () => {
+    nomad.add("ibrl-0", "failed");
+    let asked = 0;
+    const lock = {
+      hold: async () => true,
+      stillHeld: async () => (asked++, false),
+      release: async () => {},
+      publishBlockedMoves: async () => {},
+    };
+    startLeader({ lock: lock as unknown as LeaderLock });
+    await eventually(() => expect(asked).toBeGreaterThan(1), { everyMs: 10 });
+    expect(at("ibrl-0")).toBe("node-1");
+  });
+
+  test("sends no new requests while nothing changes", async () => {
+    for (let i = 0; i < 5; i++) nomad.add(`ibrl-${String(i)}`, "running");
+    startLeader();
+    // Each list is read once, and then watched with a blocking query.
+    await eventually(() => expect(nomad.lists).toEqual({ jobs: 2, allocations: 2 }), { everyMs: 10 });
+    const asked = nomad.asked.length;
+    await clock.sleep(20_000);
+    expect([nomad.lists, nomad.asked.length]).toEqual([{ jobs: 2, allocations: 2 }, asked]);
+    nomad.put("ibrl-0", { ...(nomad.jobs.get("ibrl-0") ?? { node: "", meta: new Map() }), status: "failed" });
+    await eventually(() => expect(at("ibrl-0")).toBe("node-2"), { everyMs: 10 });
+    expect(nomad.asked.slice(asked).filter((call) => !call.endsWith(" ibrl-0"))).toEqual([]);
+  });
+
+  test("logs an unreadable list as a dependency that is down, and recovers when it can be read", async () => {
+    nomad.add("ibrl-0", "failed");
+    let fails = true;
+    const logged: string[] = [];
+    const logger = {
+      info: (_: object, message: string) => logged.push(message),
+      warn: (_: object, message: string) => logged.push(message),
+      error: () => {},
+    };
+    const node = (name: string) => ({ node: name, nodeId: "", datacenter: "dc1", address: "" });
+    startLeader({
+      health: new HealthLog({ dependency: "placement", logger, clock }),
+      consul: {
+        nodes: async () => {
+          if (fails) throw new ConsulError("no-leader", "catalog.nodes", "No cluster leader");
+          return { value: ["node-1", "node-2"].map(node), index: "1", lastContactMs: 0, knownLeader: true };
+        },
+        failedNodes: async () => ({ value: [], index: "1", lastContactMs: 0, knownLeader: true }),
+      },
+    });
+    await eventually(() => expect(logged).toEqual(["Dependency is down"]), { everyMs: 10 });
+    expect(at("ibrl-0")).toBe("node-1");
+    fails = false;
+    await eventually(
+      () => expect([at("ibrl-0"), ...logged]).toEqual(["node-2", "Dependency is down", "Dependency is up"]),
+      { everyMs: 10 },
+    );
+  });
+
+  test("leaks no memory over thousands of checks", async () => {
+    const warmUp = 500;
+    const counted = 4_000;
+    nomad.add("ibrl-0", "running");
+    let checks = 0;
+    let heldBefore = 0;
+    let nowMs = 0;
+    const over = new Promise<number>((resolve) => {
+      const hold = async () => {
+        checks += 1;
+        if (checks === warmUp) heldBefore = heldBytes();
+        if (checks === warmUp + counted) resolve(heldBytes() - heldBefore);
+        return true;
+      };
+      startLeader({
+        clock: {
+          nowMs: () => nowMs,
+          monoMs: () => nowMs,
+          sleep: async (ms) => {
+            await immediate();
+            nowMs += ms;
+          },
+        },
+        lock: {
+          hold,
+          stillHeld: async () => true,
+          release: async () => {},
+          publishBlockedMoves: async () => {},
+        } as unknown as LeaderLock,
+      });
+    });
+    // The usual growth is 0.1 MB. With signals from AbortSignal.any it would be 2.6 MB.
+    expect(await over).toBeLessThan(800_000);
+  }, 60_000);
+});

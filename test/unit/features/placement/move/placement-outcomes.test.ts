@@ -1,4 +1,4 @@
-/** What a sidecar signs about the nodes that it placed work on, and which moves count. */
+/** Tests the successes and failures that a sidecar signs for the nodes on which it placed workloads. */
 import { decodeState, encodeState } from "../../../../../src/beacon/records/state-codec.js";
 import type { JobAllocation } from "../../../../../src/agents/nomad/api.js";
 import type { PlacedJob } from "../../../../../src/features/placement/move/job-check.js";
@@ -11,7 +11,7 @@ import { state } from "../../../../harness/records.js";
 const DAY_MS = 86_400_000;
 const sorted = (...seeds: number[]) => seeds.map(keyOf).sort();
 
-describe("a sidecar that places", () => {
+describe("PlacementOutcomes", () => {
   let monoMs: number;
   let outcomes: PlacementOutcomes;
   beforeEach(() => {
@@ -25,7 +25,7 @@ describe("a sidecar that places", () => {
   });
   const of = (seed: number) => outcomes.list().find(({ peerKey }) => peerKey === keyOf(seed));
 
-  test("counts what ran, and what failed before it ran elsewhere, each node once", () => {
+  test("counts a success for the node that ran the workload, and one failure for each node that failed before", () => {
     outcomes.recordRun("node-2", ["node-1", "node-1"]);
     outcomes.recordRun("node-2", []);
     expect(outcomes.list().map(({ peerKey }) => peerKey)).toEqual(sorted(1, 2));
@@ -35,12 +35,12 @@ describe("a sidecar that places", () => {
     ]);
   });
 
-  test("says nothing of itself, nor of nodes that it does not believe", () => {
+  test("lists neither its own node nor untrusted nodes", () => {
     outcomes.recordRun("node-3", ["node-9"]);
     expect(outcomes.list()).toEqual([]);
   });
 
-  test("forgets after a day, and after 64 of one node", () => {
+  test("forgets outcomes after a day, and keeps 64 per node", () => {
     outcomes.recordRun("node-2", ["node-1"]);
     monoMs += DAY_MS;
     for (let i = 0; i < 64; i += 1) outcomes.recordRun("node-1", []);
@@ -51,71 +51,74 @@ describe("a sidecar that places", () => {
   });
 });
 
-describe("the placement leader", () => {
-  let told: [string, readonly string[]][];
+describe("MoveOutcomes", () => {
+  let recorded: [string, readonly string[]][];
   let moves: MoveOutcomes;
   beforeEach(() => {
-    told = [];
-    moves = new MoveOutcomes({ recordRun: (node, insteadOf) => void told.push([node, insteadOf]) });
+    recorded = [];
+    moves = new MoveOutcomes({ recordRun: (node, insteadOf) => void recorded.push([node, insteadOf]) });
   });
-  const copy = (clientStatus: string): JobAllocation => ({ clientStatus, createdAtMs: 0 }) as JobAllocation;
+  const allocation = (clientStatus: string): JobAllocation => ({ clientStatus, createdAtMs: 0 }) as JobAllocation;
   const at = (node: string | undefined, clientStatus = "running") => [
-    { id: "web", meta: { placed: { node } }, allocations: [copy(clientStatus)] } as unknown as PlacedJob,
+    { id: "web", meta: { placed: { node } }, allocations: [allocation(clientStatus)] } as unknown as PlacedJob,
   ];
 
   test.each<MoveCause>(["failed", "unplaced", "node-failed"])(
-    "%s counts once the copy has lasted elsewhere",
+    "records a move with the cause %s once the workload has run stably on the new node",
     (cause) => {
       moves.recordMove("web", cause, "a", "b");
       moves.check(at("b"), STABLE_RUN_MS - 1);
       moves.check(at("b", "pending"), STABLE_RUN_MS);
-      expect(told).toEqual([]);
+      expect(recorded).toEqual([]);
       moves.check(at("b"), STABLE_RUN_MS);
       moves.check(at("b"), STABLE_RUN_MS);
-      expect(told).toEqual([["b", ["a"]]]);
+      expect(recorded).toEqual([["b", ["a"]]]);
     },
   );
 
-  test("a workload that lasts nowhere is held against nobody; where it lasts in the end, against all before", () => {
+  test("records nothing until the workload is stable, and then blames every node that it failed on", () => {
     moves.recordMove("web", "failed", "a", "b");
     moves.check(at("b"), 1_000);
     moves.recordMove("web", "failed", "b", "c");
-    expect(told).toEqual([]);
+    expect(recorded).toEqual([]);
     moves.check(at("c"), STABLE_RUN_MS);
-    expect(told).toEqual([["c", ["a", "b"]]]);
+    expect(recorded).toEqual([["c", ["a", "b"]]]);
   });
 
-  test.each<MoveCause>(["stopped", "node-left", "policy", "rebalance"])("%s says nothing against a node", (cause) => {
-    moves.recordMove("web", cause, "a", "b");
-    moves.check(at("b"), STABLE_RUN_MS);
-    expect(told).toEqual([]);
-  });
+  test.each<MoveCause>(["stopped", "node-left", "policy", "rebalance"])(
+    "does not blame the node for a move with the cause %s",
+    (cause) => {
+      moves.recordMove("web", cause, "a", "b");
+      moves.check(at("b"), STABLE_RUN_MS);
+      expect(recorded).toEqual([]);
+    },
+  );
 
-  test("what was stopped, or moved by another sidecar, is no longer this one's to tell", () => {
+  test("records nothing for a workload that was stopped or moved by another sidecar", () => {
     for (const node of [undefined, "c"]) {
       moves.recordMove("web", "failed", "a", "b");
       moves.check(at(node), STABLE_RUN_MS);
       moves.check(at("b"), STABLE_RUN_MS);
     }
-    expect(told).toEqual([]);
+    expect(recorded).toEqual([]);
   });
 });
 
-describe("in a state", () => {
+describe("encodeState with work outcomes", () => {
   const outcome = (seed: number, ran = 1, failed = 2) => ({ peerKey: keyOf(seed), ran, failed });
 
-  test("they survive encoding", () => {
+  test("preserves the outcomes in a round trip", () => {
     const workOutcomes = [outcome(1), outcome(2)].sort((a, b) => (a.peerKey < b.peerKey ? -1 : 1));
     expect(decodeState(encodeState(state({ workOutcomes })))).toEqual(state({ workOutcomes }));
   });
 
   test.each<[string, { peerKey: string; ran: number; failed: number }[]]>([
-    ["nothing said", [outcome(1, 0, 0)]],
-    ["one key twice", [outcome(1), outcome(1)]],
-    ["another order", [outcome(1), outcome(2)].sort((a, b) => (a.peerKey < b.peerKey ? 1 : -1))],
-    ["half a key", [{ ...outcome(1), peerKey: keyOf(1).slice(32) }]],
-    ["a count that does not fit", [outcome(1, 2 ** 32)]],
-  ])("%s is refused", (_, workOutcomes) => {
+    ["an outcome with both counts 0", [outcome(1, 0, 0)]],
+    ["a duplicate key", [outcome(1), outcome(1)]],
+    ["unsorted keys", [outcome(1), outcome(2)].sort((a, b) => (a.peerKey < b.peerKey ? 1 : -1))],
+    ["a truncated key", [{ ...outcome(1), peerKey: keyOf(1).slice(32) }]],
+    ["a count over 32 bits", [outcome(1, 2 ** 32)]],
+  ])("rejects %s", (_, workOutcomes) => {
     expect(() => encodeState(state({ workOutcomes }))).toThrow(/work_outcomes/);
   });
 });

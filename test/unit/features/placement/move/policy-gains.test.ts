@@ -1,4 +1,4 @@
-/** When another node counts as better for what runs: by score and cost, held without a break, by what is known. */
+/** Another node is a rebalance target only if known values make it better in score and cost for the whole hold time. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide } from "../../../../../src/policy/decide.js";
 import { RebalanceTargets } from "../../../../../src/features/placement/move/policy-gains.js";
@@ -7,100 +7,105 @@ import { bareView, fullView, type ViewSpec } from "../../../../harness/node-view
 import { NOW_MS } from "../../../../harness/records.js";
 
 const STEP_MS = 5_000;
-/** $1 for a GB scores 0, and nothing 1. */
+/** A price of $1 per GB scores 0, and a price of $0 scores 1. */
 const scoring = { price_weight: 1, ranges: { price_per_gb: { best: 0, worst: 1 } } };
 const spawn = (rebalance: object, more: object = {}) =>
   evaluator({ scoring, rebalance: { min_gain: 0.2, hold_s: 20, ...rebalance }, ...more });
 const node = (n: number, dollars: number, more: ViewSpec = {}): NodeView =>
   fullView({ name: `node-${String(n)}`, key: n, ...more, beacon: { priceMicroUsdPerGb: dollars * 1_000_000 } });
 
-function looks(policy = spawn({})) {
-  const gains = new RebalanceTargets();
+function policyChecker(policy = spawn({})) {
+  const targets = new RebalanceTargets();
   let monoMs = 0;
   return async (nodes: NodeView[], afterMs = STEP_MS) => {
     monoMs += afterMs;
-    gains.update(await decide({ nodes, policies: { spawn: policy }, nowMs: NOW_MS }), { monoMs, maxGapMs: 20_000 });
-    return gains.targetFor("node-1");
+    targets.update(await decide({ nodes, policies: { spawn: policy }, nowMs: NOW_MS }), { monoMs, maxGapMs: 20_000 });
+    return targets.targetFor("node-1");
   };
 }
 
-async function held(nodes: NodeView[], policy = spawn({})) {
-  const look = looks(policy);
-  for (let i = 0; i < 4; i += 1) expect(await look(nodes)).toBeUndefined();
-  return look(nodes);
+async function targetAfterHoldTime(nodes: NodeView[], policy = spawn({})) {
+  const check = policyChecker(policy);
+  for (let i = 0; i < 4; i += 1) expect(await check(nodes)).toBeUndefined();
+  return check(nodes);
 }
 
-test("by so much, for so long: then that node is better, and not before", async () => {
-  expect(await held([node(1, 0.5), node(2, 0.3)])).toMatchObject({
-    to: "node-2",
-    gain: 0.2,
-    heldForMs: 20_000,
-    rebalance: { dryRun: true, cooldownMs: 3_600_000, maxParallel: 1 },
+describe("RebalanceTargets", () => {
+  test("reports a target once it has been better by min_gain for hold_s, and not before", async () => {
+    expect(await targetAfterHoldTime([node(1, 0.5), node(2, 0.3)])).toMatchObject({
+      to: "node-2",
+      gain: 0.2,
+      heldForMs: 20_000,
+      rebalance: { dryRun: true, cooldownMs: 3_600_000, maxParallel: 1 },
+    });
+    expect(await targetAfterHoldTime([node(1, 0.5), node(2, 0.300001)])).toBeUndefined();
+    expect(await targetAfterHoldTime([node(1, 0.3), node(2, 0.5)])).toBeUndefined();
   });
-  expect(await held([node(1, 0.5), node(2, 0.300001)])).toBeUndefined();
-  expect(await held([node(1, 0.3), node(2, 0.5)])).toBeUndefined();
-});
 
-test("a policy without rebalance moves nothing", async () => {
-  expect(await held([node(1, 0.9), node(2, 0.1)], evaluator({ scoring }))).toBeUndefined();
-});
-
-test("an oscillating price causes nothing, whatever the phase", async () => {
-  for (const [period, low] of [
-    [2, 1],
-    [4, 1],
-    [5, 1],
-    [5, 2],
-  ] as const) {
-    const look = looks();
-    for (let i = 0; i < 60; i += 1)
-      expect(await look([node(1, i % period < low ? 0.1 : 0.9), node(2, 0.3)])).toBeUndefined();
-  }
-});
-
-test("a better one stays the one while it is better, whoever passes it", async () => {
-  const look = looks();
-  for (let i = 0; i < 4; i += 1)
-    await look([node(1, 0.9), node(2, i % 2 === 0 ? 0.3 : 0.2), node(3, i % 2 === 0 ? 0.2 : 0.3)]);
-  expect(await look([node(1, 0.9), node(2, 0.1), node(3, 0.3)])).toMatchObject({ to: "node-3", heldForMs: 20_000 });
-  expect(await look([node(1, 0.9), node(2, 0.1), node(3, 0.8)])).toBeUndefined();
-  expect(await look([node(1, 0.9), node(2, 0.1), node(3, 0.1)], 20_000)).toMatchObject({
-    to: "node-2",
-    heldForMs: 20_000,
+  test("reports no target for a policy without `rebalance`", async () => {
+    expect(await targetAfterHoldTime([node(1, 0.9), node(2, 0.1)], evaluator({ scoring }))).toBeUndefined();
   });
-});
 
-test("too long without a look it begins anew", async () => {
-  const look = looks();
-  await look([node(1, 0.9), node(2, 0.1)]);
-  expect(await look([node(1, 0.9), node(2, 0.1)], 20_001)).toBeUndefined();
-});
+  test("reports no target for an oscillating price, whatever its phase", async () => {
+    for (const [period, low] of [
+      [2, 1],
+      [4, 1],
+      [5, 1],
+      [5, 2],
+    ] as const) {
+      const check = policyChecker();
+      for (let i = 0; i < 60; i += 1)
+        expect(await check([node(1, i % period < low ? 0.1 : 0.9), node(2, 0.3)])).toBeUndefined();
+    }
+  });
 
-test("price × traffic: it must save what the policy states", async () => {
-  const policy = (expectedGb: number) =>
-    spawn({ min_saving_usd: 10 }, { rules: { budget: { expected_gb: expectedGb, max_usd: 1_000 } } });
-  expect(await held([node(1, 0.5), node(2, 0.3)], policy(50))).toMatchObject({ to: "node-2", savingUsd: 10 });
-  expect(await held([node(1, 0.5), node(2, 0.3)], policy(49.9))).toBeUndefined();
-  expect(() =>
-    policyFile({ version: 2, name: "x", mode: "enforce", rebalance: { min_gain: 0, min_saving_usd: 1 } }),
-  ).toThrow("rebalance.min_saving_usd");
-});
+  test("keeps a target while it is better, even if a third node overtakes it", async () => {
+    const check = policyChecker();
+    for (let i = 0; i < 4; i += 1)
+      await check([node(1, 0.9), node(2, i % 2 === 0 ? 0.3 : 0.2), node(3, i % 2 === 0 ? 0.2 : 0.3)]);
+    expect(await check([node(1, 0.9), node(2, 0.1), node(3, 0.3)])).toMatchObject({ to: "node-3", heldForMs: 20_000 });
+    expect(await check([node(1, 0.9), node(2, 0.1), node(3, 0.8)])).toBeUndefined();
+    expect(await check([node(1, 0.9), node(2, 0.1), node(3, 0.1)], 20_000)).toMatchObject({
+      to: "node-2",
+      heldForMs: 20_000,
+    });
+  });
 
-const here: [string, NodeView][] = [
-  ["of which the price is not known", fullView({ without: ["priceMicroUsdPerGb"] })],
-  ["whose sidecar is quiet", node(1, 0.9, { view: { alive: false } })],
-  ["whose record is over", bareView("node-1", { trust: "expired", alive: true })],
-  ["without a sidecar", bareView("node-1")],
-];
-test.each(here)("nothing leaves a node %s", async (_, view) => {
-  for (const mode of ["enforce", "permissive"])
-    expect(await held([view, node(2, 0.1)], spawn({}, { mode }))).toBeUndefined();
-});
+  test("restarts the hold time after a long gap between checks", async () => {
+    const check = policyChecker();
+    await check([node(1, 0.9), node(2, 0.1)]);
+    expect(await check([node(1, 0.9), node(2, 0.1)], 20_001)).toBeUndefined();
+  });
 
-test("nor is anything better that breaks a rule, in either mode", async () => {
-  for (const mode of ["enforce", "permissive"]) {
-    const policy = spawn({}, { mode, rules: { required_capabilities: ["tpu"] } });
-    const able = fullView({ name: "node-1", key: 1, beacon: { priceMicroUsdPerGb: 900_000, capabilities: ["tpu"] } });
-    expect(await held([able, node(2, 0.1)], policy)).toBeUndefined();
-  }
+  test("requires the price difference times the expected traffic to reach min_saving_usd", async () => {
+    const policy = (expectedGb: number) =>
+      spawn({ min_saving_usd: 10 }, { rules: { budget: { expected_gb: expectedGb, max_usd: 1_000 } } });
+    expect(await targetAfterHoldTime([node(1, 0.5), node(2, 0.3)], policy(50))).toMatchObject({
+      to: "node-2",
+      savingUsd: 10,
+    });
+    expect(await targetAfterHoldTime([node(1, 0.5), node(2, 0.3)], policy(49.9))).toBeUndefined();
+    expect(() =>
+      policyFile({ version: 2, name: "x", mode: "enforce", rebalance: { min_gain: 0, min_saving_usd: 1 } }),
+    ).toThrow("rebalance.min_saving_usd");
+  });
+
+  const unknownNodes: [string, NodeView][] = [
+    ["whose price is unknown", fullView({ without: ["priceMicroUsdPerGb"] })],
+    ["whose sidecar is unresponsive", node(1, 0.9, { view: { alive: false } })],
+    ["whose record has expired", bareView("node-1", { trust: "expired", alive: true })],
+    ["without a sidecar", bareView("node-1")],
+  ];
+  test.each(unknownNodes)("reports no target for a node %s", async (_, view) => {
+    for (const mode of ["enforce", "permissive"])
+      expect(await targetAfterHoldTime([view, node(2, 0.1)], spawn({}, { mode }))).toBeUndefined();
+  });
+
+  test("never targets a node that violates a rule, in either mode", async () => {
+    for (const mode of ["enforce", "permissive"]) {
+      const policy = spawn({}, { mode, rules: { required_capabilities: ["tpu"] } });
+      const able = fullView({ name: "node-1", key: 1, beacon: { priceMicroUsdPerGb: 900_000, capabilities: ["tpu"] } });
+      expect(await targetAfterHoldTime([able, node(2, 0.1)], policy)).toBeUndefined();
+    }
+  });
 });
