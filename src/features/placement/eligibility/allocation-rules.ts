@@ -28,15 +28,17 @@ export function reasonToStay(
 }
 
 /**
- * Returns the phase of a move. `requested`: Nomad does not show the stop yet. `stopped`: Nomad shows it for the first
+ * The phase of an allocation's move. `requested`: Nomad does not show the stop yet. `stopped`: Nomad shows it for the first
  * time. `replacing`: the group is not complete and healthy yet. `over`: the next move can begin.
  */
+export type MovePhase = "requested" | "stopped" | "replacing" | "over";
+
 export function moveProgress(
   move: AllocationMove,
   all: readonly GroupAllocation[],
   count: number,
   nowMs: number,
-): "requested" | "stopped" | "replacing" | "over" {
+): MovePhase {
   const ageMs = Math.abs(nowMs - move.atMs);
   const moved = all.find(({ id }) => id === move.allocationId);
   if (!move.isStopped) {

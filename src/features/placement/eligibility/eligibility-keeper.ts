@@ -46,6 +46,12 @@ interface StoredLedger {
   index: string;
 }
 
+/**
+ * Says whether the ledger has something to finish or undo. The state is `unknown` until this sidecar has read the ledger
+ * as the leader.
+ */
+type LedgerState = "unknown" | "idle" | "busy";
+
 const ROUND_INTERVAL_MS = 5_000;
 /** After a call to Nomad, the next round follows this soon to record the result. */
 const CONFIRM_DELAY_MS = 1_000;
@@ -62,7 +68,7 @@ const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRu
 
 export class EligibilityKeeper {
   #conditions = NO_CONDITIONS;
-  #isIdle = false;
+  #ledgerState: LedgerState = "unknown";
   #nextRoundDelayMs = ROUND_INTERVAL_MS;
   readonly #loggedWarnings = new Set<string>();
   readonly #moves: AllocationMoves;
@@ -86,7 +92,7 @@ export class EligibilityKeeper {
     try {
       // The first round can confirm a call that was in flight, the second releases the nodes, and the third records
       // that.
-      for (let round = 0; round < 3 && !this.#isIdle; round++) await this.#runRound("stopping", signal);
+      for (let round = 0; round < 3 && this.#ledgerState !== "idle"; round++) await this.#runRound("stopping", signal);
     } catch (error) {
       this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
     }
@@ -98,19 +104,20 @@ export class EligibilityKeeper {
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
-      this.#isIdle = false;
+      this.#ledgerState = "unknown";
       return;
     }
-    if (mode === "off" && this.#isIdle) return;
+    if (mode === "off" && this.#ledgerState === "idle") return;
     const before = this.#conditions;
+    // The conditions stay marked as stale if one of the reads below fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
     const { notes, move } = stored.ledger;
-    this.#isIdle = notes.length === 0 && move === undefined;
+    this.#ledgerState = notes.length === 0 && move === undefined ? "idle" : "busy";
     if (mode === "on" || mode === "dry-run") {
-      const noted = notes.map(({ node }) => node);
-      this.#conditions = addObservation(before, await conditions(), noted, clock.monoMs());
-      if (this.#conditions.isStale) return;
+      const inLedger = notes.map(({ node }) => node);
+      this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());
+      if (this.#conditions.state !== "fresh") return;
     }
     if (!(await this.#reconcileClients(mode, stored, signal))) await this.#reconcileAllocations(mode, stored, signal);
   }
@@ -180,7 +187,7 @@ export class EligibilityKeeper {
     const { consul, logger, stillLeads } = this.deps;
     // The lock is not checked at shutdown, because the sidecar releases it at the same time.
     if (mode !== "stopping" && !(await stillLeads(signal))) return false;
-    this.#isIdle = false;
+    this.#ledgerState = "busy";
     const value = encodeLedger(ledger);
     // Repeating a call to Nomad does not change the ledger, so nothing needs to be written.
     if (value === encodeLedger(stored.ledger)) return true;

@@ -19,16 +19,16 @@ export interface HostCondition {
 /** `forMs` is how long the placement leader has seen the node in this condition without interruption. */
 export type TimedNodeCondition = HostCondition & { forMs: number };
 
-export interface ObservedConditions {
-  /** The map is keyed by node name. */
-  hosts: ReadonlyMap<string, TimedNodeCondition>;
-  /** The conditions were observed at this time on the monotonic clock. */
-  atMs: number;
-  /** The flag is true if a later attempt to observe the nodes has failed. */
-  isStale: boolean;
-}
+/** What the placement leader knows about the nodes. `hosts` is keyed by node name, and `atMs` is monotonic time. */
+export type ObservedConditions =
+  /** This sidecar has observed nothing since it became the leader. */
+  | { state: "none"; hosts: ReadonlyMap<string, never> }
+  /** The last attempt to observe the nodes succeeded, at `atMs`. */
+  | { state: "fresh"; hosts: ReadonlyMap<string, TimedNodeCondition>; atMs: number }
+  /** An attempt has failed since the observation at `atMs`. */
+  | { state: "stale"; hosts: ReadonlyMap<string, TimedNodeCondition>; atMs: number };
 
-export const NO_CONDITIONS: ObservedConditions = { hosts: new Map(), atMs: Number.NEGATIVE_INFINITY, isStale: true };
+export const NO_CONDITIONS: ObservedConditions = { state: "none", hosts: new Map<string, never>() };
 
 /** If two observations are further apart than this, all durations restart at 0. */
 const MAX_OBSERVATION_GAP_MS = 60_000;
@@ -67,19 +67,19 @@ export function addObservation(
   inLedger: readonly string[],
   monoMs: number,
 ): ObservedConditions {
-  if (seen === undefined) return { ...before, isStale: true };
-  const gapMs = monoMs - before.atMs;
+  if (seen === undefined) return before.state === "fresh" ? { ...before, state: "stale" } : before;
+  const gapMs = before.state === "none" ? Infinity : monoMs - before.atMs;
   const hosts = new Map<string, TimedNodeCondition>();
   for (const node of new Set([...seen.keys(), ...inLedger])) {
     const now = seen.get(node) ?? { condition: "unresponsive" };
     const last = before.hosts.get(node);
     const continues = last?.condition === now.condition && gapMs <= MAX_OBSERVATION_GAP_MS;
-    const forMs = continues ? last.forMs + (before.isStale ? 0 : gapMs) : 0;
+    const forMs = continues ? last.forMs + (before.state === "fresh" ? gapMs : 0) : 0;
     hosts.set(node, {
       forMs,
       ...now,
       clientId: now.clientId ?? (now.condition === "unresponsive" ? last?.clientId : undefined),
     });
   }
-  return { hosts, atMs: monoMs, isStale: false };
+  return { state: "fresh", hosts, atMs: monoMs };
 }

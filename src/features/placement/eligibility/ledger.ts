@@ -13,12 +13,13 @@ const ENTRY_PHASES = [
   "enabling", // The leader is about to make the client eligible again, or has not seen the result yet.
   "operator", // An operator has taken over. IBRL leaves the client alone until the fault is over.
 ] as const;
+export type EntryPhase = (typeof ENTRY_PHASES)[number];
 
 /** An entry tracks one node whose eligibility IBRL is changing or has changed. */
 export interface LedgerEntry {
   node: string;
   clientId: string;
-  phase: (typeof ENTRY_PHASES)[number];
+  phase: EntryPhase;
   /** The current phase began at this time. */
   atMs: number;
   /** This sentence tells the operator why the phase began. */

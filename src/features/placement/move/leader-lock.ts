@@ -9,6 +9,7 @@ import type { Parts } from "../parts.js";
 
 /** Consul allows no shorter session TTL. */
 const SESSION_TTL_MS = 10_000;
+/** After the lock is released, Consul lets no other session acquire it for this long. */
 const LOCK_DELAY_MS = 1_000;
 const RENEW_INTERVAL_MS = 3_000;
 /** A follower's blocking query waits at most this long for the lock to change. */
@@ -40,15 +41,21 @@ export async function readBlockedMoves(
   }
 }
 
+/** The role of this sidecar in the election of the placement leader. */
+type LockState =
+  /** It does not hold the lock, and does not know whether another sidecar does. */
+  | { role: "candidate" }
+  /** Another sidecar held the lock at this KV index. */
+  | { role: "follower"; index: string }
+  /** It holds the lock, and has last written `value` to the lock's key. */
+  | { role: "leader"; value: string };
+
 export class LeaderLock {
-  #session: string | undefined;
-  /** The lock's index in KV, while another sidecar holds it. */
-  #index: string | undefined;
-  #renewing: Promise<void> | undefined;
-  #held = false;
-  #renewedAtMs = -Infinity;
-  /** What the lock's key in KV contains. */
-  #value = "";
+  #state: LockState = { role: "candidate" };
+  /** A sidecar creates its Consul session when it first finds the lock free. `renewedAtMs` is monotonic time. */
+  #session: { id: string; renewedAtMs: number } | undefined;
+  /** Concurrent callers share the renewal that is in flight. */
+  #pendingRenewal: Promise<void> | undefined;
 
   constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
 
@@ -61,24 +68,25 @@ export class LeaderLock {
     const nodeRef = self.nodeRef;
     if (nodeRef === undefined) return false;
     const key = leaderLockKey(nodeRef.datacenter);
-    if (!this.#held) {
+    const before = this.#state;
+    if (before.role !== "leader") {
       // The key is read first, because each attempt to acquire a lock is a Raft write and a blocking query is not.
-      const after = this.#index === undefined ? {} : { index: this.#index, waitMs: BLOCKING_QUERY_WAIT_MS };
-      this.#index = undefined;
-      const { value, index } = await consul.kvGet(key, { signal, ...after });
+      const blocking = before.role === "follower" ? { index: before.index, waitMs: BLOCKING_QUERY_WAIT_MS } : {};
+      this.#state = { role: "candidate" };
+      const { value, index } = await consul.kvGet(key, { signal, ...blocking });
       // A key without a session is not locked: it was written by hand, or restored from a backup.
       if (value?.session !== undefined) {
-        this.#index = index;
+        this.#state = { role: "follower", index };
         return false;
       }
     }
-    if (this.#session === undefined || clock.monoMs() - this.#renewedAtMs > RENEW_INTERVAL_MS)
+    if (this.#session === undefined || clock.monoMs() - this.#session.renewedAtMs > RENEW_INTERVAL_MS)
       await this.stillHeld(signal);
-    if (!this.#held && this.#session !== undefined) {
-      this.#value = JSON.stringify({ node: nodeRef.node, withoutNode: [] });
-      this.#held = await consul.acquireLock(key, this.#session, this.#value, { signal });
+    if (this.#state.role !== "leader" && this.#session !== undefined) {
+      const value = JSON.stringify({ node: nodeRef.node, withoutNode: [] });
+      if (await consul.acquireLock(key, this.#session.id, value, { signal })) this.#state = { role: "leader", value };
     }
-    return this.#held;
+    return this.#state.role === "leader";
   }
 
   /**
@@ -87,7 +95,8 @@ export class LeaderLock {
    */
   async publishBlockedMoves(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
     const nodeRef = this.deps.self.nodeRef;
-    if (!this.#held || this.#session === undefined || nodeRef === undefined) return;
+    const state = this.#state;
+    if (state.role !== "leader" || this.#session === undefined || nodeRef === undefined) return;
     const value = JSON.stringify({
       node: nodeRef.node,
       withoutNode: [...withoutNode]
@@ -95,46 +104,55 @@ export class LeaderLock {
         .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),
     });
     if (
-      value !== this.#value &&
-      (await this.deps.consul.acquireLock(leaderLockKey(nodeRef.datacenter), this.#session, value, { signal }))
+      value !== state.value &&
+      (await this.deps.consul.acquireLock(leaderLockKey(nodeRef.datacenter), this.#session.id, value, { signal }))
     )
-      this.#value = value;
+      state.value = value;
   }
 
   /** Renews the session and asks Consul whether it still holds the lock. Rejects with ConsulError. */
   async stillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#renew(signal);
     const nodeRef = this.deps.self.nodeRef;
-    if (!this.#held || nodeRef === undefined) return false;
+    if (this.#state.role !== "leader" || nodeRef === undefined) return false;
     // KV may have been deleted or restored in the meantime, and another sidecar may hold the lock.
     const { value } = await this.deps.consul.kvGet(leaderLockKey(nodeRef.datacenter), { signal });
-    this.#held = value?.session === this.#session;
-    return this.#held;
+    if (value?.session !== this.#session?.id) this.#stepDown();
+    return this.#state.role === "leader";
   }
 
+  /** Destroys the session, which releases the lock. Rejects with ConsulError. */
   async release(signal: AbortSignal): Promise<void> {
     const session = this.#session;
     this.#session = undefined;
-    this.#held = false;
-    if (session !== undefined) await this.deps.consul.destroySession(session, { signal });
+    this.#stepDown();
+    if (session !== undefined) await this.deps.consul.destroySession(session.id, { signal });
+  }
+
+  #stepDown(): void {
+    if (this.#state.role === "leader") this.#state = { role: "candidate" };
   }
 
   #renew(signal: AbortSignal): Promise<void> {
-    return (this.#renewing ??= this.#renewOnce(signal).finally(() => (this.#renewing = undefined)));
+    return (this.#pendingRenewal ??= this.#renewOrCreateSession(signal).finally(
+      () => (this.#pendingRenewal = undefined),
+    ));
   }
 
-  async #renewOnce(signal: AbortSignal): Promise<void> {
+  async #renewOrCreateSession(signal: AbortSignal): Promise<void> {
     const { consul, clock } = this.deps;
     const nowMs = clock.monoMs();
-    if (this.#session !== undefined && (await consul.renewSession(this.#session, { signal }))) {
-      this.#renewedAtMs = nowMs;
+    const session = this.#session;
+    if (session !== undefined && (await consul.renewSession(session.id, { signal }))) {
+      session.renewedAtMs = nowMs;
       return;
     }
-    this.#held = false;
-    this.#session = await consul.createSession(
+    // The lock has ended with the old session.
+    this.#stepDown();
+    const id = await consul.createSession(
       { name: "ibrl placement leader", ttlMs: SESSION_TTL_MS, lockDelayMs: LOCK_DELAY_MS },
       { signal },
     );
-    this.#renewedAtMs = nowMs;
+    this.#session = { id, renewedAtMs: nowMs };
   }
 }

@@ -36,6 +36,25 @@ interface NodeSearch {
   reason: string;
 }
 
+/** The state of a workload that must move. A workload without such a state is not being moved. */
+type MoveState =
+  /** An attempt is under way and ends with `done`. `search` is present if earlier attempts found no node. */
+  | { phase: "moving"; done: Promise<void>; search: NodeSearch | undefined }
+  /** The last attempt found no node, and the next one waits for its backoff. */
+  | { phase: "searching"; search: NodeSearch };
+
+/** The role of this sidecar as of the last check of the leader lock. */
+type Leadership =
+  | { role: "follower" }
+  | {
+      role: "leader";
+      /** The list has each workload's own policy. It is undefined until the leader has read the jobs. */
+      policiesInUse: readonly (Uint8Array | undefined)[] | undefined;
+      /** The flag is true if the nodes were checked against the policies since the workloads were last checked. */
+      hasNewPolicyCheck: boolean;
+    };
+type LeaderState = Extract<Leadership, { role: "leader" }>;
+
 const CHECK_INTERVAL_MS = 1_000;
 const POLICY_CHECK_INTERVAL_MS = 5_000;
 /** This timeout applies to one check of all workloads, and to one move. */
@@ -45,20 +64,15 @@ const SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
 const RELEASE_TIMEOUT_MS = 2_000;
 
 export class PlacementLeader {
-  /** By the last check. */
-  isLeading = false;
-  readonly #moving = new Map<string, Promise<void>>();
-  readonly #searches = new Map<string, NodeSearch>();
+  #leadership: Leadership = { role: "follower" };
+  /** The map is keyed by job ID. */
+  readonly #moveStates = new Map<string, MoveState>();
   readonly #moveSlots = new Semaphore(MAX_CONCURRENT_MOVES);
   /** The next check follows after this delay, which is shorter than usual if a waiting workload may move sooner. */
   #nextCheckDelayMs = CHECK_INTERVAL_MS;
   /** The promise resolves when something has changed since the last check began. */
   #changed = Promise.resolve();
   #wake: () => void = () => {};
-  /** The policies of the requests, by the last check. Undefined: this sidecar does not lead. */
-  #policies: readonly (Uint8Array | undefined)[] | undefined;
-  /** The nodes were checked against the policies since the last move of a running workload. */
-  #hasNewPolicyCheck = false;
 
   readonly #outcomes: MoveOutcomes;
   readonly #overview: JobOverview;
@@ -74,6 +88,11 @@ export class PlacementLeader {
     );
     this.#checks = new JobChecks(deps, (node) => this.#overview.livenessOf(node));
     this.#moves = new JobMoves(deps, this.#checks, this.#outcomes);
+  }
+
+  /** The value is that of the last check. It outlasts run(), because the eligibility keeper needs it at shutdown. */
+  get isLeading(): boolean {
+    return this.#leadership.role === "leader";
   }
 
   /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
@@ -93,7 +112,9 @@ export class PlacementLeader {
       { onResult: (error) => error && logger.debug({ err: error }, "could not check the nodes against the policies") },
     );
     await Promise.all([workloads(signal), policies(signal)]);
-    await Promise.all(this.#moving.values());
+    await Promise.all(
+      [...this.#moveStates.values()].flatMap((state) => (state.phase === "moving" ? [state.done] : [])),
+    );
     this.#forget();
     // If this fails, the session's TTL releases the lock.
     await lock.release(AbortSignal.timeout(RELEASE_TIMEOUT_MS)).catch(() => {});
@@ -110,17 +131,20 @@ export class PlacementLeader {
     const { lock, metrics } = this.deps;
     this.#nextCheckDelayMs = CHECK_INTERVAL_MS;
     this.#changed = new Promise((resolve) => (this.#wake = resolve));
-    this.isLeading = await lock.hold(signal);
+    if (!(await lock.hold(signal))) this.#leadership = { role: "follower" };
+    else if (!this.isLeading) this.#leadership = { role: "leader", policiesInUse: undefined, hasNewPolicyCheck: false };
+    const leadership = this.#leadership;
     metrics.placementLeader.set(this.isLeading);
-    if (this.isLeading) await this.#withTimeout(signal, (budget) => this.#checkAll(budget, signal));
+    if (leadership.role === "leader")
+      await this.#withTimeout(signal, (budget) => this.#checkAll(leadership, budget, signal));
     else this.#forget();
   }
 
-  async #checkAll(budget: Budget, signal: AbortSignal): Promise<void> {
+  async #checkAll(leader: LeaderState, budget: Budget, signal: AbortSignal): Promise<void> {
     const { clock, lock, metrics } = this.deps;
     const nowMs = clock.nowMs();
     const { ids, placed } = await this.#overview.read(signal);
-    this.#policies = placed.map(({ meta }) => meta.policy);
+    leader.policiesInUse = placed.map(({ meta }) => meta.policy);
     const checked = placed.map((job) =>
       this.#checks.check(job, budget).catch((error: unknown) => this.#logJobFailure(job.id, error)),
     );
@@ -129,31 +153,33 @@ export class PlacementLeader {
       ({ moveDecision }) => moveDecision.state === "move" || needsNewStopTimeout(moveDecision),
     );
     this.#checks.retainJobs(ids);
-    const wanted = new Set(toMove.map(({ id }) => id));
-    for (const id of this.#searches.keys()) if (!wanted.has(id)) this.#searches.delete(id);
+    this.#retainSearches(new Set(toMove.map(({ id }) => id)));
     this.#outcomes.check(placed, nowMs);
 
-    const ready = toMove.filter(
-      ({ id }) => !this.#moving.has(id) && clock.monoMs() >= (this.#searches.get(id)?.retryAtMs ?? 0),
-    );
+    const ready = toMove.filter(({ id }) => {
+      const state = this.#moveStates.get(id);
+      return state === undefined || (state.phase === "searching" && clock.monoMs() >= state.search.retryAtMs);
+    });
     const isMoving = ({ id, meta, allocations }: (typeof placed)[number]) =>
-      this.#moving.has(id) || isMoveInProgress({ placed: meta.placed, allocations, nowMs });
+      this.#moveStates.get(id)?.phase === "moving" || isMoveInProgress({ placed: meta.placed, allocations, nowMs });
     const underWay = placed.filter(isMoving).length;
     // Running workloads move after those that are down, one at a time, and only after a fresh check of the policies.
-    const running = this.#hasNewPolicyCheck
+    const running = leader.hasNewPolicyCheck
       ? ready.filter((job) => isPolicyMove(job) && underWay < this.#maxParallelMoves(job)).slice(0, 1)
       : [];
-    this.#hasNewPolicyCheck = false;
+    leader.hasNewPolicyCheck = false;
     for (const job of [...ready.filter((one) => !isPolicyMove(one)), ...running]) this.#startMove(job, signal);
 
-    const noNode = [...this.#searches].filter(([, { mustMove }]) => mustMove);
+    const noNode = [...this.#moveStates].flatMap(([id, { search }]) =>
+      search?.mustMove ? [[id, search.reason] as const] : [],
+    );
     const mayBeRunning = leaving.filter(({ moveDecision }) => mayStillRun(moveDecision));
     const stuck = leaving.filter(({ moveDecision }) => moveDecision.state === "stuck");
     metrics.setStuck({ "moved-too-often": stuck.length, "may-live": mayBeRunning.length, "no-node": noNode.length });
     this.#logBlockedMoves(stuck, mayBeRunning);
     await lock.publishBlockedMoves(
       new Map([
-        ...noNode.map(([id, { reason }]) => [id, reason] as const),
+        ...noNode,
         ...mayBeRunning.map(
           ({ id, meta }) =>
             [
@@ -188,40 +214,53 @@ export class PlacementLeader {
 
   /** Runs in a loop of its own, so that a slow or failing policy delays no failover. */
   async #checkPolicies(signal: AbortSignal): Promise<void> {
-    if (this.#policies === undefined) return;
-    await this.deps.policies.check(this.#policies, signal);
-    this.#hasNewPolicyCheck = true;
+    const leadership = this.#leadership;
+    if (leadership.role !== "leader" || leadership.policiesInUse === undefined) return;
+    await this.deps.policies.check(leadership.policiesInUse, signal);
+    leadership.hasNewPolicyCheck = true;
     this.#wake();
   }
 
   /** Starts the move in the background, so that a slow or failing move delays no other. */
   #startMove({ id, moveDecision }: JobToMove, signal: AbortSignal): void {
-    const move = this.#moveSlots
-      .run(() => this.#withTimeout(signal, (budget) => this.#moves.move(id, !this.#searches.has(id), budget, signal)))
+    const currentSearch = () => this.#moveStates.get(id)?.search;
+    const done = this.#moveSlots
+      .run(() =>
+        this.#withTimeout(signal, (budget) => this.#moves.move(id, currentSearch() === undefined, budget, signal)),
+      )
       .catch((error: unknown) => {
         this.#logJobFailure(id, error);
         // An outage needs no backoff: the next check tries again.
         return isOutage(error) ? undefined : errorMessage(error);
       })
       .then((reason) => {
-        this.#moving.delete(id);
-        if (reason === undefined) this.#searches.delete(id);
+        if (reason === undefined) this.#moveStates.delete(id);
         else this.#scheduleSearch(id, moveDecision.cause !== "rebalance", reason);
       });
-    this.#moving.set(id, move);
+    this.#moveStates.set(id, { phase: "moving", done, search: currentSearch() });
   }
 
   /**
    * Schedules the next search for a node. It keeps the first reason, because later ones differ only in their numbers
    * and each change would be a write to KV.
    */
-  #scheduleSearch(id: string, mustMove: boolean, newest: string): void {
+  #scheduleSearch(id: string, mustMove: boolean, newestReason: string): void {
     const { random, clock } = this.deps;
-    const { backoff, reason } = this.#searches.get(id) ?? {
+    const { backoff, reason } = this.#moveStates.get(id)?.search ?? {
       backoff: new Backoff(random, SEARCH_BACKOFF),
-      reason: newest,
+      reason: newestReason,
     };
-    this.#searches.set(id, { backoff, retryAtMs: clock.monoMs() + backoff.next(), mustMove, reason });
+    const search = { backoff, retryAtMs: clock.monoMs() + backoff.next(), mustMove, reason };
+    this.#moveStates.set(id, { phase: "searching", search });
+  }
+
+  /** Ends the searches of all other jobs. An attempt that is under way continues. */
+  #retainSearches(jobIds: ReadonlySet<string>): void {
+    for (const [id, state] of this.#moveStates) {
+      if (jobIds.has(id)) continue;
+      if (state.phase === "moving") state.search = undefined;
+      else this.#moveStates.delete(id);
+    }
   }
 
   /** Logs a job's failure once. It skips outages of Nomad or Consul, which the health log reports. */
@@ -240,8 +279,7 @@ export class PlacementLeader {
 
   #forget(): void {
     for (const part of [this.deps.policies, this.#overview, this.#checks, this.#outcomes]) part.forget();
-    this.#searches.clear();
-    this.#policies = undefined;
+    this.#retainSearches(new Set());
     this.deps.metrics.setStuck(undefined);
   }
 
