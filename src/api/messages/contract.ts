@@ -13,8 +13,8 @@ import {
 } from "../../beacon/trust/node-view.js";
 import { encodeState, policyMessage } from "../../beacon/records/state-codec.js";
 import type { Beacon, NodeState, ProofReference, Workload } from "../../beacon/records/record.js";
-import { reputationHash } from "../../beacon/quality/reputation-document.js";
-import { trustedRecords, reputationsFrom } from "../../beacon/quality/reputation.js";
+import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
+import { trustedRecords } from "../../beacon/quality/reputation.js";
 import { cluster } from "../../proto/messages.js";
 
 export type NodeStateMessage = cluster.services.api.NodeStateResponse.$Properties;
@@ -27,14 +27,22 @@ const { NodesStateResponse } = cluster.services.api;
 type SilentSourceMessage = cluster.services.api.SilentSource.$Properties;
 
 /** With the hash of the reputation scores, which clients can compare with their own. */
-export function listMessageOf(views: readonly NodeView[], silent: readonly DependencyOutage[] = []): NodesStateMessage {
-  return { states: views.map(messageOf), ...restOf(views, silent) };
+export function listMessageOf(
+  views: readonly NodeView[],
+  silent: readonly DependencyOutage[] = [],
+  cache?: ClusterCache,
+): NodesStateMessage {
+  return { states: views.map(messageOf), ...restOf(views, silent, cache) };
 }
 
-function restOf(views: readonly NodeView[], silent: readonly DependencyOutage[]): Omit<NodesStateMessage, "states"> {
+function restOf(
+  views: readonly NodeView[],
+  silent: readonly DependencyOutage[],
+  cache = new ClusterCache(),
+): Omit<NodesStateMessage, "states"> {
   const believed = trustedRecords(views);
   return {
-    ...(believed.states.length === 0 ? {} : { reputation_sha256: reputationHash(reputationsFrom(believed)) }),
+    ...(believed.states.length === 0 ? {} : { reputation_sha256: cache.reputationHash(believed) }),
     ...(silent.length === 0 ? {} : { silent_sources: silent.map(silentMessage) }),
   };
 }
@@ -43,9 +51,13 @@ function restOf(views: readonly NodeView[], silent: readonly DependencyOutage[])
 const ENCODED = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
 
 /** The same list as bytes. A node is encoded again only if something in its view is new. */
-export function encodedListOf(views: readonly NodeView[], silent: readonly DependencyOutage[] = []): Buffer {
+export function encodedListOf(
+  views: readonly NodeView[],
+  silent: readonly DependencyOutage[] = [],
+  cache?: ClusterCache,
+): Buffer {
   // Messages in a row are one message, with all their states.
-  return Buffer.concat([...views.map(encodedNodeOf), NodesStateResponse.encode(restOf(views, silent)).finish()]);
+  return Buffer.concat([...views.map(encodedNodeOf), NodesStateResponse.encode(restOf(views, silent, cache)).finish()]);
 }
 
 function encodedNodeOf(view: NodeView): Uint8Array {

@@ -1,12 +1,15 @@
 /** What the servers need from the sidecar: its nodes, and if it is ready. */
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { LeftOutItem } from "../../sidecar/self/left-out.js";
+import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 
 export interface ClusterReader {
   /** All nodes in Consul, with or without a sidecar. Unknown values are absent. */
   list(options?: { signal?: AbortSignal }): Promise<NodeView[]>;
   /** Sources that do not answer now, so that the list may be out of date. */
   silent?(): DependencyOutage[];
+  /** The cache saves computing the reputations of a list a second time. */
+  readonly cache?: ClusterCache;
 }
 
 export interface ReadyStatus {

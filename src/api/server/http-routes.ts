@@ -59,7 +59,9 @@ export async function attempt(answer: () => HttpResponse | Promise<HttpResponse>
 }
 
 async function list({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
-  return jsonResponse(200, { response: legacyJson(listMessageOf(await reader.list({ signal }), reader.silent?.())) });
+  return jsonResponse(200, {
+    response: legacyJson(listMessageOf(await reader.list({ signal }), reader.silent?.(), reader.cache)),
+  });
 }
 
 async function metrics({ registry }: RouteContext): Promise<HttpResponse> {

@@ -7,5 +7,6 @@ import type { ClusterReader } from "./cluster-reader.js";
 export const ListDefinition = { ...ClusterServiceDefinition.List, ...AS_BYTES };
 
 export function listCall(reader: ClusterReader) {
-  return async (_request: unknown, { signal }: Call) => encodedListOf(await reader.list({ signal }), reader.silent?.());
+  return async (_request: unknown, { signal }: Call) =>
+    encodedListOf(await reader.list({ signal }), reader.silent?.(), reader.cache);
 }

@@ -2,8 +2,8 @@
  * Lets a node diagnose its own network from its own state and those of its peers. The peers' links to other nodes are
  * evidence too, because a peer counts as a witness only if its other links are good. Pure.
  */
-import { isSettled, joinedLinks } from "../quality/judged.js";
-import { type LinkView, probeLoss } from "../quality/links.js";
+import { isSettled } from "../quality/judged.js";
+import { type LinkView, measuredLinks, probeLoss } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
@@ -44,7 +44,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
     datacenter: own.datacenter,
     trust: "first-use",
   }));
-  const links = [...joinedLinks(read, nowMs), ...outer];
+  const links = [...measuredLinks(read, nowMs), ...outer];
   const verdict = verdictOf({ nodes: [...read, ...unread], links, silent: [], nowMs });
   const troubles = [...verdict.bad, ...verdict.degraded].filter((trouble) => endsOf(trouble).includes(own.name));
   const signed = troubles.filter(({ signers }) => signers.some(({ node }) => node === own.name));

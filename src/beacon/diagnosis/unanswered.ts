@@ -2,8 +2,7 @@
  * Marks the links of unresponsive nodes as lost. The signed records do not show this reliably, because peers stop
  * reporting such links or have not published again yet. Pure.
  */
-import { joinedLinks } from "../quality/judged.js";
-import { linksOfNode, type LinkView } from "../quality/links.js";
+import { linksOfNode, type LinkView, measuredLinks } from "../quality/links.js";
 import type { NodeView } from "../trust/node-view.js";
 import { pairOf } from "./link-issue.js";
 import type { Verdict } from "./verdict.js";
@@ -22,8 +21,12 @@ export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeV
 }
 
 /** Returns the probed links, and also the links that unresponsive nodes had before they failed. */
-export function listedLinks(nodes: readonly NodeView[], verdict: Losses, nowMs: number): LinkView[] {
-  const links = joinedLinks(nodes, nowMs);
+export function listedLinks(
+  nodes: readonly NodeView[],
+  verdict: Losses,
+  nowMs: number,
+  links: readonly LinkView[] = measuredLinks(nodes, nowMs),
+): LinkView[] {
   const silent = silentHosts(nodes, verdict);
   if (silent.length === 0) return [...links];
   const byPair = new Map(links.map((link) => [pairOf({ from: link.a, to: link.b }), link]));

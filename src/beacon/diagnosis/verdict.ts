@@ -6,8 +6,8 @@
 import { workloadName } from "../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView, type DependencyOutage } from "../trust/node-view.js";
 import type { TrustState } from "../trust/trust-state.js";
-import { isSettled, joinedLinks, settlesInMs } from "../quality/judged.js";
-import type { LinkView } from "../quality/links.js";
+import { isSettled, settlesInMs } from "../quality/judged.js";
+import { type LinkView, measuredLinks } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
 import type { FindingKind, Level } from "./kinds.js";
 import { type PastFault, pastFaults, silenceOf } from "./past.js";
@@ -143,7 +143,7 @@ export function verdictOf({
   nodes,
   silent,
   nowMs,
-  links = joinedLinks(nodes, nowMs),
+  links = measuredLinks(nodes, nowMs),
   badAfterMs,
 }: VerdictInputs): Verdict {
   const outages = silent.filter((one) => one.source === "this-host" || hidesNodes(one, silent));

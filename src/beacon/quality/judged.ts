@@ -9,6 +9,7 @@ import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
 import { median } from "./statistics.js";
 import { omitUndefined } from "../omit-undefined.js";
+import type { ClusterCache } from "./cluster-cache.js";
 
 /** A link needs this many probes in its window before its values count. */
 export const SETTLED_PROBES = 20;
@@ -33,32 +34,26 @@ export function settlesInMs({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">)
   return left.length === 0 ? 0 : Math.min(...left);
 }
 
-/** By the first of the nodes that they are of. */
-const JOINED = new WeakMap<NodeView, { views: readonly NodeView[]; links: readonly LinkView[] }>();
-
-/** The links that are probed. They are joined once for the same nodes, however many outputs ask. */
-export function joinedLinks(views: readonly NodeView[], nowMs: number): readonly LinkView[] {
-  const before = views[0] && JOINED.get(views[0]);
-  if (before?.views.length === views.length && views.every((view, i) => view === before.views[i])) return before.links;
-  return keepJoined(views, measuredLinks(views, nowMs));
-}
-
-function keepJoined(views: readonly NodeView[], links: readonly LinkView[]): readonly LinkView[] {
-  if (views[0] !== undefined) JOINED.set(views[0], { views, links });
-  return links;
-}
-
-/** Returns copies of the views with each node's reputation, measured capacity and network values. */
-export function judged(views: readonly NodeView[], nowMs: number): NodeView[] {
-  const scored = withCapacities(withReputations(views, reputationsFrom(trustedRecords(views))));
-  keepJoined(scored, joinedLinks(views, nowMs)); // no score is part of a link
-  return withNetworks(scored, nowMs);
+/**
+ * Returns copies of the views with each node's reputation, measured capacity and network values. A caller that does this
+ * repeatedly passes its cache, which then also has the links of the returned views.
+ */
+export function judged(views: readonly NodeView[], nowMs: number, cache?: ClusterCache): NodeView[] {
+  const records = trustedRecords(views);
+  const reputations = cache?.reputations(records) ?? reputationsFrom(records);
+  const links = measuredLinks(views, nowMs);
+  const result = withNetworks(withCapacities(withReputations(views, reputations)), nowMs, links);
+  cache?.storeLinks(result, links);
+  return result;
 }
 
 /** Returns copies of the views with latency, jitter and loss computed from the links. Earlier values are discarded. */
-export function withNetworks(views: readonly NodeView[], nowMs: number): NodeView[] {
+export function withNetworks(
+  views: readonly NodeView[],
+  nowMs: number,
+  links: readonly LinkView[] = measuredLinks(views, nowMs),
+): NodeView[] {
   const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
-  const links = joinedLinks(views, nowMs);
   const gone = new Set(views.filter((view) => !isCurrent(view)).map(({ name }) => name));
   for (const link of links.filter(isSettled)) {
     // A link to a dead node says nothing about the live end, and the dead node keeps its last values.
@@ -66,13 +61,11 @@ export function withNetworks(views: readonly NodeView[], nowMs: number): NodeVie
     byNode.get(link.a.name)?.push(link);
     byNode.get(link.b.name)?.push(link);
   }
-  const judgedViews = views.map((shown): NodeView => {
+  return views.map((shown): NodeView => {
     const { network: _elsewhere, ...view } = shown;
     const own = (isTrusted(view.trust) && byNode.get(view.name)) || [];
     return own.length === 0 ? view : { network: valuesOf(own), ...view };
   });
-  keepJoined(judgedViews, links);
-  return judgedViews;
 }
 
 function valuesOf(links: readonly LinkView[]): NetworkValues {

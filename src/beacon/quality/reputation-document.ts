@@ -21,13 +21,9 @@ export function reputationBytes({ records, observing, quorum, nodes }: Reputatio
   return Buffer.from(`${JSON.stringify({ schemaVersion: 1, records, observing, quorum, nodes: lines })}\n`);
 }
 
-const HASHES = new WeakMap<Reputations, string>();
-
 /** Returns the SHA-256 of the canonical JSON line in lower-case hex. */
 export function reputationHash(reputations: Reputations): string {
-  const hash = HASHES.get(reputations) ?? createHash("sha256").update(reputationBytes(reputations)).digest("hex");
-  HASHES.set(reputations, hash);
-  return hash;
+  return createHash("sha256").update(reputationBytes(reputations)).digest("hex");
 }
 
 export interface RecordExport {

@@ -246,19 +246,9 @@ export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
   };
 }
 
-/** The last ones, because a sidecar computes them for each listing, mostly from the same records. */
-let latest: { records: string; reputations: Reputations } | undefined;
-
 /** Computes the reputations. A node that rotated its key keeps what was observed under its old key. */
 export function reputationsFrom({ states, rotations, rules = RULES }: TrustedRecords): Reputations {
-  const records = [
-    rules,
-    ...states.map(({ hash }) => hash),
-    ...rotations.map(({ oldKey, newKey }) => oldKey + newKey),
-  ].join();
-  if (latest?.records !== records)
-    latest = { records, reputations: reputationsOf(states, { identityOf: lineageOf(rotations), rules }) };
-  return latest.reputations;
+  return reputationsOf(states, { identityOf: lineageOf(rotations), rules });
 }
 
 /** Returns copies of the views with the given scores. Earlier scores are discarded. */

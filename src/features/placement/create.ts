@@ -88,7 +88,9 @@ export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
       stillLeads: (signal) => lock.stillHeld(signal),
       conditions: async () => {
         const views = await nodes();
-        return conditionsOf(views, verdictOf({ nodes: views, silent: view.silent(), nowMs: clock.nowMs() }));
+        const nowMs = clock.nowMs();
+        const links = view.cache.links(views, nowMs);
+        return conditionsOf(views, verdictOf({ nodes: views, silent: view.silent(), nowMs, links }));
       },
     });
   if (!settings.placer && settings.eligibility !== "off")

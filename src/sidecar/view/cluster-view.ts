@@ -4,7 +4,8 @@
  * first, then those of the nodes that wrote something. If Consul does not answer, the last answer is shown; without any,
  * this node and its peers are. `sources` names what does not answer.
  */
-import { joinedLinks } from "../../beacon/quality/judged.js";
+import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
+import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
 import { isPast } from "../../beacon/records/record.js";
 import { isShown, type NodeFault, type NodeView, type DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
@@ -55,6 +56,8 @@ const READS_AT_ONCE = 8;
 const BELIEVED_MS = 60_000;
 
 export class ClusterView {
+  /** Users of a listing get its links and reputations from this cache instead of computing them again. */
+  readonly cache = new ClusterCache();
   #snapshot = NOTHING;
   readonly #former = new FormerStates();
   #reading: Promise<void> | undefined;
@@ -300,10 +303,12 @@ function presenceOf(
  * the probes of all others count more.
  */
 export function believeAnswers(views: readonly NodeView[], nowMs: number): void {
+  let links: readonly LinkView[] | undefined;
   for (const view of views) {
     const { name, fault } = view;
     if (fault?.what !== "sidecar-down" || fault.isSilent || nowMs - (fault.sinceMs ?? 0) > BELIEVED_MS) continue;
-    const halves = joinedLinks(views, nowMs).flatMap(({ a, b, fromA, fromB }) =>
+    links ??= measuredLinks(views, nowMs);
+    const halves = links.flatMap(({ a, b, fromA, fromB }) =>
       a.name === name ? (fromB?.half ?? []) : b.name === name ? (fromA?.half ?? []) : [],
     );
     const judging = halves.flatMap(({ sent, faults }) => (sent > 0 && faults !== undefined ? [faults] : []));

@@ -46,7 +46,7 @@ export function createView(
     metrics.reputation.set(own?.score);
     metrics.reputationObservers.set(own?.observers);
   };
-  const view = new ClusterView({
+  const view: ClusterView = new ClusterView({
     sources,
     registry,
     clock,
@@ -63,7 +63,7 @@ export function createView(
     onRemoved: (nodes) =>
       logger.warn({ nodes }, "nodes are no longer in Consul's catalog: they left, or Consul removed them as dead"),
     score: (views) => {
-      const scored = judged(views, clock.nowMs());
+      const scored = judged(views, clock.nowMs(), view.cache);
       showOwn(scored.find(({ state }) => state?.key.hex === self.key)?.reputation);
       return scored;
     },
@@ -90,7 +90,8 @@ export function createView(
     if (scraped !== undefined && clock.monoMs() < scraped.untilMs) return scraped.verdict;
     const nodes = await view.peek();
     if (nodes === undefined) return undefined;
-    const verdict = verdictOf({ nodes, silent: view.silent(), nowMs: clock.nowMs() });
+    const nowMs = clock.nowMs();
+    const verdict = verdictOf({ nodes, silent: view.silent(), nowMs, links: view.cache.links(nodes, nowMs) });
     scraped = { untilMs: clock.monoMs() + nodes.length * COUNTED_PER_NODE_MS, verdict };
     return verdict;
   };
@@ -120,6 +121,7 @@ export function createView(
     live: new LiveView({
       nodes: () => view.list(),
       silent: () => view.silent(),
+      cache: view.cache,
       history,
       clock,
       self: () => self.node?.node ?? "",

@@ -2,7 +2,7 @@
  * The cluster for the page: the verdict, every node and every measured link. It is made when a page asks, and shared by
  * all that are open.
  */
-import { joinedLinks } from "../../beacon/quality/judged.js";
+import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, plainState } from "../../beacon/quality/links.js";
 import { listedLinks } from "../../beacon/diagnosis/unanswered.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
@@ -78,6 +78,7 @@ export interface LiveState {
 export interface LiveViewDeps {
   nodes: () => Promise<NodeView[]>;
   silent: () => DependencyOutage[];
+  cache?: ClusterCache;
   history: LinkHistory;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
@@ -111,18 +112,18 @@ export class LiveView {
   }
 
   async #make(): Promise<LiveState> {
-    const { nodes, clock, self, evidence, history } = this.deps;
+    const { nodes, clock, self, evidence, history, cache = new ClusterCache() } = this.deps;
     const views = await nodes();
     this.#size = views.length;
     const nowMs = clock.nowMs();
     const places = new Map(views.map(({ name }, place) => [name, place]));
-    const [silent, contradictions, measured] = [this.deps.silent(), evidence(), joinedLinks(views, nowMs)];
+    const [silent, contradictions, measured] = [this.deps.silent(), evidence(), cache.links(views, nowMs)];
     // On a sidecar that places no work, the history of others' links begins here.
     history.add(
       nowMs,
       measured.map((link) => [link.a.name, link.b.name, momentOf(link)]),
     );
-    const verdict = verdictOf({ nodes: views, silent, nowMs });
+    const verdict = verdictOf({ nodes: views, silent, nowMs, links: measured });
     return {
       atMs: nowMs,
       self: self(),
@@ -134,7 +135,7 @@ export class LiveView {
           contradictions.filter(({ node }) => node === view.name),
         ),
       ),
-      links: listedLinks(views, verdict, nowMs).map((link) => liveLink(link, places)),
+      links: listedLinks(views, verdict, nowMs, measured).map((link) => liveLink(link, places)),
     };
   }
 }
