@@ -8,7 +8,7 @@ import { median } from "../quality/statistics.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
-import { beginningOf } from "./past.js";
+import { beginningOf } from "./episodes.js";
 import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
 import { compareTrouble, pairOf, type LinkIssue } from "./link-issue.js";
 
