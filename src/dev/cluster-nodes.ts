@@ -86,10 +86,10 @@ export interface NodeContext {
 }
 
 /** The local cluster also allows raw_exec, because that driver works without root. */
-const DEV_DRIVERS = ["docker", "exec", "raw_exec", "java"].map((driver) => `--job-drivers=${driver}`);
+const JOB_DRIVER_FLAGS = ["docker", "exec", "raw_exec", "java"].map((driver) => `--job-drivers=${driver}`);
 
 /** Loopback has no meaningful bandwidth limit. This one lets users try bandwidth reservations. */
-const DEV_BANDWIDTH = { IBRL_BANDWIDTH_LIMIT: "1000" };
+const BANDWIDTH_LIMIT_ENV = { IBRL_BANDWIDTH_LIMIT: "1000" };
 
 /** Removes the variables that would point our programs at another cluster, or give them its tokens. */
 export function withoutClusterVariables(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
@@ -152,10 +152,10 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
           nomadAddr: `${address}:${ports.nomadHttp}`,
           // Placement is enabled on every node, because any one of them can be killed.
           args: [
-            ...(nomad === false ? [] : ["--enable-placement", ...DEV_DRIVERS]),
+            ...(nomad === false ? [] : ["--enable-placement", ...JOB_DRIVER_FLAGS]),
             ...(settings.sidecarArgs?.(index) ?? []),
           ],
-          env: { ...DEV_BANDWIDTH, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index) },
+          env: { ...BANDWIDTH_LIMIT_ENV, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index) },
           execArgv: hook?.execArgv ?? [],
         })
       : null;

@@ -14,9 +14,9 @@ export interface Death {
 }
 
 /** Programs of one node that end within this time are reported together. */
-const TOGETHER_MS = 300;
+const EXIT_GROUPING_MS = 300;
 
-export class DeathWatch {
+export class ExitWatcher {
   readonly #ended = new Map<LocalNode, Death["ended"]>();
 
   constructor(private readonly onDeath: (death: Death) => void) {}
@@ -28,7 +28,7 @@ export class DeathWatch {
       together.push({ service, exit });
       this.#ended.set(node, together);
       if (together.length > 1) return; // The handler of the first exit reports the whole group.
-      await sleep(TOGETHER_MS, undefined, { ref: false });
+      await sleep(EXIT_GROUPING_MS, undefined, { ref: false });
       this.#ended.delete(node);
       this.onDeath({ node, ended: together });
     });

@@ -12,11 +12,11 @@ import { pidsWithVariable, signalIfAlive } from "./agents/process-identity.js";
 import { beginFault, faultDirectory, type PacketFault } from "./packet-faults.js";
 import { RunFolder } from "./run-folder.js";
 
-const MARKER = "HYPERCORE_NODE_FOLDER";
+const NODE_MARKER_VARIABLE = "HYPERCORE_NODE_FOLDER";
 
 /** Returns the variable that marks a node's programs. Their tasks inherit it, so killNode() finds them too. */
 export function nodeEnvironment(nodeFolder: string): Record<string, string> {
-  return { [MARKER]: nodeFolder };
+  return { [NODE_MARKER_VARIABLE]: nodeFolder };
 }
 
 /**
@@ -25,7 +25,9 @@ export function nodeEnvironment(nodeFolder: string): Record<string, string> {
  */
 export function killNode(node: string, prefix: string): number[] {
   const { run, folder } = findNode(node, prefix);
-  const pids = [...new Set([...pidsWithVariable(MARKER, folder), ...run.recordedWithin(folder), ...taskPids(folder)])];
+  const pids = [
+    ...new Set([...pidsWithVariable(NODE_MARKER_VARIABLE, folder), ...run.recordedWithin(folder), ...taskPids(folder)]),
+  ];
   for (const pid of pids) signalIfAlive(pid, "SIGKILL");
   return pids;
 }
@@ -69,7 +71,7 @@ function stall(pids: readonly number[], signal: AbortSignal): Promise<void> {
  */
 export function findNode(node: string, prefix: string): { run: RunFolder; folder: string } {
   const found = RunFolder.running(prefix)
-    .flatMap((run) => run.nodeFolders().map((folder) => ({ run, folder })))
+    .flatMap((run) => run.nodeDirectories().map((folder) => ({ run, folder })))
     .filter(({ folder }) => folder === node || basename(folder) === node);
   const [only] = found;
   if (only === undefined)

@@ -13,7 +13,7 @@ import { type Binary, findBinary } from "./binaries/binaries.js";
 import { ConsulSecurity } from "./agents/consul-security.js";
 import { assembleNode, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
 export { type LocalNode, withoutClusterVariables } from "./cluster-nodes.js";
-import { type Death, DeathWatch, programsOf } from "./deaths.js";
+import { type Death, ExitWatcher, programsOf } from "./deaths.js";
 import { execChroot } from "./agents/exec-chroot.js";
 import type { ManagedService } from "./agents/managed-service.js";
 import { type Addressing, defaultAddressing, nodeEndpoints, type PortSet, reservePorts } from "./ports.js";
@@ -60,7 +60,7 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
     const { endpoints } = portSet;
     const context = { endpoints, run, env, consulBinary, security, gossipKey: randomBytes(32).toString("base64") };
     const nodes = await Promise.all(endpoints.map((_, index) => assembleNode(options, context, index)));
-    if (nomadBinary !== null) createNomads(nodes, nomadBinary);
+    if (nomadBinary !== null) createNomadAgents(nodes, nomadBinary);
     cluster = new LocalCluster(nodes, run, portSet, consulBinary, nomadBinary, security, env);
     await cluster.start(progress, signal);
     return cluster;
@@ -72,7 +72,7 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
 }
 
 /** Creates a Nomad agent on each of these nodes, without starting it. */
-function createNomads(nodes: readonly LocalNode[], binary: Binary): void {
+function createNomadAgents(nodes: readonly LocalNode[], binary: Binary): void {
   const servers = nodes.filter(({ consul }) => consul.isServer).length;
   // Nomad's exec driver needs root.
   const chroot = process.platform === "linux" && process.geteuid?.() === 0 ? execChroot() : undefined;
@@ -82,9 +82,9 @@ function createNomads(nodes: readonly LocalNode[], binary: Binary): void {
 export class LocalCluster {
   #stopping: Promise<void> | null = null;
   readonly #ending = new AbortController();
-  #adding: Promise<Binary> | null = null;
+  #addingNomad: Promise<Binary> | null = null;
   #spawning: Promise<unknown> | null = null;
-  #deaths: DeathWatch | null = null;
+  #exitWatcher: ExitWatcher | null = null;
 
   constructor(
     readonly nodes: LocalNode[],
@@ -161,14 +161,14 @@ export class LocalCluster {
    * ready. If it rejects, the cluster continues without Nomad. stop() cancels it.
    */
   addNomad(progress: Progress): Promise<Binary> {
-    this.#adding = this.#addNomad(progress, this.#ending.signal);
-    return this.#adding;
+    this.#addingNomad = this.#addNomad(progress, this.#ending.signal);
+    return this.#addingNomad;
   }
 
   async #addNomad(progress: Progress, signal: AbortSignal): Promise<Binary> {
     const binary = await findBinary("nomad", { env: this.env, progress, signal });
     const nodes = this.nodes.filter(({ consul }) => consul.running); // The user may have killed a node meanwhile.
-    createNomads(nodes, binary);
+    createNomadAgents(nodes, binary);
     const nomads = nodes.flatMap(({ nomad }) => nomad ?? []);
     try {
       await startTogether("Nomad agents", nomads, progress, signal);
@@ -177,7 +177,7 @@ export class LocalCluster {
       await Promise.all(nomads.map((nomad) => nomad.stop(0)));
       throw error;
     }
-    for (const node of nodes) if (node.nomad !== null) this.#deaths?.watch(node, node.nomad);
+    for (const node of nodes) if (node.nomad !== null) this.#exitWatcher?.watch(node, node.nomad);
     this.nomadBinary = binary;
     return binary;
   }
@@ -194,7 +194,7 @@ export class LocalCluster {
       const spawned = service.start();
       this.#spawning = Promise.allSettled([this.#spawning, spawned]);
       await spawned;
-      this.#deaths?.watch(node, service);
+      this.#exitWatcher?.watch(node, service);
     }
     await Promise.all(ended.map((service) => service.waitReady({ signal })));
     return ended.length;
@@ -204,11 +204,11 @@ export class LocalCluster {
    * Reports programs that exit unexpectedly, until stop() is called. Only those restarted by startNode() are watched
    * again.
    */
-  onDeath(tell: (death: Death) => void): void {
-    this.#deaths = new DeathWatch((death) => {
-      if (this.#stopping === null) tell(death);
+  onDeath(listener: (death: Death) => void): void {
+    this.#exitWatcher = new ExitWatcher((death) => {
+      if (this.#stopping === null) listener(death);
     });
-    for (const node of this.nodes) for (const service of programsOf(node)) this.#deaths.watch(node, service);
+    for (const node of this.nodes) for (const service of programsOf(node)) this.#exitWatcher.watch(node, service);
   }
 
   /** Returns the PIDs of the cluster's processes that are still running. */
@@ -227,7 +227,7 @@ export class LocalCluster {
   async #stop(): Promise<void> {
     this.#ending.abort();
     await this.#spawning;
-    await this.#adding?.catch(() => {}); // After this, no further process is started.
+    await this.#addingNomad?.catch(() => {}); // After this, no further process is started.
     await Promise.all(this.nodes.map(async ({ sidecar }) => sidecar?.stop(SIDECAR_GRACE_MS)));
     await this.run.remove();
     this.portSet.release();

@@ -18,7 +18,7 @@ export const FAULT_DIRECTORY_VARIABLE = "HYPERCORE_FAULT_DIRECTORY";
 const ONE_WAY_DELAY_MS = 50;
 const ONE_WAY_LOSS_RATIO = 0.1;
 const MTU_BYTES = 1_400;
-const PATHS = 8;
+const SIMULATED_PATHS = 8;
 const UDP_HEADER_BYTES = 8;
 
 export interface Datagram {
@@ -43,7 +43,7 @@ function ipBytes({ payloadBytes, remoteAddress }: Datagram): number {
 /** Maps a flow to one of the simulated paths. The hash is symmetric, so a reply takes the path of its probe. */
 function pathOf({ localPort, remotePort }: Datagram): number {
   const flow = `${Math.min(localPort, remotePort)} ${Math.max(localPort, remotePort)}`;
-  return createHash("sha256").update(flow).digest().readUInt8(0) % PATHS;
+  return createHash("sha256").update(flow).digest().readUInt8(0) % SIMULATED_PATHS;
 }
 
 export function faultDirectory(nodeFolder: string): string {

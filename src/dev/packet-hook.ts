@@ -8,7 +8,7 @@
 import { type RemoteInfo, Socket } from "node:dgram";
 import { activeFaults, FAULT_DIRECTORY_VARIABLE, fateOf, type PacketFault } from "./packet-faults.js";
 
-const POLL_MS = 250;
+const FAULT_POLL_INTERVAL_MS = 250;
 
 type Method = (this: Socket, ...args: unknown[]) => unknown;
 type Remote = Pick<RemoteInfo, "address" | "port">;
@@ -26,7 +26,7 @@ function install(directory: string): void {
   function startPolling(): void {
     if (polling !== undefined) return;
     faults = activeFaults(directory);
-    polling = setInterval(() => (faults = activeFaults(directory)), POLL_MS).unref();
+    polling = setInterval(() => (faults = activeFaults(directory)), FAULT_POLL_INTERVAL_MS).unref();
   }
 
   function transmit(socket: Socket, payloadBytes: number, remote: Remote, deliver: () => unknown): void {

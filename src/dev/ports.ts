@@ -11,7 +11,7 @@ import { DevError } from "./dev-error.js";
  */
 export type Addressing = "addresses" | "ports";
 
-export interface NodePorts extends Record<keyof typeof DEFAULTS, number> {
+export interface NodePorts extends Record<keyof typeof DEFAULT_PORTS, number> {
   /** The inclusive range of ports that Nomad gives to workloads. It overlaps no other node's range. */
   nomadDynamic: { from: number; to: number };
 }
@@ -23,7 +23,7 @@ export interface NodeEndpoints {
 }
 
 /** The first set uses the default ports of Consul, Nomad and the sidecar, so that commands need no variables. */
-const DEFAULTS = {
+const DEFAULT_PORTS = {
   consulHttp: 8500,
   consulDns: 8600,
   consulRpc: 8300,
@@ -40,22 +40,22 @@ const DEFAULTS = {
  * With "ports" addressing, the base ports must differ modulo 100. Only 8000 and 8500 do not, and collide from the sixth
  * node on.
  */
-const SPREAD = { ...DEFAULTS, consulDns: 8553, consulRpc: 8530, consulSerf: 8531 };
+const SINGLE_ADDRESS_PORTS = { ...DEFAULT_PORTS, consulDns: 8553, consulRpc: 8530, consulSerf: 8531 };
 const MAX_NODES = { addresses: 60, ports: 5 };
 const UDP_PORTS = ["consulDns", "consulSerf", "nomadSerf", "sidecarProbe"] as const;
 
-const SHIFT = 1_000;
+const PORTS_PER_SHIFT = 1_000;
 /**
  * The highest port set ends below 29000, where the dynamic ranges start. Those end below Linux's ephemeral ports
  * (32768).
  */
 export const MAX_SHIFTS = 19;
-const DYNAMIC_FROM = 29_000;
-const DYNAMIC_PER_SET = 150;
+const FIRST_DYNAMIC_PORT = 29_000;
+const DYNAMIC_PORTS_PER_SET = 150;
 /**
  * The owner of a port set listens on this port (plus the shift) as a lock, which the kernel releases if the owner dies.
  */
-const GUARD = 8_999;
+const LOCK_PORT = 8_999;
 
 export function defaultAddressing(): Addressing {
   return process.platform === "linux" ? "addresses" : "ports";
@@ -66,21 +66,21 @@ export function defaultAddressing(): Addressing {
  * cluster is too large for the addressing.
  */
 export function nodeEndpoints(nodes: number, addressing: Addressing, shift = 0): NodeEndpoints[] {
-  const most = MAX_NODES[addressing];
-  if (!Number.isInteger(nodes) || nodes < 1 || nodes > most) {
+  const maxNodes = MAX_NODES[addressing];
+  if (!Number.isInteger(nodes) || nodes < 1 || nodes > maxNodes) {
     throw new DevError(
       "bad-option",
-      `With --addressing ${addressing}, a local cluster has 1 to ${most} nodes, not ${nodes}`,
+      `With --addressing ${addressing}, a local cluster has 1 to ${maxNodes} nodes, not ${nodes}`,
     );
   }
-  const width = Math.floor(DYNAMIC_PER_SET / nodes);
+  const width = Math.floor(DYNAMIC_PORTS_PER_SET / nodes);
   return Array.from({ length: nodes }, (_, index) => {
-    const base = addressing === "addresses" ? DEFAULTS : SPREAD;
-    const moved = shift * SHIFT + (addressing === "addresses" ? 0 : index * 100);
-    const from = DYNAMIC_FROM + shift * DYNAMIC_PER_SET + index * width;
+    const base = addressing === "addresses" ? DEFAULT_PORTS : SINGLE_ADDRESS_PORTS;
+    const moved = shift * PORTS_PER_SHIFT + (addressing === "addresses" ? 0 : index * 100);
+    const from = FIRST_DYNAMIC_PORT + shift * DYNAMIC_PORTS_PER_SET + index * width;
     const ports = Object.fromEntries(
       Object.entries(base).map(([role, port]) => [role, port + moved]),
-    ) as typeof DEFAULTS;
+    ) as typeof DEFAULT_PORTS;
     return {
       address: addressing === "addresses" ? `127.0.0.${index + 1}` : "127.0.0.1",
       ports: { ...ports, nomadDynamic: { from, to: from + width - 1 } },
@@ -104,7 +104,7 @@ export async function reservePorts(nodes: number, addressing: Addressing, firstS
   const taken: string[] = [];
   for (let shift = firstShift; shift <= MAX_SHIFTS; shift += 1) {
     const endpoints = nodeEndpoints(nodes, addressing, shift);
-    const guardPort = GUARD + shift * SHIFT;
+    const guardPort = LOCK_PORT + shift * PORTS_PER_SHIFT;
     const guard = await listen("127.0.0.1", guardPort);
     if (guard === null) {
       taken.push(`127.0.0.1:${guardPort} (another local cluster)`);

@@ -3,9 +3,9 @@
  * file is plain JavaScript, because scripts/setup.mjs needs it before anything is installed or compiled.
  */
 
-const FRAMES = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];
-const FRAME_EVERY_MS = 120;
-const LINE_EVERY_MS = 20_000;
+const SPINNER_FRAMES = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];
+const FRAME_INTERVAL_MS = 120;
+const LINE_INTERVAL_MS = 20_000;
 
 /** @param {number} ms */
 export function formatElapsed(ms) {
@@ -47,13 +47,13 @@ export function createProgress(stream = process.stderr) {
       let frame = 0;
       const text = () => `${title}${detail && `: ${detail}`}, ${elapsed()}`;
       const draw = () => {
-        frame = (frame + 1) % FRAMES.length;
+        frame = (frame + 1) % SPINNER_FRAMES.length;
         // The line is one column shorter than the terminal, because a wrapped line could not be cleared.
-        stream.write(`${clear}${FRAMES[frame]} ${text()}`.slice(0, clear.length + (stream.columns || 80) - 1));
+        stream.write(`${clear}${SPINNER_FRAMES[frame]} ${text()}`.slice(0, clear.length + (stream.columns || 80) - 1));
       };
       if (live) draw();
       else line(`${title} …`);
-      const timer = setInterval(live ? draw : () => line(`  ${text()}`), live ? FRAME_EVERY_MS : LINE_EVERY_MS);
+      const timer = setInterval(live ? draw : () => line(`  ${text()}`), live ? FRAME_INTERVAL_MS : LINE_INTERVAL_MS);
       timer.unref();
       return { update: (next) => void (detail = next), done, fail };
     },

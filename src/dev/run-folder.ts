@@ -18,17 +18,17 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { removeNomadLeftovers, taskPids } from "./agents/nomad-leftovers.js";
 import {
-  identify,
+  identifyProcess,
   isSameProcess,
   pidsWithVariable,
   type ProcessIdentity,
   signalIfAlive,
-  startedBy,
+  descendantsOf,
 } from "./agents/process-identity.js";
 
-const RECORD = "run.json";
-const MARKER = "HYPERCORE_RUN_FOLDER";
-const GONE_WITHIN_MS = 5_000;
+const RUN_RECORD_FILE = "run.json";
+const RUN_MARKER_VARIABLE = "HYPERCORE_RUN_FOLDER";
+const KILL_TIMEOUT_MS = 5_000;
 
 interface RunRecord {
   owner: ProcessIdentity;
@@ -54,9 +54,9 @@ export class RunFolder {
    */
   static create(prefix: string, parent: string = tmpdir()): RunFolder {
     const path = mkdtempSync(join(realpathSync(parent), `${prefix}-`));
-    const owner = identify(process.pid);
+    const owner = identifyProcess(process.pid);
     if (owner === null) throw new Error("Cannot identify this process: neither /proc nor ps works");
-    const worksFor = process.send === undefined ? null : identify(process.ppid);
+    const worksFor = process.send === undefined ? null : identifyProcess(process.ppid);
     const folder = new RunFolder(path, { owner, ...(worksFor && { worksFor }), children: [] });
     folder.#write();
     process.once("exit", folder.#atExit);
@@ -65,7 +65,7 @@ export class RunFolder {
 
   /** Kills the processes of runs whose owner has ended, and removes their directories. Returns the directories. */
   static async cleanStale(prefix: string, parent: string = tmpdir()): Promise<string[]> {
-    const stale = recorded(prefix, parent).filter(([, record]) => !isOwned(record));
+    const stale = recordedRuns(prefix, parent).filter(([, record]) => !hasLiveOwner(record));
     for (const [path, record] of stale) {
       const folder = new RunFolder(path, { ...record, children: [record.owner, ...record.children] });
       await folder.endProcesses();
@@ -76,11 +76,13 @@ export class RunFolder {
 
   /** Returns this user's runs whose owner is still running. The caller must not remove them. */
   static running(prefix: string, parent: string = tmpdir()): RunFolder[] {
-    return recorded(prefix, parent).flatMap(([path, record]) => (isOwned(record) ? [new RunFolder(path, record)] : []));
+    return recordedRuns(prefix, parent).flatMap(([path, record]) =>
+      hasLiveOwner(record) ? [new RunFolder(path, record)] : [],
+    );
   }
 
   /** Returns the absolute paths of the run's subdirectories, of which each node has one. */
-  nodeFolders(): string[] {
+  nodeDirectories(): string[] {
     return readdirSync(this.path, { withFileTypes: true }).flatMap((entry) =>
       entry.isDirectory() ? join(this.path, entry.name) : [],
     );
@@ -88,17 +90,17 @@ export class RunFolder {
 
   /** Returns the PIDs of the running recorded processes whose command line names a path below `path`. */
   recordedWithin(path: string): number[] {
-    return running(this.#record.children.filter(({ pid }) => identify(pid)?.command.includes(`${path}/`)));
+    return runningPids(this.#record.children.filter(({ pid }) => identifyProcess(pid)?.command.includes(`${path}/`)));
   }
 
   /** The variable that marks a process as part of this run. Every process of the run must have it. */
   get environment(): Record<string, string> {
-    return { [MARKER]: this.path };
+    return { [RUN_MARKER_VARIABLE]: this.path };
   }
 
   /** Records a child in run.json. Call it in the same tick as the spawn, so that a crash cannot lose the child. */
   record(pid: number): void {
-    const child = identify(pid);
+    const child = identifyProcess(pid);
     if (child === null) return; // The child has already exited.
     this.#record.children = this.#record.children.filter(isSameProcess);
     this.#record.children.push(child);
@@ -108,7 +110,11 @@ export class RunFolder {
   /** Returns the PIDs of the run's processes that are still running. */
   survivors(): number[] {
     return [
-      ...new Set([...running(this.#record.children), ...pidsWithVariable(MARKER, this.path), ...taskPids(this.path)]),
+      ...new Set([
+        ...runningPids(this.#record.children),
+        ...pidsWithVariable(RUN_MARKER_VARIABLE, this.path),
+        ...taskPids(this.path),
+      ]),
     ];
   }
 
@@ -117,7 +123,7 @@ export class RunFolder {
    * spawn one.
    */
   async endProcesses(): Promise<void> {
-    const deadline = performance.now() + GONE_WITHIN_MS;
+    const deadline = performance.now() + KILL_TIMEOUT_MS;
     for (let left = this.survivors(); left.length > 0; left = this.survivors()) {
       if (performance.now() > deadline)
         throw new Error(`These processes of ${this.path} do not end: ${left.join(", ")}`);
@@ -148,34 +154,34 @@ export class RunFolder {
   }
 
   #write(): void {
-    const next = join(this.path, `${RECORD}.new`);
+    const next = join(this.path, `${RUN_RECORD_FILE}.new`);
     writeFileSync(next, JSON.stringify(this.#record, null, 2));
-    renameSync(next, join(this.path, RECORD));
+    renameSync(next, join(this.path, RUN_RECORD_FILE));
   }
 }
 
-function isOwned({ owner, worksFor = owner }: RunRecord): boolean {
+function hasLiveOwner({ owner, worksFor = owner }: RunRecord): boolean {
   return isSameProcess(owner) && isSameProcess(worksFor);
 }
 
 /** Returns the PIDs of the processes that still run. Without /proc, it adds their descendants. */
-function running(children: readonly ProcessIdentity[]): number[] {
+function runningPids(children: readonly ProcessIdentity[]): number[] {
   const pids = children.filter(isSameProcess).map(({ pid }) => pid);
-  return process.platform === "linux" || pids.length === 0 ? pids : [...pids, ...startedBy(pids)];
+  return process.platform === "linux" || pids.length === 0 ? pids : [...pids, ...descendantsOf(pids)];
 }
 
 /**
  * Returns the run directories that only this user can access, each with its record. Others are ignored, because any
  * user can write to the temporary directory and a record names PIDs to kill.
  */
-function recorded(prefix: string, parent: string): [string, RunRecord][] {
+function recordedRuns(prefix: string, parent: string): [string, RunRecord][] {
   return readdirSync(parent).flatMap((entry): [string, RunRecord][] => {
     if (!entry.startsWith(`${prefix}-`)) return [];
     try {
       const path = join(realpathSync(parent), entry);
       const found = lstatSync(path);
       if (!found.isDirectory() || found.uid !== process.getuid?.() || (found.mode & 0o077) !== 0) return [];
-      return [[path, JSON.parse(readFileSync(join(path, RECORD), "utf8")) as RunRecord]];
+      return [[path, JSON.parse(readFileSync(join(path, RUN_RECORD_FILE), "utf8")) as RunRecord]];
     } catch {
       return [];
     }

@@ -11,11 +11,11 @@ import { DevError, reasonOf } from "./dev-error.js";
 import { findNode } from "./disturb-node.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
 
-const REQUEST = "start-request";
-const RESULT = "start-result";
-const POLL_MS = 500;
+const REQUEST_FILE = "start-request";
+const RESULT_FILE = "start-result";
+const REQUEST_POLL_INTERVAL_MS = 500;
 
-type Result = { started: number } | { error: string };
+type StartResult = { started: number } | { error: string };
 
 /**
  * Resolves with the number of started programs when they are ready. Rejects with `bad-option` if the node is not found,
@@ -23,13 +23,13 @@ type Result = { started: number } | { error: string };
  */
 export async function requestStart(node: string, prefix: string): Promise<number> {
   const { folder } = findNode(node, prefix);
-  rmSync(join(folder, RESULT), { force: true });
-  writeFileSync(join(folder, REQUEST), "");
-  while (!existsSync(join(folder, RESULT))) {
-    await sleep(POLL_MS);
+  rmSync(join(folder, RESULT_FILE), { force: true });
+  writeFileSync(join(folder, REQUEST_FILE), "");
+  while (!existsSync(join(folder, RESULT_FILE))) {
+    await sleep(REQUEST_POLL_INTERVAL_MS);
     findNode(folder, prefix); // It throws if the cluster has ended.
   }
-  const result = JSON.parse(readFileSync(join(folder, RESULT), "utf8")) as Result;
+  const result = JSON.parse(readFileSync(join(folder, RESULT_FILE), "utf8")) as StartResult;
   if ("error" in result) throw new DevError("command-failed", `${basename(folder)} did not start: ${result.error}`);
   return result.started;
 }
@@ -48,18 +48,19 @@ export function serveStartRequests(
 
   async function serve(node: LocalNode): Promise<void> {
     starting.add(node);
-    const result: Result = await cluster.startNode(node).then(
+    const result: StartResult = await cluster.startNode(node).then(
       (started) => ({ started }),
       (error: unknown) => ({ error: reasonOf(error) }),
     );
     if (signal.aborted) return;
-    writeFileSync(fileOf(node, REQUEST), JSON.stringify(result));
-    renameSync(fileOf(node, REQUEST), fileOf(node, RESULT));
+    writeFileSync(fileOf(node, REQUEST_FILE), JSON.stringify(result));
+    renameSync(fileOf(node, REQUEST_FILE), fileOf(node, RESULT_FILE));
     starting.delete(node);
     if ("started" in result && result.started > 0) onStarted(node);
   }
 
-  return every(systemClock, POLL_MS, () => {
-    for (const node of cluster.nodes) if (!starting.has(node) && existsSync(fileOf(node, REQUEST))) void serve(node);
+  return every(systemClock, REQUEST_POLL_INTERVAL_MS, () => {
+    for (const node of cluster.nodes)
+      if (!starting.has(node) && existsSync(fileOf(node, REQUEST_FILE))) void serve(node);
   })(signal);
 }

@@ -48,21 +48,21 @@ const NOMAD_RULES = `${DNS_RULES} agent_prefix "" { policy = "read" } service_pr
 
 export class ConsulSecurity {
   readonly #tokens = new Map<string, NodeTokens>();
-  readonly #shared = { management: randomUUID(), reader: randomUUID(), dns: randomUUID(), nomad: randomUUID() };
+  readonly #sharedTokens = { management: randomUUID(), reader: randomUUID(), dns: randomUUID(), nomad: randomUUID() };
 
   constructor(
     private readonly binary: Program,
-    private readonly folder: string,
+    private readonly directory: string,
     private readonly datacenter: string,
     private readonly rules: ConsulRules,
   ) {}
 
   /** Creates the certificate authority and the client certificate. It must run before all other methods. */
   async create(): Promise<void> {
-    await mkdir(this.folder, { mode: 0o700 });
-    await this.#consulTls(this.folder, "ca", "create");
-    await this.#consulTls(this.folder, "cert", "create", "-cli");
-    await writeFile(this.#file("reader.token"), this.#shared.reader, { mode: 0o600 });
+    await mkdir(this.directory, { mode: 0o700 });
+    await this.#consulTls(this.directory, "ca", "create");
+    await this.#consulTls(this.directory, "cert", "create", "-cli");
+    await writeFile(this.#file("reader.token"), this.#sharedTokens.reader, { mode: 0o600 });
   }
 
   /** Creates a node's certificate and token secrets. The tokens work only after `provision`. */
@@ -84,7 +84,7 @@ export class ConsulSecurity {
     );
     await writeFile(this.tokenFile(node), tokens.sidecar, { mode: 0o600 });
     const pem = (suffix: string): string => join(this.#file(node), `${this.datacenter}-${kind}-consul-0${suffix}.pem`);
-    const { ca, cert, key } = this.#client;
+    const { ca, cert, key } = this.#clientCertFiles;
     const read = (path: string): Promise<string> => readFile(path, "utf8");
     return {
       agentConfig: {
@@ -94,8 +94,8 @@ export class ConsulSecurity {
           enable_key_list_policy: true,
           tokens: {
             agent: tokens.agent,
-            [dnsTokenOf(this.binary.version)]: this.#shared.dns,
-            ...(isServer && { initial_management: this.#shared.management }),
+            [dnsTokenKey(this.binary.version)]: this.#sharedTokens.dns,
+            ...(isServer && { initial_management: this.#sharedTokens.management }),
           },
         },
         tls: {
@@ -109,9 +109,14 @@ export class ConsulSecurity {
           internal_rpc: { verify_server_hostname: true },
         },
       },
-      access: { ca: await read(ca), cert: await read(cert), key: await read(key), token: this.#shared.management },
+      access: {
+        ca: await read(ca),
+        cert: await read(cert),
+        key: await read(key),
+        token: this.#sharedTokens.management,
+      },
       sidecarEnv: this.#envWith(this.tokenFile(node)),
-      nomadConsul: { ssl: true, ca_file: ca, cert_file: cert, key_file: key, token: this.#shared.nomad },
+      nomadConsul: { ssl: true, ca_file: ca, cert_file: cert, key_file: key, token: this.#sharedTokens.nomad },
     };
   }
 
@@ -138,9 +143,9 @@ export class ConsulSecurity {
       await put(server, "/v1/acl/policy", { Name: name, Rules: rules });
       await put(server, "/v1/acl/token", { SecretID: secret, Description: name, Policies: [{ Name: name }] });
     };
-    await token(this.#shared.reader, "ibrl-reader", this.rules.reader);
-    await token(this.#shared.dns, "dns", DNS_RULES);
-    await token(this.#shared.nomad, "nomad", NOMAD_RULES);
+    await token(this.#sharedTokens.reader, "ibrl-reader", this.rules.reader);
+    await token(this.#sharedTokens.dns, "dns", DNS_RULES);
+    await token(this.#sharedTokens.nomad, "nomad", NOMAD_RULES);
     for (const [node, secrets] of this.#tokens) {
       await token(secrets.sidecar, this.policyName(node), this.rules.sidecar(node, this.datacenter));
       await put(server, "/v1/acl/token", {
@@ -154,13 +159,13 @@ export class ConsulSecurity {
   }
 
   /** The paths of the CA certificate, and of the certificate and key that all API clients share. */
-  get #client(): Pick<HttpsAccess, "ca" | "cert" | "key"> {
+  get #clientCertFiles(): Pick<HttpsAccess, "ca" | "cert" | "key"> {
     const client = this.#file(`${this.datacenter}-cli-consul-0`);
     return { ca: this.#file("consul-agent-ca.pem"), cert: `${client}.pem`, key: `${client}-key.pem` };
   }
 
   #envWith(tokenFile: string): Record<string, string> {
-    const { ca, cert, key } = this.#client;
+    const { ca, cert, key } = this.#clientCertFiles;
     return {
       CONSUL_CACERT: ca,
       CONSUL_CLIENT_CERT: cert,
@@ -170,7 +175,7 @@ export class ConsulSecurity {
   }
 
   #file(name: string): string {
-    return join(this.folder, name);
+    return join(this.directory, name);
   }
 
   /** Runs `consul tls`, which writes its files to the working directory. */
@@ -183,7 +188,7 @@ export class ConsulSecurity {
  * Returns the configuration key for the DNS token. Before Consul 1.17 it is `default`, which also applies to requests
  * without a token. Consul refuses to start with an unknown key.
  */
-export function dnsTokenOf(version: string): "dns" | "default" {
+export function dnsTokenKey(version: string): "dns" | "default" {
   return isAtLeast(version, "1.17") ? "dns" : "default";
 }
 

@@ -7,14 +7,22 @@ import { execFileSync } from "node:child_process";
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, join } from "node:path";
 
-const PROGRAMS = ["/bin/sh", ...["env", "cat", "date", "ls", "sleep", "python3"].map((name) => `/usr/bin/${name}`)];
-const FILES = ["/etc/passwd", "/etc/group", "/etc/hosts"];
+const CHROOT_PROGRAMS = [
+  "/bin/sh",
+  ...["env", "cat", "date", "ls", "sleep", "python3"].map((name) => `/usr/bin/${name}`),
+];
+const CHROOT_FILES = ["/etc/passwd", "/etc/group", "/etc/hosts"];
 
 /** Returns a map from paths on the host to paths in the task. `more` lists additional programs or libraries. */
 export function execChroot(more: readonly string[] = []): Record<string, string> {
-  const programs = [...PROGRAMS, ...more].filter((path) => existsSync(path));
+  const programs = [...CHROOT_PROGRAMS, ...more].filter((path) => existsSync(path));
   const python = programs.some((path) => path.endsWith("python3")) ? pythonModules() : [];
-  const all = [...programs, ...programs.flatMap(librariesOf), ...python, ...FILES.filter((path) => existsSync(path))];
+  const all = [
+    ...programs,
+    ...programs.flatMap(librariesOf),
+    ...python,
+    ...CHROOT_FILES.filter((path) => existsSync(path)),
+  ];
   // Nomad copies a symbolic link without its target, so the real path is used.
   return Object.fromEntries(all.map((path) => [realpathSync(path), path]));
 }
@@ -28,16 +36,16 @@ export function nodeLibraries(): string[] {
 
 /** Parses the output of ldd: "libc.so.6 => /lib/…/libc.so.6 (0x…)" and "/lib64/ld-linux-x86-64.so.2 (0x…)". */
 function librariesOf(program: string): string[] {
-  return [...said("ldd", program).matchAll(/(\/\S+) \(0x/g)].map(([, path]) => path as string);
+  return [...outputOf("ldd", program).matchAll(/(\/\S+) \(0x/g)].map(([, path]) => path as string);
 }
 
 function pythonModules(): string[] {
-  const folder = said("/usr/bin/python3", "-c", "import sysconfig; print(sysconfig.get_paths()['stdlib'])").trim();
+  const folder = outputOf("/usr/bin/python3", "-c", "import sysconfig; print(sysconfig.get_paths()['stdlib'])").trim();
   return folder.startsWith("/") && existsSync(folder) ? [folder] : [];
 }
 
 /** Returns a program's standard output, or an empty string if the program is missing or fails. */
-function said(program: string, ...args: string[]): string {
+function outputOf(program: string, ...args: string[]): string {
   try {
     return execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "ignore"], timeout: 5_000 });
   } catch {

@@ -33,10 +33,10 @@ export function fetchOverTls(
       "X-Consul-Token": token ?? access.token,
       ...(body !== undefined && { "Content-Length": Buffer.byteLength(body) }),
     };
-    const asked = request(url, { method, ca, cert, key, headers, agent: false, signal }, (answer) => {
-      text(answer).then((content) => resolve(new Response(content, { status: answer.statusCode ?? 500 })), reject);
+    const outgoing = request(url, { method, ca, cert, key, headers, agent: false, signal }, (response) => {
+      text(response).then((content) => resolve(new Response(content, { status: response.statusCode ?? 500 })), reject);
     });
-    asked.once("error", reject);
-    asked.end(body);
+    outgoing.once("error", reject);
+    outgoing.end(body);
   });
 }

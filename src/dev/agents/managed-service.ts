@@ -53,7 +53,7 @@ export interface ServiceSpec extends Pick<NodeSpec, "folder" | "host"> {
 
 type ReadyOptions = Partial<Pick<WaitOptions, "timeoutMs" | "signal">>;
 
-const READY_WITHIN_MS = 90_000;
+const READY_TIMEOUT_MS = 90_000;
 
 export abstract class ManagedService extends ManagedProcess {
   /** The host and port of the service's HTTP API, such as "127.0.0.1:8500". */
@@ -104,7 +104,7 @@ export abstract class ManagedService extends ManagedProcess {
   /**
    * Waits until the service is ready. Rejects with `not-ready` or `process-exited`, and includes the last log lines.
    */
-  async waitReady({ timeoutMs = READY_WITHIN_MS, signal }: ReadyOptions = {}): Promise<void> {
+  async waitReady({ timeoutMs = READY_TIMEOUT_MS, signal }: ReadyOptions = {}): Promise<void> {
     const isReady = async (attempt: AbortSignal) => (await this.isReady(attempt)) || undefined;
     await waitFor(`${this.name} ready`, isReady, { timeoutMs, signal, process: this });
   }

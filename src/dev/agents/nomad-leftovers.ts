@@ -5,33 +5,33 @@
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, rmdirSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
-import { pidsInGroups } from "./process-identity.js";
+import { pidsInCgroups } from "./process-identity.js";
 
 export const CGROUP_ROOT = "/sys/fs/cgroup";
 /** This directory has the network namespaces of bridge-mode allocations, named by allocation ID. */
-const NETWORKS = "/var/run/netns";
+const NETNS_DIRECTORY = "/var/run/netns";
 
 /** Call this after the processes have ended, and before the directory with the clients' data is deleted. */
 export function removeNomadLeftovers(folder: string): void {
   if (process.platform !== "linux") return;
   for (const mount of mountsUnder(folder)) execFileSync("umount", ["-l", mount], { stdio: "ignore" });
   const allocations = allocationsUnder(folder);
-  for (const id of list(NETWORKS).filter((name) => allocations.includes(name))) {
-    execFileSync("umount", ["-l", join(NETWORKS, id)], { stdio: "ignore" });
-    rmSync(join(NETWORKS, id), { force: true });
+  for (const id of entriesOf(NETNS_DIRECTORY).filter((name) => allocations.includes(name))) {
+    execFileSync("umount", ["-l", join(NETNS_DIRECTORY, id)], { stdio: "ignore" });
+    rmSync(join(NETNS_DIRECTORY, id), { force: true });
   }
   for (const [parent, isOurs] of [
     // These are the run's own parent groups: Nomad's under cgroup v2 (see nomad-agent.ts), and those of a test's
     // containers, which also exist in each cgroup v1 hierarchy.
-    ...[CGROUP_ROOT, ...hierarchiesOfVersion1()].map(
+    ...[CGROUP_ROOT, ...cgroupV1Hierarchies()].map(
       (path) => [path, (entry: string) => entry.startsWith(`${basename(folder)}-`)] as const,
     ),
     // Under cgroup v1, Nomad always puts its tasks below a group named `nomad` in each controller.
-    ...hierarchiesOfVersion1().map(
+    ...cgroupV1Hierarchies().map(
       (path) => [join(path, "nomad"), (entry: string) => allocations.some((id) => entry.startsWith(id))] as const,
     ),
   ] as const) {
-    for (const entry of list(parent).filter(isOurs)) removeGroup(join(parent, entry));
+    for (const entry of entriesOf(parent).filter(isOurs)) removeGroup(join(parent, entry));
   }
 }
 
@@ -40,7 +40,7 @@ export function removeNomadLeftovers(folder: string): void {
  * found by cgroup, because exec tasks do not inherit the environment and can outlive their executor.
  */
 export function taskPids(folder: string): number[] {
-  return pidsInGroups([...allocationsUnder(folder), ...allocationsOfNode(folder)]);
+  return pidsInCgroups([...allocationsUnder(folder), ...allocationsOfNode(folder)]);
 }
 
 /** Returns the `cgroup_parent` for a node's Nomad agent, which is unique to this run. */
@@ -59,19 +59,19 @@ function mountsUnder(folder: string): string[] {
 
 /** Returns the allocation IDs of a run, which are the directory names in NODE/nomad/data/alloc. */
 function allocationsUnder(folder: string): string[] {
-  return list(folder).flatMap((node) => allocationsOfNode(join(folder, node)));
+  return entriesOf(folder).flatMap((node) => allocationsOfNode(join(folder, node)));
 }
 
 function allocationsOfNode(folder: string): string[] {
-  return list(join(folder, "nomad", "data", "alloc"));
+  return entriesOf(join(folder, "nomad", "data", "alloc"));
 }
 
-function hierarchiesOfVersion1(): string[] {
-  return list(CGROUP_ROOT).map((controller) => join(CGROUP_ROOT, controller));
+function cgroupV1Hierarchies(): string[] {
+  return entriesOf(CGROUP_ROOT).map((controller) => join(CGROUP_ROOT, controller));
 }
 
 /** Returns an empty list if the path is not a readable directory. */
-function list(folder: string): string[] {
+function entriesOf(folder: string): string[] {
   try {
     return readdirSync(folder);
   } catch {

@@ -16,7 +16,7 @@ export interface ProcessIdentity {
 const onLinux = process.platform === "linux";
 
 /** Returns null if no process with this PID runs. */
-export function identify(pid: number): ProcessIdentity | null {
+export function identifyProcess(pid: number): ProcessIdentity | null {
   try {
     return onLinux ? identifyByProc(pid) : identifyByPs(pid);
   } catch {
@@ -25,7 +25,7 @@ export function identify(pid: number): ProcessIdentity | null {
 }
 
 export function isSameProcess(recorded: ProcessIdentity): boolean {
-  return identify(recorded.pid)?.startedAt === recorded.startedAt;
+  return identifyProcess(recorded.pid)?.startedAt === recorded.startedAt;
 }
 
 /**
@@ -36,22 +36,24 @@ export function pidsWithVariable(variable: string, value: string): number[] {
 }
 
 /** Returns the PIDs of processes in a cgroup whose path contains one of these names. It finds none except on Linux. */
-export function pidsInGroups(names: readonly string[]): number[] {
+export function pidsInCgroups(names: readonly string[]): number[] {
   return names.length === 0 ? [] : pidsWhere("cgroup", (groups) => names.some((name) => groups.includes(name)));
 }
 
 /** Returns the PIDs of the other processes whose file `/proc/PID/<file>` passes the test. */
-function pidsWhere(file: string, fits: (content: string) => boolean): number[] {
+function pidsWhere(file: string, matches: (content: string) => boolean): number[] {
   return (onLinux ? readdirSync("/proc") : [])
     .filter((entry) => /^\d+$/.test(entry))
     .map(Number)
-    .filter((pid) => pid !== process.pid && fits(readOf(`/proc/${pid}/${file}`)) && identify(pid) !== null);
+    .filter(
+      (pid) => pid !== process.pid && matches(readOrEmpty(`/proc/${pid}/${file}`)) && identifyProcess(pid) !== null,
+    );
 }
 
 /**
  * Returns the PIDs of all descendants of these processes. Without /proc, this is the only way to find Nomad's tasks.
  */
-export function startedBy(pids: readonly number[]): number[] {
+export function descendantsOf(pids: readonly number[]): number[] {
   const lines = execFileSync("ps", ["-axo", "pid=,ppid="], { encoding: "utf8" }).trim().split("\n");
   const pairs = lines.map((line) => line.trim().split(/\s+/).map(Number));
   const found = [...pids];
@@ -91,7 +93,7 @@ function identifyByPs(pid: number): ProcessIdentity | null {
   return { pid, startedAt: ps("lstart"), command: ps("command") };
 }
 
-function readOf(path: string): string {
+function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {

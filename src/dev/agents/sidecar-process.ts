@@ -22,7 +22,7 @@ export interface SidecarSpec extends NodeSpec {
 /**
  * These are the memory settings of an installed sidecar, as in nomad/sidecar.nomad.hcl, the systemd unit and the image.
  */
-const AS_INSTALLED = { NODE_OPTIONS: "--max-semi-space-size=2 --v8-pool-size=1", MALLOC_ARENA_MAX: "1" };
+const INSTALLED_MEMORY_ENV = { NODE_OPTIONS: "--max-semi-space-size=2 --v8-pool-size=1", MALLOC_ARENA_MAX: "1" };
 
 export class SidecarProcess extends ManagedService {
   readonly httpAddr: string;
@@ -34,7 +34,12 @@ export class SidecarProcess extends ManagedService {
     super({
       ...spec,
       name: `sidecar ${spec.nodeName}`,
-      env: { ...AS_INSTALLED, CONSUL_HTTP_ADDR: spec.consulAddr, NOMAD_ADDR: `http://${spec.nomadAddr}`, ...spec.env },
+      env: {
+        ...INSTALLED_MEMORY_ENV,
+        CONSUL_HTTP_ADDR: spec.consulAddr,
+        NOMAD_ADDR: `http://${spec.nomadAddr}`,
+        ...spec.env,
+      },
       command: () => [
         process.execPath,
         ...execArgv,

@@ -5,9 +5,17 @@ import { DevError } from "../dev-error.js";
 import type { Progress } from "../progress.js";
 import { projectRoot } from "../project-root.js";
 import { findInCache } from "./cache.js";
-import { fromConda, hasConda } from "./conda.js";
+import { fromConda, isCondaPlatform } from "./conda.js";
 import { fromGo } from "./go-build.js";
-import { type BinaryName, findOnPath, probe, type Program, TITLES, usable, type Wanted } from "./program.js";
+import {
+  type BinaryName,
+  findOnPath,
+  inspectProgram,
+  type Program,
+  DISPLAY_NAMES,
+  usableProgram,
+  type BinaryRequest,
+} from "./program.js";
 import { fromRelease, RELEASES, type Releases } from "./release.js";
 
 /**
@@ -20,7 +28,7 @@ const SOURCES = {
   conda: fromConda,
   release: fromRelease,
   go: fromGo,
-} satisfies Record<string, (wanted: Wanted, releases: Releases) => Promise<Program | null>>;
+} satisfies Record<string, (wanted: BinaryRequest, releases: Releases) => Promise<Program | null>>;
 
 type SourceName = keyof typeof SOURCES;
 
@@ -28,7 +36,7 @@ export interface Binary extends Program {
   source: "environment" | SourceName;
 }
 
-export interface FindOptions {
+export interface FindBinaryOptions {
   env: NodeJS.ProcessEnv;
   progress: Progress;
   /** The directory that contains testbed/. */
@@ -39,19 +47,19 @@ export interface FindOptions {
 }
 
 /** Rejects with `binary-unusable`, `binary-missing` or `bad-option`; each message says what to do. */
-export async function findBinary(name: BinaryName, options: FindOptions): Promise<Binary> {
+export async function findBinary(name: BinaryName, options: FindBinaryOptions): Promise<Binary> {
   const { env, progress, root = projectRoot(), releases = RELEASES, signal } = options;
   const variable = `${name.toUpperCase()}_BIN`;
   const own = env[variable];
   if (own) {
-    const found = await probe(name, resolve(own));
+    const found = await inspectProgram(name, resolve(own));
     if (typeof found !== "string") return { ...found, source: "environment" };
     const message = `${variable} is ${resolve(own)}, which cannot be used: ${found}. Correct or unset it.`;
     throw new DevError("binary-unusable", message);
   }
   // The project's own tests set this, because their claims hold for the pinned versions.
   const exactly = env["IBRL_AGENTS_PINNED"] === "1";
-  const wanted: Wanted = { name, pinned: pinnedVersion(name, root), exactly, env, progress, root, signal };
+  const wanted: BinaryRequest = { name, pinned: pinnedVersion(name, root), exactly, env, progress, root, signal };
   const sources = chosenSources(env);
   for (const source of sources) {
     const found = await SOURCES[source](wanted, releases);
@@ -79,18 +87,18 @@ function chosenSources(env: NodeJS.ProcessEnv): SourceName[] {
   throw new DevError("bad-option", message);
 }
 
-async function fromPath(wanted: Wanted): Promise<Program | null> {
+async function fromPath(wanted: BinaryRequest): Promise<Program | null> {
   const path = findOnPath(wanted.name, wanted.env);
-  return path === null ? null : usable(wanted, path);
+  return path === null ? null : usableProgram(wanted, path);
 }
 
 /** Returns the error message for a missing program. It lists the remedies that these sources allow, easiest first. */
 function missingMessage(name: BinaryName, variable: string, sources: readonly SourceName[]): string {
-  const title = TITLES[name];
-  const cures = [
+  const title = DISPLAY_NAMES[name];
+  const remedies = [
     ...(name === "nomad" ? ["add --no-nomad: everything but workloads works without it"] : []),
     `install ${title} (https://developer.hashicorp.com/${name}/install), or set ${variable} to its path`,
-    ...(hasConda() && sources.includes("conda")
+    ...(isCondaPlatform() && sources.includes("conda")
       ? [`install micromamba (https://mamba.readthedocs.io). It then gets ${title} within a minute`]
       : []),
     ...(sources.includes("go")
@@ -98,5 +106,5 @@ function missingMessage(name: BinaryName, variable: string, sources: readonly So
       : []),
   ];
   const first = `Cannot find or get ${title} (tried ${sources.join(", ")}). Do one of these, then try again:`;
-  return [first, ...cures.map((cure, index) => `  ${index + 1}. ${cure}`)].join("\n");
+  return [first, ...remedies.map((cure, index) => `  ${index + 1}. ${cure}`)].join("\n");
 }

@@ -5,26 +5,26 @@
  */
 import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { identify, isSameProcess, type ProcessIdentity } from "../agents/process-identity.js";
-import type { Wanted } from "./program.js";
+import { identifyProcess, isSameProcess, type ProcessIdentity } from "../agents/process-identity.js";
+import type { BinaryRequest } from "./program.js";
 
-const LOOK_EVERY_MS = 500;
+const LOCK_POLL_INTERVAL_MS = 500;
 
 /** Runs `work` while holding the lock. Its argument `waited` says whether another process held the lock first. */
 export async function withCacheLock<T>(
   lockFile: string,
-  { progress, signal }: Wanted,
+  { progress, signal }: BinaryRequest,
   work: (waited: boolean) => Promise<T>,
 ): Promise<T> {
   let waited = false;
-  while (!take(lockFile)) {
+  while (!tryLock(lockFile)) {
     const holder = readHolder(lockFile);
     if (holder === null || !isSameProcess(holder)) {
       rmSync(lockFile, { force: true });
       continue;
     }
     const step = progress.step(`Waiting for process ${holder.pid}, which gets the same program`);
-    while (existsSync(lockFile) && isSameProcess(holder)) await sleep(LOOK_EVERY_MS, undefined, { signal });
+    while (existsSync(lockFile) && isSameProcess(holder)) await sleep(LOCK_POLL_INTERVAL_MS, undefined, { signal });
     step.done("The other process has ended");
     waited = true;
   }
@@ -38,9 +38,9 @@ export async function withCacheLock<T>(
 /**
  * Takes the lock if it is free. A hard link appears atomically with its content, so the lock always names its holder.
  */
-function take(lockFile: string): boolean {
+function tryLock(lockFile: string): boolean {
   const mine = `${lockFile}.${process.pid}`;
-  writeFileSync(mine, JSON.stringify(identify(process.pid)));
+  writeFileSync(mine, JSON.stringify(identifyProcess(process.pid)));
   try {
     linkSync(mine, lockFile);
     return true;

@@ -4,20 +4,20 @@
  */
 import { join } from "node:path";
 import { addToCache } from "./cache.js";
-import { execute, findOnPath, type Program, TITLES, type Wanted } from "./program.js";
+import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
 
-const TOOLS = ["micromamba", "mamba", "conda", "pixi"];
+const CONDA_TOOLS = ["micromamba", "mamba", "conda", "pixi"];
 /** This is the only platform for which conda-forge has the open-source versions of both programs. */
-const SYSTEM = "linux-x64";
+const CONDA_PLATFORM = "linux-x64";
 
-export async function fromConda(wanted: Wanted): Promise<Program | null> {
+export async function fromConda(wanted: BinaryRequest): Promise<Program | null> {
   const { name, pinned, exactly, env, signal } = wanted;
-  const tool = TOOLS.find((program) => findOnPath(program, env) !== null);
-  if (tool === undefined || !hasConda()) return null;
+  const tool = CONDA_TOOLS.find((program) => findOnPath(program, env) !== null);
+  if (tool === undefined || !isCondaPlatform()) return null;
   const version = `${name}${exactly ? "=" : "<="}${pinned}`;
   return addToCache(
     wanted,
-    `Fetching ${TITLES[name]} from conda-forge with ${tool}`,
+    `Fetching ${DISPLAY_NAMES[name]} from conda-forge with ${tool}`,
     "about half a minute",
     async (folder) => {
       const prefix = tool === "pixi" ? join(folder, "envs", name) : folder;
@@ -25,19 +25,25 @@ export async function fromConda(wanted: Wanted): Promise<Program | null> {
         tool === "pixi"
           ? ["global", "install", "--channel", "conda-forge", version]
           : ["create", "--yes", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", version];
-      await execute(tool, args, { env: { ...env, PIXI_HOME: folder }, maxBuffer: 1 << 26, signal }).catch(explain);
+      await execute(tool, args, { env: { ...env, PIXI_HOME: folder }, maxBuffer: 1 << 26, signal }).catch(
+        throwFailureReason,
+      );
       return join(prefix, "bin", name);
     },
   );
 }
 
 /** Returns whether conda-forge has the programs for this machine's platform. */
-export function hasConda(): boolean {
-  return `${process.platform}-${process.arch}` === SYSTEM;
+export function isCondaPlatform(): boolean {
+  return `${process.platform}-${process.arch}` === CONDA_PLATFORM;
 }
 
 /** Throws the line of the tool's output that says why it failed. */
-function explain({ stdout = "", stderr = "", message }: Error & { stdout?: string; stderr?: string }): never {
+function throwFailureReason({
+  stdout = "",
+  stderr = "",
+  message,
+}: Error & { stdout?: string; stderr?: string }): never {
   const lines = `${stderr}\n${stdout}`.split("\n").map((line) => line.replace(/^[\s×└─│]+/u, "").trim());
   const reason = lines.find((line) => /download error|does not exist|not available|^failed to|error: ./i.test(line));
   throw new Error(reason ?? lines.find((line) => line !== "") ?? message);

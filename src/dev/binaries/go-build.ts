@@ -7,13 +7,13 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
-import { execute, findOnPath, type Program, TITLES, type Wanted } from "./program.js";
+import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
 
-export async function fromGo(wanted: Wanted): Promise<Program | null> {
+export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
   const { name, pinned, env } = wanted;
   const go = findOnPath("go", env);
   if (go === null) return null;
-  const title = `Building ${TITLES[name]} ${pinned} with Go`;
+  const title = `Building ${DISPLAY_NAMES[name]} ${pinned} with Go`;
   return addToCache(wanted, title, "about 5 minutes on 2 free cores, only once", async (folder, step) => {
     const program = join(folder, name);
     await build(go, wanted, program, await replaceFiles(go, wanted, folder), step);
@@ -26,12 +26,12 @@ export async function fromGo(wanted: Wanted): Promise<Program | null> {
  * copy. We build only open-source code, and three files of Nomad's module are not. Go refuses `-overlay` for downloaded
  * modules.
  */
-async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise<string[]> {
+async function replaceFiles(go: string, wanted: BinaryRequest, folder: string): Promise<string[]> {
   const { name, pinned, root } = wanted;
   const pins = join(root, "testbed", name);
   const ours = join(pins, "replaced");
   if (!existsSync(ours)) return [];
-  const options = optionsOf(wanted);
+  const options = goOptions(wanted);
   const { stdout } = await execute(
     go,
     ["mod", "download", "-json", `github.com/hashicorp/${name}@v${pinned}`],
@@ -56,30 +56,30 @@ async function replaceFiles(go: string, wanted: Wanted, folder: string): Promise
  * Returns the options for running Go in testbed/NAME, which it only reads. A go.work file in a parent directory is
  * ignored.
  */
-function optionsOf({ name, root, env, signal }: Wanted) {
+function goOptions({ name, root, env, signal }: BinaryRequest) {
   return { cwd: join(root, "testbed", name), env: { ...env, GOWORK: "off" }, signal };
 }
 
 /** Runs `go build`. If that fails, it rejects with the last lines of the compiler's output. */
 async function build(
   go: string,
-  wanted: Wanted,
+  wanted: BinaryRequest,
   output: string,
   flags: readonly string[],
   step: ProgressStep,
 ): Promise<void> {
   const lean = ["-p", "2", "-trimpath", "-ldflags", "-s -w"];
   const args = ["build", "-v", ...lean, ...flags, "-o", output, `github.com/hashicorp/${wanted.name}`];
-  const child = spawn(go, args, { ...optionsOf(wanted), stdio: ["ignore", "ignore", "pipe"] });
+  const child = spawn(go, args, { ...goOptions(wanted), stdio: ["ignore", "ignore", "pipe"] });
   let downloaded = 0;
   let compiled = 0;
-  const words: string[] = [];
+  const messages: string[] = [];
   createInterface({ input: child.stderr }).on("line", (line) => {
     if (line.startsWith("go: downloading ")) downloaded += 1;
     else if (/^[\w.~/-]+$/.test(line)) compiled += 1; // With -v, Go prints each package as it is compiled.
-    else words.push(line);
+    else messages.push(line);
     step.update(compiled > 0 ? `${compiled} packages compiled` : `${downloaded} modules downloaded`);
   });
   const [code] = (await once(child, "close")) as [number | null];
-  if (code !== 0) throw new Error(words.slice(-2).join(" ") || `\`go build\` ended with code ${code}`);
+  if (code !== 0) throw new Error(messages.slice(-2).join(" ") || `\`go build\` ended with code ${code}`);
 }

@@ -15,7 +15,7 @@ export interface Program {
   version: string;
 }
 
-export interface Wanted {
+export interface BinaryRequest {
   name: BinaryName;
   /** The version that testbed/NAME/go.mod requires, which is the last open-source one. Newer ones are never fetched. */
   pinned: string;
@@ -31,14 +31,14 @@ export interface Wanted {
 /** Runs a program to completion, and rejects if it fails. */
 export const execute = promisify(execFile);
 
-export const TITLES = { consul: "Consul", nomad: "Nomad" } as const;
+export const DISPLAY_NAMES = { consul: "Consul", nomad: "Nomad" } as const;
 
 /** Asks the file for its version. Returns the program, or a string that says why it cannot be used. */
-export async function probe(name: BinaryName, path: string): Promise<Program | string> {
+export async function inspectProgram(name: BinaryName, path: string): Promise<Program | string> {
   if (!isExecutable(path)) return "it is not an executable file";
   try {
     const { stdout } = await execute(path, ["version"], { timeout: 20_000 });
-    const version = new RegExp(`^${TITLES[name]} v(\\S+)`, "m").exec(stdout)?.[1];
+    const version = new RegExp(`^${DISPLAY_NAMES[name]} v(\\S+)`, "m").exec(stdout)?.[1];
     if (version === undefined)
       return `\`version\` does not answer as ${name}: ${stdout.slice(0, 80).trim() || "nothing"}`;
     return { name, path, version };
@@ -48,18 +48,18 @@ export async function probe(name: BinaryName, path: string): Promise<Program | s
 }
 
 /** Returns the program at this path. If it cannot be used, it prints the reason and returns null. */
-export async function usable({ name, progress }: Wanted, path: string): Promise<Program | null> {
-  const found = await probe(name, path);
+export async function usableProgram({ name, progress }: BinaryRequest, path: string): Promise<Program | null> {
+  const found = await inspectProgram(name, path);
   if (typeof found !== "string") return found;
   progress.note(`Not using ${path}: ${found}`);
   return null;
 }
 
 /** Compares the major and minor numbers of a version such as "1.16.3" with a minimum such as "1.14". */
-export function isAtLeast(version: string, than: string): boolean {
+export function isAtLeast(version: string, minimum: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
-  const [least = 0, leastMinor = 0] = than.split(".").map(Number);
-  return major > least || (major === least && minor >= leastMinor);
+  const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
+  return major > minMajor || (major === minMajor && minor >= minMinor);
 }
 
 export function findOnPath(program: string, env: NodeJS.ProcessEnv): string | null {

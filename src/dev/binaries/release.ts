@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { unzipSync } from "fflate";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
-import { type BinaryName, type Program, TITLES, type Wanted } from "./program.js";
+import { type BinaryName, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
 
 export interface Releases {
   url: string;
@@ -41,7 +41,7 @@ export const RELEASES: Releases = {
   },
 };
 
-export async function fromRelease(wanted: Wanted, { url, archives }: Releases): Promise<Program | null> {
+export async function fromRelease(wanted: BinaryRequest, { url, archives }: Releases): Promise<Program | null> {
   const { name, pinned, exactly, signal } = wanted;
   const { version, sha256 } = archives[name];
   const system = `${process.platform}_${process.arch === "x64" ? "amd64" : process.arch}`;
@@ -49,7 +49,7 @@ export async function fromRelease(wanted: Wanted, { url, archives }: Releases): 
   if (sum === undefined || (exactly && version !== pinned)) return null;
   return addToCache(
     wanted,
-    `Downloading ${TITLES[name]} ${version} from ${new URL(url).host}`,
+    `Downloading ${DISPLAY_NAMES[name]} ${version} from ${new URL(url).host}`,
     "about 40 MB",
     async (folder, step) => {
       const archive = await download(`${url}/${name}/${version}/${name}_${version}_${system}.zip`, step, signal);

@@ -4,7 +4,7 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { identify, isSameProcess, startedBy } from "../../../src/dev/agents/process-identity.js";
+import { identifyProcess, isSameProcess, descendantsOf } from "../../../src/dev/agents/process-identity.js";
 import { RunFolder } from "../../../src/dev/run-folder.js";
 
 let parent: string;
@@ -58,7 +58,7 @@ it("ends what its processes started themselves", async () => {
 describe("a folder whose owner is gone", () => {
   it("is removed, and its processes are ended", async () => {
     const child = await sleeper();
-    const path = staleFolder({ owner: gone, children: [identify(child.pid)] });
+    const path = staleFolder({ owner: gone, children: [identifyProcess(child.pid)] });
     expect(await RunFolder.cleanStale("run", parent)).toEqual([path]);
     expect(await child.exited).toEqual([null, "SIGKILL"]);
     expect(existsSync(path)).toBe(false);
@@ -66,24 +66,28 @@ describe("a folder whose owner is gone", () => {
 
   it("is removed too if its owner is a worker that outlived its test run", async () => {
     const [owner, child] = [await sleeper(), await sleeper()];
-    const path = staleFolder({ owner: identify(owner.pid), worksFor: gone, children: [identify(child.pid)] });
+    const path = staleFolder({
+      owner: identifyProcess(owner.pid),
+      worksFor: gone,
+      children: [identifyProcess(child.pid)],
+    });
     expect(await RunFolder.cleanStale("run", parent)).toEqual([path]);
     for (const { exited } of [owner, child]) expect(await exited).toEqual([null, "SIGKILL"]);
   });
 
   it("spares a process that has a recorded pid but started at another time", async () => {
     const child = await sleeper();
-    staleFolder({ owner: gone, children: [{ ...identify(child.pid), startedAt: "other" }] });
+    staleFolder({ owner: gone, children: [{ ...identifyProcess(child.pid), startedAt: "other" }] });
     expect(await RunFolder.cleanStale("run", parent)).toHaveLength(1);
-    expect(identify(child.pid)).not.toBeNull();
+    expect(identifyProcess(child.pid)).not.toBeNull();
   });
 
   it("is left alone where others could have written it", async () => {
     const child = await sleeper();
-    const path = staleFolder({ owner: gone, children: [identify(child.pid)] });
+    const path = staleFolder({ owner: gone, children: [identifyProcess(child.pid)] });
     chmodSync(path, 0o777);
     expect(await RunFolder.cleanStale("run", parent)).toEqual([]);
-    expect(identify(child.pid)).not.toBeNull();
+    expect(identifyProcess(child.pid)).not.toBeNull();
   });
 });
 
@@ -114,7 +118,7 @@ it("finds its processes by the command that they run now: just started, they may
 
 it("a process is the same only while it runs", async () => {
   const child = await sleeper();
-  const recorded = identify(child.pid);
+  const recorded = identifyProcess(child.pid);
   if (recorded === null) throw new Error("it runs");
   expect(isSameProcess(recorded)).toBe(true);
   process.kill(child.pid, "SIGKILL");
@@ -127,7 +131,7 @@ it("what a process started is found by its parents", async () => {
   children.push(shell);
   const [line] = (await once(shell.stdout, "data")) as [Buffer];
   const sleeping = Number(line.toString());
-  expect(startedBy([shell.pid ?? NaN])).toEqual([sleeping]);
-  expect(startedBy([process.pid])).toEqual(expect.arrayContaining([shell.pid, sleeping]));
+  expect(descendantsOf([shell.pid ?? NaN])).toEqual([sleeping]);
+  expect(descendantsOf([process.pid])).toEqual(expect.arrayContaining([shell.pid, sleeping]));
   process.kill(sleeping);
 });

@@ -16,7 +16,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { zipSync } from "fflate";
 import { type Binary, findBinary, pinnedVersion } from "../../../../src/dev/binaries/binaries.js";
-import { cacheFolder } from "../../../../src/dev/binaries/cache.js";
+import { cacheDirectory } from "../../../../src/dev/binaries/cache.js";
 import { RELEASES, type Releases } from "../../../../src/dev/binaries/release.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import type { Progress } from "../../../../src/dev/progress.js";
@@ -327,8 +327,8 @@ describe("building", () => {
 });
 
 it("the cache follows XDG_CACHE_HOME only if it is absolute", () => {
-  expect(cacheFolder({ XDG_CACHE_HOME: "/x", HOME: "/home/a" })).toBe("/x/hypercore-ibrl/bin");
-  expect(cacheFolder({ XDG_CACHE_HOME: "x", HOME: "/home/a" })).toBe("/home/a/.cache/hypercore-ibrl/bin");
+  expect(cacheDirectory({ XDG_CACHE_HOME: "/x", HOME: "/home/a" })).toBe("/x/hypercore-ibrl/bin");
+  expect(cacheDirectory({ XDG_CACHE_HOME: "x", HOME: "/home/a" })).toBe("/home/a/.cache/hypercore-ibrl/bin");
 });
 
 it.each(["consul", "nomad"] as const)("the project pins %s", (name) => {
