@@ -1,6 +1,6 @@
 /**
- * One node's probing on a clock that the test moves: the real loop, reader of records, sender and windows. Its peers
- * are one real reflector behind addresses that the test takes off the network; Consul is in memory.
+ * Runs one node's probing on a manual clock, with the real loop, record reader, sender and windows. One real reflector
+ * plays all peers, whose addresses a test can make unreachable. Consul is an in-memory store.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
@@ -31,28 +31,28 @@ const HEALTH = { onResult: () => {} };
 const RTT_MS = 4;
 const OWN_KEY = 0;
 const COPY = 999;
-/** Unix time when it begins. */
+/** The Unix time at which the simulation starts. */
 export const STARTS_AT_MS = 1_795_464_000_000;
 const { windowMs, linkWindowMs } = DEFAULT_PROBE_SETTINGS;
 
 export class ProbingNode {
-  /** Peers whose network is gone: addresses of `peerAddress`. */
+  /** The addresses (see `peerAddress`) of the peers that do not reply. */
   readonly unreachable = new Set<string>();
-  /** Peers whose round trip takes 40 ms more: addresses of `peerAddress`. */
+  /** The addresses of the peers whose round trip takes 40 ms longer. */
   readonly slow = new Set<string>();
-  /** Probes that get lost besides, 0..1. */
+  /** The share (0..1) of the other probes that is lost at random. */
   lossRatio = 0;
-  /** Every read fails, as without a Consul agent. */
+  /** If true, every read from Consul fails, as without an agent. */
   consulAway = false;
-  /** How often it has listed who is there. */
+  /** How often the node has listed the nodes in KV. */
   lists = 0;
-  /** Probes of hosts that it does not know. */
-  strangers = 0;
-  /** By how much its wall clock is wrong. */
+  /** The number of probes from unknown senders that the reflector reports. */
+  unknownSenderProbes = 0;
+  /** How far the node's wall clock is ahead of the true time. */
   aheadMs = 0;
-  /** What it has on its disk. */
+  /** The observations and faults that the node has saved to disk. */
   kept: Observed = { observations: [], faults: [] };
-  /** What it says of its links. */
+  /** The node's summary, link reports and faults. */
   readonly probing: SignedLinks;
   readonly port: ProbePort;
   readonly peers: KnownPeers;
@@ -64,8 +64,8 @@ export class ProbingNode {
   readonly #running: Promise<void>;
 
   /**
-   * `count`: its peers, named node-1 and so on. All probe the node, the even ones for longer than a turn. `linked`: how many it
-   * has links with.
+   * Starts a node with `count` peers, named node-1 and so on, and links to `linked` of them. All peers probe the node,
+   * the even ones for longer than one observation slot.
    */
   constructor(
     private readonly count: number,
@@ -93,7 +93,7 @@ export class ProbingNode {
     };
     const probing = new Probing({
       prober: this.#prober(),
-      // A copy has this node's probing key too, with which there is no agreement.
+      // A copy has this node's own probing key, from which no HMAC keys can be derived.
       agree: (peer) => (peer === `node-${COPY}` ? undefined : { outgoing: KEY, incoming: KEY }),
       publicKey: published.publicKey,
       peerRecords: new PeerRecords({
@@ -136,7 +136,7 @@ export class ProbingNode {
     return this.peers.all();
   }
 
-  /** The peer writes its record, as when it joins. `by`: whose key it has. */
+  /** Publishes the record of peer `n`, as when it joins. The record is signed with the key of peer `by`. */
   publish(n: number, by = n, port = 8862, version?: string): void {
     const record = {
       node: `node-${String(n)}`,
@@ -155,7 +155,7 @@ export class ProbingNode {
     ]);
   }
 
-  /** One more host joins, with a copy of this node's state folder. */
+  /** Adds a node that runs with a copy of this node's state directory. */
   copyJoins(): void {
     this.#members = [...this.#members, { name: `node-${COPY}`, address: peerAddress(COPY), status: "alive" }];
     this.publish(COPY, OWN_KEY);
@@ -169,7 +169,7 @@ export class ProbingNode {
     }));
   }
 
-  /** This node and these peers are Consul's servers. */
+  /** Makes this node and the given peers Consul's servers. */
   serversAre(...peers: number[]): void {
     const names = peers.map((n) => `node-${n}`);
     this.#members = [
@@ -183,7 +183,7 @@ export class ProbingNode {
     return answer();
   }
 
-  /** Its main thread does nothing for so long. The prober has its own. */
+  /** Stalls the node's main thread for this time. The prober keeps running, because it has its own thread. */
   async standStill(ms: number): Promise<void> {
     this.#time.advance(ms);
     await this.pass(1);
@@ -262,9 +262,9 @@ export class ProbingNode {
       });
     const counters = () => ({
       ...reflector.counters,
-      dropped: { ...reflector.counters.dropped, "unknown-peer": this.strangers },
+      dropped: { ...reflector.counters.dropped, "unknown-peer": this.unknownSenderProbes },
     });
-    /** As of the moment when somebody reads it. */
+    /** The getters compute the report at the moment when it is read. */
     const report: ProbeReport = {
       get atMs() {
         return atMs();

@@ -1,4 +1,4 @@
-/** The packet faults of the local cluster: their rules, and their effect on real sockets in a worker thread. */
+/** Tests the packet faults of the local cluster: their rules, and their effect on real sockets in a worker thread. */
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -36,7 +36,7 @@ async function startThread(options: Partial<typeof hook> = hook) {
   return { worker, ...endpoints };
 }
 
-/** A socket without the hook. `received` has the size of each datagram that came. */
+/** Opens a socket without the hook. `received` collects the size of each datagram that arrives. */
 async function openClient() {
   const received: number[] = [];
   const socket = await UdpSocket.open({ address: "127.0.0.1", port: 0, onMessage: (b) => received.push(b.length) });
@@ -82,8 +82,8 @@ describe("activeFaults", () => {
   });
 });
 
-describe("the packet hook", () => {
-  test("slow is in the round trip of the node's own probes, and of probes that it answers", async () => {
+describe("packet-hook", () => {
+  test("slow adds to the round trip of the node's own probes, and of the probes that it answers", async () => {
     beginFault(faultDirectory(folder), "slow");
     const [slow, other] = await Promise.all([startThread(), startThread({})]);
     const options = { count: 8, intervalMs: 10, timeoutMs: 30_000, packetBytes: 0 };

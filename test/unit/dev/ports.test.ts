@@ -9,7 +9,7 @@ import {
   reservePorts,
 } from "../../../src/dev/ports.js";
 
-/** "127.0.0.1:8500" of every fixed port. */
+/** Returns every fixed port with its address, such as "127.0.0.1:8500". */
 function sockets(endpoints: readonly NodeEndpoints[]): string[] {
   return endpoints.flatMap(({ address, ports }) =>
     Object.values(ports)
@@ -18,7 +18,7 @@ function sockets(endpoints: readonly NodeEndpoints[]): string[] {
   );
 }
 
-/** Each dynamic port; they are on one interface, whatever the addressing. */
+/** Returns every dynamic port. They all share one interface, whatever the addressing. */
 function dynamicPorts(endpoints: readonly NodeEndpoints[]): number[] {
   return endpoints.flatMap(({ ports: { nomadDynamic } }) =>
     Array.from({ length: nomadDynamic.to - nomadDynamic.from + 1 }, (_, i) => nomadDynamic.from + i),
@@ -30,8 +30,8 @@ const ADDRESSINGS: [Addressing, number][] = [
   ["ports", 5],
 ];
 
-describe.each(ADDRESSINGS)("by %s", (addressing, most) => {
-  it("no two nodes, and no two sets, share a port", () => {
+describe.each(ADDRESSINGS)("nodeEndpoints with addressing by %s", (addressing, most) => {
+  it("gives no port to two nodes or to two sets", () => {
     const sets = Array.from({ length: MAX_SHIFTS + 1 }, (_, shift) => nodeEndpoints(most, addressing, shift));
     const all = sets.flatMap(sockets);
     expect(new Set(all).size).toBe(all.length);
@@ -41,23 +41,23 @@ describe.each(ADDRESSINGS)("by %s", (addressing, most) => {
     expect(Math.max(...dynamic)).toBeLessThan(32_768);
   });
 
-  it("node 1 of the first set has the ports that programs look at by themselves", () => {
+  it("gives node 1 of the first set the default ports", () => {
     expect(nodeEndpoints(1, addressing)[0]).toMatchObject({
       address: "127.0.0.1",
       ports: { consulHttp: 8500, sidecarGrpc: 8000, sidecarHttp: 8001, nomadHttp: 4646 },
     });
   });
 
-  it.each([0, -1, 1.5, most + 1])("%d nodes are refused", (nodes) => {
+  it.each([0, -1, 1.5, most + 1])("refuses %d nodes", (nodes) => {
     expect(() => nodeEndpoints(nodes, addressing)).toThrow(expect.objectContaining({ code: "bad-option" }));
   });
 });
 
-describe("a port that is taken moves the whole set", () => {
-  const first = 12; // away from clusters that run meanwhile
+describe("reservePorts", () => {
+  const first = 12; // This set is far from those of clusters that run at the same time.
   const [node] = nodeEndpoints(1, "ports", first) as [NodeEndpoints];
 
-  it("when it is a TCP port, also on all addresses", async () => {
+  it("shifts the whole set if a TCP port is in use, even on the wildcard address", async () => {
     const other = createServer().listen(node.ports.consulHttp, "0.0.0.0");
     await once(other, "listening");
     const set = await reservePorts(1, "ports", first);
@@ -68,7 +68,7 @@ describe("a port that is taken moves the whole set", () => {
     other.close();
   });
 
-  it("when it is a UDP port", async () => {
+  it("shifts the whole set if a UDP port is in use", async () => {
     const other = createSocket("udp4").bind(node.ports.consulSerf, "127.0.0.1");
     await once(other, "listening");
     const set = await reservePorts(1, "ports", first);
@@ -77,7 +77,7 @@ describe("a port that is taken moves the whole set", () => {
     other.close();
   });
 
-  it("when another cluster has reserved it and not yet started, until it is released", async () => {
+  it("skips a set that another cluster has reserved, until it is released", async () => {
     const one = await reservePorts(1, "ports", first);
     const two = await reservePorts(1, "ports", first);
     expect(one.shift).toBe(first);
@@ -89,7 +89,7 @@ describe("a port that is taken moves the whole set", () => {
     three.release();
   });
 
-  it("and none is left when even the last set is", async () => {
+  it("rejects with no-free-ports if the last set is taken", async () => {
     const last = await reservePorts(1, "ports", MAX_SHIFTS);
     await expect(reservePorts(1, "ports", MAX_SHIFTS)).rejects.toMatchObject({ code: "no-free-ports" });
     last.release();

@@ -23,14 +23,14 @@ async function sleeper(env: NodeJS.ProcessEnv = {}): Promise<{ pid: number; exit
   const child = spawn("sleep", ["600"], { stdio: "ignore", env: { ...process.env, ...env } });
   children.push(child);
   await once(child, "spawn");
-  // The kernel tells of the new program a moment before it shows its environment.
+  // The spawn event can come a moment before /proc shows the new program's environment.
   while (process.platform === "linux" && readFileSync(`/proc/${child.pid}/environ`).length === 0) await sleep(5);
   return { pid: child.pid as number, exited: once(child, "exit") };
 }
 
 const gone = { pid: process.pid, startedAt: "another boot/1", command: "node" };
 
-/** As a run leaves it that was killed with -9. */
+/** Creates the directory that a run leaves behind when it is killed with SIGKILL. */
 function staleFolder(record: object): string {
   const path = join(parent, "run-abc");
   mkdirSync(path, { mode: 0o700 });
@@ -38,25 +38,27 @@ function staleFolder(record: object): string {
   return path;
 }
 
-it("ends what it recorded, and removes itself", async () => {
-  const folder = RunFolder.create("run", parent);
-  const child = await sleeper();
-  folder.record(child.pid);
-  expect(folder.survivors()).toEqual([child.pid]);
-  await folder.remove();
-  expect(await child.exited).toEqual([null, "SIGKILL"]);
-  expect(existsSync(folder.path)).toBe(false);
+describe("RunFolder", () => {
+  it("kills the recorded processes and deletes the directory on remove()", async () => {
+    const folder = RunFolder.create("run", parent);
+    const child = await sleeper();
+    folder.record(child.pid);
+    expect(folder.survivors()).toEqual([child.pid]);
+    await folder.remove();
+    expect(await child.exited).toEqual([null, "SIGKILL"]);
+    expect(existsSync(folder.path)).toBe(false);
+  });
+
+  it("finds unrecorded processes by their environment", async () => {
+    const folder = RunFolder.create("run", parent);
+    const child = await sleeper(folder.environment);
+    expect(folder.survivors()).toEqual(process.platform === "linux" ? [child.pid] : []);
+    await folder.remove();
+  });
 });
 
-it("ends what its processes started themselves", async () => {
-  const folder = RunFolder.create("run", parent);
-  const child = await sleeper(folder.environment);
-  expect(folder.survivors()).toEqual(process.platform === "linux" ? [child.pid] : []);
-  await folder.remove();
-});
-
-describe("a folder whose owner is gone", () => {
-  it("is removed, and its processes are ended", async () => {
+describe("RunFolder.cleanStale", () => {
+  it("removes a directory whose owner has ended, and kills its processes", async () => {
     const child = await sleeper();
     const path = staleFolder({ owner: gone, children: [identifyProcess(child.pid)] });
     expect(await RunFolder.cleanStale("run", parent)).toEqual([path]);
@@ -64,7 +66,7 @@ describe("a folder whose owner is gone", () => {
     expect(existsSync(path)).toBe(false);
   });
 
-  it("is removed too if its owner is a worker that outlived its test run", async () => {
+  it("removes a directory whose owner is a worker that outlived its test runner", async () => {
     const [owner, child] = [await sleeper(), await sleeper()];
     const path = staleFolder({
       owner: identifyProcess(owner.pid),
@@ -75,14 +77,14 @@ describe("a folder whose owner is gone", () => {
     for (const { exited } of [owner, child]) expect(await exited).toEqual([null, "SIGKILL"]);
   });
 
-  it("spares a process that has a recorded pid but started at another time", async () => {
+  it("spares a process that has a recorded PID but another start time", async () => {
     const child = await sleeper();
     staleFolder({ owner: gone, children: [{ ...identifyProcess(child.pid), startedAt: "other" }] });
     expect(await RunFolder.cleanStale("run", parent)).toHaveLength(1);
     expect(identifyProcess(child.pid)).not.toBeNull();
   });
 
-  it("is left alone where others could have written it", async () => {
+  it("ignores a directory that other users could have written", async () => {
     const child = await sleeper();
     const path = staleFolder({ owner: gone, children: [identifyProcess(child.pid)] });
     chmodSync(path, 0o777);
@@ -91,47 +93,53 @@ describe("a folder whose owner is gone", () => {
   });
 });
 
-it("a folder whose owner runs is left alone", async () => {
-  const folder = RunFolder.create("run", parent);
-  expect(await RunFolder.cleanStale("run", parent)).toEqual([]);
-  expect(existsSync(folder.path)).toBe(true);
-  await folder.remove();
+describe("RunFolder", () => {
+  it("is not cleaned up as stale while its owner runs", async () => {
+    const folder = RunFolder.create("run", parent);
+    expect(await RunFolder.cleanStale("run", parent)).toEqual([]);
+    expect(existsSync(folder.path)).toBe(true);
+    await folder.remove();
+  });
+
+  it("matches processes by their current command line, not the one at the time of recording", async () => {
+    const folder = RunFolder.create("run", parent);
+    const [one, other] = ["node-1", "node-10"].map((name) => join(folder.path, name));
+    const log = join(one as string, "log");
+    mkdirSync(one as string);
+    writeFileSync(log, "");
+    const child = spawn("sh", ["-c", 'read file; exec tail -f "$file"'], { stdio: ["pipe", "ignore", "ignore"] });
+    folder.record(child.pid as number);
+    expect(folder.recordedWithin(one as string)).toEqual([]);
+    child.stdin.write(`${log}\n`);
+    while (folder.recordedWithin(one as string).length === 0) await sleep(5);
+    expect(folder.recordedWithin(one as string)).toEqual([child.pid]);
+    expect(folder.recordedWithin(other as string)).toEqual([]);
+    const exited = once(child, "exit");
+    await folder.remove();
+    expect(await exited).toEqual([null, "SIGKILL"]);
+  });
 });
 
-it("finds its processes by the command that they run now: just started, they may have none yet", async () => {
-  const folder = RunFolder.create("run", parent);
-  const [one, other] = ["node-1", "node-10"].map((name) => join(folder.path, name));
-  const log = join(one as string, "log");
-  mkdirSync(one as string);
-  writeFileSync(log, "");
-  const child = spawn("sh", ["-c", 'read file; exec tail -f "$file"'], { stdio: ["pipe", "ignore", "ignore"] });
-  folder.record(child.pid as number);
-  expect(folder.recordedWithin(one as string)).toEqual([]);
-  child.stdin.write(`${log}\n`);
-  while (folder.recordedWithin(one as string).length === 0) await sleep(5);
-  expect(folder.recordedWithin(one as string)).toEqual([child.pid]);
-  expect(folder.recordedWithin(other as string)).toEqual([]);
-  const exited = once(child, "exit");
-  await folder.remove();
-  expect(await exited).toEqual([null, "SIGKILL"]);
+describe("isSameProcess", () => {
+  it("is true only while the process runs", async () => {
+    const child = await sleeper();
+    const recorded = identifyProcess(child.pid);
+    if (recorded === null) throw new Error("it runs");
+    expect(isSameProcess(recorded)).toBe(true);
+    process.kill(child.pid, "SIGKILL");
+    await child.exited;
+    expect(isSameProcess(recorded)).toBe(false);
+  });
 });
 
-it("a process is the same only while it runs", async () => {
-  const child = await sleeper();
-  const recorded = identifyProcess(child.pid);
-  if (recorded === null) throw new Error("it runs");
-  expect(isSameProcess(recorded)).toBe(true);
-  process.kill(child.pid, "SIGKILL");
-  await child.exited;
-  expect(isSameProcess(recorded)).toBe(false);
-});
-
-it("what a process started is found by its parents", async () => {
-  const shell = spawn("sh", ["-c", "sleep 600 & echo $!; wait"], { stdio: ["ignore", "pipe", "ignore"] });
-  children.push(shell);
-  const [line] = (await once(shell.stdout, "data")) as [Buffer];
-  const sleeping = Number(line.toString());
-  expect(descendantsOf([shell.pid ?? NaN])).toEqual([sleeping]);
-  expect(descendantsOf([process.pid])).toEqual(expect.arrayContaining([shell.pid, sleeping]));
-  process.kill(sleeping);
+describe("descendantsOf", () => {
+  it("finds children and grandchildren", async () => {
+    const shell = spawn("sh", ["-c", "sleep 600 & echo $!; wait"], { stdio: ["ignore", "pipe", "ignore"] });
+    children.push(shell);
+    const [line] = (await once(shell.stdout, "data")) as [Buffer];
+    const sleeping = Number(line.toString());
+    expect(descendantsOf([shell.pid ?? NaN])).toEqual([sleeping]);
+    expect(descendantsOf([process.pid])).toEqual(expect.arrayContaining([shell.pid, sleeping]));
+    process.kill(sleeping);
+  });
 });

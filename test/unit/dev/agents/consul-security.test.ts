@@ -1,13 +1,15 @@
-/** What a secured local Consul is told, by its version: it does not start with a key that it does not know. */
+/** Tests the version-dependent configuration of a secured Consul, which refuses to start with an unknown key. */
 import { dnsTokenKey } from "../../../../src/dev/agents/consul-security.js";
 
-test("the token of DNS has a key of its own from Consul 1.17 on", () => {
-  expect(["1.9.0", "1.16.1", "1.17.0", "1.20.6", "1.20.6+ent", "2.0.0"].map(dnsTokenKey)).toEqual([
-    "default",
-    "default",
-    "dns",
-    "dns",
-    "dns",
-    "dns",
-  ]);
+describe("dnsTokenKey", () => {
+  test("returns `dns` from Consul 1.17 on, and `default` before", () => {
+    expect(["1.9.0", "1.16.1", "1.17.0", "1.20.6", "1.20.6+ent", "2.0.0"].map(dnsTokenKey)).toEqual([
+      "default",
+      "default",
+      "dns",
+      "dns",
+      "dns",
+      "dns",
+    ]);
+  });
 });

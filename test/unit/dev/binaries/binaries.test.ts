@@ -22,7 +22,7 @@ import { projectRoot } from "../../../../src/dev/project-root.js";
 import type { Progress } from "../../../../src/dev/progress.js";
 
 let base: string;
-/** Lines that a user would see: notes, and how steps ended. */
+/** The lines that a user would see: notes, and the results of steps. */
 let lines: string[];
 let progress: Progress;
 
@@ -40,7 +40,7 @@ beforeEach(() => {
 
 afterEach(() => rmSync(base, { recursive: true }));
 
-/** An executable shell script. */
+/** Writes an executable shell script, and returns its path. */
 function program(path: string, script: string, mode = 0o755): string {
   const file = join(base, path);
   mkdirSync(join(file, ".."), { recursive: true });
@@ -51,7 +51,7 @@ function program(path: string, script: string, mode = 0o755): string {
 
 const consul = (version: string): string => `echo "Consul v${version}"`;
 
-/** Stands in for Go: counts its calls and writes a consul to the path after -o. */
+/** Installs a fake Go, which logs its calls and writes a fake consul to the path after -o. */
 const go = (): string =>
   program(
     "bin/go",
@@ -60,7 +60,7 @@ const go = (): string =>
   );
 
 /**
- * Stands in for micromamba with one version: it creates the environment after --prefix if the last argument is `has`.
+ * Installs a fake micromamba, which creates the environment at --prefix only if asked for the version constraint `has`.
  */
 const conda = (has: string, version: string): string =>
   program(
@@ -72,7 +72,7 @@ const conda = (has: string, version: string): string =>
 
 const cached = (): string[] => readdirSync(join(base, "cache/hypercore-ibrl/bin")).sort();
 
-/** Never with HashiCorp's own archives. */
+/** Calls findBinary with sources that never include HashiCorp's real archives. */
 function find(variables: Record<string, string> = {}, releases?: Releases): Promise<Binary> {
   const sources = releases === undefined ? "path,cache,conda,go" : "release,go";
   const env = {
@@ -84,8 +84,8 @@ function find(variables: Record<string, string> = {}, releases?: Releases): Prom
   return findBinary("consul", { env, progress, root: join(base, "root"), ...(releases && { releases }) });
 }
 
-describe("where consul comes from", () => {
-  it("is CONSUL_BIN first, then PATH, then the cache, then a build", async () => {
+describe("findBinary", () => {
+  it("tries CONSUL_BIN first, then PATH, then the cache, then a build", async () => {
     const own = program("own/consul", consul("9.0.0"));
     const onPath = program("bin/consul", consul("8.0.0"));
     const inCache = program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("7.0.0"));
@@ -106,7 +106,7 @@ describe("where consul comes from", () => {
     expect(await find()).toMatchObject({ source: "cache" });
   });
 
-  it("is the order of IBRL_AGENTS, and only what it names", async () => {
+  it("uses only the sources that IBRL_AGENTS names, in that order", async () => {
     program("bin/consul", consul("8.0.0"));
     program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("1.2.3"));
     expect(await find({ IBRL_AGENTS: "cache, path" })).toMatchObject({ source: "cache" });
@@ -122,14 +122,14 @@ describe("where consul comes from", () => {
     });
   });
 
-  it("passes over a program on the PATH that does not answer as Consul, and says so", async () => {
+  it("skips a program on the PATH that is not Consul, and says so", async () => {
     const other = program("bin/consul", "echo something else");
     program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("1.2.3"));
     expect(await find()).toMatchObject({ source: "cache" });
     expect(lines).toEqual([expect.stringContaining(other)]);
   });
 
-  it("is any version in the cache, the pinned one first, then the newest that runs; with IBRL_AGENTS_PINNED that one only", async () => {
+  it("prefers the pinned version in the cache, then the newest that runs, and takes only the pinned one with IBRL_AGENTS_PINNED", async () => {
     program("cache/hypercore-ibrl/bin/consul-1.2.3", consul("1.2.3"));
     program("cache/hypercore-ibrl/bin/consul-1.1.9", consul("1.1.9"));
     program("cache/hypercore-ibrl/bin/consul-1.1.10", consul("1.1.10"));
@@ -148,7 +148,7 @@ describe("where consul comes from", () => {
   });
 });
 
-describe("a CONSUL_BIN that cannot be used is an error, whatever else there is", () => {
+describe("findBinary with an unusable CONSUL_BIN", () => {
   beforeEach(() => program("bin/consul", consul("8.0.0")));
 
   it.each([
@@ -157,7 +157,7 @@ describe("a CONSUL_BIN that cannot be used is an error, whatever else there is",
     ["is not executable", () => program("plain", consul("1.0.0"), 0o644)],
     ["fails", () => program("failing", "exit 3")],
     ["is another program", () => program("nomad", 'echo "Nomad v1.10.5"')],
-  ])("when it %s", async (_, make) => {
+  ])("rejects, and tries no other source, if the path %s", async (_, make) => {
     const path = make();
     await expect(find({ CONSUL_BIN: path })).rejects.toMatchObject({
       code: "binary-unusable",
@@ -166,28 +166,31 @@ describe("a CONSUL_BIN that cannot be used is an error, whatever else there is",
   });
 });
 
-(process.platform === "linux" && process.arch === "x64" ? describe : describe.skip)("a conda tool", () => {
-  it("gives the newest version that is not newer than the pinned one, from conda-forge alone", async () => {
-    conda("<=1.2.3", "1.1.0");
-    expect(await find()).toMatchObject({
-      source: "conda",
-      version: "1.1.0",
-      path: join(base, "cache/hypercore-ibrl/bin/consul-1.1.0"),
+(process.platform === "linux" && process.arch === "x64" ? describe : describe.skip)(
+  "findBinary with a conda tool",
+  () => {
+    it("fetches the newest version up to the pinned one, from conda-forge only", async () => {
+      conda("<=1.2.3", "1.1.0");
+      expect(await find()).toMatchObject({
+        source: "conda",
+        version: "1.1.0",
+        path: join(base, "cache/hypercore-ibrl/bin/consul-1.1.0"),
+      });
+      expect(readFileSync(join(base, "conda-call"), "utf8")).toContain("--override-channels --channel conda-forge");
+      expect(cached()).toEqual(["consul-1.1.0"]);
+      expect(await find()).toMatchObject({ source: "cache", version: "1.1.0" });
     });
-    expect(readFileSync(join(base, "conda-call"), "utf8")).toContain("--override-channels --channel conda-forge");
-    expect(cached()).toEqual(["consul-1.1.0"]);
-    expect(await find()).toMatchObject({ source: "cache", version: "1.1.0" });
-  });
 
-  it("that does not have it is named with its reason, and the next source is taken", async () => {
-    conda("=9.9.9", "9.9.9");
-    go();
-    expect(await find({ IBRL_AGENTS_PINNED: "1" })).toMatchObject({ source: "go" });
-    expect(lines[0]).toMatch(/conda-forge.*consul=1\.2\.3 is not available/);
-  });
-});
+    it("prints the reason and tries the next source if conda lacks the version", async () => {
+      conda("=9.9.9", "9.9.9");
+      go();
+      expect(await find({ IBRL_AGENTS_PINNED: "1" })).toMatchObject({ source: "go" });
+      expect(lines[0]).toMatch(/conda-forge.*consul=1\.2\.3 is not available/);
+    });
+  },
+);
 
-describe("a release archive", () => {
+describe("findBinary with a release archive", () => {
   let server: Server;
   let answer: RequestListener;
   let asked: string[];
@@ -215,7 +218,7 @@ describe("a release archive", () => {
     };
   }
 
-  it("with the right checksum is unpacked into the cache", async () => {
+  it("unpacks an archive with the right checksum into the cache", async () => {
     const path = join(base, "cache/hypercore-ibrl/bin/consul-1.2.2");
     expect(await find({}, releases())).toMatchObject({ source: "release", version: "1.2.2", path });
     expect(asked).toEqual([
@@ -224,7 +227,7 @@ describe("a release archive", () => {
     expect(cached()).toEqual(["consul-1.2.2"]);
   });
 
-  it("is not asked for if only the pinned version will do", async () => {
+  it("downloads nothing if only the pinned version is acceptable", async () => {
     expect(await find({ IBRL_AGENTS_PINNED: "1" }, releases())).toMatchObject({ source: "go" });
     expect(asked).toEqual([]);
   });
@@ -244,7 +247,7 @@ describe("a release archive", () => {
         response.write(archive.subarray(0, 50), () => response.destroy());
       },
     ],
-  ])("that %s is named with its reason, and the next source is taken", async (_, reason, listener) => {
+  ])("prints the reason and tries the next source if the archive %s", async (_, reason, listener) => {
     answer = listener;
     expect(await find({}, releases())).toMatchObject({ source: "go" });
     expect(lines[0]).toMatch(reason);
@@ -252,16 +255,16 @@ describe("a release archive", () => {
   });
 });
 
-describe("building", () => {
-  it("without Go or anything else names the cures, easiest first", async () => {
-    // A PATH with nothing on it, whatever this machine has installed.
+describe("findBinary with a Go build", () => {
+  it("lists the remedies, easiest first, if no source is available", async () => {
+    // The PATH is empty, whatever this machine has installed.
     await expect(find({ PATH: join(base, "bin") })).rejects.toMatchObject({
       code: "binary-missing",
       message: expect.stringMatching(/1\. install Consul.*CONSUL_BIN[^]*Go/),
     });
   });
 
-  it("fails with the compiler's words and leaves neither file nor lock", async () => {
+  it("fails with the compiler's message, and leaves neither a file nor a lock", async () => {
     program(
       "bin/go",
       "echo github.com/hashicorp/consul/agent >&2; echo 'agent.go:1: no space left on device' >&2; exit 2",
@@ -271,14 +274,14 @@ describe("building", () => {
     expect(cached()).toEqual([]);
   });
 
-  it("fails in one line, also if its module cannot be got", async () => {
+  it("fails with a single line if the module cannot be downloaded", async () => {
     mkdirSync(join(base, "root/testbed/consul/replaced"));
     program("bin/go", "echo 'go: downloading' >&2; echo 'go: no answer from the proxy' >&2; exit 1");
     await expect(find()).rejects.toMatchObject({ code: "binary-missing" });
     expect(lines).toEqual([expect.stringMatching(/^Building Consul.*: go: no answer from the proxy$/)]);
   });
 
-  it("happens once when two ask at the same time", async () => {
+  it("builds only once for two concurrent calls", async () => {
     go();
     const [first, second] = await Promise.all([find(), find()]);
     expect(first).toEqual(second);
@@ -297,7 +300,7 @@ describe("building", () => {
     expect(await find()).toMatchObject({ source: "go" });
   });
 
-  it("is from a copy of the module in which our files replace those that are not open-source", async () => {
+  it("builds from a copy of the module in which our files replace those that are not open-source", async () => {
     const pins = join(base, "root/testbed/consul");
     for (const [folder, text] of [
       [join(pins, "replaced"), "ours"],
@@ -308,7 +311,8 @@ describe("building", () => {
     }
     writeFileSync(join(base, "module/main.go"), "theirs");
     writeFileSync(join(pins, "go.sum"), "");
-    for (const path of ["module/helper/backoff.go", "module/helper"]) chmodSync(join(base, path), 0o555); // as Go leaves them
+    // Go makes downloaded modules read-only.
+    for (const path of ["module/helper/backoff.go", "module/helper"]) chmodSync(join(base, path), 0o555);
     program(
       "bin/go",
       `if [ "$1" = mod ]; then echo '{"Dir": "${base}/module"}'; exit; fi
@@ -326,11 +330,15 @@ describe("building", () => {
   });
 });
 
-it("the cache follows XDG_CACHE_HOME only if it is absolute", () => {
-  expect(cacheDirectory({ XDG_CACHE_HOME: "/x", HOME: "/home/a" })).toBe("/x/hypercore-ibrl/bin");
-  expect(cacheDirectory({ XDG_CACHE_HOME: "x", HOME: "/home/a" })).toBe("/home/a/.cache/hypercore-ibrl/bin");
+describe("cacheDirectory", () => {
+  it("follows XDG_CACHE_HOME only if it is absolute", () => {
+    expect(cacheDirectory({ XDG_CACHE_HOME: "/x", HOME: "/home/a" })).toBe("/x/hypercore-ibrl/bin");
+    expect(cacheDirectory({ XDG_CACHE_HOME: "x", HOME: "/home/a" })).toBe("/home/a/.cache/hypercore-ibrl/bin");
+  });
 });
 
-it.each(["consul", "nomad"] as const)("the project pins %s", (name) => {
-  expect(pinnedVersion(name, projectRoot())).toMatch(/^\d+\.\d+\.\d+$/);
+describe("pinnedVersion", () => {
+  it.each(["consul", "nomad"] as const)("reads the project's version of %s", (name) => {
+    expect(pinnedVersion(name, projectRoot())).toMatch(/^\d+\.\d+\.\d+$/);
+  });
 });

@@ -1,4 +1,4 @@
-/** Where the probes' ports are bound, and which address is published for them. */
+/** Tests where the probe ports are bound, and which address is published for them. */
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
 import {
   type AddressInputs,
@@ -11,50 +11,60 @@ import {
 const MEMBER = "10.99.0.5";
 const at = (host: string, port = 8862) => ({ host, port });
 
-describe("the host's addresses", () => {
+describe("hostAddresses", () => {
   test.each<[string, Partial<AddressInputs>, readonly string[], { listen: object; contact: string | undefined }]>([
-    ["no flags", {}, [MEMBER], { listen: at(MEMBER), contact: MEMBER }],
-    ["no flags, behind 1:1 NAT", {}, ["10.98.0.5"], { listen: at("0.0.0.0"), contact: MEMBER }],
-    ["the same with IPv6", { member: "fd00::5" }, ["fd01::5"], { listen: at("::"), contact: "fd00::5" }],
+    ["uses the agent's address without flags", {}, [MEMBER], { listen: at(MEMBER), contact: MEMBER }],
+    ["binds the wildcard behind 1:1 NAT", {}, ["10.98.0.5"], { listen: at("0.0.0.0"), contact: MEMBER }],
     [
-      "a wildcard is bound and not published",
+      "binds the IPv6 wildcard behind 1:1 NAT",
+      { member: "fd00::5" },
+      ["fd01::5"],
+      { listen: at("::"), contact: "fd00::5" },
+    ],
+    [
+      "binds a given wildcard, but does not publish it",
       { bind: at("0.0.0.0", 9000) },
       [MEMBER],
       { listen: at("0.0.0.0", 9000), contact: MEMBER },
     ],
     [
-      "a wildcard of the other family is the agent's",
+      "changes a wildcard to the family of the agent's address",
       { bind: at("::") },
       [MEMBER],
       { listen: at("0.0.0.0"), contact: MEMBER },
     ],
     [
-      "behind NAT, the bound address is not published",
+      "does not publish the bound address behind NAT",
       { bind: at("10.98.0.5") },
       ["10.98.0.5"],
       { listen: at("10.98.0.5"), contact: MEMBER },
     ],
     [
-      "with a second network, the bound address is the only one that answers",
+      "publishes the bound address on a host with two networks",
       { bind: at("172.16.0.5") },
       [MEMBER, "172.16.0.5"],
       { listen: at("172.16.0.5"), contact: "172.16.0.5" },
     ],
     [
-      "the address to advertise counts before all others",
+      "prefers the advertised address to all others",
       { bind: at("10.98.0.5"), advertise: "192.0.2.7" },
       ["10.98.0.5"],
       { listen: at("10.98.0.5"), contact: "192.0.2.7" },
     ],
     [
-      "a loopback address is not published to other hosts",
+      "does not publish a bound loopback address",
       { bind: at("127.0.0.1") },
       [MEMBER],
       { listen: at("127.0.0.1"), contact: undefined },
     ],
-    ["nor if it is advertised", { advertise: "127.0.0.1" }, [MEMBER], { listen: at(MEMBER), contact: undefined }],
     [
-      "in a cluster on loopback it is",
+      "does not publish an advertised loopback address",
+      { advertise: "127.0.0.1" },
+      [MEMBER],
+      { listen: at(MEMBER), contact: undefined },
+    ],
+    [
+      "publishes a loopback address in a cluster on loopback",
       { member: "127.0.0.3", bind: at("127.0.0.3", 9003) },
       ["127.0.0.3"],
       { listen: at("127.0.0.3", 9003), contact: "127.0.0.3" },
@@ -67,7 +77,7 @@ describe("the host's addresses", () => {
     });
   });
 
-  test("this host has its loopback addresses, and not one of a documentation network", () => {
+  test("@isOnThisHost accepts loopback addresses and rejects those of documentation networks", () => {
     expect(["127.0.0.1", "127.0.0.9", "::1", "0:0:0::1", "192.0.2.1", "2001:db8::1"].map(isOnThisHost)).toEqual([
       true,
       true,
@@ -79,51 +89,55 @@ describe("the host's addresses", () => {
   });
 });
 
-test("a problem of this host is logged when it begins, changes and ends, and is listed with its cure until then", () => {
-  const logged: [string, string][] = [];
-  const log = (level: string) => (_: object, text: string) => void logged.push([level, text]);
-  let nowMs = 5_000;
-  const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
-  const problems = new OwnProblems({ error: log("error"), info: log("info") }, clock);
-  problems.set("port", undefined);
-  problems.set("other-process", "");
-  nowMs = 8_000;
-  problems.set("other-process", "");
-  expect(problems.list()).toEqual([
-    {
-      source: "this-host",
-      reason: "refused",
-      detail: "This host is not in the cluster: another sidecar uses its key. Stop that one, then restart this one.",
-      sinceMs: 5_000,
-      forMs: 3_000,
-    },
-  ]);
-  problems.set("port", "first");
-  problems.set("port", "second");
-  problems.set("port", undefined);
-  expect(problems.list()).toHaveLength(1);
-  expect(logged.map(([level, text]) => `${level} ${text.slice(0, 30)}`)).toEqual([
-    "error This host is not in the cluste",
-    "error This host is not measured: fir",
-    "error This host is not measured: sec",
-    "info This host's problem is over",
-  ]);
+describe("OwnProblems", () => {
+  test("logs a problem when it begins, changes and ends, and lists it with its remedy while it lasts", () => {
+    const logged: [string, string][] = [];
+    const log = (level: string) => (_: object, text: string) => void logged.push([level, text]);
+    let nowMs = 5_000;
+    const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
+    const problems = new OwnProblems({ error: log("error"), info: log("info") }, clock);
+    problems.set("port", undefined);
+    problems.set("other-process", "");
+    nowMs = 8_000;
+    problems.set("other-process", "");
+    expect(problems.list()).toEqual([
+      {
+        source: "this-host",
+        reason: "refused",
+        detail: "This host is not in the cluster: another sidecar uses its key. Stop that one, then restart this one.",
+        sinceMs: 5_000,
+        forMs: 3_000,
+      },
+    ]);
+    problems.set("port", "first");
+    problems.set("port", "second");
+    problems.set("port", undefined);
+    expect(problems.list()).toHaveLength(1);
+    expect(logged.map(([level, text]) => `${level} ${text.slice(0, 30)}`)).toEqual([
+      "error This host is not in the cluste",
+      "error This host is not measured: fir",
+      "error This host is not measured: sec",
+      "info This host's problem is over",
+    ]);
+  });
 });
 
-test.each([
-  ["on loopback, behind NAT", { host: "127.0.0.1" }, ["127.0.0.1"], true],
-  ["at a wildcard", { host: "0.0.0.0" }, [], true],
-  ["at a socket", { host: "localhost", socketPath: "/run/consul.sock" }, [], true],
-  ["at a dummy interface, behind NAT", { host: "169.254.1.1" }, ["169.254.1.1"], true],
-  ["behind a proxy, with this host's address", { host: "10.99.0.9" }, [MEMBER], true],
-  ["on another host", { host: MEMBER }, ["10.99.0.6"], false],
-])("isAgentOnThisHost: an agent %s", async (_, http, here, expected) => {
-  const isHere = (address: string) => here.some((own) => own === address);
-  expect(await isAgentOnThisHost({ socketPath: null, ...http }, MEMBER, isHere)).toBe(expected);
-});
+describe("isAgentOnThisHost", () => {
+  test.each([
+    ["on loopback, behind NAT", { host: "127.0.0.1" }, ["127.0.0.1"], true],
+    ["at a wildcard", { host: "0.0.0.0" }, [], true],
+    ["at a socket", { host: "localhost", socketPath: "/run/consul.sock" }, [], true],
+    ["at a dummy interface, behind NAT", { host: "169.254.1.1" }, ["169.254.1.1"], true],
+    ["behind a proxy, with this host's address", { host: "10.99.0.9" }, [MEMBER], true],
+    ["on another host", { host: MEMBER }, ["10.99.0.6"], false],
+  ])("classifies an agent %s", async (_, http, here, expected) => {
+    const isHere = (address: string) => here.some((own) => own === address);
+    expect(await isAgentOnThisHost({ socketPath: null, ...http }, MEMBER, isHere)).toBe(expected);
+  });
 
-test("isAgentOnThisHost resolves a name", async () => {
-  expect(await isAgentOnThisHost({ host: "localhost", socketPath: null }, "192.0.2.1")).toBe(true);
+  test("resolves a host name", async () => {
+    expect(await isAgentOnThisHost({ host: "localhost", socketPath: null }, "192.0.2.1")).toBe(true);
+  });
 });
 
 describe("AddressWatch", () => {
@@ -146,7 +160,7 @@ describe("AddressWatch", () => {
   });
 
   test.each(["127.0.0.1", "192.0.2.1"])(
-    "reports nothing for %s, which the host has always or never",
+    "reports nothing for %s, which the host has either always or never",
     async (member) => {
       const problems = new OwnProblems();
       const watch = new AddressWatch(problems);

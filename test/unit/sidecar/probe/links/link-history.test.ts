@@ -1,4 +1,4 @@
-/** A day of links in memory and on disk. */
+/** Tests the day of link history, in memory and on disk. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -18,107 +18,113 @@ const AT_MS = Math.floor(NOW_MS / STEP_MS) * STEP_MS;
 const good: LinkMoment = { p50Us: 400, p95Us: 900, toLossRatio: 0, fromLossRatio: 0 };
 const near = (value: number) => expect.closeTo(value, -Math.log10(value * 0.1)) as number;
 
-test("each value is near what was measured, in both directions", () => {
-  const history = new LinkHistory();
-  history.add(AT_MS, [["node-1", "node-2", { p50Us: 12_000, p95Us: 45_000, toLossRatio: 0.12, fromLossRatio: 0 }]]);
-  expect(history.band("node-1", "node-2", AT_MS).at(-1)).toEqual({
-    p50Us: near(12_000),
-    p95Us: near(45_000),
-    toLossRatio: expect.closeTo(0.12, 2) as number,
-    fromLossRatio: 0,
+describe("LinkHistory", () => {
+  test("stores latency and loss approximately, and returns them for both directions", () => {
+    const history = new LinkHistory();
+    history.add(AT_MS, [["node-1", "node-2", { p50Us: 12_000, p95Us: 45_000, toLossRatio: 0.12, fromLossRatio: 0 }]]);
+    expect(history.band("node-1", "node-2", AT_MS).at(-1)).toEqual({
+      p50Us: near(12_000),
+      p95Us: near(45_000),
+      toLossRatio: expect.closeTo(0.12, 2) as number,
+      fromLossRatio: 0,
+    });
+    expect(history.band("node-2", "node-1", AT_MS).at(-1)).toMatchObject({
+      toLossRatio: 0,
+      fromLossRatio: expect.closeTo(0.12, 2) as number,
+    });
   });
-  expect(history.band("node-2", "node-1", AT_MS).at(-1)).toMatchObject({
-    toLossRatio: 0,
-    fromLossRatio: expect.closeTo(0.12, 2) as number,
+
+  test("distinguishes a step without replies from a step without a measurement", () => {
+    const history = new LinkHistory();
+    history.add(AT_MS, [["a", "b", good]]);
+    history.add(AT_MS + 2 * STEP_MS, [["a", "b", { toLossRatio: 1, fromLossRatio: 1 }]]);
+    const band = history.band("a", "b", AT_MS + 2 * STEP_MS);
+    expect(band).toHaveLength(STEPS);
+    expect(band.slice(-3)).toEqual([
+      expect.objectContaining({ toLossRatio: 0 }),
+      undefined,
+      { toLossRatio: 1, fromLossRatio: 1 },
+    ]);
   });
-});
 
-test("no answer is kept, and is not the same as nothing measured", () => {
-  const history = new LinkHistory();
-  history.add(AT_MS, [["a", "b", good]]);
-  history.add(AT_MS + 2 * STEP_MS, [["a", "b", { toLossRatio: 1, fromLossRatio: 1 }]]);
-  const band = history.band("a", "b", AT_MS + 2 * STEP_MS);
-  expect(band).toHaveLength(STEPS);
-  expect(band.slice(-3)).toEqual([
-    expect.objectContaining({ toLossRatio: 0 }),
-    undefined,
-    { toLossRatio: 1, fromLossRatio: 1 },
-  ]);
-});
-
-test("after a day a value is gone, and then the link", () => {
-  const history = new LinkHistory();
-  history.add(AT_MS, [["a", "b", good]]);
-  expect(history.band("a", "b", AT_MS + (STEPS - 1) * STEP_MS)[0]).toBeDefined();
-  expect(history.band("a", "b", AT_MS + STEPS * STEP_MS).every((moment) => moment === undefined)).toBe(true);
-  history.add(AT_MS + STEPS * STEP_MS, []);
-  expect(history.all().links.size).toBe(0);
-});
-
-test("usual is the median, from three values on", () => {
-  const history = new LinkHistory();
-  [400, 90_000, 420].forEach((p50Us, i) => {
-    expect(history.usualUs("a", "b")).toBeUndefined();
-    history.add(AT_MS + i * STEP_MS, [["a", "b", { ...good, p50Us }]]);
+  test("drops a value after a day, and then the empty link", () => {
+    const history = new LinkHistory();
+    history.add(AT_MS, [["a", "b", good]]);
+    expect(history.band("a", "b", AT_MS + (STEPS - 1) * STEP_MS)[0]).toBeDefined();
+    expect(history.band("a", "b", AT_MS + STEPS * STEP_MS).every((moment) => moment === undefined)).toBe(true);
+    history.add(AT_MS + STEPS * STEP_MS, []);
+    expect(history.all().links.size).toBe(0);
   });
-  expect(history.usualUs("b", "a")).toEqual(near(420));
-});
 
-test("no more links than stated: 8,000, about 9 MB", () => {
-  const history = new LinkHistory();
-  history.add(
-    AT_MS,
-    Array.from({ length: 9_000 }, (_, i) => ["a", `b${String(i)}`, good] as const),
-  );
-  expect(history.all().links.size).toBe(8_000);
-});
+  test("returns the median as the baseline once it has three values", () => {
+    const history = new LinkHistory();
+    [400, 90_000, 420].forEach((p50Us, i) => {
+      expect(history.usualUs("a", "b")).toBeUndefined();
+      history.add(AT_MS + i * STEP_MS, [["a", "b", { ...good, p50Us }]]);
+    });
+    expect(history.usualUs("b", "a")).toEqual(near(420));
+  });
 
-test("each five minutes: its own links, and on a placer those of all; a restart continues", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "history-"));
-  try {
-    const time = new VirtualTime(AT_MS);
-    const stop = new AbortController();
-    const errors: unknown[] = [];
-    const nodes = async () => [
-      linkedView(1, [halfAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
-      linkedView(2, [], { issuedAtMs: time.nowMs() }),
-    ];
-    const running = keepHistory(
-      {
-        history: new LinkHistory(readHistory(folder)),
-        clock: time,
-        own: () => ({ node: "node-3", halves: [halfAbout(1)] }),
-        nodes,
-        keep: (all) => writeHistory(folder, all),
-        onKept: (error) => errors.push(error),
-      },
-      stop.signal,
+  test("keeps at most 8,000 links", () => {
+    const history = new LinkHistory();
+    history.add(
+      AT_MS,
+      Array.from({ length: 9_000 }, (_, i) => ["a", `b${String(i)}`, good] as const),
     );
-    await time.pass(3 * STEP_MS);
-    const again = new LinkHistory(readHistory(folder));
-    for (const [a, b] of [
-      ["node-1", "node-2"],
-      ["node-3", "node-1"],
-    ] as const) {
-      expect(again.band(a, b, time.nowMs()).filter((moment) => moment !== undefined)).toHaveLength(3);
-    }
-    expect(errors).toStrictEqual([undefined, undefined, undefined]);
-    stop.abort();
-    await time.pass(STEP_MS);
-    await running;
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+    expect(history.all().links.size).toBe(8_000);
+  });
 });
 
-test("a file that is something else is an empty history", () => {
-  const folder = mkdtempSync(join(tmpdir(), "history-"));
-  try {
-    for (const content of ["", "[]", '{"v":1,"endStep":"x"}', '{"v":1,"endStep":1,"links":{"a b":"AA=="}}']) {
-      writeFileSync(join(folder, "link-history.json"), content, { mode: 0o600 });
-      expect(new LinkHistory(readHistory(folder)).all().links.size).toBe(0);
+describe("recordHistory", () => {
+  test("saves the node's own links and the cluster's every five minutes, so that a restart can continue", async () => {
+    const folder = mkdtempSync(join(tmpdir(), "history-"));
+    try {
+      const time = new VirtualTime(AT_MS);
+      const stop = new AbortController();
+      const errors: unknown[] = [];
+      const nodes = async () => [
+        linkedView(1, [halfAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
+        linkedView(2, [], { issuedAtMs: time.nowMs() }),
+      ];
+      const running = keepHistory(
+        {
+          history: new LinkHistory(readHistory(folder)),
+          clock: time,
+          own: () => ({ node: "node-3", halves: [halfAbout(1)] }),
+          nodes,
+          keep: (all) => writeHistory(folder, all),
+          onKept: (error) => errors.push(error),
+        },
+        stop.signal,
+      );
+      await time.pass(3 * STEP_MS);
+      const again = new LinkHistory(readHistory(folder));
+      for (const [a, b] of [
+        ["node-1", "node-2"],
+        ["node-3", "node-1"],
+      ] as const) {
+        expect(again.band(a, b, time.nowMs()).filter((moment) => moment !== undefined)).toHaveLength(3);
+      }
+      expect(errors).toStrictEqual([undefined, undefined, undefined]);
+      stop.abort();
+      await time.pass(STEP_MS);
+      await running;
+    } finally {
+      rmSync(folder, { recursive: true });
     }
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+  });
+});
+
+describe("readHistory", () => {
+  test("returns an empty history for a malformed file", () => {
+    const folder = mkdtempSync(join(tmpdir(), "history-"));
+    try {
+      for (const content of ["", "[]", '{"v":1,"endStep":"x"}', '{"v":1,"endStep":1,"links":{"a b":"AA=="}}']) {
+        writeFileSync(join(folder, "link-history.json"), content, { mode: 0o600 });
+        expect(new LinkHistory(readHistory(folder)).all().links.size).toBe(0);
+      }
+    } finally {
+      rmSync(folder, { recursive: true });
+    }
+  });
 });

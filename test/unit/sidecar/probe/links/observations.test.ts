@@ -1,4 +1,4 @@
-/** Whom a node observes, one after the other, and who observes whom at all. */
+/** Tests the rotation in which a node observes others, and which nodes observe which. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,92 +10,99 @@ import { NOW_MS } from "../../../../harness/records.js";
 const names = Array.from({ length: 14 }, (_, i) => `node-${String.fromCharCode(97 + i)}`);
 const others = names.filter((name) => name !== "node-e");
 
-test("all are observed in turn, from the node's own place in the alphabet on; one that is new comes first", () => {
-  const observations = new Observations();
-  const choose = (slot: number, of = others) =>
-    observations
-      .choose("node-e", slot, of)
-      .map((name) => name.slice(-1))
-      .join("");
-  expect([1, 1, 2, 3].map((slot) => choose(slot))).toEqual(["fghi", "fghi", "jklm", "nabc"]);
-  expect(choose(4, [...others, "node-x"])).toBe("xdfg");
-  expect(choose(5)).toBe("hijk");
+describe("Observations", () => {
+  test("rotates through all peers from the node's own name on, and takes a new peer first", () => {
+    const observations = new Observations();
+    const choose = (slot: number, of = others) =>
+      observations
+        .choose("node-e", slot, of)
+        .map((name) => name.slice(-1))
+        .join("");
+    expect([1, 1, 2, 3].map((slot) => choose(slot))).toEqual(["fghi", "fghi", "jklm", "nabc"]);
+    expect(choose(4, [...others, "node-x"])).toBe("xdfg");
+    expect(choose(5)).toBe("hijk");
+  });
+
+  test("keeps each peer's last score for an hour and across a restart, and omits linked peers", () => {
+    const observations = new Observations();
+    const [a = "", b = "", c = ""] = others;
+    for (const [peer, score] of [
+      [c, 3],
+      [a, 1],
+      [b, 2],
+      [a, 4],
+    ] as const)
+      observations.record(peer, 1, score);
+    expect(observations.list(new Set([b]))).toEqual([
+      { peer: a, scorePpm: 4 },
+      { peer: c, scorePpm: 3 },
+    ]);
+    observations.record(b, 2, 5);
+    // A score from a new link does not replace an earlier one. Without an earlier one, it counts after a restart.
+    for (const peer of [b, others[3] ?? ""]) observations.record(peer, 1, 6, true);
+    expect(observations.list(new Set()).map(({ scorePpm }) => scorePpm)).toEqual([4, 5, 3]);
+    const restarted = new Observations(observations.all());
+    expect(restarted.list(new Set()).map(({ scorePpm }) => scorePpm)).toEqual([4, 5, 3, 6]);
+    restarted.choose("node-e", 61, []);
+    expect(restarted.list(new Set())).toHaveLength(4);
+    restarted.choose("node-e", 62, []);
+    expect(restarted.list(new Set())).toEqual([{ peer: b, scorePpm: 5 }]);
+  });
 });
 
-test("of each the last observation is kept for an hour, also over a restart; what has a link is left out", () => {
-  const observations = new Observations();
-  const [a = "", b = "", c = ""] = others;
-  for (const [peer, score] of [
-    [c, 3],
-    [a, 1],
-    [b, 2],
-    [a, 4],
-  ] as const)
-    observations.record(peer, 1, score);
-  expect(observations.list(new Set([b]))).toEqual([
-    { peer: a, scorePpm: 4 },
-    { peer: c, scorePpm: 3 },
-  ]);
-  observations.record(b, 2, 5);
-  // A link that has just begun is no better than what was observed before. If there is nothing, it counts after a
-  // restart.
-  for (const peer of [b, others[3] ?? ""]) observations.record(peer, 1, 6, true);
-  expect(observations.list(new Set()).map(({ scorePpm }) => scorePpm)).toEqual([4, 5, 3]);
-  const restarted = new Observations(observations.all());
-  expect(restarted.list(new Set()).map(({ scorePpm }) => scorePpm)).toEqual([4, 5, 3, 6]);
-  restarted.choose("node-e", 61, []);
-  expect(restarted.list(new Set())).toHaveLength(4);
-  restarted.choose("node-e", 62, []);
-  expect(restarted.list(new Set())).toEqual([{ peer: b, scorePpm: 5 }]);
-});
-
-test("observations are kept on the disk; what is not one is left out, and a broken file is an empty one", () => {
-  const folder = mkdtempSync(join(tmpdir(), "observations-"));
-  const write = (content: string) => writeFileSync(join(folder, "observations.json"), content, { mode: 0o600 });
-  const kept = [{ peer: "node-a", scorePpm: 990_000, atMs: NOW_MS }];
-  try {
-    expect(readObservations(folder).observations).toEqual([]);
-    writeObservations(folder, { observations: kept, faults: [] });
-    expect(readObservations(folder).observations).toEqual(kept);
-    write(
-      JSON.stringify({
-        v: 1,
-        observations: [
-          ...kept,
-          null,
-          { ...kept[0], scorePpm: 1_000_001 },
-          { ...kept[0], peer: "no name" },
-          { ...kept[0], atMs: "now" },
-        ],
-      }),
-    );
-    expect(readObservations(folder).observations).toEqual(kept);
-    for (const broken of ["", "{", "null", '{"v":2,"observations":[]}']) {
-      write(broken);
+describe("readObservations", () => {
+  test("reads what was written, skips invalid entries, and treats a broken file as empty", () => {
+    const folder = mkdtempSync(join(tmpdir(), "observations-"));
+    const write = (content: string) => writeFileSync(join(folder, "observations.json"), content, { mode: 0o600 });
+    const kept = [{ peer: "node-a", scorePpm: 990_000, atMs: NOW_MS }];
+    try {
       expect(readObservations(folder).observations).toEqual([]);
+      writeObservations(folder, { observations: kept, faults: [] });
+      expect(readObservations(folder).observations).toEqual(kept);
+      write(
+        JSON.stringify({
+          v: 1,
+          observations: [
+            ...kept,
+            null,
+            { ...kept[0], scorePpm: 1_000_001 },
+            { ...kept[0], peer: "no name" },
+            { ...kept[0], atMs: "now" },
+          ],
+        }),
+      );
+      expect(readObservations(folder).observations).toEqual(kept);
+      for (const broken of ["", "{", "null", '{"v":2,"observations":[]}']) {
+        write(broken);
+        expect(readObservations(folder).observations).toEqual([]);
+      }
+    } finally {
+      rmSync(folder, { recursive: true });
     }
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+  });
 });
 
-test("in a small cluster everyone observes everyone; in a large one only who is drawn, and nobody without a draw", () => {
-  expect(isDrawn("node-a", "node-b", undefined, OBSERVERS + 1)).toBe(true);
-  expect(isDrawn("node-a", "node-b", undefined, OBSERVERS + 2)).toBe(false);
-  const drawn = Array.from({ length: 4_999 }, (_, i) => `node-${String(i)}`).filter((name) =>
-    isDrawn(name, "node-b", "0011223344556677", 5_000),
-  );
-  expect(drawn.length).toBeGreaterThan(70);
-  expect(drawn.length).toBeLessThan(130);
+describe("isDrawn", () => {
+  test("selects every observer in a small cluster, and about 100 by the node's seed in a large one", () => {
+    expect(isDrawn("node-a", "node-b", undefined, OBSERVERS + 1)).toBe(true);
+    expect(isDrawn("node-a", "node-b", undefined, OBSERVERS + 2)).toBe(false);
+    const drawn = Array.from({ length: 4_999 }, (_, i) => `node-${String(i)}`).filter((name) =>
+      isDrawn(name, "node-b", "0011223344556677", 5_000),
+    );
+    expect(drawn.length).toBeGreaterThan(70);
+    expect(drawn.length).toBeLessThan(130);
+  });
 });
 
-test("a node's number lasts a day, the next is there two hours before; a restart changes nothing, another secret all", () => {
-  const secret = Buffer.alloc(32, 7);
-  const hours = Array.from({ length: 72 }, (_, hour) => ownDraws(secret, NOW_MS + hour * 3_600_000));
-  expect(new Set(hours.flat()).size).toBe(4);
-  expect(hours.filter((draws) => draws.length === 2)).toHaveLength(6);
-  for (const [hour, draws] of hours.entries())
-    if (hour > 0) expect([hours[hour - 1]?.[0], hours[hour - 1]?.[1]]).toContain(draws[0]);
-  expect(ownDraws(Buffer.alloc(32, 7), NOW_MS)).toEqual(hours[0]);
-  expect(ownDraws(Buffer.alloc(32, 8), NOW_MS)).not.toEqual(hours[0]);
+describe("ownDraws", () => {
+  test("derives one seed per day from the secret, and announces the next two hours early", () => {
+    const secret = Buffer.alloc(32, 7);
+    const hours = Array.from({ length: 72 }, (_, hour) => ownDraws(secret, NOW_MS + hour * 3_600_000));
+    expect(new Set(hours.flat()).size).toBe(4);
+    expect(hours.filter((draws) => draws.length === 2)).toHaveLength(6);
+    for (const [hour, draws] of hours.entries())
+      if (hour > 0) expect([hours[hour - 1]?.[0], hours[hour - 1]?.[1]]).toContain(draws[0]);
+    expect(ownDraws(Buffer.alloc(32, 7), NOW_MS)).toEqual(hours[0]);
+    expect(ownDraws(Buffer.alloc(32, 8), NOW_MS)).not.toEqual(hours[0]);
+  });
 });

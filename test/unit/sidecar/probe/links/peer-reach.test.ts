@@ -13,10 +13,12 @@ const target = (id: string, octet: number): ProbeTarget => ({
   reflector: "stateful",
 });
 
-/** A real sender and a real reflector; who is in `dead` does not answer. `restart`: the reflector begins anew. */
+/**
+ * Connects a real sender to a real reflector. Addresses in `dead` do not reply, and `restart` replaces the reflector.
+ */
 function probing(targets: readonly ProbeTarget[], dead = new Set<string>()) {
   const clock = new ManualProbeClock();
-  const book = new ReachHistory();
+  const history = new ReachHistory();
   let reflector: Reflector;
   const restart = (): void => {
     reflector = new Reflector(DEFAULT_PROBE_SETTINGS.reflector, clock);
@@ -33,77 +35,79 @@ function probing(targets: readonly ProbeTarget[], dead = new Set<string>()) {
       if (answer.ok) clock.after(2, () => sender.receive(answer.reply, to, clock.monotonicNs()));
       return true;
     },
-    onSample: ({ id }, sample) => book.add([{ id, sample }]),
+    onSample: ({ id }, sample) => history.add([{ id, sample }]),
   });
   sender.setTargets(targets);
   sender.start();
   const nowMs = (): number => Number(clock.unixNsAt(clock.monotonicNs()) / 1_000_000n);
-  return { clock, book, nowMs, restart };
+  return { clock, history, nowMs, restart };
 }
 
-test("a peer that stopped answering is silent within a few probes, since the first of them, and answers again at once", () => {
-  const dead = new Set<string>();
-  const { clock, book, nowMs } = probing([target("a", 1), target("b", 2)], dead);
-  clock.advance(10_000);
-  expect([...book.list().values()]).toEqual([
-    { answeredAtMs: expect.any(Number) },
-    { answeredAtMs: expect.any(Number) },
-  ]);
-  const diedMs = nowMs();
-  dead.add("192.0.2.2");
-  clock.advance(7_000);
-  const silent = book.list().get("b");
-  expect((silent?.silentSinceMs ?? 0) - diedMs).toBeGreaterThanOrEqual(0);
-  expect((silent?.silentSinceMs ?? Infinity) - diedMs).toBeLessThanOrEqual(1_000);
-  expect(silent?.answeredAtMs).toBeLessThan(diedMs);
-  expect(book.list().get("a")).toEqual({ answeredAtMs: expect.any(Number) });
-  clock.advance(60_000);
-  expect(book.list().get("b")).toEqual(silent); // since the same moment, however long
-  dead.clear();
-  clock.advance(3_000);
-  expect(book.list().get("b")).toEqual({ answeredAtMs: expect.any(Number) });
-});
-
-test("an answer that comes again is no sign of life", () => {
-  const dead = new Set<string>();
-  const { clock, book, nowMs } = probing([target("a", 1)], dead);
-  clock.advance(5_000);
-  dead.add("192.0.2.1");
-  for (let i = 0; i < 10; i++) {
-    clock.advance(1_000);
-    book.add([{ id: "a", sample: { outcome: "duplicate", sentAtMs: nowMs() } as ProbeSample }]);
-  }
-  expect(book.list().get("a")).toMatchObject({ silentSinceMs: expect.any(Number) });
-});
-
-test("a peer that never answered is silent without a last answer; one that is not probed any more is forgotten", () => {
-  const { clock, book } = probing([target("a", 1), target("b", 2)], new Set(["192.0.2.1"]));
-  clock.advance(1_500);
-  expect(book.list().get("a")).toEqual({}); // one lost probe says nothing yet
-  clock.advance(8_000);
-  expect(book.list().get("a")).toEqual({ silentSinceMs: expect.any(Number) });
-  book.keep(new Set(["b"]));
-  expect([...book.list().keys()]).toEqual(["b"]);
-});
-
-test("probes that were lost while a peer's sidecar started again are no loss, and those that the network lost are", () => {
-  const dead = new Set<string>();
-  const { clock, book, restart } = probing([target("a", 1)], dead);
-  const lost = () => book.probes("a").filter(({ outcome }) => outcome === "lost").length;
-  const silence = (forMs: number): void => {
-    dead.add("192.0.2.1");
-    clock.advance(forMs);
-    dead.clear();
-  };
-  clock.advance(10_000);
-  for (const forMs of [3_000, 5_000]) {
-    silence(forMs);
-    expect(lost()).toBeGreaterThan(1);
-    restart();
+describe("ReachHistory", () => {
+  test("marks a peer unresponsive from its first lost probe on, and clears that when it replies", () => {
+    const dead = new Set<string>();
+    const { clock, history, nowMs } = probing([target("a", 1), target("b", 2)], dead);
     clock.advance(10_000);
-    expect(lost()).toBe(0);
-  }
-  silence(4_000);
-  clock.advance(10_000);
-  expect(lost()).toBeGreaterThan(2);
+    expect([...history.list().values()]).toEqual([
+      { answeredAtMs: expect.any(Number) },
+      { answeredAtMs: expect.any(Number) },
+    ]);
+    const diedMs = nowMs();
+    dead.add("192.0.2.2");
+    clock.advance(7_000);
+    const silent = history.list().get("b");
+    expect((silent?.silentSinceMs ?? 0) - diedMs).toBeGreaterThanOrEqual(0);
+    expect((silent?.silentSinceMs ?? Infinity) - diedMs).toBeLessThanOrEqual(1_000);
+    expect(silent?.answeredAtMs).toBeLessThan(diedMs);
+    expect(history.list().get("a")).toEqual({ answeredAtMs: expect.any(Number) });
+    clock.advance(60_000);
+    expect(history.list().get("b")).toEqual(silent); // The start time stays the same, however long the outage lasts.
+    dead.clear();
+    clock.advance(3_000);
+    expect(history.list().get("b")).toEqual({ answeredAtMs: expect.any(Number) });
+  });
+
+  test("does not take a duplicate reply as a sign of life", () => {
+    const dead = new Set<string>();
+    const { clock, history, nowMs } = probing([target("a", 1)], dead);
+    clock.advance(5_000);
+    dead.add("192.0.2.1");
+    for (let i = 0; i < 10; i++) {
+      clock.advance(1_000);
+      history.add([{ id: "a", sample: { outcome: "duplicate", sentAtMs: nowMs() } as ProbeSample }]);
+    }
+    expect(history.list().get("a")).toMatchObject({ silentSinceMs: expect.any(Number) });
+  });
+
+  test("marks a peer that never replied as unresponsive, and forgets a peer that is not probed", () => {
+    const { clock, history } = probing([target("a", 1), target("b", 2)], new Set(["192.0.2.1"]));
+    clock.advance(1_500);
+    expect(history.list().get("a")).toEqual({}); // One lost probe is not enough.
+    clock.advance(8_000);
+    expect(history.list().get("a")).toEqual({ silentSinceMs: expect.any(Number) });
+    history.keep(new Set(["b"]));
+    expect([...history.list().keys()]).toEqual(["b"]);
+  });
+
+  test("drops the probes lost during a peer's restart, and keeps those that the network lost", () => {
+    const dead = new Set<string>();
+    const { clock, history, restart } = probing([target("a", 1)], dead);
+    const lost = () => history.probes("a").filter(({ outcome }) => outcome === "lost").length;
+    const silence = (forMs: number): void => {
+      dead.add("192.0.2.1");
+      clock.advance(forMs);
+      dead.clear();
+    };
+    clock.advance(10_000);
+    for (const forMs of [3_000, 5_000]) {
+      silence(forMs);
+      expect(lost()).toBeGreaterThan(1);
+      restart();
+      clock.advance(10_000);
+      expect(lost()).toBe(0);
+    }
+    silence(4_000);
+    clock.advance(10_000);
+    expect(lost()).toBeGreaterThan(2);
+  });
 });

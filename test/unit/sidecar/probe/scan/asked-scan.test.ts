@@ -1,4 +1,6 @@
-/** `hypercore probe --scan` from the tests to the checklist, on a modelled link in virtual time. */
+/**
+ * Tests `hypercore probe --scan` from the measurements to the printed checklist, on a modelled link in virtual time.
+ */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
@@ -36,9 +38,9 @@ interface Link {
   tcp?: Handshake;
   mtu?: number;
   hasGossip?: boolean;
-  /** A bandwidth test fills the link. */
+  /** Whether a bandwidth test saturates the link. */
   isPaused?: boolean;
-  /** So many other links of the host send rounds all the time. */
+  /** How many other links of the node send rounds continuously. */
   bursts?: number;
 }
 
@@ -98,53 +100,70 @@ async function scan({
 const above = (limit: number) => (probe: Required<ScanProbe>) => probe.bytes > limit;
 const SILENT = "FAIL -- -- -- --";
 
-// The marks are those of reply, loss, new flows, paths, large packets and TCP.
-test.each<[string, Link, string, string]>([
-  ["a good link", {}, "ok ok ok ok ok ok", "0 of 990 probes lost"],
-  ["0.2 % loss", { drops: (_, random) => random() < 0.002 }, "ok ok ok ok ok ok", "All 6 tests"],
-  ["5 % loss", { drops: (_, random) => random() < 0.05 }, "ok FAIL ok ok ok ok", "path between this host and web-17"],
-  ["an MTU of 1400", { drops: above(1_400) }, "ok ok ok ok FAIL ok", "lower the hosts' MTU to 1400."],
-  ["jumbo frames behind an MTU of 576", { drops: above(576), mtu: 9_000 }, "ok ok ok ok FAIL ok", "above 576 bytes"],
-  ["one dead path of four", { drops: ({ flow }) => flow % 4 === 0 }, "ok FAIL ok FAIL ok ok", "27 % of the flows fail"],
-  [
-    "a dead path, while eight links burst",
-    { drops: ({ flow }) => flow % 8 === 1, bursts: 8 },
-    "ok FAIL ok FAIL ok ok",
-    "bond",
-  ],
-  [
-    "a dead steady flow and no TCP",
-    { drops: ({ flow }) => flow === 0, tcp: "blocked" },
-    "ok FAIL ok FAIL ok FAIL",
-    "8301",
-  ],
-  ["no new flows", { drops: ({ flow }) => flow > 0, tcp: "blocked" }, "ok -- FAIL -- ok FAIL", "nf_conntrack_max"],
-  ["blocked TCP", { tcp: "blocked" }, "ok ok ok ok ok FAIL", "firewall rules"],
-  ["a stopped agent", { tcp: "refused" }, "ok ok ok ok ok FAIL", "Consul agent of web-17"],
-  ["an unknown gossip port", { hasGossip: false }, "ok ok ok ok ok --", "No test failed, but 1 of 6 could not run."],
-  ["a blocked probe port", { drops: () => true }, `${SILENT} ok`, "--probe-source-ports"],
-  ["a cut link", { drops: () => true, tcp: "blocked" }, `${SILENT} FAIL`, "Check that web-17 is up"],
-  ["a cut link, while eight links burst", { drops: () => true, tcp: "blocked", bursts: 8 }, `${SILENT} FAIL`, "is up"],
-  ["a bandwidth test", { isPaused: true }, "-- -- -- -- -- ok", "Try again."],
-])("scanNow and its checklist: %s", async (_, link, marks, words) => {
-  const { document, text } = await scan(link);
-  const found = text.split("\n", 6).map((line) => line.trim().split(" ")[0]);
-  expect(found.join(" ")).toBe(marks);
-  expect(text).toContain(words);
-  expect(document.result).toBe(marks.includes("FAIL") ? "failed" : marks.includes("--") ? "incomplete" : "passed");
+describe("scanNow", () => {
+  // The marks are those of reply, loss, new flows, paths, large packets and TCP.
+  test.each<[string, Link, string, string]>([
+    ["a good link", {}, "ok ok ok ok ok ok", "0 of 990 probes lost"],
+    ["0.2 % loss", { drops: (_, random) => random() < 0.002 }, "ok ok ok ok ok ok", "All 6 tests"],
+    ["5 % loss", { drops: (_, random) => random() < 0.05 }, "ok FAIL ok ok ok ok", "path between this host and web-17"],
+    ["an MTU of 1400", { drops: above(1_400) }, "ok ok ok ok FAIL ok", "lower the hosts' MTU to 1400."],
+    ["jumbo frames behind an MTU of 576", { drops: above(576), mtu: 9_000 }, "ok ok ok ok FAIL ok", "above 576 bytes"],
+    [
+      "one dead path of four",
+      { drops: ({ flow }) => flow % 4 === 0 },
+      "ok FAIL ok FAIL ok ok",
+      "27 % of the flows fail",
+    ],
+    [
+      "a dead path, while eight links burst",
+      { drops: ({ flow }) => flow % 8 === 1, bursts: 8 },
+      "ok FAIL ok FAIL ok ok",
+      "bond",
+    ],
+    [
+      "a dead steady flow and no TCP",
+      { drops: ({ flow }) => flow === 0, tcp: "blocked" },
+      "ok FAIL ok FAIL ok FAIL",
+      "8301",
+    ],
+    ["no new flows", { drops: ({ flow }) => flow > 0, tcp: "blocked" }, "ok -- FAIL -- ok FAIL", "nf_conntrack_max"],
+    ["blocked TCP", { tcp: "blocked" }, "ok ok ok ok ok FAIL", "firewall rules"],
+    ["a stopped agent", { tcp: "refused" }, "ok ok ok ok ok FAIL", "Consul agent of web-17"],
+    ["an unknown gossip port", { hasGossip: false }, "ok ok ok ok ok --", "No test failed, but 1 of 6 could not run."],
+    ["a blocked probe port", { drops: () => true }, `${SILENT} ok`, "--probe-source-ports"],
+    ["a cut link", { drops: () => true, tcp: "blocked" }, `${SILENT} FAIL`, "Check that web-17 is up"],
+    [
+      "a cut link, while eight links burst",
+      { drops: () => true, tcp: "blocked", bursts: 8 },
+      `${SILENT} FAIL`,
+      "is up",
+    ],
+    ["a bandwidth test", { isPaused: true }, "-- -- -- -- -- ok", "Try again."],
+  ])("yields the right checklist for %s", async (_, link, marks, words) => {
+    const { document, text } = await scan(link);
+    const found = text.split("\n", 6).map((line) => line.trim().split(" ")[0]);
+    expect(found.join(" ")).toBe(marks);
+    expect(text).toContain(words);
+    expect(document.result).toBe(marks.includes("FAIL") ? "failed" : marks.includes("--") ? "incomplete" : "passed");
+  });
+
+  test("blames neither the MTU nor a firewall on a link that loses most packets", async () => {
+    const { document } = await scan({
+      drops: (probe, random) => probe.bytes > 1_400 || random() < 0.7,
+      tcp: "blocked",
+    });
+    expect(document.checks.filter(({ status }) => status === "failed").map(({ test }) => test)).toEqual(["loss"]);
+  });
 });
 
-test("scanNow blames neither the MTU nor a firewall on a link that loses most packets", async () => {
-  const { document } = await scan({ drops: (probe, random) => probe.bytes > 1_400 || random() < 0.7, tcp: "blocked" });
-  expect(document.checks.filter(({ status }) => status === "failed").map(({ test }) => test)).toEqual(["loss"]);
-});
-
-test.each([
-  ["unimplemented", `The sidecar at ${AT} cannot scan: it is of release 0.2 or older.`],
-  ["scans-off", `The sidecar at ${AT} runs with --probe-scans off.`],
-  ["peer-takes-no-scans", "web-17 takes no scans"],
-  ["no-sidecar", "No sidecar runs on web-17."],
-  ["unknown-host", "web-17 is not a host of this cluster."],
-])("scanRefusal explains %s", (refusal, words) => {
-  expect(scanRefusal("web-17", { at: AT, refusal, ...HOST })).toContain(words);
+describe("scanRefusal", () => {
+  test.each([
+    ["unimplemented", `The sidecar at ${AT} cannot scan: it is of release 0.2 or older.`],
+    ["scans-off", `The sidecar at ${AT} runs with --probe-scans off.`],
+    ["peer-takes-no-scans", "web-17 takes no scans"],
+    ["no-sidecar", "No sidecar runs on web-17."],
+    ["unknown-host", "web-17 is not a host of this cluster."],
+  ])("explains %s", (refusal, words) => {
+    expect(scanRefusal("web-17", { at: AT, refusal, ...HOST })).toContain(words);
+  });
 });

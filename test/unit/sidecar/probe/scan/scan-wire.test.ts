@@ -1,4 +1,6 @@
-/** The wire part of scans: their packets, the reflector's path for them, and StampNetwork on real loopback sockets. */
+/**
+ * Tests scans on the wire: their packets, the reflector's handling of them, and StampNetwork on real loopback sockets.
+ */
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import fc from "fast-check";
@@ -38,9 +40,9 @@ import { ManualProbeClock } from "../../../../harness/probe-clock.js";
 const LOOPBACK = "127.0.0.1";
 const KEY = Buffer.alloc(32, 7);
 const SOURCE = { ipv4: LOOPBACK };
-/** For an exchange in which every probe gets a reply, so that a busy machine loses none. */
-const PATIENT_MS = 20_000;
-/** For an exchange that waits for its timeout. */
+/** Exchanges in which every probe gets a reply use this long timeout, so that a busy machine loses none. */
+const LONG_TIMEOUT_MS = 20_000;
+/** Exchanges that are expected to time out use this short timeout. */
 const TIMEOUT_MS = 500;
 
 const cleanups: (() => unknown)[] = [];
@@ -75,7 +77,7 @@ async function loopbackLink() {
     },
   });
   const ending = childController(undefined);
-  const settings = { source: SOURCE, timeoutMs: PATIENT_MS };
+  const settings = { source: SOURCE, timeoutMs: LONG_TIMEOUT_MS };
   const network: StampNetwork = new StampNetwork({
     settings,
     clock: systemClock,
@@ -89,7 +91,7 @@ async function loopbackLink() {
     () => steady.close(),
   );
   const target: ScanTarget = { id: "peer", ...listener.endpoint, key: KEY, mtu: 1_500, isFailed: false };
-  const exchange = (probes: ScanProbe[], timeoutMs = PATIENT_MS, askRounds = 0) => {
+  const exchange = (probes: ScanProbe[], timeoutMs = LONG_TIMEOUT_MS, askRounds = 0) => {
     settings.timeoutMs = timeoutMs;
     return network.withFlows(target, () => network.exchange(target, probes, askRounds).replies);
   };
@@ -97,8 +99,8 @@ async function loopbackLink() {
   return { clock, reflector, asked, arrived, wire, network, steady, target, exchange, reflect };
 }
 
-describe("scan packets", () => {
-  test("a sequence number carries the probe's number and the asked rounds in 32 bits", () => {
+describe("scan-packet", () => {
+  test("encodes the probe's number and the requested rounds in a 32-bit sequence number", () => {
     fc.assert(
       fc.property(fc.nat(SCAN_NUMBER_MODULUS - 1), fc.nat(MAX_ASKED_ROUNDS), (number, rounds) => {
         const decoded = decodeSenderPacket(probeOf(scanSequence(number, rounds)), KEY);
@@ -110,7 +112,7 @@ describe("scan packets", () => {
     expect(scanSequence(SCAN_NUMBER_MODULUS - 1, MAX_ASKED_ROUNDS)).toBe(2 ** 32 - 1);
   });
 
-  test("a reply's count of drops wraps, and keeps the mark that a session's reply lacks", () => {
+  test("wraps a reply's drop count, and keeps the bit that marks a scan reply", () => {
     expect([0, 5, 2 ** 31 - 1, 2 ** 31 + 3].map((count) => dropCountOf(replySequence(count)))).toEqual([
       0,
       5,
@@ -120,7 +122,7 @@ describe("scan packets", () => {
     expect([0, 2 ** 31 - 1].map(dropCountOf)).toEqual([undefined, undefined]);
   });
 
-  test("only a whole packet without a session identifier is of a scan, and only it can be a jumbo frame", () => {
+  test("takes only a complete packet with session identifier 0 as a scan probe, and allows only those to be jumbo frames", () => {
     const packets = [probeOf(1), probeOf(1, 1), probeOf(1, 256), probeOf(1).subarray(0, 111)];
     expect(packets.map(isScanPacket)).toEqual([true, false, false, false]);
     expect([probeOf(1, 0, 65_000).length, probeOf(1, 1, 65_000).length]).toEqual([MAX_SCAN_MTU, 1_472]);
@@ -131,12 +133,12 @@ describe("scan packets", () => {
   });
 });
 
-describe("Reflector with the probes of a scan", () => {
-  test("they make no session, and change neither the counts nor the exchanges of one", async () => {
+describe("Reflector with scan probes", () => {
+  test("creates no session for them, and leaves an existing session unchanged", async () => {
     const { reflector, exchange, reflect } = await loopbackLink();
     await exchange(flows(33));
     expect([reflector.sessionCount, reflector.incoming(), reflector.receiving()]).toEqual([0, [], []]);
-    // With the clock stopped, these leave one of the 40 replies that a peer can get at once.
+    // With the clock stopped, these probes leave one of the 40 replies in the peer's token bucket.
     for (let sequence = 0; sequence < 39; sequence += 1) reflect(probeOf(sequence, 9));
     const before = structuredClone(reflector.incoming());
     expect(before).toMatchObject([{ answered: 39, exchanges: { session: 9 } }]);
@@ -146,9 +148,9 @@ describe("Reflector with the probes of a scan", () => {
     expect(next.ok && decodeReflectorPacket(next.reply, KEY)).toMatchObject({ packet: { sequence: 39 } });
   });
 
-  test("a replay gets no reply and asks for no scan, also after its slot was used again", async () => {
+  test("drops a replay and starts no scan for it, even after its replay slot was reused", async () => {
     const { arrived, asked, exchange, reflect } = await loopbackLink();
-    await exchange(flows(1), PATIENT_MS, 5);
+    await exchange(flows(1), LONG_TIMEOUT_MS, 5);
     const first = arrived[0]!.bytes;
     expect(reflect(first)).toEqual({ ok: false, reason: "replay" });
     expect(reflect(probeOf(1 + 256, 0, 0, 2n ** 64n - 1n)).ok).toBe(true);
@@ -156,14 +158,14 @@ describe("Reflector with the probes of a scan", () => {
     expect(asked).toEqual([["sender", 5]]);
   });
 
-  test("a probe whose asked rounds were changed on the way is dropped", async () => {
+  test("drops a probe whose requested rounds were altered in transit", async () => {
     const { asked, reflect } = await loopbackLink();
     const forged = probeOf(1);
     forged.writeUInt32BE(scanSequence(1, 100));
     expect([reflect(forged), asked]).toEqual([{ ok: false, reason: "bad-hmac" }, []]);
   });
 
-  test("probes that it drops for their rate are told to the sender, and are not counted as lost", async () => {
+  test("reports its rate-limit drops to the sender, which does not count them as lost", async () => {
     const { clock, reflector, exchange } = await loopbackLink();
     for (let round = 0; round < 10; round += 1) expect(await exchange(flows(25))).not.toContain(false);
     const overRate = exchange(flows(10), 2 * TIMEOUT_MS);
@@ -181,14 +183,14 @@ describe("Reflector with the probes of a scan", () => {
 });
 
 describe("StampNetwork", () => {
-  test("each flow has a source port of its own, and the first one is the steady socket's", async () => {
+  test("uses a separate source port for each flow, and the steady socket for flow 0", async () => {
     const { arrived, steady, exchange } = await loopbackLink();
     expect(await exchange(flows(33))).toEqual(Array(33).fill(true));
     const ports = arrived.map(({ from }) => from.port);
     expect([new Set(ports).size, ports[0]]).toEqual([33, steady.endpoint.port]);
   });
 
-  test("a size is that of the IP packet, and a lost probe is false at its place", async () => {
+  test("sizes probes by their IP packet, and marks a lost probe at its position", async () => {
     const { arrived, wire, network, exchange } = await loopbackLink();
     wire.pass = (reply) => (reply.length === 1_472 ? undefined : reply);
     const probes = [{ flow: 1, bytes: 9_000 }, { flow: 1, bytes: 1_500 }, { flow: 2 }];
@@ -198,10 +200,10 @@ describe("StampNetwork", () => {
   });
 
   test.each([
-    ["without the mark says nothing about the network", { sequence: 3 }, KEY, undefined],
-    ["with another key is no reply", {}, Buffer.alloc(32, 8), [false]],
-    ["to an earlier probe of the same number is no reply", { senderTimestamp: 1n }, KEY, [false]],
-  ])("a reply %s", async (_, changed, key, expected) => {
+    ["lacks the scan bit, and discards the exchange", { sequence: 3 }, KEY, undefined],
+    ["has another key", {}, Buffer.alloc(32, 8), [false]],
+    ["belongs to an earlier probe with the same number", { senderTimestamp: 1n }, KEY, [false]],
+  ])("does not count a reply that %s", async (_, changed, key, expected) => {
     const { wire, exchange } = await loopbackLink();
     wire.pass = (reply) => {
       const decoded = decodeReflectorPacket(reply, KEY);
@@ -210,14 +212,14 @@ describe("StampNetwork", () => {
     expect(await exchange(flows(1), TIMEOUT_MS)).toEqual(expected);
   });
 
-  test("a pause voids the exchange that is under way, and nothing is sent during it", async () => {
+  test("discards a running exchange when paused, and sends nothing during the pause", async () => {
     const { network, target, exchange } = await loopbackLink();
     const { replies } = network.exchange(target, flows(1));
     network.pause(60_000);
     expect([await replies, await exchange(flows(3)), network.sent.probes]).toEqual([undefined, undefined, 1]);
   });
 
-  test("scans that overlap share the new flows, which are closed after the last one", async () => {
+  test("shares the new flows between overlapping scans, and closes them after the last one", async () => {
     const { arrived, network, target, exchange } = await loopbackLink();
     await network.withFlows(target, async () => [await exchange([{ flow: 4 }]), await exchange([{ flow: 4 }])]);
     const [first, second] = arrived.map(({ from }) => from.port);
@@ -225,7 +227,7 @@ describe("StampNetwork", () => {
     await (await UdpSocket.open({ address: LOOPBACK, port: first!, onMessage: () => {} })).close();
   });
 
-  test("a handshake tells a port with a listener from one without", async () => {
+  test("distinguishes a listening TCP port from a closed one", async () => {
     const { network } = await loopbackLink();
     const server = createServer((socket) => socket.destroy()).listen(0, LOOPBACK);
     await once(server, "listening");
@@ -244,7 +246,7 @@ describe("openSourceSocket", () => {
   };
   const open = () => openSourceSocket(settings, "ipv4", () => {});
 
-  test("it takes each port of the range once, and then rejects with EADDRINUSE", async () => {
+  test("takes each port of the range once, and then rejects with EADDRINUSE", async () => {
     const sockets = [await open(), await open(), await open(), await open(), await open()];
     cleanups.push(...sockets.map((socket) => () => socket.close()));
     expect(sockets.map(({ endpoint }) => endpoint.port).sort((a, b) => a - b)).toEqual([
@@ -253,7 +255,7 @@ describe("openSourceSocket", () => {
     await expect(open()).rejects.toMatchObject({ code: "EADDRINUSE" });
   });
 
-  test("if the range is too small for a scan, the scan is rejected and its ports are free again", async () => {
+  test("fails a scan if the range is too small, and frees its ports again", async () => {
     const { target } = await loopbackLink();
     const { signal } = new AbortController();
     const deps = {

@@ -20,12 +20,12 @@ interface Sent {
   atMs: number;
 }
 
-/** A sender whose packets go to `sent` and whose answers the test gives by hand, from a real reflector. */
+/** Creates a sender whose packets are collected in `sent`. The test feeds it replies from a real reflector. */
 function bench(targets: ProbeTarget[], settings: Partial<typeof DEFAULT_PROBE_SETTINGS> = {}) {
   const clock = new ManualProbeClock();
   const sent: Sent[] = [];
   const samples: (ProbeSample & { id: string })[] = [];
-  /** How long handing a packet to the kernel takes. */
+  /** The simulated duration of the send call. */
   const sending = { ms: 0 };
   const sender = new SessionSender(
     { ...DEFAULT_PROBE_SETTINGS, ...settings },
@@ -71,54 +71,21 @@ const last = <T>(list: T[]): T => {
   return item;
 };
 
-test("the round trip leaves out what the reflector took", () => {
-  const { clock, sent, samples, receive } = bench([peer], { spacingJitter: 0 });
-  const probe = decodeSenderPacket(last(sent).bytes);
-  if (!probe.ok) throw new Error(probe.reason);
-  clock.advance(3);
-  const receiveTimestamp = probe.packet.timestamp;
-  const timestamp = receiveTimestamp + BigInt(Math.round(0.002 * 2 ** 32));
-  receive(
-    encodeReflectorPacket(
-      {
-        ...probe.packet,
-        timestamp,
-        receiveTimestamp,
-        senderSequence: probe.packet.sequence,
-        senderTimestamp: probe.packet.timestamp,
-        senderError: probe.packet.error,
-        senderTtl: 0,
-      },
-      last(sent).bytes,
-    ),
-  );
-  expect(samples).toEqual([
-    {
-      id: "b",
-      outcome: "received",
-      sequence: 0,
-      sentAtMs: expect.any(Number),
-      reflectorSequence: 0,
-      reordered: false,
-      rttUs: expect.closeTo(1000, 2),
-    },
-  ]);
-});
-
-test("a reflector that claims to have held a probe for longer than it was away gives no sample", () => {
-  const { clock, sent, samples, sender, receive } = bench([peer]);
-  clock.advance(110);
-  const probe = decodeSenderPacket(last(sent).bytes);
-  if (!probe.ok) throw new Error(probe.reason);
-  clock.advance(1);
-  for (const lie of [1n << 30n, -(1n << 20n)]) {
+describe("SessionSender", () => {
+  test("subtracts the reflector's residence time from the round trip", () => {
+    const { clock, sent, samples, receive } = bench([peer], { spacingJitter: 0 });
+    const probe = decodeSenderPacket(last(sent).bytes);
+    if (!probe.ok) throw new Error(probe.reason);
+    clock.advance(3);
+    const receiveTimestamp = probe.packet.timestamp;
+    const timestamp = receiveTimestamp + BigInt(Math.round(0.002 * 2 ** 32));
     receive(
       encodeReflectorPacket(
         {
           ...probe.packet,
-          timestamp: probe.packet.timestamp + lie,
-          receiveTimestamp: probe.packet.timestamp,
-          senderSequence: 0,
+          timestamp,
+          receiveTimestamp,
+          senderSequence: probe.packet.sequence,
           senderTimestamp: probe.packet.timestamp,
           senderError: probe.packet.error,
           senderTtl: 0,
@@ -126,279 +93,320 @@ test("a reflector that claims to have held a probe for longer than it was away g
         last(sent).bytes,
       ),
     );
-  }
-  expect(samples).toEqual([]);
-  expect(sender.counters.refused["bad-residence"]).toBe(2);
-});
-
-test("one probe is in flight to a peer; an unanswered one is lost at its timeout", () => {
-  const { clock, sent, samples, sender } = bench([peer], { timeoutMs: 3500 });
-  clock.advance(3890);
-  expect(sent).toHaveLength(1);
-  expect(sender.counters.skipped).toBeGreaterThanOrEqual(2);
-  expect(samples).toEqual([{ id: "b", outcome: "lost", sequence: 0, sentAtMs: expect.any(Number) }]);
-  clock.advance(1000);
-  expect(sent).toHaveLength(2);
-});
-
-test("late, duplicate and reordered answers are told apart", () => {
-  const { clock, sent, samples, reply, receive } = bench([peer]);
-  clock.advance(110);
-  const first = reply(last(sent));
-  clock.advance(2040);
-  const second = reply(last(sent));
-  receive(second);
-  receive(second);
-  receive(first);
-  receive(first);
-  expect(samples.map(({ outcome, sequence }) => [outcome, sequence])).toEqual([
-    ["lost", 0],
-    ["received", 1],
-    ["duplicate", 1],
-    ["late", 0],
-    ["duplicate", 0],
-  ]);
-  expect(samples.map((sample) => "reordered" in sample && sample.reordered)).toEqual([false, false, false, true, true]);
-});
-
-test("answers from another place, another session or with another T1 are refused", () => {
-  const { clock, sent, samples, sender, reply, receive } = bench([peer]);
-  clock.advance(110);
-  const answer = Buffer.from(reply(last(sent)));
-  const changed = (offset: number): Buffer => {
-    const copy = Buffer.from(answer);
-    copy.writeUInt8(copy.readUInt8(offset) ^ 1, offset);
-    return copy;
-  };
-  receive(answer, { address: "192.0.2.8", port: 8862 });
-  receive(answer, { address: "192.0.2.9", port: 8863 });
-  receive(changed(15));
-  receive(changed(27));
-  receive(changed(35));
-  receive(answer.subarray(0, 37));
-  receive(last(sent).bytes);
-  expect(samples).toEqual([]);
-  expect(sender.counters.refused).toMatchObject({ "unknown-peer": 2, unmatched: 4, short: 1 });
-  receive(answer);
-  expect(samples).toMatchObject([{ outcome: "received" }]);
-});
-
-test("an authenticated session takes no forged answer", () => {
-  const key = Buffer.alloc(32, 3);
-  const { clock, sent, samples, sender, reply, receive } = bench([{ ...peer, key }]);
-  clock.advance(110);
-  expect(last(sent).bytes).toHaveLength(112);
-  const answer = Buffer.from(reply(last(sent)));
-  const forged = Buffer.from(answer);
-  forged.writeUInt8(forged.readUInt8(20) ^ 1, 20);
-  receive(forged);
-  expect(sender.counters.refused["bad-hmac"]).toBe(1);
-  receive(answer);
-  expect(samples).toMatchObject([{ outcome: "received" }]);
-  expect(decodeReflectorPacket(answer, key).ok).toBe(true);
-});
-
-test("a reflector that knows no session identifiers is understood", () => {
-  const { clock, sent, samples, reply, receive } = bench([peer]);
-  clock.advance(110);
-  const answer = Buffer.from(reply(last(sent)));
-  answer.writeUInt16BE(0, 14);
-  receive(answer);
-  expect(samples).toMatchObject([{ outcome: "received" }]);
-});
-
-test("a sample taken while the thread was busy is discarded", () => {
-  const { clock, sent, samples, reply, receive } = bench([peer]);
-  clock.advance(110);
-  const answer = reply(last(sent));
-  clock.block(40);
-  receive(answer);
-  expect(samples).toMatchObject([{ outcome: "discarded", sequence: 0, reflectorSequence: 0 }]);
-  clock.advance(1000);
-  clock.advance(30);
-  receive(reply(last(sent)));
-  expect(last(samples)).toMatchObject({ outcome: "received", sequence: 1 });
-});
-
-test("an answer that waited while the thread slept through its timeout is discarded, not lost", () => {
-  const { clock, sent, samples, reply, receive } = bench([peer]);
-  clock.advance(110);
-  const answer = reply(last(sent));
-  clock.block(5000);
-  clock.advance(0.5);
-  receive(answer);
-  clock.advance(5);
-  expect(samples).toMatchObject([{ outcome: "discarded", sequence: 0 }]);
-});
-
-test("a probe without an answer is lost, however busy the thread was", () => {
-  const { clock, samples } = bench([peer]);
-  clock.advance(110);
-  clock.block(5000);
-  clock.advance(5);
-  expect(samples).toMatchObject([{ outcome: "lost", sequence: 0 }]);
-});
-
-test("the packet left in the middle of its sending, and nobody knows when if that was interrupted", () => {
-  const { clock, sent, samples, sending, reply, receive } = bench([peer]);
-  clock.advance(110);
-  receive(reply(last(sent)));
-  sending.ms = 0.2;
-  clock.advance(1000);
-  const sentMs = last(sent).atMs - 0.1;
-  receive(reply(last(sent)));
-  const rttUs = (Number(clock.monotonicNs()) / 1e6 - sentMs) * 1000;
-  expect(last(samples)).toMatchObject({ outcome: "received", sequence: 1, rttUs: expect.closeTo(rttUs, 2) });
-  sending.ms = 5;
-  clock.advance(1000);
-  clock.advance(3);
-  receive(reply(last(sent)));
-  expect(last(samples)).toMatchObject({ outcome: "discarded", sequence: 2 });
-});
-
-test("a reflector that was quick while the send was interrupted is no liar", () => {
-  const { clock, sent, samples, sending, receive } = bench([peer], { spacingJitter: 0 });
-  sending.ms = 0.8;
-  clock.advance(1001);
-  clock.advance(1001);
-  const probe = decodeSenderPacket(last(sent).bytes);
-  if (!probe.ok) throw new Error(probe.reason);
-  const heldMs = 0.7 + Number(clock.monotonicNs()) / 1e6 - last(sent).atMs;
-  receive(
-    encodeReflectorPacket(
+    expect(samples).toEqual([
       {
-        ...probe.packet,
-        timestamp: probe.packet.timestamp + BigInt(Math.round((heldMs / 1000) * 2 ** 32)),
-        receiveTimestamp: probe.packet.timestamp,
-        senderSequence: probe.packet.sequence,
-        senderTimestamp: probe.packet.timestamp,
-        senderError: probe.packet.error,
-        senderTtl: 0,
+        id: "b",
+        outcome: "received",
+        sequence: 0,
+        sentAtMs: expect.any(Number),
+        reflectorSequence: 0,
+        reordered: false,
+        rttUs: expect.closeTo(1000, 2),
       },
-      last(sent).bytes,
-    ),
-  );
-  expect(last(samples)).toMatchObject({ outcome: "discarded", sequence: probe.packet.sequence });
-});
+    ]);
+  });
 
-test("a stall that was over before the answer came spoils nothing", () => {
-  const { clock, sent, samples, reply, receive } = bench([peer]);
-  clock.advance(110);
-  clock.block(40);
-  clock.advance(10);
-  receive(reply(last(sent)));
-  expect(samples).toMatchObject([{ outcome: "received", sequence: 0 }]);
-});
+  test("refuses a reply whose residence time is negative or longer than the round trip", () => {
+    const { clock, sent, samples, sender, receive } = bench([peer]);
+    clock.advance(110);
+    const probe = decodeSenderPacket(last(sent).bytes);
+    if (!probe.ok) throw new Error(probe.reason);
+    clock.advance(1);
+    for (const lie of [1n << 30n, -(1n << 20n)]) {
+      receive(
+        encodeReflectorPacket(
+          {
+            ...probe.packet,
+            timestamp: probe.packet.timestamp + lie,
+            receiveTimestamp: probe.packet.timestamp,
+            senderSequence: 0,
+            senderTimestamp: probe.packet.timestamp,
+            senderError: probe.packet.error,
+            senderTtl: 0,
+          },
+          last(sent).bytes,
+        ),
+      );
+    }
+    expect(samples).toEqual([]);
+    expect(sender.counters.refused["bad-residence"]).toBe(2);
+  });
 
-const four = ["a", "b", "c", "d"].map((id, index): ProbeTarget => ({
-  id,
-  address: `192.0.2.${index + 1}`,
-  port: 8862,
-  reflector: "stateful",
-}));
+  test("keeps one probe in flight per peer, and counts it as lost at its timeout", () => {
+    const { clock, sent, samples, sender } = bench([peer], { timeoutMs: 3500 });
+    clock.advance(3890);
+    expect(sent).toHaveLength(1);
+    expect(sender.counters.skipped).toBeGreaterThanOrEqual(2);
+    expect(samples).toEqual([{ id: "b", outcome: "lost", sequence: 0, sentAtMs: expect.any(Number) }]);
+    clock.advance(1000);
+    expect(sent).toHaveLength(2);
+  });
 
-test("each interval has one round over all peers, moved by no more than the jitter, without drift, and each peer is the first as often", () => {
-  const { clock, sent } = bench(four, { timeoutMs: 100 });
-  clock.advance(200_000);
-  for (const { address } of four) {
-    const times = sent.filter(({ to }) => to.address === address).map(({ atMs }) => atMs - 1000);
-    expect(times.length).toBeGreaterThanOrEqual(199);
-    times.forEach((atMs, turn) => expect(Math.abs(atMs - turn * 1000)).toBeLessThanOrEqual(110));
-    expect(new Set(times.map((atMs) => Math.round(atMs % 1000))).size).toBeGreaterThan(60);
-    expect(sent.filter(({ to }, at) => at % 4 === 0 && to.address === address).length).toBeGreaterThan(25);
-  }
-});
+  test("distinguishes late, duplicate and reordered replies", () => {
+    const { clock, sent, samples, reply, receive } = bench([peer]);
+    clock.advance(110);
+    const first = reply(last(sent));
+    clock.advance(2040);
+    const second = reply(last(sent));
+    receive(second);
+    receive(second);
+    receive(first);
+    receive(first);
+    expect(samples.map(({ outcome, sequence }) => [outcome, sequence])).toEqual([
+      ["lost", 0],
+      ["received", 1],
+      ["duplicate", 1],
+      ["late", 0],
+      ["duplicate", 0],
+    ]);
+    expect(samples.map((sample) => "reordered" in sample && sample.reordered)).toEqual([
+      false,
+      false,
+      false,
+      true,
+      true,
+    ]);
+  });
 
-test("in a round the next peer is probed when the one before answers, and without an answer two milliseconds later", () => {
-  const { clock, sent, reply, receive } = bench(four);
-  expect(sent).toHaveLength(1);
-  clock.advance(0.3);
-  receive(reply(last(sent)), last(sent).to);
-  expect(sent.map(({ atMs }) => atMs)).toEqual([1000, 1000.3]);
-  clock.advance(2);
-  const [, silent, third] = sent;
-  expect(sent.map(({ atMs }) => atMs)).toEqual([1000, 1000.3, 1002.3]);
-  if (silent === undefined || third === undefined) throw new Error("not sent");
-  receive(reply(silent), silent.to); // another one is in flight since
-  expect(sent).toHaveLength(3);
-  receive(reply(third), third.to);
-  expect(new Set(sent.map(({ to }) => to.address)).size).toBe(4);
-});
+  test("refuses replies from another address, of another session or with another T1", () => {
+    const { clock, sent, samples, sender, reply, receive } = bench([peer]);
+    clock.advance(110);
+    const answer = Buffer.from(reply(last(sent)));
+    const changed = (offset: number): Buffer => {
+      const copy = Buffer.from(answer);
+      copy.writeUInt8(copy.readUInt8(offset) ^ 1, offset);
+      return copy;
+    };
+    receive(answer, { address: "192.0.2.8", port: 8862 });
+    receive(answer, { address: "192.0.2.9", port: 8863 });
+    receive(changed(15));
+    receive(changed(27));
+    receive(changed(35));
+    receive(answer.subarray(0, 37));
+    receive(last(sent).bytes);
+    expect(samples).toEqual([]);
+    expect(sender.counters.refused).toMatchObject({ "unknown-peer": 2, unmatched: 4, short: 1 });
+    receive(answer);
+    expect(samples).toMatchObject([{ outcome: "received" }]);
+  });
 
-test("a stall spoils only what was in flight, and not the probe that leaves after it", () => {
-  const { clock, sent, samples, reply, receive } = bench(four);
-  const answer = reply(last(sent));
-  clock.block(40);
-  receive(answer, last(sent).to);
-  clock.block(0.3);
-  receive(reply(last(sent)), last(sent).to);
-  expect(samples.map(({ outcome }) => outcome)).toEqual(["discarded", "received"]);
-});
+  test("refuses a forged reply in authenticated mode", () => {
+    const key = Buffer.alloc(32, 3);
+    const { clock, sent, samples, sender, reply, receive } = bench([{ ...peer, key }]);
+    clock.advance(110);
+    expect(last(sent).bytes).toHaveLength(112);
+    const answer = Buffer.from(reply(last(sent)));
+    const forged = Buffer.from(answer);
+    forged.writeUInt8(forged.readUInt8(20) ^ 1, 20);
+    receive(forged);
+    expect(sender.counters.refused["bad-hmac"]).toBe(1);
+    receive(answer);
+    expect(samples).toMatchObject([{ outcome: "received" }]);
+    expect(decodeReflectorPacket(answer, key).ok).toBe(true);
+  });
 
-test("many peers are all probed in a short interval", () => {
-  const many = Array.from({ length: 64 }, (_, at): ProbeTarget => ({
-    ...peer,
-    id: String(at),
-    address: `192.0.2.${String(at + 1)}`,
+  test("accepts replies from a reflector without session identifiers", () => {
+    const { clock, sent, samples, reply, receive } = bench([peer]);
+    clock.advance(110);
+    const answer = Buffer.from(reply(last(sent)));
+    answer.writeUInt16BE(0, 14);
+    receive(answer);
+    expect(samples).toMatchObject([{ outcome: "received" }]);
+  });
+
+  test("discards a sample that was taken while the thread was busy", () => {
+    const { clock, sent, samples, reply, receive } = bench([peer]);
+    clock.advance(110);
+    const answer = reply(last(sent));
+    clock.block(40);
+    receive(answer);
+    expect(samples).toMatchObject([{ outcome: "discarded", sequence: 0, reflectorSequence: 0 }]);
+    clock.advance(1000);
+    clock.advance(30);
+    receive(reply(last(sent)));
+    expect(last(samples)).toMatchObject({ outcome: "received", sequence: 1 });
+  });
+
+  test("discards a reply that waited through a stall, and does not count it as lost", () => {
+    const { clock, sent, samples, reply, receive } = bench([peer]);
+    clock.advance(110);
+    const answer = reply(last(sent));
+    clock.block(5000);
+    clock.advance(0.5);
+    receive(answer);
+    clock.advance(5);
+    expect(samples).toMatchObject([{ outcome: "discarded", sequence: 0 }]);
+  });
+
+  test("counts a probe without a reply as lost, even after a stall", () => {
+    const { clock, samples } = bench([peer]);
+    clock.advance(110);
+    clock.block(5000);
+    clock.advance(5);
+    expect(samples).toMatchObject([{ outcome: "lost", sequence: 0 }]);
+  });
+
+  test("takes the middle of the send call as T1, and discards the sample if the call was interrupted", () => {
+    const { clock, sent, samples, sending, reply, receive } = bench([peer]);
+    clock.advance(110);
+    receive(reply(last(sent)));
+    sending.ms = 0.2;
+    clock.advance(1000);
+    const sentMs = last(sent).atMs - 0.1;
+    receive(reply(last(sent)));
+    const rttUs = (Number(clock.monotonicNs()) / 1e6 - sentMs) * 1000;
+    expect(last(samples)).toMatchObject({ outcome: "received", sequence: 1, rttUs: expect.closeTo(rttUs, 2) });
+    sending.ms = 5;
+    clock.advance(1000);
+    clock.advance(3);
+    receive(reply(last(sent)));
+    expect(last(samples)).toMatchObject({ outcome: "discarded", sequence: 2 });
+  });
+
+  test("discards, rather than refuses, a reply whose round trip is negative because of a slow send", () => {
+    const { clock, sent, samples, sending, receive } = bench([peer], { spacingJitter: 0 });
+    sending.ms = 0.8;
+    clock.advance(1001);
+    clock.advance(1001);
+    const probe = decodeSenderPacket(last(sent).bytes);
+    if (!probe.ok) throw new Error(probe.reason);
+    const heldMs = 0.7 + Number(clock.monotonicNs()) / 1e6 - last(sent).atMs;
+    receive(
+      encodeReflectorPacket(
+        {
+          ...probe.packet,
+          timestamp: probe.packet.timestamp + BigInt(Math.round((heldMs / 1000) * 2 ** 32)),
+          receiveTimestamp: probe.packet.timestamp,
+          senderSequence: probe.packet.sequence,
+          senderTimestamp: probe.packet.timestamp,
+          senderError: probe.packet.error,
+          senderTtl: 0,
+        },
+        last(sent).bytes,
+      ),
+    );
+    expect(last(samples)).toMatchObject({ outcome: "discarded", sequence: probe.packet.sequence });
+  });
+
+  test("keeps a sample if the stall ended before the reply arrived", () => {
+    const { clock, sent, samples, reply, receive } = bench([peer]);
+    clock.advance(110);
+    clock.block(40);
+    clock.advance(10);
+    receive(reply(last(sent)));
+    expect(samples).toMatchObject([{ outcome: "received", sequence: 0 }]);
+  });
+
+  const four = ["a", "b", "c", "d"].map((id, index): ProbeTarget => ({
+    id,
+    address: `192.0.2.${index + 1}`,
+    port: 8862,
+    reflector: "stateful",
   }));
-  const { clock, sent } = bench(many, { intervalMs: 50, timeoutMs: 20 });
-  clock.advance(1_000);
-  expect(sent.length).toBeGreaterThanOrEqual(19 * 64);
-});
 
-test("after a pause there is no burst", () => {
-  const { clock, sent } = bench([peer], { timeoutMs: 100 });
-  clock.advance(2000);
-  const before = sent.length;
-  clock.block(60_000);
-  clock.advance(1000);
-  expect(sent.length - before).toBeLessThanOrEqual(2);
-});
+  test("probes all peers once per interval, within the jitter and without drift, and varies which peer is first", () => {
+    const { clock, sent } = bench(four, { timeoutMs: 100 });
+    clock.advance(200_000);
+    for (const { address } of four) {
+      const times = sent.filter(({ to }) => to.address === address).map(({ atMs }) => atMs - 1000);
+      expect(times.length).toBeGreaterThanOrEqual(199);
+      times.forEach((atMs, turn) => expect(Math.abs(atMs - turn * 1000)).toBeLessThanOrEqual(110));
+      expect(new Set(times.map((atMs) => Math.round(atMs % 1000))).size).toBeGreaterThan(60);
+      expect(sent.filter(({ to }, at) => at % 4 === 0 && to.address === address).length).toBeGreaterThan(25);
+    }
+  });
 
-test("a target that did not change keeps its session; one that changed starts anew at 0", () => {
-  const { clock, sent, sender } = bench([peer], { timeoutMs: 100 });
-  clock.advance(3000);
-  const sequence = (): number => Buffer.from(last(sent).bytes).readUInt32BE(0);
-  const ssid = (): number => Buffer.from(last(sent).bytes).readUInt16BE(14);
-  const [before, session] = [sequence(), ssid()];
-  sender.setTargets([{ ...peer }, { ...peer, id: "c", address: "192.0.2.10" }]);
-  clock.advance(1300);
-  const mine = (): Sent[] => sent.filter(({ to }) => to.address === "192.0.2.9");
-  expect(Buffer.from(last(mine()).bytes).readUInt32BE(0)).toBeGreaterThan(before);
-  expect(Buffer.from(last(mine()).bytes).readUInt16BE(14)).toBe(session);
-  sender.setTargets([{ ...peer, port: 9000 }]);
-  clock.advance(200);
-  expect([sequence(), ssid() === session]).toEqual([0, false]);
-});
+  test("probes the next peer when the previous one replies, or after 2 ms without a reply", () => {
+    const { clock, sent, reply, receive } = bench(four);
+    expect(sent).toHaveLength(1);
+    clock.advance(0.3);
+    receive(reply(last(sent)), last(sent).to);
+    expect(sent.map(({ atMs }) => atMs)).toEqual([1000, 1000.3]);
+    clock.advance(2);
+    const [, silent, third] = sent;
+    expect(sent.map(({ atMs }) => atMs)).toEqual([1000, 1000.3, 1002.3]);
+    if (silent === undefined || third === undefined) throw new Error("not sent");
+    receive(reply(silent), silent.to); // This reply triggers nothing, because a later probe is in flight.
+    expect(sent).toHaveLength(3);
+    receive(reply(third), third.to);
+    expect(new Set(sent.map(({ to }) => to.address)).size).toBe(4);
+  });
 
-test("a name instead of an address is left out, and IPv6 spellings are one address", () => {
-  const { clock, sent, samples, reply, receive } = bench([
-    { ...peer, id: "x", address: "example.org" },
-    { ...peer, id: "y", address: "2001:DB8:0:0::9" },
-  ]);
-  clock.advance(110);
-  expect(new Set(sent.map(({ to }) => to.address))).toEqual(new Set(["2001:DB8:0:0::9"]));
-  receive(reply(last(sent)), { address: "2001:db8::9", port: 8862 });
-  expect(last(samples)).toMatchObject({ id: "y", outcome: "received" });
-});
+  test("discards only the probe in flight during a stall, and not the next one", () => {
+    const { clock, sent, samples, reply, receive } = bench(four);
+    const answer = reply(last(sent));
+    clock.block(40);
+    receive(answer, last(sent).to);
+    clock.block(0.3);
+    receive(reply(last(sent)), last(sent).to);
+    expect(samples.map(({ outcome }) => outcome)).toEqual(["discarded", "received"]);
+  });
 
-test("a stopped sender leaves no timer behind", () => {
-  const { clock, sender } = bench([peer]);
-  clock.advance(110);
-  sender.stop();
-  expect(clock.timers).toBe(0);
-});
+  test("probes 64 peers in each interval of 50 ms", () => {
+    const many = Array.from({ length: 64 }, (_, at): ProbeTarget => ({
+      ...peer,
+      id: String(at),
+      address: `192.0.2.${String(at + 1)}`,
+    }));
+    const { clock, sent } = bench(many, { intervalMs: 50, timeoutMs: 20 });
+    clock.advance(1_000);
+    expect(sent.length).toBeGreaterThanOrEqual(19 * 64);
+  });
 
-test("while it pauses it sends nothing, and the times of answers do not count; then it goes on", () => {
-  const { clock, sent, samples, sender, reply, receive } = bench([peer], { spacingJitter: 0 });
-  sender.pause(5_000);
-  clock.advance(50);
-  receive(reply(last(sent)));
-  expect(last(samples)).toMatchObject({ outcome: "discarded" });
-  const before = sent.length;
-  clock.advance(4_000);
-  expect(sent).toHaveLength(before);
-  sender.pause(0);
-  clock.advance(1_100);
-  expect(sent.length).toBeGreaterThan(before);
+  test("sends no burst after a long stall", () => {
+    const { clock, sent } = bench([peer], { timeoutMs: 100 });
+    clock.advance(2000);
+    const before = sent.length;
+    clock.block(60_000);
+    clock.advance(1000);
+    expect(sent.length - before).toBeLessThanOrEqual(2);
+  });
+
+  test("keeps the session of an unchanged target, and starts a changed one at sequence 0", () => {
+    const { clock, sent, sender } = bench([peer], { timeoutMs: 100 });
+    clock.advance(3000);
+    const sequence = (): number => Buffer.from(last(sent).bytes).readUInt32BE(0);
+    const ssid = (): number => Buffer.from(last(sent).bytes).readUInt16BE(14);
+    const [before, session] = [sequence(), ssid()];
+    sender.setTargets([{ ...peer }, { ...peer, id: "c", address: "192.0.2.10" }]);
+    clock.advance(1300);
+    const mine = (): Sent[] => sent.filter(({ to }) => to.address === "192.0.2.9");
+    expect(Buffer.from(last(mine()).bytes).readUInt32BE(0)).toBeGreaterThan(before);
+    expect(Buffer.from(last(mine()).bytes).readUInt16BE(14)).toBe(session);
+    sender.setTargets([{ ...peer, port: 9000 }]);
+    clock.advance(200);
+    expect([sequence(), ssid() === session]).toEqual([0, false]);
+  });
+
+  test("skips a target with a host name, and matches different spellings of an IPv6 address", () => {
+    const { clock, sent, samples, reply, receive } = bench([
+      { ...peer, id: "x", address: "example.org" },
+      { ...peer, id: "y", address: "2001:DB8:0:0::9" },
+    ]);
+    clock.advance(110);
+    expect(new Set(sent.map(({ to }) => to.address))).toEqual(new Set(["2001:DB8:0:0::9"]));
+    receive(reply(last(sent)), { address: "2001:db8::9", port: 8862 });
+    expect(last(samples)).toMatchObject({ id: "y", outcome: "received" });
+  });
+
+  test("leaves no timer behind when it is stopped", () => {
+    const { clock, sender } = bench([peer]);
+    clock.advance(110);
+    sender.stop();
+    expect(clock.timers).toBe(0);
+  });
+
+  test("sends nothing and times no reply during a pause, and resumes afterwards", () => {
+    const { clock, sent, samples, sender, reply, receive } = bench([peer], { spacingJitter: 0 });
+    sender.pause(5_000);
+    clock.advance(50);
+    receive(reply(last(sent)));
+    expect(last(samples)).toMatchObject({ outcome: "discarded" });
+    const before = sent.length;
+    clock.advance(4_000);
+    expect(sent).toHaveLength(before);
+    sender.pause(0);
+    clock.advance(1_100);
+    expect(sent.length).toBeGreaterThan(before);
+  });
 });

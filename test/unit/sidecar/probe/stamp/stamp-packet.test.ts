@@ -65,41 +65,44 @@ function reflectorFields(vector: Vector): ReflectorPacket {
   };
 }
 
-describe.each(vectors.map((vector) => [vector.name, vector] as const))("STAMP vector %s", (_name, vector) => {
-  const key = vector.keyHex === undefined ? undefined : Buffer.from(vector.keyHex, "hex");
-  const base = Buffer.from(vector.layout.map(({ hex }) => hex).join(""), "hex");
-  const octets = Buffer.concat([base, Buffer.from(vector.tailHex ?? "", "hex")]);
-  const encoded =
-    vector.direction === "sender"
-      ? encodeSenderPacket(senderFields(vector), key, octets.length)
-      : encodeReflectorPacket(reflectorFields(vector), octets, key);
+describe.each(vectors.map((vector) => [vector.name, vector] as const))(
+  "stamp-packet with the vector %s",
+  (_name, vector) => {
+    const key = vector.keyHex === undefined ? undefined : Buffer.from(vector.keyHex, "hex");
+    const base = Buffer.from(vector.layout.map(({ hex }) => hex).join(""), "hex");
+    const octets = Buffer.concat([base, Buffer.from(vector.tailHex ?? "", "hex")]);
+    const encoded =
+      vector.direction === "sender"
+        ? encodeSenderPacket(senderFields(vector), key, octets.length)
+        : encodeReflectorPacket(reflectorFields(vector), octets, key);
 
-  test.each(vector.layout)("writes $field at octet $offset", ({ offset, hex }) => {
-    expect(encoded.subarray(offset, offset + hex.length / 2).toString("hex")).toBe(hex);
-  });
-
-  test("has the length of its mode and the tail unchanged", () => {
-    expect(base).toHaveLength(vector.mode === "authenticated" ? 112 : 44);
-    expect(encoded.toString("hex")).toBe(octets.toString("hex"));
-  });
-
-  test("reads the fields back", () => {
-    const decoded =
-      vector.direction === "sender" ? decodeSenderPacket(octets, key) : decodeReflectorPacket(octets, key);
-    expect(decoded).toEqual({
-      ok: true,
-      packet: vector.direction === "sender" ? senderFields(vector) : reflectorFields(vector),
+    test.each(vector.layout)("writes $field at octet $offset", ({ offset, hex }) => {
+      expect(encoded.subarray(offset, offset + hex.length / 2).toString("hex")).toBe(hex);
     });
-  });
 
-  test("ignores what stands in must-be-zero octets, except under an HMAC", () => {
-    const dirty = Buffer.from(octets);
-    for (const { field, offset, hex } of vector.layout)
-      if (field === "MBZ") dirty.fill(0xff, offset, offset + hex.length / 2);
-    const decode = vector.direction === "sender" ? decodeSenderPacket : decodeReflectorPacket;
-    expect(decode(dirty, key)).toEqual(key === undefined ? decode(octets) : { ok: false, reason: "bad-hmac" });
-  });
-});
+    test("encodes the base length of its mode, and keeps the tail", () => {
+      expect(base).toHaveLength(vector.mode === "authenticated" ? 112 : 44);
+      expect(encoded.toString("hex")).toBe(octets.toString("hex"));
+    });
+
+    test("decodes the same fields", () => {
+      const decoded =
+        vector.direction === "sender" ? decodeSenderPacket(octets, key) : decodeReflectorPacket(octets, key);
+      expect(decoded).toEqual({
+        ok: true,
+        packet: vector.direction === "sender" ? senderFields(vector) : reflectorFields(vector),
+      });
+    });
+
+    test("ignores the content of must-be-zero bytes, unless an HMAC covers them", () => {
+      const dirty = Buffer.from(octets);
+      for (const { field, offset, hex } of vector.layout)
+        if (field === "MBZ") dirty.fill(0xff, offset, offset + hex.length / 2);
+      const decode = vector.direction === "sender" ? decodeSenderPacket : decodeReflectorPacket;
+      expect(decode(dirty, key)).toEqual(key === undefined ? decode(octets) : { ok: false, reason: "bad-hmac" });
+    });
+  },
+);
 
 const error = fc.integer({ min: 0, max: 0xffff }).filter((estimate) => estimate % 256 > 0);
 const word = fc.integer({ min: 0, max: 0xffff_ffff });
@@ -119,71 +122,73 @@ const reflectorPacket = fc.record({
 });
 const optionalKey = fc.option(fc.uint8Array({ minLength: 16, maxLength: 64 }), { nil: undefined });
 
-test("any packet survives the way to the wire and back", () => {
-  fc.assert(
-    fc.property(
-      senderPacket,
-      reflectorPacket,
-      optionalKey,
-      fc.uint8Array({ maxLength: 200 }),
-      (probe, answer, key, tail) => {
-        const { baseBytes } = key === undefined ? UNAUTHENTICATED : AUTHENTICATED;
-        const sent = encodeSenderPacket(probe, key, baseBytes + tail.length);
-        expect(decodeSenderPacket(sent, key)).toEqual({ ok: true, packet: probe });
-        const received = Buffer.concat([sent.subarray(0, baseBytes), tail]);
-        const reflected = encodeReflectorPacket(answer, received, key);
-        expect(reflected).toHaveLength(received.length);
-        expect(reflected.subarray(baseBytes)).toEqual(Buffer.from(tail));
-        expect(decodeReflectorPacket(reflected, key)).toEqual({ ok: true, packet: answer });
-      },
-    ),
-  );
-});
+describe("stamp-packet", () => {
+  test("decodes every encoded packet to the same fields", () => {
+    fc.assert(
+      fc.property(
+        senderPacket,
+        reflectorPacket,
+        optionalKey,
+        fc.uint8Array({ maxLength: 200 }),
+        (probe, answer, key, tail) => {
+          const { baseBytes } = key === undefined ? UNAUTHENTICATED : AUTHENTICATED;
+          const sent = encodeSenderPacket(probe, key, baseBytes + tail.length);
+          expect(decodeSenderPacket(sent, key)).toEqual({ ok: true, packet: probe });
+          const received = Buffer.concat([sent.subarray(0, baseBytes), tail]);
+          const reflected = encodeReflectorPacket(answer, received, key);
+          expect(reflected).toHaveLength(received.length);
+          expect(reflected.subarray(baseBytes)).toEqual(Buffer.from(tail));
+          expect(decodeReflectorPacket(reflected, key)).toEqual({ ok: true, packet: answer });
+        },
+      ),
+    );
+  });
 
-test("decoders answer any bytes with a value or a named reason", () => {
-  const reasons = ["short", "long", "bad-hmac", "malformed"];
-  fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 1600, size: "max" }), optionalKey, (bytes, key) => {
-      for (const decoded of [decodeSenderPacket(bytes, key), decodeReflectorPacket(bytes, key)]) {
-        expect(decoded.ok || reasons.includes(decoded.reason)).toBe(true);
-      }
-    }),
-    { numRuns: 2000 },
-  );
-});
+  test("returns a packet or a reason for any bytes, and never throws", () => {
+    const reasons = ["short", "long", "bad-hmac", "malformed"];
+    fc.assert(
+      fc.property(fc.uint8Array({ maxLength: 1600, size: "max" }), optionalKey, (bytes, key) => {
+        for (const decoded of [decodeSenderPacket(bytes, key), decodeReflectorPacket(bytes, key)]) {
+          expect(decoded.ok || reasons.includes(decoded.reason)).toBe(true);
+        }
+      }),
+      { numRuns: 2000 },
+    );
+  });
 
-test("every changed bit among the first 112 octets of an authenticated packet is found", () => {
-  const key = Buffer.alloc(32, 7);
-  const packet = encodeSenderPacket({ sequence: 1, timestamp: 5n, error: 1, ssid: 9 }, key);
-  for (let bit = 0; bit < packet.length * 8; bit += 1) {
-    const changed = Buffer.from(packet);
-    changed.writeUInt8(changed.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
-    expect(decodeSenderPacket(changed, key)).toEqual({ ok: false, reason: "bad-hmac" });
-  }
-  expect(decodeSenderPacket(packet, Buffer.alloc(32, 8))).toEqual({ ok: false, reason: "bad-hmac" });
-});
+  test("detects every flipped bit in an authenticated packet", () => {
+    const key = Buffer.alloc(32, 7);
+    const packet = encodeSenderPacket({ sequence: 1, timestamp: 5n, error: 1, ssid: 9 }, key);
+    for (let bit = 0; bit < packet.length * 8; bit += 1) {
+      const changed = Buffer.from(packet);
+      changed.writeUInt8(changed.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
+      expect(decodeSenderPacket(changed, key)).toEqual({ ok: false, reason: "bad-hmac" });
+    }
+    expect(decodeSenderPacket(packet, Buffer.alloc(32, 8))).toEqual({ ok: false, reason: "bad-hmac" });
+  });
 
-test("lengths outside the format and a multiplier of 0 have their names", () => {
-  const zero = Buffer.alloc(44);
-  expect(decodeSenderPacket(zero)).toEqual({ ok: false, reason: "malformed" });
-  expect(decodeSenderPacket(Buffer.alloc(43))).toEqual({ ok: false, reason: "short" });
-  expect(decodeSenderPacket(Buffer.alloc(1473))).toEqual({ ok: false, reason: "long" });
-  expect(decodeSenderPacket(Buffer.alloc(111), Buffer.alloc(32))).toEqual({ ok: false, reason: "short" });
-});
+  test("reports short packets, long packets and a multiplier of 0, each with its reason", () => {
+    const zero = Buffer.alloc(44);
+    expect(decodeSenderPacket(zero)).toEqual({ ok: false, reason: "malformed" });
+    expect(decodeSenderPacket(Buffer.alloc(43))).toEqual({ ok: false, reason: "short" });
+    expect(decodeSenderPacket(Buffer.alloc(1473))).toEqual({ ok: false, reason: "long" });
+    expect(decodeSenderPacket(Buffer.alloc(111), Buffer.alloc(32))).toEqual({ ok: false, reason: "short" });
+  });
 
-test("decodeReflectorPacket takes the shorter replies of TWAMP Light, and decodeSenderPacket no shorter probe", () => {
-  const head = { sequence: 1, timestamp: 2n, error: 3, ssid: 0 };
-  const packet = {
-    ...head,
-    receiveTimestamp: 4n,
-    senderSequence: 5,
-    senderTimestamp: 6n,
-    senderError: 7,
-    senderTtl: 8,
-  };
-  const reply = encodeReflectorPacket(packet, new Uint8Array());
-  expect(decodeReflectorPacket(reply.subarray(0, 41))).toEqual({ ok: true, packet });
-  expect(decodeReflectorPacket(reply.subarray(0, 38))).toEqual({ ok: true, packet: { ...packet, senderTtl: 0 } });
-  expect(decodeReflectorPacket(reply.subarray(0, 37))).toEqual({ ok: false, reason: "short" });
-  expect(decodeSenderPacket(reply.subarray(0, 41))).toEqual({ ok: false, reason: "short" });
+  test("accepts the shorter replies of TWAMP Light, but no shorter probe", () => {
+    const head = { sequence: 1, timestamp: 2n, error: 3, ssid: 0 };
+    const packet = {
+      ...head,
+      receiveTimestamp: 4n,
+      senderSequence: 5,
+      senderTimestamp: 6n,
+      senderError: 7,
+      senderTtl: 8,
+    };
+    const reply = encodeReflectorPacket(packet, new Uint8Array());
+    expect(decodeReflectorPacket(reply.subarray(0, 41))).toEqual({ ok: true, packet });
+    expect(decodeReflectorPacket(reply.subarray(0, 38))).toEqual({ ok: true, packet: { ...packet, senderTtl: 0 } });
+    expect(decodeReflectorPacket(reply.subarray(0, 37))).toEqual({ ok: false, reason: "short" });
+    expect(decodeSenderPacket(reply.subarray(0, 41))).toEqual({ ok: false, reason: "short" });
+  });
 });
