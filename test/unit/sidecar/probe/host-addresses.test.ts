@@ -76,8 +76,10 @@ describe("hostAddresses", () => {
       ...expected,
     });
   });
+});
 
-  test("@isOnThisHost accepts loopback addresses and rejects those of documentation networks", () => {
+describe("isOnThisHost", () => {
+  test("accepts loopback addresses and rejects those of documentation networks", () => {
     expect(["127.0.0.1", "127.0.0.9", "::1", "0:0:0::1", "192.0.2.1", "2001:db8::1"].map(isOnThisHost)).toEqual([
       true,
       true,
