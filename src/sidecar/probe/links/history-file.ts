@@ -3,8 +3,9 @@
  * per link and five-minute step.
  */
 import { join } from "node:path";
-import { type SavedHistory, STEPS } from "./link-history.js";
+import type { SavedHistory } from "./link-history.js";
 import { readPrivate, writeAtomically } from "../../disk/atomic-file.js";
+import { convertVersion1History } from "../../earlier-releases.js";
 
 export const HISTORY_FILE = "link-history.json";
 
@@ -17,7 +18,7 @@ export function readHistory(stateDir: string): SavedHistory {
       const values = Object.entries(links).map(([key, text]) => [key, Buffer.from(String(text), "base64")] as const);
       if (v === 2 && Array.isArray(steps) && steps.every(Number.isSafeInteger))
         return { steps: steps as number[], links: new Map(values) };
-      if (v === 1 && Number.isSafeInteger(endStep)) return ringBufferOfVersion1(endStep as number, values);
+      if (v === 1 && Number.isSafeInteger(endStep)) return convertVersion1History(endStep as number, values);
     }
   } catch {
     // A file that is not JSON counts as an empty history.
@@ -29,20 +30,4 @@ export function readHistory(stateDir: string): SavedHistory {
 export function writeHistory(stateDir: string, { steps, links }: SavedHistory): void {
   const text = Object.fromEntries([...links].map(([key, values]) => [key, Buffer.from(values).toString("base64")]));
   writeAtomically(join(stateDir, HISTORY_FILE), `${JSON.stringify({ v: 2, steps, links: text })}\n`);
-}
-
-/**
- * Converts version 1 of the file to a ring buffer. Version 1 lists the values oldest first, and `endStep` is the step
- * of the last one.
- */
-function ringBufferOfVersion1(endStep: number, links: readonly (readonly [string, Uint8Array])[]): SavedHistory {
-  const first = (endStep + 1) % STEPS;
-  const rotated = <T>(items: readonly T[]): T[] => {
-    const end = items.length - (first * items.length) / STEPS;
-    return [...items.slice(end), ...items.slice(0, end)];
-  };
-  return {
-    steps: rotated(Array.from({ length: STEPS }, (_, i) => endStep - STEPS + 1 + i)),
-    links: new Map(links.map(([key, values]) => [key, Uint8Array.from(rotated([...values]))])),
-  };
 }
