@@ -184,7 +184,7 @@ export class AskedProbes {
   }
 
   async #resolveTarget(
-    { host, port, sizeBytes }: Pick<ProbeOrder, "host" | "port"> & { sizeBytes?: number },
+    { host, port, sizeBytes }: { host: string; port: number; sizeBytes?: number },
     signal: AbortSignal,
   ): Promise<{ peer: ProbePeer; host: AskedHost } | { refusal: RefusalReason; host?: AskedHost }> {
     const { self, peerRecords, port: own, peers, prober } = this.deps;
@@ -235,7 +235,7 @@ export class AskedProbes {
     try {
       return await this.deps.consul.members(signal === undefined ? {} : { signal });
     } catch (error) {
-      // Without Consul, the sidecar still has its peers' records.
+      // The request can go on without Consul, because the sidecar still has its peers' records.
       if (error instanceof ConsulError) return undefined;
       throw error;
     }

@@ -10,7 +10,7 @@ import { binomialTail } from "../../../beacon/diagnosis/binomial.js";
 export interface BadPaths {
   /** The share of the flows that is affected. */
   shareRatio: number;
-  /** The loss on those flows. */
+  /** The loss ratio on the affected flows. */
   lossRatio: number;
 }
 

@@ -17,7 +17,7 @@ const RESERVED_SHARE = 0.1;
 const DAY_S = 86_400;
 
 export interface Round {
-  /** Resolves with the first reply. Waiting for it keeps a peer that stands still from being flooded. */
+  /** Resolves with the first reply. Waiting for it keeps a stalled peer from being flooded. */
   started: Promise<void>;
   /** Says for each flow whether its probe got a reply. It is undefined if the round says nothing about the network. */
   replies: Promise<boolean[] | undefined>;

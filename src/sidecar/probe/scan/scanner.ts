@@ -135,7 +135,8 @@ export class Scanner {
   results(): Map<string, ScanResult> {
     const results = new Map<string, ScanResult>();
     for (const [id, { scan, isBursting }] of this.#links) results.set(id, { isBursting, ...scan.result() });
-    // A sweep that finds nothing must not take a good verdict back.
+    // Swept links are marked undecided only if some link has a fault, so that a sweep without findings leaves a good
+    // verdict alone.
     if (![...results.values()].some(({ faults }) => faults.length > 0)) return results;
     for (const [id, result] of results) if (this.#links.get(id)?.isSwept === true) result.isUndecided = true;
     return results;
