@@ -64,7 +64,7 @@ export async function ping(
   onStart: (engine: Pick<ProbeEngine, "pause">) => void = () => {},
 ): Promise<PingResult> {
   const { address, port, key, count = Infinity, giveUpAfter = Infinity, ...probing } = options;
-  const { timeoutMs, warmUpProbes: warmUpProbes = 0 } = probing;
+  const { timeoutMs, warmUpProbes = 0 } = probing;
   const startMs = Date.now();
   const samples: ProbeSample[] = [];
   let leftOut = 0;
