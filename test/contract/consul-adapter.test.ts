@@ -80,14 +80,14 @@ describe("connectConsul on a real agent", () => {
     const locks = new JobLocks(
       someParts({ consul: counted, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } }),
     );
-    const budget = { signal: new AbortController().signal, leftMs: () => 30_000 };
+    const deadline = { signal: new AbortController().signal, remainingMs: () => 30_000 };
     const order: string[] = [];
     let release = () => {};
-    const first = locks.hold("ibrl-1", budget, () =>
+    const first = locks.hold("ibrl-1", deadline, () =>
       new Promise<void>((resolve) => (release = resolve)).then(() => void order.push("first")),
     );
     await eventually(() => expect(asked).toBe(1));
-    const second = locks.hold("ibrl-1", budget, async () => void order.push("second"));
+    const second = locks.hold("ibrl-1", deadline, async () => void order.push("second"));
     await systemClock.sleep(2_000);
     expect(asked).toBe(2);
     release();

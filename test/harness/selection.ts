@@ -2,18 +2,21 @@
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { HealthLog } from "../../src/runtime/health-log.js";
 import { Decisions } from "../../src/features/placement/choose/decisions.js";
-import { NodeSelection, type SelectionRequest } from "../../src/features/placement/choose/node-selection.js";
+import {
+  NodeSelection,
+  type NodeSelectionDeps,
+  type SelectionRequest,
+} from "../../src/features/placement/choose/node-selection.js";
 import { ReservationStore } from "../../src/features/placement/choose/reservations.js";
 import { allMetrics } from "./all-metrics.js";
 import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";
-import type { Parts } from "../../src/features/placement/parts.js";
 
 /** Of each part, only what the test needs. */
 export type Some<All> = All extends (...all: never[]) => unknown ? All : { [Name in keyof All]?: Some<All[Name]> };
 
-export function someParts(some: Some<Parts>): Parts {
-  return some as Parts;
+export function someParts<Deps>(some: NoInfer<Some<Deps>>): Deps {
+  return some as Deps;
 }
 
 interface World {
@@ -37,7 +40,7 @@ export function reservationsIn({ kv, clock, logger = SILENT }: World): Reservati
 }
 
 /** One sidecar's. */
-export function selectionIn(world: World, more: Some<Parts> = {}): NodeSelection {
+export function selectionIn(world: World, more: Some<NodeSelectionDeps> = {}): NodeSelection {
   const { nodes, kv, clock } = world;
   return new NodeSelection(
     someParts({

@@ -1,128 +1,182 @@
+/** Builds the feature placement from its parts. README.md describes how they work together. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
+import type { Logger } from "pino";
+import type { NomadJobs } from "../../agents/nomad/api.js";
+import { verdictOf } from "../../beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
+import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Core, Feature } from "../../feature.js";
-import { every } from "../../runtime/loops.js";
-import { removeAsLeader } from "../../sidecar/watch/dead-records.js";
+import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
+import { every, type Loops } from "../../runtime/loops.js";
 import { SettingsError } from "../../runtime/settings.js";
+import { removeAsLeader } from "../../sidecar/watch/dead-records.js";
 import { policyApi, workloadApi } from "./api/calls.js";
 import { peerCall } from "./api/peer-call.js";
 import { createPolicies } from "./choose/create.js";
-import type { PlacementInputs } from "./inputs.js";
-import { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { NodeSelection } from "./choose/node-selection.js";
-import { ReservationStore } from "./choose/reservations.js";
-import { JobLocks } from "./job/job-locks.js";
-import { withLargePolicies } from "./job/large-policies.js";
-import { loadTemplates } from "./job/job-template.js";
-import { PlacementLeader } from "./move/placement-leader.js";
-import { LeaderLock } from "./move/leader-lock.js";
-import { JobPlacement } from "./job-placement.js";
-import { Placer } from "./placer.js";
-import { PolicyWatch } from "./move/policy-watch.js";
 import { Recheck } from "./choose/recheck.js";
-import { DRIVERS } from "./job/reference.js";
-import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
-import type { Parts } from "./parts.js";
-import type { NomadJobs } from "../../agents/nomad/api.js";
-import { verdictOf } from "../../beacon/diagnosis/verdict.js";
+import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { conditionsOf } from "./eligibility/host-conditions.js";
+import type { PlacementInputs } from "./inputs.js";
+import { JobPlacement } from "./job-placement.js";
+import { JobLocks } from "./job/job-locks.js";
+import { loadTemplates } from "./job/job-template.js";
+import { withLargePolicies } from "./job/large-policies.js";
+import { DRIVERS } from "./job/reference.js";
+import { LeaderLock } from "./move/leader-lock.js";
+import { PlacementLeader } from "./move/placement-leader.js";
+import { PlacementOutcomes } from "./move/placement-outcomes.js";
+import { PolicyWatch } from "./move/policy-watch.js";
+import { Placer } from "./placer.js";
+import type { PlacementSettings } from "./settings.js";
+import { PLACER_CAPABILITY, WorkloadCalls } from "./workload-calls.js";
 
-const HOUR_MS = 3_600_000;
+const DEAD_RECORD_CLEANUP_INTERVAL_MS = 3_600_000;
 
-/** Throws SettingsError. Without --enable-placement, only logs can be read. */
+/**
+ * Without --enable-placement the feature runs no loop and refuses Spawn and Stop, but still serves logs, workload status
+ * and policies. Throws SettingsError.
+ */
 export function createPlacement(core: Core, inputs: PlacementInputs): Feature {
-  const { agents, watch, view, tls } = core;
-  const { settings } = inputs;
-  const policies = createPolicies(core, inputs);
-  const answers = tls && peerCall({ tls: () => tls.client, clock: core.runtime.clock });
-  const { consul, self, clock, logger } = policies.parts;
-  const { consulHealth: sources, leftOut } = agents;
-  // Nomad places only on this cluster's nodes.
+  const { agents, self, watch, view, tls } = core;
+  const { clock, logger } = core.runtime;
+  const { consul, consulHealth, leftOut } = agents;
+  const { settings, clusterPolicy } = inputs;
+  const { decisions, stored, wasm, service, queries } = createPolicies(core, inputs);
+
+  // Nomad can place jobs only on this cluster's nodes.
   const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
-  const outcomes = new PlacementOutcomes(
-    (node) => watch.registry.byNode(node)?.verified.key.hex,
-    () => self.key,
+  const reservations = new ReservationStore({
+    consul,
+    self,
     clock,
-  );
-  const reservations = new ReservationStore({ consul, self, clock, health: sources.health("consul reservations") });
-  const nomad: NomadJobs = {
-    ...agents.nomad,
-    stop: async (job, options) => {
-      await agents.nomad.stop(job, options);
-      await reservations.release(job, options?.signal);
-    },
-  };
-  const given = {
-    ...policies.parts,
-    settings,
-    nodes,
-    outcomes,
-    reservations,
-    leftOut,
-    nomad: withLargePolicies(nomad, consul),
-  };
-  const shared = { ...given, selection: new NodeSelection(given), locks: new JobLocks(given) };
-  const parts = { ...shared, placement: new JobPlacement(shared, new Recheck(given, answers)) };
-  const placer = settings.placer ? new Placer(parts, templatesOf(parts)) : undefined;
-  const lock = new LeaderLock(parts);
-  const leader =
-    placer &&
-    new PlacementLeader({
-      ...parts,
-      policies: new PolicyWatch(parts),
-      lock,
-      health: sources.health("placement"),
-    });
-  const eligibility =
-    leader &&
-    new EligibilityKeeper({
-      mode: settings.eligibility,
-      consul,
-      nomad: agents.nomad.eligibility,
-      clock,
-      logger,
-      onRound: sources.health("nomad eligibility").onResult,
-      leads: () => (leader.isLeading ? self.nodeRef?.datacenter : undefined),
-      stillLeads: (signal) => lock.stillHeld(signal),
-      conditions: async () => {
-        const views = await nodes();
-        const nowMs = clock.nowMs();
-        const links = view.cache.links(views, nowMs);
-        return conditionsOf(views, verdictOf({ nodes: views, silent: view.silent(), nowMs, links }));
-      },
-    });
-  if (!settings.placer && settings.eligibility !== "off")
+    health: consulHealth.health("consul reservations"),
+  });
+  // Stop, Logs and Workloads use this client, so that they keep working if a large policy is lost from KV.
+  const nomadWithoutPolicies = releasingOnStop(agents.nomad, reservations);
+  const nomad = withLargePolicies(nomadWithoutPolicies, consul);
+
+  const locks = new JobLocks({ consul, clock, self });
+  const selection = new NodeSelection({ nodes, nomad, reservations, decisions, stored, clock });
+  const checkPeer = tls && peerCall({ tls: () => tls.client, clock });
+  const recheck = new Recheck({ consul, nomad, clock, settings, checkPeer });
+  const placement = new JobPlacement({ nomad, selection, recheck, decisions, reservations, locks, wasm, logger });
+  const outcomes = new PlacementOutcomes({
+    keyOf: (node) => watch.registry.byNode(node)?.verified.key.hex,
+    ownKey: () => self.key,
+    clock,
+  });
+
+  let placer: Placer | undefined;
+  let loops: Loops = {};
+  if (settings.placer) {
+    checkJobSettings(settings);
+    const templates = loadJobTemplates(settings, logger);
+    placer = new Placer({ nomad, placement, locks, outcomes, templates, settings, clock, logger });
+    loops = createLeaderLoops(core, inputs, { nomad, nodes, selection, placement, outcomes, wasm });
+  } else if (settings.eligibility !== "off")
     logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
-  // Stop, Logs and Workloads need no policy, so they keep working if a large policy is lost from KV.
-  const workloads = new WorkloadCalls({ ...parts, nomad }, placer);
+
+  const workloads = new WorkloadCalls({
+    placer,
+    consul,
+    nomad: nomadWithoutPolicies,
+    self,
+    locks,
+    selection,
+    nodes,
+    clock,
+    leftOut,
+  });
   return {
-    loops:
-      leader === undefined
-        ? {}
-        : {
-            placement: (signal) => leader.run(signal),
-            eligibility: (signal) => eligibility?.run(signal),
-            "dead records": every(clock, HOUR_MS, (signal) =>
-              removeAsLeader({ consul, clock, self, leader, logger }, signal),
-            ),
-          },
-    calls: [workloadApi(workloads), policyApi(policies.service, policies.queries)],
+    loops,
+    calls: [workloadApi(workloads), policyApi(service, queries)],
     publishes: {
       capabilities: settings.placer ? [PLACER_CAPABILITY] : [],
-      stateFields: () => omitUndefined({ policy: policies.context, workOutcomes: outcomes.list() }),
+      stateFields: () => omitUndefined({ policy: clusterPolicy?.context, workOutcomes: outcomes.list() }),
     },
     readsWholeCluster: settings.placer,
-    close: policies.close,
+    close: async () => clusterPolicy?.evaluator.close?.(),
   };
 }
 
-/** Also checks the other settings of jobs. */
-function templatesOf({ settings, logger }: Pick<Parts, "settings" | "logger">) {
-  const { jobTemplates, jobDrivers, stopOnClientAfterMs, nomadDownAfterMs } = settings;
-  // Nomad's clients send a heartbeat at least every 20 s (twice min_heartbeat_ttl), and count from one to the next
-  // (seen on 1.10.5).
+/** The placement leader shares these parts with Spawn, so that a failover chooses a node in the same way. */
+interface LeaderLoopDeps {
+  nomad: NomadJobs;
+  nodes: () => Promise<NodeView[]>;
+  selection: NodeSelection;
+  placement: JobPlacement;
+  outcomes: PlacementOutcomes;
+  wasm: WasmHostOptions;
+}
+
+/** Every sidecar with --enable-placement runs these loops, but they act only while it holds the leader lock. */
+function createLeaderLoops(
+  { agents, self, view, runtime }: Core,
+  { settings, metrics, clusterPolicy }: PlacementInputs,
+  { nomad, nodes, selection, placement, outcomes, wasm }: LeaderLoopDeps,
+): Loops {
+  const { clock, logger, random } = runtime;
+  const { consul, consulHealth, leftOut } = agents;
+  const lock = new LeaderLock({ consul, clock, self });
+  const leader = new PlacementLeader({
+    nomad,
+    consul,
+    lock,
+    placement,
+    selection,
+    policies: new PolicyWatch({ consul, nodes, clusterPolicy, wasm, clock, logger }),
+    outcomes,
+    leftOut,
+    health: consulHealth.health("placement"),
+    settings,
+    clock,
+    random,
+    metrics,
+    logger,
+  });
+  const eligibility = new EligibilityKeeper({
+    mode: settings.eligibility,
+    consul,
+    nomad: agents.nomad.eligibility,
+    clock,
+    logger,
+    onRound: consulHealth.health("nomad eligibility").onResult,
+    leads: () => (leader.isLeading ? self.nodeRef?.datacenter : undefined),
+    stillLeads: (signal) => lock.stillHeld(signal),
+    conditions: async () => {
+      const views = await nodes();
+      const nowMs = clock.nowMs();
+      const links = view.cache.links(views, nowMs);
+      return conditionsOf(views, verdictOf({ nodes: views, silent: view.silent(), nowMs, links }));
+    },
+  });
+  return {
+    placement: (signal) => leader.run(signal),
+    eligibility: (signal) => eligibility.run(signal),
+    "dead records": every(clock, DEAD_RECORD_CLEANUP_INTERVAL_MS, (signal) =>
+      removeAsLeader({ consul, clock, self, leader, logger }, signal),
+    ),
+  };
+}
+
+/** Wraps the Nomad client so that stopping a job also releases the job's reservation. */
+function releasingOnStop(nomad: NomadJobs, reservations: ReservationStore): NomadJobs {
+  return {
+    ...nomad,
+    stop: async (job, options) => {
+      await nomad.stop(job, options);
+      await reservations.release(job, options?.signal);
+    },
+  };
+}
+
+/** Throws SettingsError for an unknown driver, or for a stop timeout that would stop healthy workloads. */
+function checkJobSettings({ jobDrivers, stopOnClientAfterMs, nomadDownAfterMs }: PlacementSettings): void {
+  // A Nomad client sends a heartbeat at least every 20 s (twice min_heartbeat_ttl), and its stop timer runs from one
+  // heartbeat to the next (observed on Nomad 1.10.5).
   if (stopOnClientAfterMs <= nomadDownAfterMs)
     throw new SettingsError(
       "--stop-on-client-after",
@@ -132,17 +186,21 @@ function templatesOf({ settings, logger }: Pick<Parts, "settings" | "logger">) {
   const unknown = jobDrivers.find((name) => !DRIVERS.some((driver) => driver === name));
   if (unknown !== undefined)
     throw new SettingsError("--job-drivers", `${JSON.stringify(unknown)} is not one of ${DRIVERS.join(", ")}`);
-  return loadTemplates(packagedTemplates(import.meta.dirname), jobTemplates === "" ? undefined : jobTemplates, (file) =>
+}
+
+function loadJobTemplates({ jobTemplates }: PlacementSettings, logger: Pick<Logger, "warn">) {
+  const overrides = jobTemplates === "" ? undefined : jobTemplates;
+  return loadTemplates(findPackagedTemplates(import.meta.dirname), overrides, (file) =>
     logger.warn({ file }, "a file of --job-templates is not used: its name must be DRIVER.json"),
   );
 }
 
 /** Searches upwards from this file, because dist/ and the build/ of the tests have different depths. */
-function packagedTemplates(from: string): string {
-  for (let folder = from; ; folder = dirname(folder)) {
-    const candidate = join(folder, "nomad", "templates");
+function findPackagedTemplates(from: string): string {
+  for (let directory = from; ; directory = dirname(directory)) {
+    const candidate = join(directory, "nomad", "templates");
     if (existsSync(join(candidate, "docker.json"))) return candidate;
-    if (dirname(folder) === folder)
+    if (dirname(directory) === directory)
       throw new SettingsError("--job-templates", "the directory nomad/templates is missing in the installed package");
   }
 }

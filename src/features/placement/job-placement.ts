@@ -8,12 +8,17 @@
  *
  * Only choose/node-selection.ts decides which node is the best.
  */
+import type { Logger } from "pino";
 import { unless } from "../../agents/agent-error.js";
-import type { JobDocument } from "../../agents/nomad/api.js";
+import type { JobDocument, NomadJobs } from "../../agents/nomad/api.js";
 import type { PassedOver } from "../../agents/nomad/job-meta.js";
-import type { NodeChoice, SelectionRequest } from "./choose/node-selection.js";
+import type { WasmHostOptions } from "../../policy/wasm/wasm-host.js";
+import type { Decisions } from "./choose/decisions.js";
+import type { NodeChoice, SelectionRequest, NodeSelection } from "./choose/node-selection.js";
 import type { Recheck } from "./choose/recheck.js";
-import type { Budget, Parts } from "./parts.js";
+import type { ReservationStore } from "./choose/reservations.js";
+import type { Deadline } from "./deadline.js";
+import type { JobLocks } from "./job/job-locks.js";
 import { invalid, PlacementError } from "./placement-error.js";
 import { openPolicy } from "../../policy/open-policy.js";
 import { policyHash } from "../../policy/stored-policy.js";
@@ -30,14 +35,19 @@ export interface JobToPlace extends SelectionRequest {
   rejected: PassedOver[];
 }
 
+export interface JobPlacementDeps {
+  nomad: Pick<NomadJobs, "plan" | "job" | "register">;
+  selection: Pick<NodeSelection, "select">;
+  recheck: Pick<Recheck, "check">;
+  decisions: Pick<Decisions, "store">;
+  reservations: Pick<ReservationStore, "release">;
+  locks: Pick<JobLocks, "hold">;
+  wasm: WasmHostOptions;
+  logger: Pick<Logger, "info">;
+}
+
 export class JobPlacement {
-  constructor(
-    private readonly deps: Pick<
-      Parts,
-      "nomad" | "decisions" | "selection" | "reservations" | "locks" | "wasm" | "logger"
-    >,
-    private readonly recheck: Pick<Recheck, "check">,
-  ) {}
+  constructor(private readonly deps: JobPlacementDeps) {}
 
   /**
    * Parses a request's policy for choices(), and returns warnings about parts that have no effect. If `isInUse` is
@@ -62,22 +72,22 @@ export class JobPlacement {
    * job does not run there and gets the next node. The reservation is released unless the job ends up registered.
    * Rejects as NodeSelection.select() and Recheck.check() do.
    */
-  async *choices(job: JobToPlace, budget: Budget): AsyncGenerator<NodeChoice, void, undefined> {
-    const { selection, reservations, logger } = this.deps;
+  async *choices(job: JobToPlace, deadline: Deadline): AsyncGenerator<NodeChoice, void, undefined> {
+    const { selection, recheck, reservations, logger } = this.deps;
     const mayTake = (node: string) =>
       job.rejected.every((other) => other.node !== node) && job.mayTake?.(node) !== false;
     let choice: NodeChoice | undefined;
     let isReserved = false;
     try {
       for (let tried = 0; tried < job.maxNodes; tried++) {
-        choice = await selection.select({ ...job, mayTake }, budget).catch((error: unknown) => {
+        choice = await selection.select({ ...job, mayTake }, deadline).catch((error: unknown) => {
           // After the first attempt, the reasons why nodes were rejected tell the caller more than "no match".
           if (tried > 0 && error instanceof PlacementError && error.code === "no-match") return undefined;
           throw error;
         });
         if (choice === undefined) return;
         isReserved = !job.dryRun;
-        const problem = await this.recheck.check(choice, job, budget);
+        const problem = await recheck.check(choice, job, deadline);
         if (problem === undefined) yield choice;
         else job.rejected.push({ node: choice.node.name, reason: problem });
         choice.isRegistered = false; // The caller asked for another node, so the job does not run on this one.
@@ -92,10 +102,10 @@ export class JobPlacement {
    * Asks Nomad to plan the job on the chosen node. If the job fits, it stores the decision and returns the plan as a
    * JSON value. Otherwise it adds the node to `rejected` and returns undefined.
    */
-  async plan({ rejected }: JobToPlace, choice: NodeChoice, document: JobDocument, budget: Budget) {
+  async plan({ rejected }: JobToPlace, choice: NodeChoice, document: JobDocument, deadline: Deadline) {
     const { nomad, decisions } = this.deps;
-    const { problems, answer } = await nomad.plan(document, budget);
-    if (problems.length === 0) await decisions.store(choice.sealed, { signal: budget.signal });
+    const { problems, answer } = await nomad.plan(document, deadline);
+    if (problems.length === 0) await decisions.store(choice.sealed, { signal: deadline.signal });
     else rejected.push({ node: choice.node.name, reason: problems.join(", ") });
     return problems.length === 0 ? answer : undefined;
   }
@@ -108,10 +118,10 @@ export class JobPlacement {
     choice: NodeChoice,
     document: JobDocument,
     expectedIndex: number,
-    budget: Budget,
+    deadline: Deadline,
   ): Promise<number | undefined> {
     const { nomad, locks } = this.deps;
-    const index = await locks.hold(document.ID, budget, async (lockedDeadline) => {
+    const index = await locks.hold(document.ID, deadline, async (lockedDeadline) => {
       if (((await nomad.job(document.ID, lockedDeadline))?.modifyIndex ?? 0) !== expectedIndex) return undefined;
       return unless("conflict", nomad.register(document, expectedIndex, lockedDeadline));
     });

@@ -7,7 +7,7 @@ import { watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js
 import { type JobAllocation, NomadError, type NomadJobs } from "../../agents/nomad/api.js";
 import { PlacementError } from "./placement-error.js";
 import type { LogPart, LogQuery } from "./workloads.js";
-import type { Budget } from "./parts.js";
+import type { Deadline } from "./deadline.js";
 
 /** A log that is not followed is read up to this size per stream, counted from its end. */
 const MAX_TAIL_BYTES = 256 * 1024;
@@ -26,10 +26,10 @@ const END_REPORT_TIMEOUT_MS = 2_000;
 const TERMINAL_STATUSES: ReadonlySet<string> = new Set(["complete", "failed", "lost"]);
 
 export async function readLogs(
-  nomad: NomadJobs,
+  nomad: Pick<NomadJobs, "logs">,
   allocation: JobAllocation,
   query: LogQuery,
-  budget: Budget,
+  deadline: Deadline,
 ): Promise<LogPart[]> {
   const task = resolveTaskName(allocation, query.task);
   const parts: LogPart[] = [];
@@ -37,7 +37,7 @@ export async function readLogs(
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
     const log = { allocationId: allocation.id, task, stream };
-    for await (const chunk of await nomad.logs({ ...log, follow: false, lastBytes: MAX_TAIL_BYTES }, budget)) {
+    for await (const chunk of await nomad.logs({ ...log, follow: false, lastBytes: MAX_TAIL_BYTES }, deadline)) {
       chunks.push(chunk);
       sizeBytes += chunk.length;
       if (sizeBytes >= MAX_TAIL_BYTES) break;
@@ -48,10 +48,10 @@ export async function readLogs(
 }
 
 export async function* followLogs(
-  nomad: NomadJobs,
+  nomad: Pick<NomadJobs, "logs" | "jobAllocations">,
   allocation: JobAllocation,
   query: LogQuery,
-  options: Pick<Budget, "signal" | "token">,
+  options: Pick<Deadline, "signal" | "token">,
 ): AsyncGenerator<LogPart> {
   const task = resolveTaskName(allocation, query.task);
   const done = childController(options.signal);
@@ -109,9 +109,9 @@ export async function* followLogs(
  * has the log. A failed poll is retried, unless Nomad would refuse it again: then `error` has the refusal.
  */
 async function waitForAllocationEnd(
-  nomad: NomadJobs,
+  nomad: Pick<NomadJobs, "jobAllocations">,
   { jobId, id }: JobAllocation,
-  { signal, token }: Pick<Budget, "signal" | "token">,
+  { signal, token }: Pick<Deadline, "signal" | "token">,
 ): Promise<{ hasLog?: boolean; error?: NomadError }> {
   const polling = childController(signal);
   let end: Awaited<ReturnType<typeof waitForAllocationEnd>> = {};

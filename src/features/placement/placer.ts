@@ -2,13 +2,19 @@
  * Handles Spawn: starts a workload on the best node that can run it. The job ID is derived from the request ID, so a
  * client can repeat a request at any time, on any sidecar with placement, without starting the workload twice.
  */
+import type { Logger } from "pino";
 import { passedOverIn, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
-import type { JobAllocation, JobDocument, NomadJob } from "../../agents/nomad/api.js";
+import type { JobAllocation, JobDocument, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { JobPlacement } from "./job-placement.js";
+import type { JobLocks } from "./job/job-locks.js";
+import type { PlacementOutcomes } from "./move/placement-outcomes.js";
 import { invalid, PlacementError } from "./placement-error.js";
+import type { PlacementSettings } from "./settings.js";
 import { orderHash, type SpawnOrder } from "./spawn-order.js";
 import { maxFailoverMs } from "./move/move-rules.js";
 import type { Spawned } from "./workloads.js";
-import type { Budget, Parts } from "./parts.js";
+import type { Deadline } from "./deadline.js";
 import { readLogs } from "./log-reading.js";
 import { byReason } from "../../policy/no-match.js";
 import type { NodeChoice } from "./choose/node-selection.js";
@@ -44,13 +50,21 @@ function hasFailed<S extends StartState>({ batch }: SpawnOrder, start: S): start
   return start.state === "failed" && !(batch && start.exitCode !== undefined);
 }
 
-export class Placer {
-  constructor(
-    private readonly deps: Pick<Parts, "nomad" | "placement" | "locks" | "settings" | "clock" | "outcomes" | "logger">,
-    private readonly templates: ReadonlyMap<Driver, JsonObject>,
-  ) {}
+export interface PlacerDeps {
+  nomad: Pick<NomadJobs, "job" | "jobAllocations" | "isQueued" | "stop" | "ports" | "logs">;
+  placement: JobPlacement;
+  locks: Pick<JobLocks, "hold">;
+  outcomes: Pick<PlacementOutcomes, "recordRun">;
+  templates: ReadonlyMap<Driver, JsonObject>;
+  settings: Pick<PlacementSettings, "jobDrivers">;
+  clock: Pick<Clock, "nowMs">;
+  logger: Pick<Logger, "info">;
+}
 
-  async spawn(order: SpawnOrder, budget: Budget): Promise<Spawned> {
+export class Placer {
+  constructor(private readonly deps: PlacerDeps) {}
+
+  async spawn(order: SpawnOrder, deadline: Deadline): Promise<Spawned> {
     const { nomad, placement, outcomes, settings, logger } = this.deps;
     const { requestId, dryRun } = order;
     const reference = readReference(order.imageRef);
@@ -63,9 +77,9 @@ export class Placer {
 
     // Look for the job first, because the same request may have been sent before or at the same time.
     const id = jobIdOf(requestId);
-    const job = await nomad.job(id, budget);
+    const job = await nomad.job(id, deadline);
     const attempt: EarlierAttempt =
-      job === null ? { index: 0, generation: 1, rejected: [] } : await this.#readEarlierAttempt(job, order, budget);
+      job === null ? { index: 0, generation: 1, rejected: [] } : await this.#readEarlierAttempt(job, order, deadline);
     const { policy, warnings } = placement.openRequestPolicy(order.policy, job?.stopped === false);
     const { rejected, started } = attempt;
     const response = { id, requestId, passedOver: rejected, policyWarnings: warnings };
@@ -85,30 +99,30 @@ export class Placer {
       hostPorts: order.ports.map(({ host }) => host),
       maxNodes: MAX_NODES_TRIED,
     };
-    for await (const choice of placement.choices(wanted, budget)) {
+    for await (const choice of placement.choices(wanted, deadline)) {
       const { name: node } = choice.node;
       const { id: decisionId } = choice.sealed;
       const document = this.#buildJob(order, reference, choice, { generation, rejected });
-      const plan = await placement.plan(wanted, choice, document, budget);
+      const plan = await placement.plan(wanted, choice, document, deadline);
       if (plan === undefined) continue;
       const decision = decisionForResponse(choice);
       if (dryRun) return { ...response, url: "", node, status: "planned", decisionId, decision, plan };
 
       // Register the job. If another sidecar has registered it in the meantime, start over to report that result.
-      const earlier = index === 0 ? [] : (await nomad.jobAllocations(id, budget)).value.map((one) => one.id);
-      const registered = await placement.register(choice, document, index, budget);
-      if (registered === undefined) return await this.spawn(order, budget);
+      const earlier = index === 0 ? [] : (await nomad.jobAllocations(id, deadline)).value.map((one) => one.id);
+      const registered = await placement.register(choice, document, index, deadline);
+      if (registered === undefined) return await this.spawn(order, deadline);
       index = registered;
       logger.info({ job: id, node, decision: decisionId, generation }, "workload placed");
 
       // Wait for the start, so that a failure can be retried on the next node before the caller gets a response.
-      const start = await waitForStart(nomad, id, earlier, budget);
+      const start = await waitForStart(nomad, id, earlier, deadline);
       if (!hasFailed(order, start)) {
         if (start.state !== "pending") outcomes.recordRun(node, failedOn);
-        const killMs = shutdownTimeoutMs(this.templates.get(driver) as JsonObject);
+        const killMs = shutdownTimeoutMs(this.deps.templates.get(driver) as JsonObject);
         return {
           ...response,
-          ...(await this.#describeStart(order, start, node, budget)),
+          ...(await this.#describeStart(order, start, node, deadline)),
           decisionId,
           decision,
           failoverMs: maxFailoverMs(choice.stop?.withinMs, killMs),
@@ -121,10 +135,10 @@ export class Placer {
       if (start.exitCode !== undefined) ended.push(start.allocation);
       if (start.exitCode === 0 || ended.length === MAX_IMMEDIATE_EXITS) break;
     }
-    return this.#giveUp(id, dryRun ? 0 : index, rejected, ended.at(-1), budget);
+    return this.#giveUp(id, dryRun ? 0 : index, rejected, ended.at(-1), deadline);
   }
 
-  async #readEarlierAttempt(job: NomadJob, order: SpawnOrder, budget: Budget): Promise<EarlierAttempt> {
+  async #readEarlierAttempt(job: NomadJob, order: SpawnOrder, deadline: Deadline): Promise<EarlierAttempt> {
     const { nomad } = this.deps;
     const { requestId } = order;
     const meta = readMeta(job.meta);
@@ -133,7 +147,8 @@ export class Placer {
     const { source, placed } = meta;
     const attempt = { index: job.modifyIndex, generation: source.generation + 1, rejected: [] };
     // Such a job was stopped because it started on no node, and is kept only for its log. Its request ID can be reused.
-    if (job.stopped && (await nomad.jobAllocations(job.id, budget)).value[0]?.clientStatus === "failed") return attempt;
+    if (job.stopped && (await nomad.jobAllocations(job.id, deadline)).value[0]?.clientStatus === "failed")
+      return attempt;
     if (meta.orderHash !== orderHash(order))
       throw new PlacementError(
         "conflict",
@@ -144,9 +159,9 @@ export class Placer {
         "conflict",
         `request_id ${requestId} was used for job ${job.id}, which was stopped. Use a new request_id`,
       );
-    const start = await waitForStart(nomad, job.id, [], budget);
+    const start = await waitForStart(nomad, job.id, [], deadline);
     if (!hasFailed(order, start)) {
-      const started = await this.#describeStart(order, start, placed?.node, budget);
+      const started = await this.#describeStart(order, start, placed?.node, deadline);
       return { ...attempt, started: { ...started, decisionId: source.decisionId } };
     }
     return start.allocation === undefined || placed === undefined
@@ -163,13 +178,13 @@ export class Placer {
     index: number,
     rejected: readonly PassedOver[],
     ended: JobAllocation | undefined,
-    budget: Budget,
+    deadline: Deadline,
   ): Promise<never> {
     const { nomad, locks } = this.deps;
-    const output = ended === undefined ? "" : await this.#readLogTail(ended, budget);
+    const output = ended === undefined ? "" : await this.#readLogTail(ended, deadline);
     const hasFailed = ended?.clientStatus === "failed";
     if (index > 0)
-      await locks.hold(jobId, budget, async (lockedDeadline) => {
+      await locks.hold(jobId, deadline, async (lockedDeadline) => {
         if ((await nomad.job(jobId, lockedDeadline))?.modifyIndex === index)
           await nomad.stop(jobId, { ...lockedDeadline, purge: !hasFailed });
       });
@@ -190,8 +205,8 @@ export class Placer {
   }
 
   /** Returns the last lines of stdout and stderr, or an empty string if they cannot be read. */
-  async #readLogTail(allocation: JobAllocation, budget: Budget): Promise<string> {
-    const parts = await readLogs(this.deps.nomad, allocation, { id: allocation.id }, budget).catch(() => []);
+  async #readLogTail(allocation: JobAllocation, deadline: Deadline): Promise<string> {
+    const parts = await readLogs(this.deps.nomad, allocation, { id: allocation.id }, deadline).catch(() => []);
     const lines = parts.flatMap(({ bytes }) => Buffer.from(bytes).toString().trimEnd().split("\n"));
     const text = lines
       .filter((line) => line !== "")
@@ -207,7 +222,7 @@ export class Placer {
     { node, nomadNodeId, sealed, stop }: NodeChoice,
     { generation, rejected }: Pick<EarlierAttempt, "generation" | "rejected">,
   ): JobDocument {
-    const template = this.templates.get(reference.driver) as JsonObject;
+    const template = this.deps.templates.get(reference.driver) as JsonObject;
     const placed = {
       node: node.name,
       atMs: this.deps.clock.nowMs(),
@@ -226,14 +241,16 @@ export class Placer {
     { ports, dynamicPorts }: SpawnOrder,
     { state, allocation }: StartResult,
     node: string | undefined,
-    budget: Budget,
+    deadline: Deadline,
   ): Promise<Pick<Spawned, "url" | "node" | "status" | "allocationId">> {
     const status: Spawned["status"] = state === "failed" ? "ended" : state;
     if (allocation === undefined) return { status, url: "", node: "" };
     const started = { status, node: node ?? allocation.nodeName, allocationId: allocation.id };
     const first = ports[0]?.workload ?? dynamicPorts[0];
     if (first === undefined) return { ...started, url: "" };
-    const found = (await this.deps.nomad.ports(allocation.id, budget)).find(({ label }) => label === portLabel(first));
+    const found = (await this.deps.nomad.ports(allocation.id, deadline)).find(
+      ({ label }) => label === portLabel(first),
+    );
     if (found === undefined) return { ...started, url: "" };
     const host = found.address.includes(":") ? `[${found.address}]` : found.address;
     return { ...started, url: `${first === 443 ? "https" : "http"}://${host}:${found.port}` };

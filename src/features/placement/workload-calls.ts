@@ -1,9 +1,15 @@
 /**
  * Implements Spawn, Stop, Logs and Workloads for the API: resolves an ID to its job, and enforces the call's deadline.
  */
-import { isTrusted, isInService } from "../../beacon/trust/node-view.js";
+import type { ConsulApi } from "../../agents/consul/api.js";
+import { isTrusted, isInService, type NodeView } from "../../beacon/trust/node-view.js";
 import { JOB_PREFIX, readMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
-import type { JobAllocation, NomadJob } from "../../agents/nomad/api.js";
+import type { JobAllocation, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { Self } from "../../sidecar/self/self.js";
+import type { NodeSelection } from "./choose/node-selection.js";
+import type { JobLocks } from "./job/job-locks.js";
 import { PlacementError, toPlacementError } from "./placement-error.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import { SharedReadQueue } from "./choose/stored-records.js";
@@ -12,7 +18,7 @@ import { needsAttention, listNotRunning, workloadStatusOf, type WorkloadStatus }
 import type { LogPart, LogQuery, Spawned, WorkloadCall, WorkloadNode, Workloads } from "./workloads.js";
 import { followLogs, readLogs } from "./log-reading.js";
 import type { Placer } from "./placer.js";
-import { type Budget, type Parts, withBudget } from "./parts.js";
+import { type Deadline, withDeadline } from "./deadline.js";
 import { readBlockedMoves } from "./move/leader-lock.js";
 
 /** A node advertises this capability if its sidecar runs with --enable-placement. */
@@ -25,28 +31,36 @@ const RESPONSE_MARGIN_MS = 300;
 /** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
 
+export interface WorkloadCallsDeps {
+  /** The placer is undefined if this sidecar runs without --enable-placement. */
+  placer: Placer | undefined;
+  consul: Pick<ConsulApi, "kvGet">;
+  nomad: Pick<NomadJobs, "job" | "jobs" | "jobAllocations" | "allocationsOf" | "allocationsByPrefix" | "stop" | "logs">;
+  self: Pick<Self, "nodeRef">;
+  locks: Pick<JobLocks, "hold">;
+  selection: Pick<NodeSelection, "rooms">;
+  /** Lists the nodes of this cluster, without those of federated clusters. */
+  nodes: () => Promise<NodeView[]>;
+  clock: Pick<Clock, "nowMs">;
+  leftOut: Pick<LeftOut, "add">;
+}
+
 export class WorkloadCalls implements Workloads {
   readonly #statusReads = new SharedReadQueue<WorkloadStatus[]>();
   readonly #capacityReads = new SharedReadQueue<NodeRoom[]>();
 
-  constructor(
-    private readonly deps: Pick<
-      Parts,
-      "consul" | "nomad" | "self" | "locks" | "selection" | "nodes" | "clock" | "leftOut"
-    >,
-    private readonly placer: Placer | undefined,
-  ) {}
+  constructor(private readonly deps: WorkloadCallsDeps) {}
 
   spawn(order: SpawnOrder, call: WorkloadCall): Promise<Spawned> {
-    return this.#withCallDeadline(call, async (budget) => (await this.#requirePlacer()).spawn(order, budget));
+    return this.#withCallDeadline(call, async (deadline) => (await this.#requirePlacer()).spawn(order, deadline));
   }
 
   stop(id: string, call: WorkloadCall): Promise<WorkloadNode> {
     const { nomad, locks } = this.deps;
-    return this.#withCallDeadline(call, async (budget) => {
+    return this.#withCallDeadline(call, async (deadline) => {
       await this.#requirePlacer();
-      const { job, allocation } = await this.#findJob(id, budget);
-      if (!job.stopped) await locks.hold(job.id, budget, (lockedDeadline) => nomad.stop(job.id, lockedDeadline));
+      const { job, allocation } = await this.#findJob(id, deadline);
+      if (!job.stopped) await locks.hold(job.id, deadline, (lockedDeadline) => nomad.stop(job.id, lockedDeadline));
       return allocation === undefined
         ? { id: "", address: "", name: "" }
         : this.#describeNode(readMeta(job.meta)?.placed?.node ?? allocation.nodeName);
@@ -54,13 +68,13 @@ export class WorkloadCalls implements Workloads {
   }
 
   logs(query: LogQuery, call: WorkloadCall): Promise<LogPart[]> {
-    return this.#withCallDeadline(call, async (budget) =>
-      readLogs(this.deps.nomad, await this.#findAllocation(query.id, budget), query, budget),
+    return this.#withCallDeadline(call, async (deadline) =>
+      readLogs(this.deps.nomad, await this.#findAllocation(query.id, deadline), query, deadline),
     );
   }
 
   async *follow(query: LogQuery, call: WorkloadCall): AsyncGenerator<LogPart> {
-    const allocation = await this.#withCallDeadline(call, (budget) => this.#findAllocation(query.id, budget));
+    const allocation = await this.#withCallDeadline(call, (deadline) => this.#findAllocation(query.id, deadline));
     const { signal = new AbortController().signal, nomadToken: token } = call;
     try {
       yield* followLogs(this.deps.nomad, allocation, query, { signal, token });
@@ -70,9 +84,12 @@ export class WorkloadCalls implements Workloads {
   }
 
   status(id: string | undefined, call: WorkloadCall): Promise<WorkloadStatus[]> {
+    const { consul, nomad, self, leftOut } = this.deps;
     const withReasons = async (all: WorkloadStatus[]): Promise<WorkloadStatus[]> => {
       if (all.every(({ status }) => status === "running")) return all;
-      const reasons = await readBlockedMoves(this.deps, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) });
+      const reasons = await readBlockedMoves(consul, self.nodeRef?.datacenter ?? "", {
+        signal: AbortSignal.timeout(LIST_TIMEOUT_MS),
+      });
       return all.map((one) => {
         const blockedReason = needsAttention(one) ? reasons.get(one.id) : undefined;
         return blockedReason === undefined
@@ -80,14 +97,15 @@ export class WorkloadCalls implements Workloads {
           : { ...one, reason: `${one.reason}. It does not move: ${blockedReason}` };
       });
     };
-    return this.#withCallDeadline(call, async (budget) => {
+    return this.#withCallDeadline(call, async (deadline) => {
       if (id === undefined)
         return this.#statusReads.read(
           "",
-          async () => withReasons(await listNotRunning(this.deps, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) })),
-          budget.signal,
+          async () =>
+            withReasons(await listNotRunning({ nomad, leftOut }, { signal: AbortSignal.timeout(LIST_TIMEOUT_MS) })),
+          deadline.signal,
         );
-      const found = await this.#findJob(id, budget).catch((error: unknown) => {
+      const found = await this.#findJob(id, deadline).catch((error: unknown) => {
         if (error instanceof PlacementError && error.code === "not-found") return undefined;
         throw error;
       });
@@ -102,14 +120,17 @@ export class WorkloadCalls implements Workloads {
   }
 
   /** Runs `act` within the call's deadline, and converts errors of Nomad and Consul to PlacementError. */
-  #withCallDeadline<T>({ signal, deadlineMs, nomadToken: token }: WorkloadCall, act: (budget: Budget) => Promise<T>) {
+  #withCallDeadline<T>(
+    { signal, deadlineMs, nomadToken: token }: WorkloadCall,
+    act: (deadline: Deadline) => Promise<T>,
+  ) {
     const nowMs = () => this.deps.clock.nowMs();
     const endMs = (deadlineMs ?? nowMs() + DEFAULT_CALL_TIMEOUT_MS) - RESPONSE_MARGIN_MS;
-    return withBudget(signal, endMs, nowMs, (budget) => act({ ...budget, token }), toPlacementError);
+    return withDeadline(signal, endMs, nowMs, (deadline) => act({ ...deadline, token }), toPlacementError);
   }
 
   async #requirePlacer(): Promise<Placer> {
-    if (this.placer !== undefined) return this.placer;
+    if (this.deps.placer !== undefined) return this.deps.placer;
     const placers = (await this.deps.nodes()).filter(
       (view) =>
         isTrusted(view.trust) &&
@@ -126,8 +147,8 @@ export class WorkloadCalls implements Workloads {
     );
   }
 
-  async #findAllocation(id: string, budget: Budget): Promise<JobAllocation> {
-    const { allocation, job } = await this.#findJob(id, budget);
+  async #findAllocation(id: string, deadline: Deadline): Promise<JobAllocation> {
+    const { allocation, job } = await this.#findJob(id, deadline);
     if (allocation === undefined) throw new PlacementError("not-found", `workload ${job.id} has no allocation yet`);
     return allocation;
   }
@@ -137,10 +158,10 @@ export class WorkloadCalls implements Workloads {
    */
   async #findJob(
     id: string,
-    budget: Budget,
+    deadline: Deadline,
   ): Promise<{ job: NomadJob; allocations: readonly JobAllocation[]; allocation: JobAllocation | undefined }> {
     const { nomad } = this.deps;
-    const named = ALLOCATION_PREFIX.test(id) ? await nomad.allocationsByPrefix(id.slice(0, 8), budget) : [];
+    const named = ALLOCATION_PREFIX.test(id) ? await nomad.allocationsByPrefix(id.slice(0, 8), deadline) : [];
     const matching = named.filter((allocation) => allocation.id.startsWith(id));
     if (matching.length > 1)
       throw new PlacementError(
@@ -148,11 +169,11 @@ export class WorkloadCalls implements Workloads {
         `${id} is the beginning of ${matching.length} allocation IDs. Use more characters`,
       );
     const [only] = matching;
-    const jobId = only?.jobId ?? (WORKLOAD_NAME.test(id) ? await this.#findJobIdByName(id, budget) : id);
-    const job = jobId.startsWith(JOB_PREFIX) ? await nomad.job(jobId, budget) : null;
+    const jobId = only?.jobId ?? (WORKLOAD_NAME.test(id) ? await this.#findJobIdByName(id, deadline) : id);
+    const job = jobId.startsWith(JOB_PREFIX) ? await nomad.job(jobId, deadline) : null;
     if (job === null || readMeta(job.meta) === undefined)
       throw new PlacementError("not-found", `no workload ${JSON.stringify(id)} was placed here`);
-    const { value: allocations } = await nomad.jobAllocations(job.id, budget);
+    const { value: allocations } = await nomad.jobAllocations(job.id, deadline);
     const found = only === undefined ? allocations[0] : allocations.find(({ id: each }) => each === only.id);
     return { job, allocations, allocation: found && { ...found, tasks: sortTasks(found.tasks, job.tasks) } };
   }
@@ -160,8 +181,8 @@ export class WorkloadCalls implements Workloads {
   /**
    * Returns the ID of the job with this name, or "" if there is none. A running job takes precedence over stopped ones.
    */
-  async #findJobIdByName(name: string, budget: Budget): Promise<string> {
-    const named = (await this.deps.nomad.jobs(JOB_PREFIX, budget)).value.filter((job) => job.name === name);
+  async #findJobIdByName(name: string, deadline: Deadline): Promise<string> {
+    const named = (await this.deps.nomad.jobs(JOB_PREFIX, deadline)).value.filter((job) => job.name === name);
     const active = named.filter(({ stopped }) => !stopped);
     const [only, ...others] = active.length === 0 ? named : active;
     if (others.length > 0)

@@ -4,9 +4,16 @@
  */
 import { JOB_PREFIX, type PassedOver, readMeta } from "../../agents/nomad/job-meta.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
-import { isFaultOfItem, type JobAllocation, type NomadJob, type TaskEvent } from "../../agents/nomad/api.js";
+import {
+  isFaultOfItem,
+  type JobAllocation,
+  type NomadJob,
+  type TaskEvent,
+  type NomadJobs,
+} from "../../agents/nomad/api.js";
 import { forEachOf } from "../../agents/for-each-of.js";
-import type { Budget, Parts } from "./parts.js";
+import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { Deadline } from "./deadline.js";
 
 export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "lost", "ended", "stopped"] as const;
 
@@ -75,17 +82,23 @@ export function allocationsOfNewestVersion(allocations: readonly JobAllocation[]
   return allocations.filter(({ jobVersion }) => jobVersion === version);
 }
 
+export interface ListNotRunningDeps {
+  nomad: Pick<NomadJobs, "jobs" | "allocationsOf" | "job" | "jobAllocations">;
+  /** A job that cannot be read is reported here. */
+  leftOut: Pick<LeftOut, "add">;
+}
+
 /**
  * Lists up to 200 workloads that should be running but are not. It skips a job that cannot be read. Rejects with
  * NomadError.
  */
 export async function listNotRunning(
-  { nomad, leftOut }: Pick<Parts, "nomad" | "leftOut">,
-  budget: Pick<Budget, "signal">,
+  { nomad, leftOut }: ListNotRunningDeps,
+  deadline: Pick<Deadline, "signal">,
 ): Promise<WorkloadStatus[]> {
   const [{ value: jobs }, { value: all }] = await Promise.all([
-    nomad.jobs(JOB_PREFIX, budget),
-    nomad.allocationsOf(JOB_PREFIX, budget),
+    nomad.jobs(JOB_PREFIX, deadline),
+    nomad.allocationsOf(JOB_PREFIX, deadline),
   ]);
   const newest = new Map<string, JobAllocation>();
   for (const allocation of all)
@@ -98,8 +111,8 @@ export async function listNotRunning(
   await forEachOf(notRunningJobs, MAX_CONCURRENT_READS, async ({ id }) => {
     try {
       const [job, { value: allocations }] = await Promise.all([
-        nomad.job(id, budget),
-        nomad.jobAllocations(id, budget),
+        nomad.job(id, deadline),
+        nomad.jobAllocations(id, deadline),
       ]);
       const status = job === null ? undefined : workloadStatusOf(job, allocations);
       if (status !== undefined && needsAttention(status)) found.push(status);

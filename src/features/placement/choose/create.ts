@@ -1,5 +1,7 @@
-import type { CallOptions } from "../../../agents/consul/api.js";
+/** Builds the parts of placement that evaluate and store policies. */
 import type { Core } from "../../../feature.js";
+import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
+import type { PolicyService } from "../api/policy-calls.js";
 import type { PlacementInputs } from "../inputs.js";
 import { wasmObserver } from "./policy-telemetry.js";
 import { storeUsed } from "./cluster-policy.js";
@@ -7,51 +9,45 @@ import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequests } from "./policy-requests.js";
 import { serviceNodes } from "./service-nodes.js";
-import { storedIn } from "./stored-records.js";
+import { storedIn, type StoredRecords } from "./stored-records.js";
 
-export type Policies = ReturnType<typeof createPolicies>;
+/** The parts that evaluate and store policies. They also run on a sidecar without --enable-placement. */
+export interface PolicyParts {
+  decisions: Decisions;
+  stored: StoredRecords;
+  wasm: WasmHostOptions;
+  service: PolicyService;
+  queries: PolicyQueries;
+}
 
-export function createPolicies({ settings, runtime, agents, self, view }: Core, inputs: PlacementInputs) {
-  const { logger } = runtime;
-  const { metrics } = inputs;
-  const { consul, nomad } = agents;
-  const wasm = { observer: wasmObserver(metrics) };
-  const own = inputs.clusterPolicy;
-  storeUsed(settings.stateDir, own);
-  if (own !== undefined) {
-    logger.info(own.context, "cluster policy applies");
-    for (const warning of own.warnings) logger.warn({ warning }, "a part of the cluster policy has no effect");
-    self.problems.set("policy", own.fault);
-  }
-  const stored = storedIn(consul);
+/** Also logs the cluster policy, and records in the state directory that the sidecar has started with it. */
+export function createPolicies({ settings, runtime, agents, self, view }: Core, inputs: PlacementInputs): PolicyParts {
   const { stateDir } = settings;
-  const parts = {
-    ...runtime,
-    metrics,
-    consul,
-    nomad,
-    self,
-    stateDir,
-    clusterPolicy: own,
-    wasm,
-    stored,
-    nodes: () => view.list(),
-  };
-  const decisions = new Decisions(parts);
+  const { clock, logger } = runtime;
+  const { consul, nomad } = agents;
+  const { metrics, clusterPolicy } = inputs;
+  storeUsed(stateDir, clusterPolicy);
+  if (clusterPolicy !== undefined) {
+    logger.info(clusterPolicy.context, "cluster policy applies");
+    for (const warning of clusterPolicy.warnings)
+      logger.warn({ warning }, "a part of the cluster policy has no effect");
+    self.problems.set("policy", clusterPolicy.fault);
+  }
+  const nodes = () => view.list();
+  const wasm = { observer: wasmObserver(metrics) };
+  const stored = storedIn(consul);
+  const decisions = new Decisions({ consul, nomad, self, stateDir, clusterPolicy, clock, metrics, logger });
   return {
-    /** For placement. */
-    parts: { ...parts, decisions },
-    /** For the node record. */
-    context: own?.context,
-    /** For the gRPC service Policies. */
+    decisions,
+    stored,
+    wasm,
     service: {
-      requests: new PolicyRequests({ ...parts, decisions }),
+      requests: new PolicyRequests({ consul, decisions, self, nodes, clock, wasm }),
       stored,
-      services: (names: readonly string[], options: CallOptions) => serviceNodes(consul, names, options),
-      maySubmit: (token: string, signal: AbortSignal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
-      clusterPolicy: () => own?.document,
+      services: (names, options) => serviceNodes(consul, names, options),
+      maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
+      clusterPolicy: () => clusterPolicy?.document,
     },
-    queries: new PolicyQueries(parts),
-    close: async () => own?.evaluator.close?.(),
+    queries: new PolicyQueries({ clusterPolicy, nodes, stored }),
   };
 }

@@ -6,16 +6,21 @@
  *   const [first] = requireMatch(decision).best(1);
  *   await decisions.store(sealed, { signal });
  */
+import type { Logger } from "pino";
+import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { kindOf } from "../../../policy/evaluate/rules.js";
 import { NO_POLICY } from "../../../policy/open-policy.js";
 import { decisionKey, signDecision, type SealedDecision } from "../../../policy/decision/decision-document.js";
-import type { CallOptions } from "../../../agents/consul/api.js";
+import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Self } from "../../../sidecar/self/self.js";
+import type { PlacementMetrics } from "../metrics.js";
+import type { ClusterPolicy } from "./cluster-policy.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "./decision-list.js";
 import { PlacementError } from "../placement-error.js";
 import { serviceNodes, servicesIn } from "./service-nodes.js";
-import type { Parts } from "../parts.js";
 import { readMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
@@ -28,13 +33,21 @@ export const MAX_RECENT_DECISIONS = 100;
  */
 const PRUNE_BATCH_SIZE = 2;
 
+export interface DecisionsDeps {
+  consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "serviceInstances" | "nodes">;
+  nomad: Pick<NomadJobs, "job">;
+  /** The identity is read for each decision, because a key rotation replaces it. */
+  self: Pick<Self, "identity" | "nodeRef">;
+  /** The list of this node's decisions is stored in this directory. */
+  stateDir: string;
+  clusterPolicy: ClusterPolicy | undefined;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  metrics: Pick<PlacementMetrics, "policyEvaluation" | "policyViolation" | "policyDecision">;
+  logger: Pick<Logger, "warn">;
+}
+
 export class Decisions {
-  constructor(
-    private readonly deps: Pick<
-      Parts,
-      "consul" | "nomad" | "self" | "stateDir" | "clusterPolicy" | "clock" | "metrics" | "logger"
-    >,
-  ) {}
+  constructor(private readonly deps: DecisionsDeps) {}
 
   /**
    * Ranks the nodes by the cluster's policy and the request's policy `spawn`. It signs the decision, but does not store

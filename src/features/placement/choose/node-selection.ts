@@ -16,14 +16,18 @@ import { byReason, NoMatchError, requireMatch } from "../../../policy/no-match.j
 import { warnedHosts } from "../../../policy/warned.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
+import type { Clock } from "../../../runtime/clock.js";
 import { readMeasuredTraffic } from "./counted-traffic.js";
-import type { Resources } from "../../../agents/nomad/api.js";
+import type { Resources, NomadJobs } from "../../../agents/nomad/api.js";
 import { PlacementError } from "../placement-error.js";
-import type { Budget, Parts } from "../parts.js";
+import type { Deadline } from "../deadline.js";
 import type { ClientStop } from "../job/client-stops.js";
+import type { Decisions } from "./decisions.js";
 import { nodeLoads, type NomadLoads } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
+import type { ReservationStore } from "./reservations.js";
+import type { StoredRecords } from "./stored-records.js";
 
 export interface SelectionRequest extends Resources {
   job: string;
@@ -65,21 +69,29 @@ export interface NodeChoice {
 /** Nomad's allocations and the list of faulty nodes are cached for this long. Reservations cover newer placements. */
 const CACHE_TTL_MS = 1_000;
 
+export interface NodeSelectionDeps {
+  /** Lists the nodes of this cluster, without those of federated clusters. */
+  nodes: () => Promise<NodeView[]>;
+  nomad: Pick<NomadJobs, "capacities" | "reservedWork">;
+  reservations: Pick<ReservationStore, "read">;
+  decisions: Pick<Decisions, "make">;
+  stored: Pick<StoredRecords, "usage">;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+}
+
 export class NodeSelection {
   #nomadLoadsCache: { atMs: number; read: Promise<NomadLoads> } | undefined;
   #faultyNodesCache: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
   /** Spawns and moves have separate mutexes, so that a failover does not wait behind spawns. */
   readonly #mutexes = { spawn: new Semaphore(1), move: new Semaphore(1) };
 
-  constructor(
-    private readonly deps: Pick<Parts, "nodes" | "nomad" | "reservations" | "decisions" | "stored" | "clock">,
-  ) {}
+  constructor(private readonly deps: NodeSelectionDeps) {}
 
   /**
    * Selects the best node and reserves it for the job. Resolves with undefined if `mayTake` allows none of the matching
    * nodes. Rejects with PlacementError `no-match`, NomadError or ConsulError.
    */
-  select(request: SelectionRequest, { signal }: Pick<Budget, "signal">): Promise<NodeChoice | undefined> {
+  select(request: SelectionRequest, { signal }: Pick<Deadline, "signal">): Promise<NodeChoice | undefined> {
     return this.#mutexes[request.move === undefined ? "spawn" : "move"].run(async () => {
       for (;;) {
         if (signal.aborted) throw new PlacementError("unavailable", "nobody waits for it any more");

@@ -3,14 +3,14 @@
  * Results about other nodes and workloads come from verified signed records. stored-records.ts reads the policy's
  * bytes.
  */
-import { isTrusted } from "../../../beacon/trust/node-view.js";
+import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { PolicyContext } from "../../../beacon/records/record.js";
 import type { Role } from "../../../policy/decide.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
-import { policyContext } from "./cluster-policy.js";
+import { policyContext, type ClusterPolicy } from "./cluster-policy.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
-import type { Parts } from "../parts.js";
+import type { StoredRecords } from "./stored-records.js";
 
 export interface PolicyQuestion {
   node?: string;
@@ -30,8 +30,14 @@ export class PolicyQueryError extends Error {
   }
 }
 
+export interface PolicyQueriesDeps {
+  clusterPolicy: ClusterPolicy | undefined;
+  nodes: () => Promise<NodeView[]>;
+  stored: Pick<StoredRecords, "decision">;
+}
+
 export class PolicyQueries {
-  constructor(private readonly deps: Pick<Parts, "clusterPolicy" | "nodes" | "stored">) {}
+  constructor(private readonly deps: PolicyQueriesDeps) {}
 
   /**
    * Returns the policy of the workload or node, or this sidecar's if the query names neither. Rejects with

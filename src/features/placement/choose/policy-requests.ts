@@ -2,6 +2,7 @@
  * Handles clients' policy requests: ranks the cluster's nodes by a policy, or stores a policy in KV. This node signs
  * both results, and places nothing. api/guard/caller.ts checks who may call.
  */
+import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
@@ -15,10 +16,12 @@ import {
 } from "../../../policy/stored-policy.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import { problemText } from "../../../policy/wording.js";
-import type { CallOptions } from "../../../agents/consul/api.js";
+import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Self } from "../../../sidecar/self/self.js";
 import { PlacementError } from "../placement-error.js";
+import type { Decisions } from "./decisions.js";
 import type { StoredDocument } from "./stored-records.js";
-import type { Parts } from "../parts.js";
 
 export interface DecideRequest {
   policy: Uint8Array;
@@ -32,8 +35,17 @@ export interface PolicyWarnings {
   warnings: readonly string[];
 }
 
+export interface PolicyRequestsDeps {
+  consul: Pick<ConsulApi, "kvPut">;
+  decisions: Pick<Decisions, "make" | "store">;
+  self: Pick<Self, "identity">;
+  nodes: () => Promise<NodeView[]>;
+  clock: Pick<Clock, "nowMs">;
+  wasm: WasmHostOptions;
+}
+
 export class PolicyRequests {
-  constructor(private readonly deps: Pick<Parts, "consul" | "decisions" | "self" | "nodes" | "clock" | "wasm">) {}
+  constructor(private readonly deps: PolicyRequestsDeps) {}
 
   /**
    * Ranks the nodes, then signs and stores the decision. Rejects with PlacementError, WasmPolicyError or ConsulError.

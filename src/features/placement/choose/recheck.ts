@@ -3,16 +3,20 @@
  * catalog and the signed node record are read again in `consistent` mode. If this sidecar has a certificate, the node's
  * own sidecar must respond too.
  */
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { NETWORK_CHECK_ID, parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { verifyRecord, STATE, type Verified } from "../../../beacon/records/envelope.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
+import type { Clock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
 import type { HostPort } from "../../../runtime/settings.js";
 import { unless } from "../../../agents/agent-error.js";
-import type { Budget, Parts } from "../parts.js";
+import type { Deadline } from "../deadline.js";
 import { planClientStop } from "../job/client-stops.js";
 import type { Driver } from "../job/reference.js";
+import type { PlacementSettings } from "../settings.js";
 import type { NodeChoice } from "./node-selection.js";
 
 /**
@@ -25,11 +29,17 @@ export type PeerAnswers = (
   signal: AbortSignal,
 ) => Promise<string | undefined>;
 
+export interface RecheckDeps {
+  consul: Pick<ConsulApi, "kvGet" | "serviceInstances" | "nodes">;
+  nomad: Pick<NomadJobs, "node" | "serverVersions" | "stopsOnClient">;
+  clock: Pick<Clock, "nowMs">;
+  settings: Pick<PlacementSettings, "stopOnClientAfterMs">;
+  /** The check is undefined if this sidecar has no certificate to present to a peer. */
+  checkPeer: PeerAnswers | undefined;
+}
+
 export class Recheck {
-  constructor(
-    private readonly deps: Pick<Parts, "consul" | "nomad" | "clock" | "settings">,
-    private readonly answers: PeerAnswers | undefined,
-  ) {}
+  constructor(private readonly deps: RecheckDeps) {}
 
   /**
    * Returns why the chosen node cannot run the workload now, or undefined if it can. If overlap is forbidden, it also
@@ -38,13 +48,13 @@ export class Recheck {
   async check(
     choice: NodeChoice,
     { driver, allowOverlap }: { driver: Driver; allowOverlap: boolean },
-    budget: Budget,
+    deadline: Deadline,
   ): Promise<string | undefined> {
     const { nomad, settings } = this.deps;
     const { node, nomadNodeId } = choice;
-    const problem = await this.findNodeProblem(node, budget.signal);
+    const problem = await this.findNodeProblem(node, deadline.signal);
     if (problem !== undefined) return problem;
-    const client = await unless("not-found", nomad.node(nomadNodeId, budget));
+    const client = await unless("not-found", nomad.node(nomadNodeId, deadline));
     if (client === undefined) return `Nomad no longer has its client ${nomadNodeId}`;
     // The node has signed this client's ID, and the client must name the node in return. The client's claim alone is
     // never enough, because any client can claim to run beside this Consul node.
@@ -55,7 +65,7 @@ export class Recheck {
     const found = client.drivers.get(driver);
     if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
     if (allowOverlap) return undefined;
-    const stop = await planClientStop(nomad, client, settings.stopOnClientAfterMs, budget);
+    const stop = await planClientStop(nomad, client, settings.stopOnClientAfterMs, deadline);
     if (typeof stop === "string") return stop;
     choice.stop = stop;
     return undefined;
@@ -92,6 +102,6 @@ export class Recheck {
     if (opened.verified.record.nomadNodeId !== view.state?.record.nomadNodeId) return "it has another Nomad client now";
     return instance.port === 0
       ? undefined
-      : this.answers?.({ host: instance.address, port: instance.port }, opened.verified, signal);
+      : this.deps.checkPeer?.({ host: instance.address, port: instance.port }, opened.verified, signal);
   }
 }

@@ -4,11 +4,14 @@
  * decides and then writes with check-and-set. If another sidecar was faster, the write fails and the decision is made
  * again.
  */
+import type { ConsulApi } from "../../../agents/consul/api.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { int, list, type Of, optional, text } from "../../../beacon/records/fields.js";
 import { isPast } from "../../../beacon/records/record.js";
 import { json, lax, named } from "../../../agents/json-fields.js";
-import type { Parts } from "../parts.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { HealthLog } from "../../../runtime/health-log.js";
+import type { Self } from "../../../sidecar/self/self.js";
 
 const reservationFields = {
   job: text,
@@ -41,8 +44,16 @@ const RELEASE_TIMEOUT_MS = 5_000;
  */
 const MAX_RESERVATIONS = 2_000;
 
+export interface ReservationStoreDeps {
+  consul: Pick<ConsulApi, "kvGet" | "kvPut">;
+  clock: Pick<Clock, "nowMs">;
+  self: Pick<Self, "nodeRef">;
+  /** The store logs here whether it can read and write its KV document. */
+  health: Pick<HealthLog, "up" | "down">;
+}
+
 export class ReservationStore {
-  constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self" | "health">) {}
+  constructor(private readonly deps: ReservationStoreDeps) {}
 
   /**
    * Never rejects. If KV cannot be read or written, placement continues without reservations until Nomad shows the

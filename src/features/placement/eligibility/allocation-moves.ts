@@ -22,19 +22,20 @@ export interface MoveStep {
  */
 const JOB_RECHECK_INTERVAL_MS = 30_000;
 
+export interface AllocationMovesDeps {
+  nomad: NomadEligibility;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  /** This callback gets the log fields for each allocation or job that cannot be moved. */
+  onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
+}
+
 export class AllocationMoves {
   /** The map holds, for each job, the monotonic time before which it is not checked again. */
   readonly #retryAtMs = new Map<string, number>();
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reportedInDryRun = new Set<string>();
 
-  constructor(
-    private readonly deps: {
-      nomad: NomadEligibility;
-      clock: Pick<Clock, "nowMs" | "monoMs">;
-      onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
-    },
-  ) {}
+  constructor(private readonly deps: AllocationMovesDeps) {}
 
   /** Checks how far the move has come, and returns what to write to the ledger. Rejects with NomadError. */
   async checkProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {

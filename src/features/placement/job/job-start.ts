@@ -1,6 +1,6 @@
 /** Finds out whether a registered job is running, may still start, or has failed on its node. */
 import type { JobAllocation, NomadJobs } from "../../../agents/nomad/api.js";
-import type { Budget } from "../parts.js";
+import type { Deadline } from "../deadline.js";
 import { lastTaskExit, START_FAILURE_EVENTS } from "../workload-status.js";
 
 export type StartState =
@@ -31,34 +31,40 @@ export async function waitForStart(
   nomad: Pick<NomadJobs, "jobAllocations" | "isQueued">,
   jobId: string,
   earlier: readonly string[],
-  budget: Budget,
+  deadline: Deadline,
 ): Promise<StartResult> {
-  const giveUpAtRemainingMs = Math.max(0, budget.leftMs() - START_TIMEOUT_MS);
-  const scheduleByRemainingMs = Math.max(0, budget.leftMs() - SCHEDULING_TIMEOUT_MS);
+  const giveUpAtRemainingMs = Math.max(0, deadline.remainingMs() - START_TIMEOUT_MS);
+  const scheduleByRemainingMs = Math.max(0, deadline.remainingMs() - SCHEDULING_TIMEOUT_MS);
   let index: string | undefined;
   let isAllocated = false;
   /** This is the deadline's remaining time at the moment when the allocation was first seen running. */
   let runningSinceRemainingMs: number | undefined;
   const steadyInMs = () =>
-    runningSinceRemainingMs === undefined ? Infinity : MIN_RUNNING_MS - (runningSinceRemainingMs - budget.leftMs());
+    runningSinceRemainingMs === undefined
+      ? Infinity
+      : MIN_RUNNING_MS - (runningSinceRemainingMs - deadline.remainingMs());
   for (;;) {
     const waitMs = Math.ceil(
-      Math.min(BLOCKING_QUERY_WAIT_MS, Math.max(1, Math.min(steadyInMs(), budget.leftMs() - giveUpAtRemainingMs))),
+      Math.min(
+        BLOCKING_QUERY_WAIT_MS,
+        Math.max(1, Math.min(steadyInMs(), deadline.remainingMs() - giveUpAtRemainingMs)),
+      ),
     );
     // The queue is checked before the allocations are read, so that an allocation created in between is not missed.
     const isRefused =
-      !isAllocated && budget.leftMs() <= scheduleByRemainingMs && !(await nomad.isQueued(jobId, budget));
-    const read = await nomad.jobAllocations(jobId, { ...budget, waitMs, index });
+      !isAllocated && deadline.remainingMs() <= scheduleByRemainingMs && !(await nomad.isQueued(jobId, deadline));
+    const read = await nomad.jobAllocations(jobId, { ...deadline, waitMs, index });
     index = read.index;
     const allocation = read.value.find(({ id }) => !earlier.includes(id));
     isAllocated = allocation !== undefined;
     if (!isAllocated && isRefused) return { state: "failed", reason: "Nomad made no allocation", allocation };
     const start: StartState = allocation === undefined ? { state: "pending" } : startStateOf(allocation);
-    runningSinceRemainingMs = start.state === "running" ? (runningSinceRemainingMs ?? budget.leftMs()) : undefined;
+    runningSinceRemainingMs =
+      start.state === "running" ? (runningSinceRemainingMs ?? deadline.remainingMs()) : undefined;
     if (
       start.state === "failed" ||
       steadyInMs() <= 0 ||
-      budget.leftMs() <= Math.max(giveUpAtRemainingMs, BLOCKING_QUERY_WAIT_MS)
+      deadline.remainingMs() <= Math.max(giveUpAtRemainingMs, BLOCKING_QUERY_WAIT_MS)
     )
       return { ...start, allocation };
   }

@@ -5,11 +5,13 @@
  * (Nomad 1.10.5, client/heartbeatstop.go). The servers do not report the last heartbeat. But they mark a client as down
  * only after a minimum time, and they record when they did so and when each allocation was created.
  */
+import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { unless } from "../../../agents/agent-error.js";
-import type { Budget, Parts } from "../parts.js";
+import type { Deadline } from "../deadline.js";
 import { uniqueStopTimeoutMs } from "../job/client-stops.js";
+import type { PlacementSettings } from "../settings.js";
 
 export interface Disconnect {
   /** The client's stop timer has certainly been running for this long. */
@@ -42,6 +44,12 @@ const MAX_WATCHED_CLIENTS = 16;
  */
 const REMOVED_CLIENT_VERSION = "1.10.2";
 
+export interface ClientDisconnectsDeps {
+  nomad: Pick<NomadJobs, "node" | "stopsOnClient">;
+  clock: Pick<Clock, "monoMs" | "sleep">;
+  settings: Pick<PlacementSettings, "nomadDownAfterMs">;
+}
+
 export class ClientDisconnects {
   /** The map holds the disconnected clients by Nomad node ID. */
   readonly #disconnected = new Map<string, DisconnectedClient>();
@@ -52,20 +60,20 @@ export class ClientDisconnects {
   /** The map holds the reads in flight by Nomad node ID, so that all workloads of a node share one read. */
   readonly #pendingReads = new Map<string, Promise<Disconnect | undefined>>();
 
-  constructor(private readonly deps: Pick<Parts, "nomad" | "clock" | "settings">) {}
+  constructor(private readonly deps: ClientDisconnectsDeps) {}
 
   /** Returns how long the client has been disconnected, or undefined if it is connected. Rejects with NomadError. */
-  read(nodeId: string, budget: Budget): Promise<Disconnect | undefined> {
+  read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
     const read =
       this.#pendingReads.get(nodeId) ??
-      this.#read(nodeId, budget).finally(() => void this.#pendingReads.delete(nodeId));
+      this.#read(nodeId, deadline).finally(() => void this.#pendingReads.delete(nodeId));
     this.#pendingReads.set(nodeId, read);
     return read;
   }
 
-  async #read(nodeId: string, budget: Budget): Promise<Disconnect | undefined> {
+  async #read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
     const { nomad, clock, settings } = this.deps;
-    const client = await unless("not-found", nomad.node(nodeId, budget));
+    const client = await unless("not-found", nomad.node(nodeId, deadline));
     // What was known about a removed client still holds: if it had reconnected since, Nomad would list it again.
     if (client === undefined) {
       const known = this.#disconnected.get(nodeId) ?? {
@@ -90,7 +98,10 @@ export class ClientDisconnects {
     if (known?.statusChangedAtMs !== statusChangedAtMs) {
       const firstSeenAtMs = clock.monoMs();
       // If the node has more allocations than can be read, the worst case is assumed.
-      const { newestAtMs = -Infinity, timesMs } = (await unless("too-large", nomad.stopsOnClient(nodeId, budget))) ?? {
+      const { newestAtMs = -Infinity, timesMs } = (await unless(
+        "too-large",
+        nomad.stopsOnClient(nodeId, deadline),
+      )) ?? {
         newestAtMs: statusChangedAtMs,
         timesMs: [0, 0],
       };
@@ -108,9 +119,9 @@ export class ClientDisconnects {
 
   /** Returns a stop timeout of at least `minMs` that collides with no other on this client, and marks it as taken. */
   claimStopTimeoutMs(nodeId: string, minMs: number): number {
-    const { stopTimeoutsMs: timesMs = [] } = this.#disconnected.get(nodeId) ?? {};
-    const ms = uniqueStopTimeoutMs(minMs, timesMs);
-    timesMs.push(ms);
+    const { stopTimeoutsMs = [] } = this.#disconnected.get(nodeId) ?? {};
+    const ms = uniqueStopTimeoutMs(minMs, stopTimeoutsMs);
+    stopTimeoutsMs.push(ms);
     return ms;
   }
 
@@ -142,8 +153,8 @@ export class ClientDisconnects {
 }
 
 function currentDisconnect(
-  { elapsedAtFirstSightMs, firstSeenAtMs, version, stopTimeoutsMs: timesMs }: DisconnectedClient,
-  clock: Clock,
+  { elapsedAtFirstSightMs, firstSeenAtMs, version, stopTimeoutsMs }: DisconnectedClient,
+  clock: Pick<Clock, "monoMs">,
 ): Disconnect {
-  return { forMs: elapsedAtFirstSightMs + clock.monoMs() - firstSeenAtMs, version, stopTimeoutsMs: timesMs };
+  return { forMs: elapsedAtFirstSightMs + clock.monoMs() - firstSeenAtMs, version, stopTimeoutsMs };
 }

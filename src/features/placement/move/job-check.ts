@@ -2,13 +2,15 @@
  * Gathers what move-rules.ts needs to decide whether a workload must move: its node's health in Consul, its client and
  * allocations in Nomad, and whether the node still satisfies its policies.
  */
+import type { Logger } from "pino";
 import { type JobMeta, type Placed, readMeta } from "../../../agents/nomad/job-meta.js";
-import type { JobAllocation, NomadJob } from "../../../agents/nomad/api.js";
-import type { Budget, Parts } from "../parts.js";
+import type { JobAllocation, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { NodeSelection } from "../choose/node-selection.js";
+import type { Deadline } from "../deadline.js";
 import { lastTaskExit } from "../workload-status.js";
-import { ClientDisconnects } from "./client-disconnects.js";
+import type { ClientDisconnects } from "./client-disconnects.js";
 import { type NodeLiveness, type MoveDecision, decideMove } from "./move-rules.js";
-import type { LeaderLock } from "./leader-lock.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
 /** A job that IBRL has placed and that has not been stopped. */
@@ -26,12 +28,6 @@ export interface JobToMove extends PlacedJob {
   isReplaced: boolean;
 }
 
-/** What the parts of the placement leader use. */
-export interface LeaderDeps extends Parts {
-  policies: PolicyWatch;
-  lock: LeaderLock;
-}
-
 /** While a workload is lost on a live node, the nodes' Nomad client IDs are cached for this long. */
 const CLIENT_IDS_TTL_MS = 10_000;
 
@@ -44,8 +40,18 @@ export function toPlacedJob(
   return meta?.placed === undefined ? undefined : { id, meta: { ...meta, placed: meta.placed }, allocations };
 }
 
+export interface JobChecksDeps {
+  nomad: Pick<NomadJobs, "jobAllocations">;
+  disconnects: Pick<ClientDisconnects, "read">;
+  selection: Pick<NodeSelection, "nomadClientIds">;
+  policies: Pick<PolicyWatch, "resultsFor">;
+  /** Returns the status that Consul last reported for the node. */
+  livenessOf: (node: string) => NodeLiveness;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  logger: Pick<Logger, "info">;
+}
+
 export class JobChecks {
-  readonly disconnects: ClientDisconnects;
   /** The map holds the last text that was logged for each job and kind of message, so that nothing is logged twice. */
   readonly #lastLogged = new Map<string, Partial<Record<string, string>>>();
   /** The map caches, by job ID, whether a batch program that failed after a move had started at all. */
@@ -53,26 +59,21 @@ export class JobChecks {
   /** The field caches the ID of each node's Nomad client, by Consul node name. */
   #clientIds: { atMs: number; byNode: ReadonlyMap<string, string> } = { atMs: -Infinity, byNode: new Map() };
 
-  constructor(
-    private readonly deps: LeaderDeps,
-    private readonly livenessOf: (node: string) => NodeLiveness,
-  ) {
-    this.disconnects = new ClientDisconnects(deps);
-  }
+  constructor(private readonly deps: JobChecksDeps) {}
 
   /** Returns the job with its move decision, or undefined if the job can stay where it is. */
-  async check(job: PlacedJob, budget: Budget): Promise<JobToMove | undefined> {
-    const { policies, clock, logger } = this.deps;
+  async check(job: PlacedJob, deadline: Deadline): Promise<JobToMove | undefined> {
+    const { disconnects, policies, livenessOf, clock, logger } = this.deps;
     const { id, meta, allocations } = job;
     const { placed, source, policy } = meta;
-    const consul = this.livenessOf(placed.node);
+    const consul = livenessOf(placed.node);
     const [newest] = allocations;
     const disconnect =
-      consul === "alive" || newest === undefined ? undefined : await this.disconnects.read(newest.nodeId, budget);
+      consul === "alive" || newest === undefined ? undefined : await disconnects.read(newest.nodeId, deadline);
     const isReplaced =
       consul === "alive" && newest?.clientStatus === "lost" && (await this.#hasNewClient(placed.node, newest.nodeId));
     const batch = meta.batch
-      ? { hasRun: newest !== undefined && (await this.#hasBatchRun(id, placed, newest, budget)) }
+      ? { hasRun: newest !== undefined && (await this.#hasBatchRun(id, placed, newest, deadline)) }
       : undefined;
     const { violations, targets } = policies.resultsFor(policy) ?? {};
     const better = targets?.targetFor(placed.node);
@@ -113,7 +114,6 @@ export class JobChecks {
 
   forget(): void {
     this.retainJobs(new Set());
-    this.disconnects.forget();
   }
 
   /**
@@ -124,14 +124,14 @@ export class JobChecks {
     job: string,
     { moves }: Placed,
     { id, clientStatus, desiredStatus }: JobAllocation,
-    budget: Budget,
+    deadline: Deadline,
   ): Promise<boolean> {
     if (desiredStatus !== "run" || (clientStatus !== "complete" && clientStatus !== "failed")) return false;
     if (clientStatus === "complete" || moves === 0) return true;
     const known = this.#batchRuns.get(job);
     if (known?.allocation === id) return known.hasRun;
     // The list of all allocations has no task events, so the job's own list is read.
-    const { value: allocations } = await this.deps.nomad.jobAllocations(job, budget);
+    const { value: allocations } = await this.deps.nomad.jobAllocations(job, deadline);
     const hasRun = allocations.some((one) => one.id === id && lastTaskExit(one)?.exitCode !== undefined);
     this.#batchRuns.set(job, { allocation: id, hasRun });
     return hasRun;

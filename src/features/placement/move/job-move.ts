@@ -3,55 +3,77 @@
  * the workload has just failed. It changes the registered job instead of building a new one. And it does not wait for
  * the start: the next check notices a failure, and the job's meta counts it.
  */
+import type { Logger } from "pino";
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { type PassedOver, passedOverIn, promisedKbit } from "../../../agents/nomad/job-meta.js";
-import type { Budget } from "../parts.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Deadline } from "../deadline.js";
+import type { JobPlacement } from "../job-placement.js";
 import { stopClause } from "../job/client-stops.js";
 import { movedJob } from "../job/job.js";
 import { readReference } from "../job/reference.js";
+import type { PlacementMetrics } from "../metrics.js";
 import { PlacementError } from "../placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
 import { lastTaskExit, allocationsOfNewestVersion } from "../workload-status.js";
-import { type JobChecks, type LeaderDeps, type PlacedJob, toPlacedJob } from "./job-check.js";
+import type { ClientDisconnects } from "./client-disconnects.js";
+import { type JobChecks, type PlacedJob, toPlacedJob } from "./job-check.js";
+import type { LeaderLock } from "./leader-lock.js";
 import { needsNewStopTimeout } from "./move-rules.js";
 import type { MoveOutcomes } from "./placement-outcomes.js";
+import type { PolicyWatch } from "./policy-watch.js";
 
 type RegisteredJob = NonNullable<Awaited<ReturnType<NomadJobs["document"]>>>;
 
 const MAX_NODES_TRIED = 10;
 const SERVICE_EXITED_REASON = "its program ended with exit code 0, and a service must continue to run";
 
+export interface JobMovesDeps {
+  nomad: Pick<NomadJobs, "document" | "jobAllocations" | "isQueued" | "node" | "serverVersions" | "register">;
+  placement: JobPlacement;
+  checks: Pick<JobChecks, "check">;
+  disconnects: Pick<ClientDisconnects, "claimStopTimeoutMs">;
+  policies: Pick<PolicyWatch, "resultsFor">;
+  lock: Pick<LeaderLock, "stillHeld">;
+  outcomes: Pick<MoveOutcomes, "recordMove">;
+  clock: Pick<Clock, "nowMs">;
+  metrics: Pick<PlacementMetrics, "workloadMoved">;
+  logger: Pick<Logger, "warn" | "error">;
+}
+
 export class JobMoves {
-  constructor(
-    private readonly deps: LeaderDeps,
-    private readonly checks: JobChecks,
-    private readonly outcomes: MoveOutcomes,
-  ) {}
+  constructor(private readonly deps: JobMovesDeps) {}
 
   /**
    * Moves the job if a fresh read confirms that it must move. Resolves with the reason if no node was found, otherwise
    * with undefined. The reason is logged only if `isFirstAttempt` is true.
    */
-  async move(id: string, isFirstAttempt: boolean, budget: Budget, signal: AbortSignal): Promise<string | undefined> {
+  async move(
+    id: string,
+    isFirstAttempt: boolean,
+    deadline: Deadline,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
     const { nomad, placement, policies, lock, clock, logger, metrics } = this.deps;
-    const current = await nomad.document(id, budget);
-    const job = current === null ? undefined : toPlacedJob(current.job, (await nomad.jobAllocations(id, budget)).value);
+    const current = await nomad.document(id, deadline);
+    const job =
+      current === null ? undefined : toPlacedJob(current.job, (await nomad.jobAllocations(id, deadline)).value);
     if (current === null || job === undefined) return undefined;
     const allocations =
       job.meta.placed.again === undefined
         ? job.allocations.filter(({ jobVersion }) => jobVersion === current.version)
         : allocationsOfNewestVersion(job.allocations);
-    const leaving = await this.checks.check({ ...job, allocations }, budget);
+    const leaving = await this.deps.checks.check({ ...job, allocations }, deadline);
     if (leaving === undefined) return undefined;
     const { meta, moveDecision, isReplaced } = leaving;
     const { placed, source, policy: file } = meta;
     const [newest] = allocations;
     if (needsNewStopTimeout(moveDecision))
-      await this.#assignNewStopTimeout(current, meta, newest?.nodeId ?? "", budget, signal);
+      await this.#assignNewStopTimeout(current, meta, newest?.nodeId ?? "", deadline, signal);
     if (moveDecision.state !== "move") return undefined;
     const { cause, atOnce, moves, tried } = moveDecision;
     // The job has no allocation only because Nomad's scheduler is busy, so it stays.
-    if (cause === "unplaced" && (await nomad.isQueued(id, budget))) return undefined;
+    if (cause === "unplaced" && (await nomad.isQueued(id, deadline))) return undefined;
     if (cause === "failed" && newest !== undefined && lastTaskExit(newest)?.exitCode === 0) {
       if (isFirstAttempt)
         logger.error(
@@ -89,7 +111,7 @@ export class JobMoves {
           (steady?.isStableTarget(node) ?? true) &&
           (better === undefined || better === node),
       };
-      for await (const choice of placement.choices(wanted, budget)) {
+      for await (const choice of placement.choices(wanted, deadline)) {
         const { name: node } = choice.node;
         const { id: decisionId } = choice.sealed;
         const to = {
@@ -106,12 +128,12 @@ export class JobMoves {
         };
         const next = { ...meta, source: { ...source, decisionId, generation }, placed: to };
         const document = movedJob(current.document, next, choice.nomadNodeId, atOnce, choice.stop?.clause);
-        if ((await placement.plan(wanted, choice, document, budget)) === undefined) continue;
+        if ((await placement.plan(wanted, choice, document, deadline)) === undefined) continue;
         if (!(await lock.stillHeld(signal))) return undefined;
-        const index = await placement.register(choice, document, current.job.modifyIndex, budget);
+        const index = await placement.register(choice, document, current.job.modifyIndex, deadline);
         if (index === undefined) return undefined; // Somebody else has changed the job. The next check sees the result.
         metrics.workloadMoved(cause);
-        this.outcomes.recordMove(id, cause, placed.node, node);
+        this.deps.outcomes.recordMove(id, cause, placed.node, node);
         logger.warn({ job: id, ...move, to: node, generation, decision: decisionId }, "workload moved");
         return undefined;
       }
@@ -142,15 +164,15 @@ export class JobMoves {
     { document, job, version }: RegisteredJob,
     meta: PlacedJob["meta"],
     nodeId: string,
-    budget: Budget,
+    deadline: Deadline,
     signal: AbortSignal,
   ): Promise<void> {
     const { nomad, lock } = this.deps;
-    const [{ attributes }, servers] = await Promise.all([nomad.node(nodeId, budget), nomad.serverVersions(budget)]);
-    const stopAfterMs = this.checks.disconnects.claimStopTimeoutMs(nodeId, meta.placed.stopAfterMs);
+    const [{ attributes }, servers] = await Promise.all([nomad.node(nodeId, deadline), nomad.serverVersions(deadline)]);
+    const stopAfterMs = this.deps.disconnects.claimStopTimeoutMs(nodeId, meta.placed.stopAfterMs);
     const clause = stopClause([attributes.get("nomad.version") ?? "", ...servers], stopAfterMs);
     if (clause === undefined || !(await lock.stillHeld(signal))) return;
     const placed = { ...meta.placed, again: { version: version + 1, stopAfterMs } };
-    await nomad.register(movedJob(document, { ...meta, placed }, nodeId, false, clause), job.modifyIndex, budget);
+    await nomad.register(movedJob(document, { ...meta, placed }, nodeId, false, clause), job.modifyIndex, deadline);
   }
 }

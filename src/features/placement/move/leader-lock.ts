@@ -4,8 +4,10 @@
  * it at once. The next sidecar gets the lock 1 s later. A process that was paused may have lost the lock, so the leader
  * checks it again before each change. The other sidecars wait with a blocking query and need no session.
  */
+import type { ConsulConnection } from "../../../agents/consul/connect.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import type { Parts } from "../parts.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Self } from "../../../sidecar/self/self.js";
 
 /** Consul allows no shorter session TTL. */
 const SESSION_TTL_MS = 10_000;
@@ -27,11 +29,12 @@ function leaderLockKey(datacenter: string): string {
  * sidecar may not read the lock.
  */
 export async function readBlockedMoves(
-  { consul, self }: Pick<Parts, "consul" | "self">,
+  consul: Pick<ConsulConnection, "kvGet">,
+  datacenter: string,
   options: { signal: AbortSignal },
 ): Promise<ReadonlyMap<string, string>> {
   try {
-    const { value } = await consul.kvGet(leaderLockKey(self.nodeRef?.datacenter ?? ""), options);
+    const { value } = await consul.kvGet(leaderLockKey(datacenter), options);
     const { withoutNode = [] } = JSON.parse(Buffer.from(value?.value ?? "{}").toString("utf8")) as {
       withoutNode?: [string, string][];
     };
@@ -50,6 +53,12 @@ type LockState =
   /** It holds the lock, and has last written `value` to the lock's key. */
   | { role: "leader"; value: string };
 
+export interface LeaderLockDeps {
+  consul: Pick<ConsulConnection, "kvGet" | "createSession" | "renewSession" | "destroySession" | "acquireLock">;
+  clock: Pick<Clock, "monoMs">;
+  self: Pick<Self, "nodeRef">;
+}
+
 export class LeaderLock {
   #state: LockState = { role: "candidate" };
   /** A sidecar creates its Consul session when it first finds the lock free. `renewedAtMs` is monotonic time. */
@@ -57,7 +66,7 @@ export class LeaderLock {
   /** Concurrent callers share the renewal that is in flight. */
   #pendingRenewal: Promise<void> | undefined;
 
-  constructor(private readonly deps: Pick<Parts, "consul" | "clock" | "self">) {}
+  constructor(private readonly deps: LeaderLockDeps) {}
 
   /**
    * Acquires or renews the lock, and returns true if this sidecar is the leader for the next seconds. If another

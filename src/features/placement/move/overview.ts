@@ -3,17 +3,30 @@
  * Consul. Nomad's job list has no meta, so each changed job is read separately. If such a read fails, only that job is
  * affected.
  */
+import type { ConsulApi } from "../../../agents/consul/api.js";
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
-import type { JobAllocation, ListedJob, NomadJob } from "../../../agents/nomad/api.js";
+import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
 import { requireComplete } from "../../../agents/consul/complete-read.js";
 import { forEachOf } from "../../../agents/for-each-of.js";
+import type { Clock } from "../../../runtime/clock.js";
 import { type BlockingQuery, WatchedList } from "../../../runtime/watched-list.js";
+import type { PlacementSettings } from "../settings.js";
 import { type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { NodeLiveness } from "./move-rules.js";
-import type { Parts } from "../parts.js";
 import { allocationsOfNewestVersion } from "../workload-status.js";
 
 const MAX_CONCURRENT_READS = 8;
+
+export interface JobOverviewDeps {
+  nomad: Pick<NomadJobs, "jobs" | "allocationsOf" | "job">;
+  consul: Pick<ConsulApi, "nodes" | "failedNodes">;
+  clock: Pick<Clock, "monoMs" | "sleep">;
+  settings: Pick<PlacementSettings, "nomadDownAfterMs">;
+  /** The overview calls this as soon as one of its lists changes. */
+  onChange: () => void;
+  /** The overview calls this for each job that it cannot read. */
+  onFailure: (jobId: string, error: unknown) => void;
+}
 
 export class JobOverview {
   readonly #jobList: WatchedList<ListedJob[]>;
@@ -27,12 +40,8 @@ export class JobOverview {
   readonly #missingSinceMs = new Map<string, number>();
   #reportedLiveness: (node: string) => NodeLiveness = () => "alive";
 
-  constructor(
-    private readonly deps: Pick<Parts, "nomad" | "consul" | "clock" | "settings">,
-    onChange: () => void,
-    private readonly onFailure: (jobId: string, error: unknown) => void,
-  ) {
-    const { nomad, consul, clock } = deps;
+  constructor(private readonly deps: JobOverviewDeps) {
+    const { nomad, consul, clock, onChange } = deps;
     const watch = <T>(query: BlockingQuery<T>) => new WatchedList(query, clock, onChange);
     this.#jobList = watch((options) => nomad.jobs(JOB_PREFIX, options));
     this.#allocations = watch((options) => nomad.allocationsOf(JOB_PREFIX, options));
@@ -97,7 +106,7 @@ export class JobOverview {
         const job = await this.deps.nomad.job(id, { signal });
         if (job !== null) this.#jobs.set(id, job);
       } catch (error) {
-        this.onFailure(id, error); // The version of the job that was read before stays in use.
+        this.deps.onFailure(id, error); // The version of the job that was read before stays in use.
       }
     });
   }

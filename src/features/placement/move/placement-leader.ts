@@ -14,17 +14,30 @@
  * Each check decides from scratch, and only moves and searches in progress are kept in memory. Everything else about a
  * workload is in its job's meta, so any other sidecar can take over.
  */
+import type { Logger } from "pino";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { childController } from "../../../runtime/child-signal.js";
 import { Backoff, type BackoffLimits } from "../../../runtime/backoff.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { HealthLog } from "../../../runtime/health-log.js";
 import { every } from "../../../runtime/loops.js";
 import { Semaphore } from "../../../runtime/semaphore.js";
-import { JobChecks, type LeaderDeps, type JobToMove } from "./job-check.js";
+import type { LeftOut } from "../../../sidecar/self/left-out.js";
+import type { NodeSelection } from "../choose/node-selection.js";
+import type { JobPlacement } from "../job-placement.js";
+import type { PlacementMetrics } from "../metrics.js";
+import type { PlacementSettings } from "../settings.js";
+import { ClientDisconnects } from "./client-disconnects.js";
+import { JobChecks, type JobToMove } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
+import type { LeaderLock } from "./leader-lock.js";
 import { isMoveInProgress, mayStillRun, needsNewStopTimeout } from "./move-rules.js";
 import { JobOverview } from "./overview.js";
-import { MoveOutcomes } from "./placement-outcomes.js";
-import { type Budget, withBudget } from "../parts.js";
+import { MoveOutcomes, type PlacementOutcomes } from "./placement-outcomes.js";
+import { type Deadline, withDeadline } from "../deadline.js";
 import { isOutage } from "../placement-error.js";
+import type { PolicyWatch } from "./policy-watch.js";
 
 /** Tracks a workload for which no node was found. */
 interface NodeSearch {
@@ -63,6 +76,25 @@ const MAX_CONCURRENT_MOVES = 16;
 const SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
 const RELEASE_TIMEOUT_MS = 2_000;
 
+export interface PlacementLeaderDeps {
+  nomad: NomadJobs;
+  consul: Pick<ConsulApi, "nodes" | "failedNodes">;
+  lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release">;
+  placement: JobPlacement;
+  selection: Pick<NodeSelection, "nomadClientIds">;
+  policies: Pick<PolicyWatch, "check" | "resultsFor" | "forget">;
+  outcomes: Pick<PlacementOutcomes, "recordRun">;
+  /** A job that cannot be checked or moved is reported here. */
+  leftOut: Pick<LeftOut, "add">;
+  /** The leader logs here whether its rounds succeed, which they do not during an outage of Nomad or Consul. */
+  health: Pick<HealthLog, "onResult">;
+  settings: Pick<PlacementSettings, "nomadDownAfterMs">;
+  clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
+  random: () => number;
+  metrics: Pick<PlacementMetrics, "placementLeader" | "workloadMoved" | "setStuck">;
+  logger: Pick<Logger, "debug" | "info" | "warn" | "error">;
+}
+
 export class PlacementLeader {
   #leadership: Leadership = { role: "follower" };
   /** The map is keyed by job ID. */
@@ -76,18 +108,43 @@ export class PlacementLeader {
 
   readonly #outcomes: MoveOutcomes;
   readonly #overview: JobOverview;
+  readonly #disconnects: ClientDisconnects;
   readonly #checks: JobChecks;
   readonly #moves: JobMoves;
 
-  constructor(private readonly deps: LeaderDeps) {
+  constructor(private readonly deps: PlacementLeaderDeps) {
+    const { nomad, consul, lock, placement, selection, policies, settings, clock, metrics, logger } = deps;
     this.#outcomes = new MoveOutcomes(deps.outcomes);
-    this.#overview = new JobOverview(
-      deps,
-      () => this.#wake(),
-      (id, error) => this.#logJobFailure(id, error),
-    );
-    this.#checks = new JobChecks(deps, (node) => this.#overview.livenessOf(node));
-    this.#moves = new JobMoves(deps, this.#checks, this.#outcomes);
+    this.#overview = new JobOverview({
+      nomad,
+      consul,
+      clock,
+      settings,
+      onChange: () => this.#wake(),
+      onFailure: (id, error) => this.#logJobFailure(id, error),
+    });
+    this.#disconnects = new ClientDisconnects({ nomad, clock, settings });
+    this.#checks = new JobChecks({
+      nomad,
+      disconnects: this.#disconnects,
+      selection,
+      policies,
+      livenessOf: (node) => this.#overview.livenessOf(node),
+      clock,
+      logger,
+    });
+    this.#moves = new JobMoves({
+      nomad,
+      placement,
+      checks: this.#checks,
+      disconnects: this.#disconnects,
+      policies,
+      lock,
+      outcomes: this.#outcomes,
+      clock,
+      metrics,
+      logger,
+    });
   }
 
   /** The value is that of the last check. It outlasts run(), because the eligibility keeper needs it at shutdown. */
@@ -123,7 +180,7 @@ export class PlacementLeader {
   /** Sleeps for `ms`, but wakes early if a job, an allocation or a node changes. */
   async #sleepUntilChange(ms: number, signal?: AbortSignal): Promise<void> {
     const pause = childController(signal);
-    await Promise.race([this.#changed, this.#checks.disconnects.waitForChange(ms, pause.signal)]);
+    await Promise.race([this.#changed, this.#disconnects.waitForChange(ms, pause.signal)]);
     pause.abort();
   }
 
@@ -136,17 +193,17 @@ export class PlacementLeader {
     const leadership = this.#leadership;
     metrics.placementLeader.set(this.isLeading);
     if (leadership.role === "leader")
-      await this.#withTimeout(signal, (budget) => this.#checkAll(leadership, budget, signal));
+      await this.#withTimeout(signal, (deadline) => this.#checkAll(leadership, deadline, signal));
     else this.#forget();
   }
 
-  async #checkAll(leader: LeaderState, budget: Budget, signal: AbortSignal): Promise<void> {
+  async #checkAll(leader: LeaderState, deadline: Deadline, signal: AbortSignal): Promise<void> {
     const { clock, lock, metrics } = this.deps;
     const nowMs = clock.nowMs();
     const { ids, placed } = await this.#overview.read(signal);
     leader.policiesInUse = placed.map(({ meta }) => meta.policy);
     const checked = placed.map((job) =>
-      this.#checks.check(job, budget).catch((error: unknown) => this.#logJobFailure(job.id, error)),
+      this.#checks.check(job, deadline).catch((error: unknown) => this.#logJobFailure(job.id, error)),
     );
     const leaving = (await Promise.all(checked)).filter((job) => job !== undefined);
     const toMove = leaving.filter(
@@ -226,7 +283,7 @@ export class PlacementLeader {
     const currentSearch = () => this.#moveStates.get(id)?.search;
     const done = this.#moveSlots
       .run(() =>
-        this.#withTimeout(signal, (budget) => this.#moves.move(id, currentSearch() === undefined, budget, signal)),
+        this.#withTimeout(signal, (deadline) => this.#moves.move(id, currentSearch() === undefined, deadline, signal)),
       )
       .catch((error: unknown) => {
         this.#logJobFailure(id, error);
@@ -278,14 +335,15 @@ export class PlacementLeader {
   }
 
   #forget(): void {
-    for (const part of [this.deps.policies, this.#overview, this.#checks, this.#outcomes]) part.forget();
+    for (const part of [this.deps.policies, this.#overview, this.#disconnects, this.#checks, this.#outcomes])
+      part.forget();
     this.#retainSearches(new Set());
     this.deps.metrics.setStuck(undefined);
   }
 
-  #withTimeout<T>(signal: AbortSignal, act: (budget: Budget) => Promise<T>): Promise<T> {
+  #withTimeout<T>(signal: AbortSignal, act: (deadline: Deadline) => Promise<T>): Promise<T> {
     const nowMs = () => this.deps.clock.monoMs();
-    return withBudget(signal, nowMs() + OPERATION_TIMEOUT_MS, nowMs, act, (error, isPastDeadline) =>
+    return withDeadline(signal, nowMs() + OPERATION_TIMEOUT_MS, nowMs, act, (error, isPastDeadline) =>
       isPastDeadline ? new Error(`not done within ${OPERATION_TIMEOUT_MS / 1_000} s`, { cause: error }) : error,
     );
   }

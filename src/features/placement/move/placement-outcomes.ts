@@ -18,18 +18,21 @@ interface TimedOutcome {
   ran: boolean;
 }
 
+export interface PlacementOutcomesDeps {
+  /** Returns a node's trusted public key in hex, or undefined if it has none. */
+  keyOf: (node: string) => string | undefined;
+  /** Returns this node's public key in hex. A node reports no outcomes about itself. */
+  ownKey: () => string;
+  clock: Pick<Clock, "monoMs">;
+}
+
 export class PlacementOutcomes {
   /**
    * The map is keyed by the node's public key in hex. The newest outcome and the most recently updated node come last.
    */
   readonly #outcomes = new Map<string, readonly TimedOutcome[]>();
 
-  /** `keyOf` returns a node's trusted public key in hex, or undefined if it has none. */
-  constructor(
-    private readonly keyOf: (node: string) => string | undefined,
-    private readonly ownKey: () => string,
-    private readonly clock: Pick<Clock, "monoMs">,
-  ) {}
+  constructor(private readonly deps: PlacementOutcomesDeps) {}
 
   /**
    * Records a success for `node` and a failure for each node in `insteadOf`. A workload that runs nowhere is never
@@ -41,22 +44,24 @@ export class PlacementOutcomes {
   }
 
   list(): WorkOutcome[] {
-    const sinceMs = this.clock.monoMs() - OUTCOME_TTL_MS;
+    const sinceMs = this.deps.clock.monoMs() - OUTCOME_TTL_MS;
     return [...this.#outcomes]
       .flatMap(([peerKey, all]) => {
         const recent = all.filter(({ monoMs }) => monoMs >= sinceMs);
         const ran = recent.filter((outcome) => outcome.ran).length;
-        return recent.length === 0 || peerKey === this.ownKey() ? [] : [{ peerKey, ran, failed: recent.length - ran }];
+        return recent.length === 0 || peerKey === this.deps.ownKey()
+          ? []
+          : [{ peerKey, ran, failed: recent.length - ran }];
       })
       .sort((a, b) => (a.peerKey < b.peerKey ? -1 : 1));
   }
 
   #add(node: string, ran: boolean): void {
-    const key = this.keyOf(node);
+    const key = this.deps.keyOf(node);
     if (key === undefined) return;
     const before = this.#outcomes.get(key) ?? [];
     this.#outcomes.delete(key);
-    this.#outcomes.set(key, [...before, { monoMs: this.clock.monoMs(), ran }].slice(-MAX_OUTCOMES_PER_NODE));
+    this.#outcomes.set(key, [...before, { monoMs: this.deps.clock.monoMs(), ran }].slice(-MAX_OUTCOMES_PER_NODE));
     const [oldest] = this.#outcomes.keys();
     if (this.#outcomes.size > MAX_WORK_OUTCOMES && oldest !== undefined) this.#outcomes.delete(oldest);
   }

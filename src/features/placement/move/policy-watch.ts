@@ -2,14 +2,19 @@
  * Checks all nodes against the policies of running workloads: the cluster's, and each distinct policy of a request. The
  * results are kept only in memory, so grace periods and hold times restart with a new placement leader.
  */
+import type { Logger } from "pino";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../policy/decide.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { warnedHosts } from "../../../policy/warned.js";
+import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { ClusterPolicy } from "../choose/cluster-policy.js";
 import { serviceNodes, servicesIn } from "../choose/service-nodes.js";
 import { PolicyViolations } from "./policy-breaks.js";
 import { RebalanceTargets } from "./policy-gains.js";
-import type { Parts } from "../parts.js";
 
 /** If two checks are further apart than this, nothing is known about the time between them, and durations restart. */
 const MAX_CHECK_GAP_MS = 20_000;
@@ -23,10 +28,20 @@ interface WatchedPolicies {
   targets: RebalanceTargets;
 }
 
+export interface PolicyWatchDeps {
+  consul: Pick<ConsulApi, "serviceInstances" | "nodes">;
+  /** Lists the nodes of this cluster, without those of federated clusters. */
+  nodes: () => Promise<NodeView[]>;
+  clusterPolicy: ClusterPolicy | undefined;
+  wasm: WasmHostOptions;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  logger: Pick<Logger, "debug">;
+}
+
 export class PolicyWatch {
   readonly #watched = new Map<string, WatchedPolicies>();
 
-  constructor(private readonly deps: Pick<Parts, "consul" | "nodes" | "clusterPolicy" | "wasm" | "clock" | "logger">) {}
+  constructor(private readonly deps: PolicyWatchDeps) {}
 
   /**
    * Ranks the nodes by each policy in `inUse`, where undefined stands for a request without its own policy. It skips a

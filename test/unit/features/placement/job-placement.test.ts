@@ -7,7 +7,7 @@ import type { JobLocks } from "../../../../src/features/placement/job/job-locks.
 import { JobPlacement, type JobToPlace } from "../../../../src/features/placement/job-placement.js";
 import { someParts } from "../../../harness/selection.js";
 
-const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };
+const deadline = { signal: new AbortController().signal, remainingMs: () => 1_000 };
 let done: string[];
 /** The job has this modify index in Nomad. */
 let index: number;
@@ -42,14 +42,14 @@ const placement = new JobPlacement(
     wasm: {},
     reservations: { release: async (name) => void done.push(`release ${name}`) },
     logger: { info: () => {} } as unknown as Logger,
-  }),
-  {
-    check: async ({ node: { name } }, { allowOverlap }) => {
-      done.push(`check ${name}`);
-      if (name === "a") return "it is down";
-      return name === "b" && !allowOverlap ? "nothing would stop it there" : undefined;
+    recheck: {
+      check: async ({ node: { name } }, { allowOverlap }) => {
+        done.push(`check ${name}`);
+        if (name === "a") return "it is down";
+        return name === "b" && !allowOverlap ? "nothing would stop it there" : undefined;
+      },
     },
-  },
+  }),
 );
 const job: Omit<JobToPlace, "rejected"> = {
   job: "web",
@@ -62,13 +62,13 @@ const job: Omit<JobToPlace, "rejected"> = {
   allowOverlap: false,
 };
 const documentFor = ({ node }: NodeChoice): JobDocument => ({ ID: `on ${node.name}` });
-const put = (choice: NodeChoice) => placement.register(choice, documentFor(choice), 7, budget);
+const put = (choice: NodeChoice) => placement.register(choice, documentFor(choice), 7, deadline);
 
 /** Places the job. `start` resolves with undefined if the job runs on the node, and otherwise with the reason. */
 async function place(start: (choice: NodeChoice) => Promise<string | undefined>, more: Partial<JobToPlace> = {}) {
   const wanted = { ...job, rejected, ...more };
-  for await (const choice of placement.choices(wanted, budget)) {
-    if ((await placement.plan(wanted, choice, documentFor(choice), budget)) === undefined) continue;
+  for await (const choice of placement.choices(wanted, deadline)) {
+    if ((await placement.plan(wanted, choice, documentFor(choice), deadline)) === undefined) continue;
     const reason = await start(choice);
     if (reason === undefined) return choice.node.name;
     rejected.push({ node: choice.node.name, reason });

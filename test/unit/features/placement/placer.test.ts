@@ -8,7 +8,7 @@ import type { JobAllocation, JobDocument, NomadJobs, TaskEvent } from "../../../
 import { JobPlacement } from "../../../../src/features/placement/job-placement.js";
 import { jobIdOf } from "../../../../src/features/placement/job/job.js";
 import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
-import type { Budget } from "../../../../src/features/placement/parts.js";
+import type { Deadline } from "../../../../src/features/placement/deadline.js";
 import { Placer } from "../../../../src/features/placement/placer.js";
 import { type RawSpawn, readSpawn } from "../../../../src/features/placement/spawn-order.js";
 import { KvStore } from "../../../harness/kv-store.js";
@@ -48,7 +48,7 @@ let ends: Record<string, TaskEvent>;
 /** The fake lock calls this before each registration. */
 let meanwhile: () => void;
 let placer: Placer;
-let budget: Budget;
+let deadline: Deadline;
 
 beforeEach(() => {
   job = undefined;
@@ -58,7 +58,7 @@ beforeEach(() => {
   meanwhile = () => {};
   let nowMs = NOW_MS;
   const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
-  budget = { signal: new AbortController().signal, leftMs: () => NOW_MS + 60_000 - nowMs };
+  deadline = { signal: new AbortController().signal, remainingMs: () => NOW_MS + 60_000 - nowMs };
   const nomad = {
     job: async (id: string) =>
       job === undefined || id !== JOB
@@ -101,16 +101,16 @@ beforeEach(() => {
           reservations: { release: async () => {} },
           decisions: { store: async () => {} },
           logger,
+          recheck: { check: async () => undefined },
         }),
-        { check: async () => undefined },
       ),
       locks,
       settings: { jobDrivers: ["raw_exec"] },
       clock,
       outcomes: { recordRun: () => {} },
       logger,
+      templates: new Map([["raw_exec", { TaskGroups: [{ Tasks: [{ Name: "main" }] }] }]]),
     }),
-    new Map([["raw_exec", { TaskGroups: [{ Tasks: [{ Name: "main" }] }] }]]),
   );
 });
 
@@ -136,7 +136,7 @@ function run(document: JobDocument): number {
 const spawn = (more: RawSpawn = {}) =>
   placer.spawn(
     readSpawn({ ...ORDER, ...more }, () => "new"),
-    budget,
+    deadline,
   );
 const metaNow = () => readMeta(new Map(Object.entries((job?.document["Meta"] ?? {}) as Record<string, string>)));
 

@@ -104,7 +104,7 @@ describe("Decisions", () => {
       { clusterPolicy: undefined, metrics: allMetrics({ defaults: false }), settings: {} as never },
     );
     self.identity = identity(2);
-    const { sealed } = await policies.parts.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
+    const { sealed } = await policies.decisions.make({ nodes: [fullView({ name: "node-1", key: 1 })] });
     const key = { hex: Buffer.from(identity(2).publicKey).toString("hex") };
     expect(verifyDecision(sealed.id, Buffer.from(sealed.document))).toMatchObject({ ok: true, signed: { key } });
     const bytes = Buffer.from(JSON.stringify({ v: 1, name: "any", mode: "enforce" }));

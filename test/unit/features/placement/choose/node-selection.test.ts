@@ -1,7 +1,11 @@
 /**
  * Several sidecars place jobs at the same moment, before Nomad shows any of them. Each selection must count the others.
  */
-import type { NodeSelection, SelectionRequest } from "../../../../../src/features/placement/choose/node-selection.js";
+import type {
+  NodeSelection,
+  NodeSelectionDeps,
+  SelectionRequest,
+} from "../../../../../src/features/placement/choose/node-selection.js";
 import type { ReservationStore } from "../../../../../src/features/placement/choose/reservations.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { KvStore } from "../../../../harness/kv-store.js";
@@ -14,7 +18,6 @@ import {
   selectionOf as request,
   type Some,
 } from "../../../../harness/selection.js";
-import type { Parts } from "../../../../../src/features/placement/parts.js";
 
 const NODES = Array.from({ length: 5 }, (_, i) => {
   const [name, key] = [`node-${String(i + 1)}`, i + 1];
@@ -25,7 +28,7 @@ const NODES = Array.from({ length: 5 }, (_, i) => {
     view: { state: verifiedState({ node: name, nomadNodeId: `client-${String(key)}`, workloads: [] }, identity(key)) },
   });
 });
-const budget = { signal: new AbortController().signal, leftMs: () => 60_000 };
+const deadline = { signal: new AbortController().signal, remainingMs: () => 60_000 };
 
 let kv: KvStore;
 let nowMs: number;
@@ -44,7 +47,7 @@ const logger = {
 };
 const world = () => ({ nodes: NODES, kv, clock, logger });
 const reservations = (): ReservationStore => reservationsIn(world());
-const sidecar = (more: Some<Parts> = {}): NodeSelection => selectionIn(world(), more);
+const sidecar = (more: Some<NodeSelectionDeps> = {}): NodeSelection => selectionIn(world(), more);
 const counts = (names: readonly (string | undefined)[]): number[] =>
   NODES.map(({ name }) => names.filter((one) => one === name).length);
 
@@ -52,7 +55,7 @@ describe("NodeSelection with concurrent sidecars", () => {
   test("spreads 50 jobs from three sidecars evenly over five equal nodes", async () => {
     const sidecars = [sidecar(), sidecar(), sidecar()];
     const selected = await Promise.all(
-      Array.from({ length: 50 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`), budget)),
+      Array.from({ length: 50 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`), deadline)),
     );
     expect(counts(selected.map((one) => one?.node.name))).toEqual([10, 10, 10, 10, 10]);
   }, 30_000);
@@ -61,7 +64,7 @@ describe("NodeSelection with concurrent sidecars", () => {
     const policy = evaluator({ mode: "enforce", unknown: {}, rules: { anti_affinity: { jobs: ["ibrl-*"] } } });
     const sidecars = [sidecar(), sidecar(), sidecar()];
     const selected = await Promise.allSettled(
-      Array.from({ length: 6 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`, { policy }), budget)),
+      Array.from({ length: 6 }, (_, i) => sidecars[i % 3]?.select(request(`ibrl-${String(i)}`, { policy }), deadline)),
     );
     expect(counts(selected.map((one) => (one.status === "fulfilled" ? one.value?.node.name : undefined)))).toEqual([
       1, 1, 1, 1, 1,
@@ -69,7 +72,7 @@ describe("NodeSelection with concurrent sidecars", () => {
     expect(selected.filter(({ status }) => status === "rejected")).toMatchObject([{ reason: { code: "no-match" } }]);
     const [stopped] = selected;
     await reservations().release("ibrl-0");
-    expect((await sidecars[1]?.select(request("ibrl-7", { policy }), budget))?.node.name).toBe(
+    expect((await sidecars[1]?.select(request("ibrl-7", { policy }), deadline))?.node.name).toBe(
       stopped?.status === "fulfilled" ? stopped.value?.node.name : "",
     );
   });
@@ -78,12 +81,12 @@ describe("NodeSelection with concurrent sidecars", () => {
     const nomad = {
       capacities: async () => new Map(NODES.map(({ state }) => [state?.record.nomadNodeId ?? "", CAPACITY])),
       reservedWork: async () => [{ jobId: "web", nodeId: "client-1", cpuMhz: 1, memoryMb: 1, loopbackPorts: [8_080] }],
-    } as unknown as Parts["nomad"];
-    await expect(sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_080] }), budget)).rejects.toMatchObject({
+    } as unknown as NodeSelectionDeps["nomad"];
+    await expect(sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_080] }), deadline)).rejects.toMatchObject({
       code: "no-match",
       message: expect.stringContaining("web has the same host port") as string,
     });
-    expect(await sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_081] }), budget)).toBeDefined();
+    expect(await sidecar({ nomad }).select(request("ibrl-1", { hostPorts: [8_081] }), deadline)).toBeDefined();
   });
 });
 
@@ -102,9 +105,9 @@ describe("NodeSelection with bandwidth reservations", () => {
     request(job, { promisedKbit: mbit * 1_000, ...more });
 
   test("reserves the last 200 Mbit/s only once if two sidecars want them at the same time", async () => {
-    await sidecar({ nodes }).select(asks("ibrl-1", 200), budget);
+    await sidecar({ nodes }).select(asks("ibrl-1", 200), deadline);
     const both = await Promise.allSettled(
-      [2, 3].map((n) => sidecar({ nodes }).select(asks(`ibrl-${String(n)}`, 200), budget)),
+      [2, 3].map((n) => sidecar({ nodes }).select(asks(`ibrl-${String(n)}`, 200), deadline)),
     );
     expect(both.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
     expect(both.find(({ status }) => status === "rejected")).toMatchObject({
@@ -122,8 +125,8 @@ describe("NodeSelection with bandwidth reservations", () => {
       reservedWork: async () => [
         { jobId: "others", nodeId: "client-1", cpuMhz: 1, memoryMb: 1, promisedKbit: 390_000, loopbackPorts: [] },
       ],
-    } as unknown as Parts["nomad"];
-    const at = (asked: SelectionRequest) => sidecar({ nodes, nomad }).select(asked, budget);
+    } as unknown as NodeSelectionDeps["nomad"];
+    const at = (asked: SelectionRequest) => sidecar({ nodes, nomad }).select(asked, deadline);
     expect(await at(asks("ibrl-1", 0))).toBeDefined();
     expect((await at(asks("ibrl-2", 10)))?.node.name).toBe("node-1");
     await expect(at(asks("ibrl-3", 10))).rejects.toMatchObject({ code: "no-match" });
@@ -135,12 +138,12 @@ describe("NodeSelection with bandwidth reservations", () => {
 
 describe("NodeSelection", () => {
   test("reserves nothing in a dry run, ignores the job's own reservation, and drops reservations after 15 s", async () => {
-    await sidecar().select(request("ibrl-plan", { dryRun: true }), budget);
+    await sidecar().select(request("ibrl-plan", { dryRun: true }), deadline);
     expect(kv.writes).toEqual([]);
-    const first = await sidecar().select(request("ibrl-1"), budget);
-    expect((await sidecar().select(request("ibrl-1"), budget))?.node.name).toBe(first?.node.name);
+    const first = await sidecar().select(request("ibrl-1"), deadline);
+    expect((await sidecar().select(request("ibrl-1"), deadline))?.node.name).toBe(first?.node.name);
     nowMs += 16_000;
-    await sidecar().select(request("ibrl-2"), budget);
+    await sidecar().select(request("ibrl-2"), deadline);
     expect(JSON.parse(Buffer.from([...kv.entries.values()][0]?.value ?? []).toString())).toMatchObject([
       { job: "ibrl-2" },
     ]);
@@ -148,7 +151,7 @@ describe("NodeSelection", () => {
 
   test("still selects a node if it may not write reservations, and logs that", async () => {
     kv.kvPut = () => Promise.reject(new Error("no key:write"));
-    expect(await sidecar().select(request("ibrl-1"), budget)).toBeDefined();
+    expect(await sidecar().select(request("ibrl-1"), deadline)).toBeDefined();
     expect(down).toEqual(["no key:write"]);
   });
 
@@ -171,7 +174,7 @@ describe("NodeSelection", () => {
     const own = sidecar({ nodes: async () => nodes });
     const free = { cpuMhz: 0, memoryMb: 0 };
     for (const job of ["ibrl-1", "ibrl-2"])
-      expect((await own.select(request(job, free), budget))?.node.name).toBe("node-1");
+      expect((await own.select(request(job, free), deadline))?.node.name).toBe("node-1");
   });
 
   test("keeps at most one policy worker open, and none afterwards, even if many requests wait", async () => {
@@ -189,7 +192,7 @@ describe("NodeSelection", () => {
       });
     };
     const one = sidecar();
-    await Promise.all([1, 2, 3].map((n) => one.select(request(`ibrl-${String(n)}`, { policy: module() }), budget)));
+    await Promise.all([1, 2, 3].map((n) => one.select(request(`ibrl-${String(n)}`, { policy: module() }), deadline)));
     expect([maxOpen, open.size]).toEqual([1, 0]);
   });
 });

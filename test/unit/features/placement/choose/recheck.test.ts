@@ -43,7 +43,7 @@ async function problem(
     nodes: () => Promise.reject(new Error("not asked")),
     kvGet: (key: string, options?: ReadOptions) => read(key === stateKey("node-1") ? entry : null, options),
   };
-  const recheck = new Recheck(someParts({ consul, clock: { nowMs: () => nowMs } }), answers);
+  const recheck = new Recheck(someParts({ consul, clock: { nowMs: () => nowMs }, checkPeer: answers }));
   const found = await recheck.findNodeProblem(view, new AbortController().signal);
   expect(asked).toMatchObject([{ consistency: "consistent" }, { consistency: "consistent" }]);
   return found;

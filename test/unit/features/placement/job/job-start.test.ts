@@ -81,15 +81,15 @@ describe("waitForStart", () => {
   test("fails if there is no allocation after 5 s, unless the job is still queued in Nomad's scheduler", async () => {
     const start = (queuedReads: number, allocations: JobAllocation[]) => {
       let reads = 0;
-      let leftMs = 60_000;
+      let remainingMs = 60_000;
       const nomad = {
         isQueued: async () => reads < queuedReads,
         jobAllocations: async () => {
-          leftMs -= 2_000;
+          remainingMs -= 2_000;
           return { value: ++reads > 8 ? allocations : [], index: "1" };
         },
       };
-      return waitForStart(nomad, "j", [], { signal: new AbortController().signal, leftMs: () => leftMs });
+      return waitForStart(nomad, "j", [], { signal: new AbortController().signal, remainingMs: () => remainingMs });
     };
     expect(await start(0, [])).toEqual({ state: "failed", reason: "Nomad made no allocation" });
     expect(await start(8, [allocation("running", [["Started"]])])).toMatchObject({

@@ -6,7 +6,7 @@ import { ClientDisconnects } from "../../../../../src/features/placement/move/cl
 import { someParts } from "../../../../harness/selection.js";
 
 const DOWN_AT_MS = 1_795_000_000_000;
-const budget = { signal: new AbortController().signal, leftMs: () => 1_000 };
+const deadline = { signal: new AbortController().signal, remainingMs: () => 1_000 };
 
 function watching(stops: Partial<ReturnType<typeof decodeStopsOnClient>> | NomadError = {}, version = "1.10.5") {
   const now = { monoMs: 5_000, status: "down", changedAtMs: DOWN_AT_MS };
@@ -38,7 +38,7 @@ function watching(stops: Partial<ReturnType<typeof decodeStopsOnClient>> | Nomad
   const disconnects = new ClientDisconnects(
     someParts({ nomad: { node, stopsOnClient }, clock, settings: { nomadDownAfterMs: 20_000 } }),
   );
-  return { now, asked, slept, disconnects, disconnect: () => disconnects.read("n", budget) };
+  return { now, asked, slept, disconnects, disconnect: () => disconnects.read("n", deadline) };
 }
 
 describe("ClientDisconnects", () => {

@@ -17,8 +17,10 @@ import {
 import type { NodeChoice, SelectionRequest } from "../../../../../src/features/placement/choose/node-selection.js";
 import { JobPlacement } from "../../../../../src/features/placement/job-placement.js";
 import type { JobLocks } from "../../../../../src/features/placement/job/job-locks.js";
-import type { LeaderDeps } from "../../../../../src/features/placement/move/job-check.js";
-import { PlacementLeader } from "../../../../../src/features/placement/move/placement-leader.js";
+import {
+  PlacementLeader,
+  type PlacementLeaderDeps,
+} from "../../../../../src/features/placement/move/placement-leader.js";
 import type { LeaderLock } from "../../../../../src/features/placement/move/leader-lock.js";
 import type { PolicyWatch } from "../../../../../src/features/placement/move/policy-watch.js";
 import { allMetrics } from "../../../../harness/all-metrics.js";
@@ -233,7 +235,7 @@ afterEach(async () => {
   await running;
 });
 
-function startLeader(more: Some<LeaderDeps> = {}): void {
+function startLeader(more: Some<PlacementLeaderDeps> = {}): void {
   const log = () => {};
   const logger = {
     debug: log,
@@ -258,7 +260,7 @@ function startLeader(more: Some<LeaderDeps> = {}): void {
       : ({ node: { name }, nomadNodeId, decision: {}, sealed: { id: "1".repeat(32) } } as NodeChoice);
   };
   const locks = {
-    hold: (_: string, budget: unknown, act: (at: unknown) => unknown) => act(budget),
+    hold: (_: string, deadline: unknown, act: (at: unknown) => unknown) => act(deadline),
   } as unknown as JobLocks;
   const leader = new PlacementLeader({
     nomad: nomad.api as unknown as NomadJobs,
@@ -276,10 +278,10 @@ function startLeader(more: Some<LeaderDeps> = {}): void {
         reservations: { release: async () => {} },
         wasm: {},
         decisions: { store: async () => {} },
+        recheck: {
+          check: async (choice) => void (choice.stop = { afterMs: 30_000, withinMs: 30_000, clause: {} }),
+        },
       }),
-      {
-        check: async (choice) => void (choice.stop = { afterMs: 30_000, withinMs: 30_000, clause: {} }),
-      },
     ),
     policies: { check: async () => {}, resultsFor: () => undefined, forget: () => {} } as unknown as PolicyWatch,
     lock: {
@@ -294,7 +296,7 @@ function startLeader(more: Some<LeaderDeps> = {}): void {
     leftOut: { add: () => {} },
     settings: { nomadDownAfterMs: 20_000 },
     ...more,
-  } satisfies Some<LeaderDeps> as LeaderDeps);
+  } satisfies Some<PlacementLeaderDeps> as PlacementLeaderDeps);
   running = leader.run(stopping.signal);
 }
 

@@ -17,11 +17,11 @@ describe("PlacementOutcomes", () => {
   beforeEach(() => {
     monoMs = 1_000;
     const keys = new Map([1, 2, 3].map((seed) => [`node-${String(seed)}`, keyOf(seed)]));
-    outcomes = new PlacementOutcomes(
-      (node) => keys.get(node),
-      () => keyOf(3),
-      { monoMs: () => monoMs },
-    );
+    outcomes = new PlacementOutcomes({
+      keyOf: (node) => keys.get(node),
+      ownKey: () => keyOf(3),
+      clock: { monoMs: () => monoMs },
+    });
   });
   const of = (seed: number) => outcomes.list().find(({ peerKey }) => peerKey === keyOf(seed));
 
