@@ -157,7 +157,7 @@ const half = {
   pdv: together({ p95Us: us, p99Us: us }, "pdv_"),
   outgoing: optional(exchanges),
   incoming: optional(exchanges),
-  /** The list has the last day's faults, newest first. It is absent if the signer runs release 0.1. */
+  /** The last day's faults are listed newest first, unless the signer does not probe or runs release 0.1. */
   faults: { ...judgement, wire: "" },
   /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
   isUndecided: { ...mark, wire: "undecided" },

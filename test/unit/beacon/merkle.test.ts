@@ -1,10 +1,10 @@
-/** Merkle trees of RFC 6962, with the test vectors that Certificate Transparency's implementations share. */
+/** Tests the Merkle trees of RFC 6962, including the vectors that Certificate Transparency's implementations share. */
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { inclusionProof, isIncluded, merkleRoot } from "../../../src/beacon/merkle.js";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-/** The inputs of certificate-transparency's merkle tree tests. */
+/** These inputs come from the Merkle tree tests of certificate-transparency. */
 const INPUTS = ["", "00", "10", "2021", "3031", "40414243", "5051525354555657", "606162636465666768696a6b6c6d6e6f"].map(
   (text) => Buffer.from(text, "hex"),
 );
@@ -19,67 +19,74 @@ const ROOTS = [
   "5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328",
 ];
 
-test("no leaf is the hash of nothing", () => {
-  expect(hex(merkleRoot([]))).toBe(createHash("sha256").digest("hex"));
-});
+describe("merkleRoot", () => {
+  test("returns the hash of the empty string for no leaves", () => {
+    expect(hex(merkleRoot([]))).toBe(createHash("sha256").digest("hex"));
+  });
 
-test.each(ROOTS.map((root, i) => [i + 1, root]))("the shared vectors: %s leaves", (count, root) => {
-  expect(hex(merkleRoot(INPUTS.slice(0, Number(count))))).toBe(root);
+  test.each(ROOTS.map((root, i) => [i + 1, root]))(
+    "matches the Certificate Transparency vector for %s leaves",
+    (count, root) => {
+      expect(hex(merkleRoot(INPUTS.slice(0, Number(count))))).toBe(root);
+    },
+  );
 });
 
 const leaves = fc.array(fc.uint8Array({ minLength: 32, maxLength: 32 }), { minLength: 1, maxLength: 70 });
 
-test("every leaf is included, by as many hashes as the logarithm of the count", () => {
-  fc.assert(
-    fc.property(leaves, (all) =>
-      all.every((leaf, i) => {
-        const proof = inclusionProof(all, i);
-        return (
-          proof.length <= Math.ceil(Math.log2(all.length)) && isIncluded(leaf, i, all.length, proof, merkleRoot(all))
+describe("verifyInclusion", () => {
+  test("accepts the proof of every leaf, which has at most log2(count) hashes", () => {
+    fc.assert(
+      fc.property(leaves, (all) =>
+        all.every((leaf, i) => {
+          const proof = inclusionProof(all, i);
+          return (
+            proof.length <= Math.ceil(Math.log2(all.length)) && isIncluded(leaf, i, all.length, proof, merkleRoot(all))
+          );
+        }),
+      ),
+      { numRuns: 40 },
+    );
+  });
+
+  test("rejects a changed leaf, proof or root, and an invalid index", () => {
+    fc.assert(
+      fc.property(leaves, fc.nat(), fc.nat(), (all, which, bit) => {
+        const index = which % all.length;
+        const [leaf, proof, root] = [all[index] as Uint8Array, inclusionProof(all, index), merkleRoot(all)];
+        const flip = (bytes: Uint8Array): Uint8Array =>
+          bytes.map((byte, i) => (i === bit % 32 ? byte ^ (1 << (bit % 8)) : byte));
+        expect(isIncluded(flip(leaf), index, all.length, proof, root)).toBe(false);
+        expect(isIncluded(leaf, index, all.length, proof, flip(root))).toBe(false);
+        proof.forEach((_, i) =>
+          expect(
+            isIncluded(
+              leaf,
+              index,
+              all.length,
+              proof.map((hash, j) => (i === j ? flip(hash) : hash)),
+              root,
+            ),
+          ).toBe(false),
         );
+        expect(isIncluded(leaf, index, all.length, [...proof, root], root)).toBe(false);
+        if (proof.length > 0) expect(isIncluded(leaf, index, all.length, proof.slice(1), root)).toBe(false);
+        for (const [at, count] of [
+          [-1, all.length],
+          [all.length, all.length],
+          [0.5, all.length],
+          [Number.NaN, 1],
+        ] as const)
+          expect(isIncluded(leaf, at, count, proof, root)).toBe(false);
       }),
-    ),
-    { numRuns: 40 },
-  );
-});
+      { numRuns: 100 },
+    );
+  });
 
-test("with one bit changed, in the leaf, the proof or the root, or at another place, it is not", () => {
-  fc.assert(
-    fc.property(leaves, fc.nat(), fc.nat(), (all, which, bit) => {
-      const index = which % all.length;
-      const [leaf, proof, root] = [all[index] as Uint8Array, inclusionProof(all, index), merkleRoot(all)];
-      const flip = (bytes: Uint8Array): Uint8Array =>
-        bytes.map((byte, i) => (i === bit % 32 ? byte ^ (1 << (bit % 8)) : byte));
-      expect(isIncluded(flip(leaf), index, all.length, proof, root)).toBe(false);
-      expect(isIncluded(leaf, index, all.length, proof, flip(root))).toBe(false);
-      proof.forEach((_, i) =>
-        expect(
-          isIncluded(
-            leaf,
-            index,
-            all.length,
-            proof.map((hash, j) => (i === j ? flip(hash) : hash)),
-            root,
-          ),
-        ).toBe(false),
-      );
-      expect(isIncluded(leaf, index, all.length, [...proof, root], root)).toBe(false);
-      if (proof.length > 0) expect(isIncluded(leaf, index, all.length, proof.slice(1), root)).toBe(false);
-      for (const [at, count] of [
-        [-1, all.length],
-        [all.length, all.length],
-        [0.5, all.length],
-        [Number.NaN, 1],
-      ] as const)
-        expect(isIncluded(leaf, at, count, proof, root)).toBe(false);
-    }),
-    { numRuns: 100 },
-  );
-});
-
-test("an inner node does not pass for a leaf", () => {
-  const all = INPUTS.slice(0, 4).map((input) => createHash("sha256").update(input).digest());
-  const [a, b] = all as [Buffer, Buffer];
-  const inner = Buffer.concat([a, b]);
-  expect(isIncluded(inner, 0, 2, [merkleRoot(all.slice(2))], merkleRoot(all))).toBe(false);
+  test("rejects an inner node that is presented as a leaf", () => {
+    const all = INPUTS.slice(0, 4).map((input) => createHash("sha256").update(input).digest());
+    const [a, b] = all as [Buffer, Buffer];
+    const inner = Buffer.concat([a, b]);
+    expect(isIncluded(inner, 0, 2, [merkleRoot(all.slice(2))], merkleRoot(all))).toBe(false);
+  });
 });

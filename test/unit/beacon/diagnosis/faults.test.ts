@@ -1,4 +1,4 @@
-/** When a link is bad by one end's probes, since when, and when it is good again. */
+/** Tests when FaultLog begins and ends a fault from one end's probes. */
 import { type CountedProbe, FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
 import { MAX_FAULTS } from "../../../../src/beacon/records/link-codec.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
@@ -6,11 +6,11 @@ import { seededRandom } from "../../../harness/seeded-random.js";
 
 const MS = 1_000;
 const START_MS = 1_795_464_000_000;
-/** A round trip in milliseconds, or undefined for a lost probe. */
+/** The value is a round-trip time in milliseconds, or undefined for a lost probe. */
 type Answer = number | undefined;
 type Behaviour = (second: number) => Answer;
 const good: Behaviour = () => 1;
-/** As `bad` in these seconds, else good. */
+/** Returns a link that behaves like `bad` during these seconds, and is good otherwise. */
 const during =
   (fromS: number, toS: number, bad: Behaviour): Behaviour =>
   (second) =>
@@ -18,7 +18,7 @@ const during =
 const late: Behaviour = () => 42;
 const lost: Behaviour = () => undefined;
 
-/** A node that probes each peer once a second, and judges as often or less often. */
+/** Simulates a node that probes each peer once a second and updates its fault log every `everyS` seconds. */
 class Judging {
   second = 0;
   canJudge = true;
@@ -31,7 +31,10 @@ class Judging {
     readonly log = new FaultLog(),
   ) {}
 
-  /** The second in which the first link has an open fault, or has none any more. Undefined: not until `toS`. */
+  /**
+   * Runs until the link to peer b is bad or good again, and returns that second. Returns undefined if `toS` comes
+   * first.
+   */
   until(isBad: boolean, toS: number): number | undefined {
     while (this.second < toS) {
       this.pass(1);
@@ -82,183 +85,188 @@ class Judging {
 
 const others = { c: good, d: good };
 
-test.each<[string, Behaviour, Partial<LinkFault>]>([
-  ["late", late, { what: "slow", rttUs: 42_000, usualUs: 1_000 }],
-  ["silent", lost, { what: "no-answer", lossRatio: 1 }],
-  ["late most of the time", (s) => (s % 4 === 3 ? 1 : 42), { what: "slow" }],
-  ["lossy, in bursts", (s) => (s % 12 < 2 ? undefined : 1), { what: "loss" }],
-])("a link that is %s is named within 20 s, to the second, and good again within 40 s", (_name, bad, expected) => {
-  const node = new Judging({ b: during(120, 240, bad), ...others });
-  expect(node.until(true, 140)).toBeDefined();
-  expect(node.open()).toMatchObject([{ ...expected, sinceS: 120 }]);
-  node.pass(240 - node.second);
-  expect(node.open()).toMatchObject([{ ...expected, sinceS: 120 }]);
-  expect(node.until(false, 280)).toBeDefined();
-  const [fault] = node.faults();
-  expect(fault).toMatchObject({ ...expected, sinceS: 120 });
-  expect(fault?.untilS).toBeGreaterThan(227);
-  expect(fault?.untilS).toBeLessThanOrEqual(240);
-  expect(node.pass(600).faults()).toHaveLength(1);
-});
+describe("FaultLog", () => {
+  test.each<[string, Behaviour, Partial<LinkFault>]>([
+    ["late", late, { what: "slow", rttUs: 42_000, usualUs: 1_000 }],
+    ["silent", lost, { what: "no-answer", lossRatio: 1 }],
+    ["late most of the time", (s) => (s % 4 === 3 ? 1 : 42), { what: "slow" }],
+    ["lossy, in bursts", (s) => (s % 12 < 2 ? undefined : 1), { what: "loss" }],
+  ])(
+    "reports a link that is %s within 20 s with its exact start, and ends the fault within 40 s",
+    (_name, bad, expected) => {
+      const node = new Judging({ b: during(120, 240, bad), ...others });
+      expect(node.until(true, 140)).toBeDefined();
+      expect(node.open()).toMatchObject([{ ...expected, sinceS: 120 }]);
+      node.pass(240 - node.second);
+      expect(node.open()).toMatchObject([{ ...expected, sinceS: 120 }]);
+      expect(node.until(false, 280)).toBeDefined();
+      const [fault] = node.faults();
+      expect(fault).toMatchObject({ ...expected, sinceS: 120 });
+      expect(fault?.untilS).toBeGreaterThan(227);
+      expect(fault?.untilS).toBeLessThanOrEqual(240);
+      expect(node.pass(600).faults()).toHaveLength(1);
+    },
+  );
 
-const at =
-  (...seconds: number[]): Behaviour =>
-  (second) =>
-    seconds.includes(second) ? undefined : 1;
-const every =
-  (step: number): Behaviour =>
-  (second) =>
-    second % step === 0 ? undefined : 1;
+  const at =
+    (...seconds: number[]): Behaviour =>
+    (second) =>
+      seconds.includes(second) ? undefined : 1;
+  const every =
+    (step: number): Behaviour =>
+    (second) =>
+      second % step === 0 ? undefined : 1;
 
-test.each<[string, Behaviour, string | undefined]>([
-  ["10 ms more than usual", during(60, 120, () => 11), "slow"],
-  ["9.9 ms more than usual", during(60, 120, () => 10.9), "slight-delay"],
-  ["1.9 ms more than usual", during(60, 120, () => 2.9), undefined],
-  ["late for 12 s", during(60, 72, late), undefined],
-  ["late for 13 s", during(60, 73, late), "slow"],
-  ["no answer for 13 s", during(60, 73, lost), "no-answer"],
-  ["no answer for 12 s", during(60, 72, lost), undefined],
-  ["one lost probe", at(60), undefined],
-  ["two lost probes in half a minute", at(60, 75), undefined],
-  ["three lost probes in half a minute", at(60, 75, 89), "loss"],
-  ["three lost probes in a minute", at(60, 85, 119), undefined],
-  ["2 % loss", every(50), "loss"],
-  ["1 % loss", every(100), undefined],
-])("the smallest fault that is named: %s", (_name, behaviour, expected) => {
-  const node = new Judging({ b: behaviour, ...others }).pass(400);
-  expect(node.faults().map(({ what }) => what)).toEqual(expected === undefined ? [] : [expected]);
-});
-
-test("a new link says nothing before it has 20 probes, and then it is as usual", () => {
-  const node = new Judging({ b: () => 80, c: lost, d: good, e: good });
-  expect([node.pass(19).faults("b"), node.faults("c")]).toEqual([[], []]);
-  expect(node.pass(300).faults("b")).toEqual([]);
-  expect(node.faults("c")).toMatchObject([{ what: "no-answer", sinceS: 0 }]);
-});
-
-test.each([
-  ["late", late],
-  ["silent", lost],
-])("all hosts are %s at once: named after a minute, with its true beginning", (_name, bad) => {
-  const short = during(60, 110, bad);
-  expect(new Judging({ b: short, c: short, d: short }).pass(400).faults()).toEqual([]);
-  const long = during(60, 400, bad);
-  const node = new Judging({ b: long, c: long, d: good });
-  expect(node.pass(119).faults()).toEqual([]);
-  expect(node.pass(2).open()).toMatchObject([{ sinceS: 60 }]);
-});
-
-test("links that lose one packet of 1,000, for an hour: no fault", () => {
-  const random = seededRandom(1);
-  const chance: Behaviour = () => (random() < 0.001 ? undefined : 1 + random());
-  const node = new Judging({ b: chance, c: chance, d: chance, e: chance });
-  node.everyS = 5;
-  node.pass(3_600);
-  expect(["b", "c", "d", "e"].flatMap((peer) => node.faults(peer))).toEqual([]);
-});
-
-test("each trouble has its own beginning, and the one that comes back within two minutes the first one", () => {
-  const node = new Judging({
-    b: (s) => (s >= 400 && s < 460 ? undefined : s >= 100 && s < 700 && !(s >= 200 && s < 250) ? 42 : 1),
-    ...others,
+  test.each<[string, Behaviour, string | undefined]>([
+    ["10 ms more than usual", during(60, 120, () => 11), "slow"],
+    ["9.9 ms more than usual", during(60, 120, () => 10.9), "slight-delay"],
+    ["1.9 ms more than usual", during(60, 120, () => 2.9), undefined],
+    ["late for 12 s", during(60, 72, late), undefined],
+    ["late for 13 s", during(60, 73, late), "slow"],
+    ["no answer for 13 s", during(60, 73, lost), "no-answer"],
+    ["no answer for 12 s", during(60, 72, lost), undefined],
+    ["one lost probe", at(60), undefined],
+    ["two lost probes in half a minute", at(60, 75), undefined],
+    ["three lost probes in half a minute", at(60, 75, 89), "loss"],
+    ["three lost probes in a minute", at(60, 85, 119), undefined],
+    ["2 % loss", every(50), "loss"],
+    ["1 % loss", every(100), undefined],
+  ])("applies its detection thresholds to: %s", (_name, behaviour, expected) => {
+    const node = new Judging({ b: behaviour, ...others }).pass(400);
+    expect(node.faults().map(({ what }) => what)).toEqual(expected === undefined ? [] : [expected]);
   });
-  node.pass(455);
-  expect(node.open()).toMatchObject([
-    { what: "slow", sinceS: 100 },
-    { what: "no-answer", sinceS: 400 },
-  ]);
-  expect(node.pass(445).faults()).toMatchObject([
-    { what: "slow", sinceS: 100, untilS: 700 },
-    { what: "no-answer", sinceS: 400, untilS: 460 },
-  ]);
-});
 
-test("what was usual before a link became slow stays so while it is", () => {
-  const node = new Judging({ b: during(60, 4_000, late), ...others });
-  node.usualUs = 1_200;
-  node.pass(120);
-  node.usualUs = 42_000;
-  expect(node.pass(1_000).open()).toMatchObject([{ what: "slow", usualUs: 1_200 }]);
-});
-
-test("a node that stood still finds nothing new, but still sees what is over", () => {
-  const node = new Judging({ b: during(60, 120, late), c: during(120, 180, late), d: good });
-  node.pass(100).canJudge = false;
-  node.pass(100);
-  expect(node.faults("b")).toMatchObject([{ untilS: 120 }]);
-  expect(node.faults("c")).toEqual([]);
-});
-
-test("a link that was not probed for a while is judged anew, and what was wrong ended when it was judged last", () => {
-  const { log } = new Judging({ b: during(60, 120, late), ...others }).pass(120);
-  const node = new Judging({ b: good, ...others }, log);
-  node.second = 4_000;
-  node.pass(1);
-  expect(node.faults()).toMatchObject([{ what: "slow", sinceS: 60, untilS: 120 }]);
-});
-
-test("a fault goes on after a restart, and the last day's are kept: the oldest go first", () => {
-  const before = new Judging({ b: during(60, 9_999, late), ...others }).pass(120);
-  const onDisk = before.log.of("b").map((fault) => ({ ...fault, untilMs: START_MS + 110 * MS }));
-  const node = new Judging({ b: late, ...others }, new FaultLog([["b", onDisk]]));
-  node.second = 140;
-  node.usualUs = 1_000;
-  expect(node.pass(25).open()).toMatchObject([{ what: "slow", sinceS: 60 }]);
-
-  const often = new Judging({ b: (s) => (s % 300 < 60 ? 42 : 1), ...others });
-  Object.assign(often, { usualUs: 1_000, everyS: 5 });
-  const starts = often
-    .pass(3_200)
-    .faults()
-    .map(({ sinceS }) => sinceS);
-  expect(starts).toEqual(Array.from({ length: MAX_FAULTS }, (_, i) => 3_000 - 300 * i));
-  often.log.judge([{ peer: "b", probes: [], usualUs: undefined }], START_MS + 89_000 * MS, true);
-  expect(often.faults().map(({ sinceS }) => sinceS)).toEqual([3_000, 2_700]);
-});
-
-test.each([
-  ["slow", 15],
-  ["slight-delay", 5],
-])("FaultLog: a link that stays %s ends that after a day, and the new round trip is its usual one", (what, ms) => {
-  const node = new Judging({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
-  expect(node.open()).toMatchObject([{ what, usualUs: 1_000 }]);
-  // One probe in 100 s keeps the test quick.
-  for (; node.second < 86_400 + 600; node.second += 99) node.pass(1);
-  expect(node.faults()).toMatchObject([{ what, sinceS: 120, becameUsual: true }]);
-  expect(node.open()).toEqual([]);
-});
-
-test.each([
-  ["its first probe got a late reply", [100], ["host-stalled"]],
-  ["only its last probes did, as after ARP", [106, 107], []],
-])("FaultLog: an interruption is a stall of the peer if %s", (_name, lateS, expected) => {
-  const probes = Array.from({ length: 120 }, (_, sequence): CountedProbe => {
-    const head = { sequence, sentAtMs: START_MS + sequence * MS };
-    if (sequence < 100 || sequence >= 108)
-      return { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false, ...head };
-    return { outcome: "lost", ...head, ...(lateS.includes(sequence) && { isLate: true as const }) };
+  test("reports nothing for a new link before 20 probes, and takes its first round-trip time as usual", () => {
+    const node = new Judging({ b: () => 80, c: lost, d: good, e: good });
+    expect([node.pass(19).faults("b"), node.faults("c")]).toEqual([[], []]);
+    expect(node.pass(300).faults("b")).toEqual([]);
+    expect(node.faults("c")).toMatchObject([{ what: "no-answer", sinceS: 0 }]);
   });
-  const log = new FaultLog();
-  log.judge([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
-  expect(log.of("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(expected);
-});
 
-test("FaultLog: a node that stood still signs what a scan found", () => {
-  const log = new FaultLog();
-  const faults = [{ what: "loss", sinceMs: START_MS, lossRatio: 0.01 }] as const;
-  log.judge([{ peer: "b", probes: [], usualUs: MS, scan: { faults, tcpPasses: false } }], START_MS + MS, false);
-  expect(log.of("b")).toEqual(faults);
-});
+  test.each([
+    ["late", late],
+    ["silent", lost],
+  ])("holds a fault back for a minute if most peers are %s at once, and keeps its true start", (_name, bad) => {
+    const short = during(60, 110, bad);
+    expect(new Judging({ b: short, c: short, d: short }).pass(400).faults()).toEqual([]);
+    const long = during(60, 400, bad);
+    const node = new Judging({ b: long, c: long, d: good });
+    expect(node.pass(119).faults()).toEqual([]);
+    expect(node.pass(2).open()).toMatchObject([{ sinceS: 60 }]);
+  });
 
-test("FaultLog: one lost probe does not reopen the loss of a scanned link that has just ended", () => {
-  const log = new FaultLog();
-  const probes: CountedProbe[] = [];
-  for (let sequence = 0; sequence <= 140; sequence += 1) {
-    const head = { sequence, sentAtMs: START_MS + sequence * MS };
-    const isLost = (sequence >= 40 && sequence <= 100 && sequence % 4 === 0) || sequence === 140;
-    const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
-    probes.push(isLost ? { outcome: "lost", ...head } : { ...reply, ...head });
-    log.judge([{ peer: "b", probes, usualUs: MS, scan: { faults: [], tcpPasses: false } }], head.sentAtMs, true);
-  }
-  expect(log.of("b")).toMatchObject([{ what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS }]);
+  test("reports no fault in an hour with 0.1 % loss", () => {
+    const random = seededRandom(1);
+    const chance: Behaviour = () => (random() < 0.001 ? undefined : 1 + random());
+    const node = new Judging({ b: chance, c: chance, d: chance, e: chance });
+    node.everyS = 5;
+    node.pass(3_600);
+    expect(["b", "c", "d", "e"].flatMap((peer) => node.faults(peer))).toEqual([]);
+  });
+
+  test("keeps a start for each fault, and merges a fault that returns within two minutes", () => {
+    const node = new Judging({
+      b: (s) => (s >= 400 && s < 460 ? undefined : s >= 100 && s < 700 && !(s >= 200 && s < 250) ? 42 : 1),
+      ...others,
+    });
+    node.pass(455);
+    expect(node.open()).toMatchObject([
+      { what: "slow", sinceS: 100 },
+      { what: "no-answer", sinceS: 400 },
+    ]);
+    expect(node.pass(445).faults()).toMatchObject([
+      { what: "slow", sinceS: 100, untilS: 700 },
+      { what: "no-answer", sinceS: 400, untilS: 460 },
+    ]);
+  });
+
+  test("keeps the earlier usual round-trip time while a link is slow", () => {
+    const node = new Judging({ b: during(60, 4_000, late), ...others });
+    node.usualUs = 1_200;
+    node.pass(120);
+    node.usualUs = 42_000;
+    expect(node.pass(1_000).open()).toMatchObject([{ what: "slow", usualUs: 1_200 }]);
+  });
+
+  test("begins no fault after its own node stalled, but still ends faults", () => {
+    const node = new Judging({ b: during(60, 120, late), c: during(120, 180, late), d: good });
+    node.pass(100).canJudge = false;
+    node.pass(100);
+    expect(node.faults("b")).toMatchObject([{ untilS: 120 }]);
+    expect(node.faults("c")).toEqual([]);
+  });
+
+  test("ends the faults of a link that was not probed for a while at its last evaluation", () => {
+    const { log } = new Judging({ b: during(60, 120, late), ...others }).pass(120);
+    const node = new Judging({ b: good, ...others }, log);
+    node.second = 4_000;
+    node.pass(1);
+    expect(node.faults()).toMatchObject([{ what: "slow", sinceS: 60, untilS: 120 }]);
+  });
+
+  test("continues a fault after a restart, and drops the oldest faults and those older than a day", () => {
+    const before = new Judging({ b: during(60, 9_999, late), ...others }).pass(120);
+    const onDisk = before.log.of("b").map((fault) => ({ ...fault, untilMs: START_MS + 110 * MS }));
+    const node = new Judging({ b: late, ...others }, new FaultLog([["b", onDisk]]));
+    node.second = 140;
+    node.usualUs = 1_000;
+    expect(node.pass(25).open()).toMatchObject([{ what: "slow", sinceS: 60 }]);
+
+    const often = new Judging({ b: (s) => (s % 300 < 60 ? 42 : 1), ...others });
+    Object.assign(often, { usualUs: 1_000, everyS: 5 });
+    const starts = often
+      .pass(3_200)
+      .faults()
+      .map(({ sinceS }) => sinceS);
+    expect(starts).toEqual(Array.from({ length: MAX_FAULTS }, (_, i) => 3_000 - 300 * i));
+    often.log.judge([{ peer: "b", probes: [], usualUs: undefined }], START_MS + 89_000 * MS, true);
+    expect(often.faults().map(({ sinceS }) => sinceS)).toEqual([3_000, 2_700]);
+  });
+
+  test.each([
+    ["slow", 15],
+    ["slight-delay", 5],
+  ])("ends a %s fault after a day and takes the new round-trip time as usual", (what, ms) => {
+    const node = new Judging({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
+    expect(node.open()).toMatchObject([{ what, usualUs: 1_000 }]);
+    // One probe in 100 s keeps the test quick.
+    for (; node.second < 86_400 + 600; node.second += 99) node.pass(1);
+    expect(node.faults()).toMatchObject([{ what, sinceS: 120, becameUsual: true }]);
+    expect(node.open()).toEqual([]);
+  });
+
+  test.each([
+    ["its first probe got a late reply", [100], ["host-stalled"]],
+    ["only its last probes did, as after ARP", [106, 107], []],
+  ])("tells a stall of the peer from an outage if %s", (_name, lateS, expected) => {
+    const probes = Array.from({ length: 120 }, (_, sequence): CountedProbe => {
+      const head = { sequence, sentAtMs: START_MS + sequence * MS };
+      if (sequence < 100 || sequence >= 108)
+        return { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false, ...head };
+      return { outcome: "lost", ...head, ...(lateS.includes(sequence) && { isLate: true as const }) };
+    });
+    const log = new FaultLog();
+    log.judge([{ peer: "b", probes, usualUs: MS }], START_MS + 120 * MS, true);
+    expect(log.of("b").flatMap(({ what, untilMs }) => (untilMs === undefined ? [what] : []))).toEqual(expected);
+  });
+
+  test("signs a fault that a scan found even if its own node stalled", () => {
+    const log = new FaultLog();
+    const faults = [{ what: "loss", sinceMs: START_MS, lossRatio: 0.01 }] as const;
+    log.judge([{ peer: "b", probes: [], usualUs: MS, scan: { faults, tcpPasses: false } }], START_MS + MS, false);
+    expect(log.of("b")).toEqual(faults);
+  });
+
+  test("does not reopen a scanned link's ended loss for one lost probe", () => {
+    const log = new FaultLog();
+    const probes: CountedProbe[] = [];
+    for (let sequence = 0; sequence <= 140; sequence += 1) {
+      const head = { sequence, sentAtMs: START_MS + sequence * MS };
+      const isLost = (sequence >= 40 && sequence <= 100 && sequence % 4 === 0) || sequence === 140;
+      const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
+      probes.push(isLost ? { outcome: "lost", ...head } : { ...reply, ...head });
+      log.judge([{ peer: "b", probes, usualUs: MS, scan: { faults: [], tcpPasses: false } }], head.sentAtMs, true);
+    }
+    expect(log.of("b")).toMatchObject([{ what: "loss", sinceMs: START_MS + 40 * MS, untilMs: START_MS + 101 * MS }]);
+  });
 });

@@ -1,4 +1,4 @@
-/** From signed faults to findings: the place, the level, and what a host's own word can change. */
+/** Tests the location and level of findings, and what self-reported values can change about them. */
 import fc from "fast-check";
 import { verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault, NodeState, SignedLinkHalf } from "../../../../src/beacon/records/record.js";
@@ -14,7 +14,7 @@ const signs = (what: LinkFault["what"], more: Partial<LinkFault> = {}): Half => 
 });
 const LOSS = signs("loss");
 
-/** Hosts h1, h2, …, each with a link to each other one. `halfOf`: what one host signs of its link with another. */
+/** Builds a full mesh of nodes h1, h2 and so on. The callback returns what one node signs about its link to another. */
 function cluster(
   size: number,
   halfOf: (from: number, to: number) => Half,
@@ -56,13 +56,13 @@ describe("findingsOf: boundaries", () => {
     ["racks", (host) => ({ zone: "a", rack: `r${Math.ceil(host / 2)}` }), "rack r1 and (h3, h4 and 4 more)"],
     ["no labels", () => ({}), "(h1, h2) and (h3, h4 and 4 more)"],
     ["labels that do not fit", (host) => ({ zone: `z${host % 2}` }), "(h1, h2) and (h3, h4 and 4 more)"],
-  ])("a line is named by its groups with %s, and placement avoids none of its hosts", (_, says, sides) => {
+  ])("names the two sides of a boundary with %s, and warns placement of no node", (_, says, sides) => {
     const nodes = cluster(8, across(2), says);
     expect(found(nodes)).toEqual([`bad boundary: The line between ${sides} loses packets.`]);
     expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
   });
 
-  test("the line between two of three zones is named, and the third is not part of it", () => {
+  test("finds the boundary between two of three zones and leaves the third out", () => {
     const zoneOf = (host: number) => ["a", "b", "c"][host % 3] as string;
     const isCut = (from: number, to: number) => [zoneOf(from), zoneOf(to)].sort().join() === "a,c";
     const { findings } = json(
@@ -75,14 +75,14 @@ describe("findingsOf: boundaries", () => {
     expect(findings).toMatchObject([{ scope: "boundary", links: 9, sides: [{ zone: "c" }, { zone: "a" }] }]);
   });
 
-  test("a zone of one host is that host", () => {
+  test("blames the node instead of a boundary if its zone has only that node", () => {
     const nodes = cluster(5, across(1), (host) => ({ zone: host === 1 ? "a" : "b" }));
     expect(found(nodes)).toEqual(["bad host: h1 loses packets."]);
   });
 });
 
-describe("findingsOf: who is blamed", () => {
-  test("whatever one host signs, no host is blamed and no work is moved", () => {
+describe("findingsOf: faulty nodes", () => {
+  test("blames no node for anything that a single node signs", () => {
     const half = fc.option(
       fc.constantFrom(LOSS, signs("no-answer"), signs("large-packets"), signs("host-stalled"), {
         isUndecided: true as const,
@@ -99,34 +99,34 @@ describe("findingsOf: who is blamed", () => {
     );
   });
 
-  test("a host that signs no fault is blamed by its peers' signatures", () => {
+  test("blames a node that signs no fault if two peers sign one", () => {
     expect(found(cluster(3, (_, to) => (to === 2 ? LOSS : undefined)))).toEqual(["bad host: h2 loses packets."]);
   });
 
-  test("one signature of a bad fault does not make a degraded host bad", () => {
+  test("keeps a node degraded if only one peer signs a bad fault", () => {
     const nodes = cluster(5, (from, to) => (to !== 2 ? undefined : from === 1 ? LOSS : signs("slight-loss")));
     expect(found(nodes)).toEqual(["bad link: h1 → h2 loses packets.", "degraded host: h2 loses packets."]);
     expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
   });
 
-  test("undecided links are not called good, and are no evidence against a host", () => {
+  test("counts undecided links neither as good nor as evidence against a node", () => {
     const nodes = cluster(4, (from, to) => ofHost(2, LOSS)(from, to) ?? { isUndecided: true });
     expect(json(nodes)).toMatchObject({ state: "links-bad", links: { measured: 3, bad: 3, waiting: 3 } });
   });
 
-  test("a host does not escape by signing that its links are undecided", () => {
+  test("blames a node even if it signs its own links as undecided", () => {
     const halfOf = (from: number, to: number): Half =>
       from === 1 ? { isUndecided: true } : to === 1 && from <= 3 ? LOSS : undefined;
     expect(found(cluster(6, halfOf))).toEqual(["bad host: h1 loses packets."]);
   });
 
-  test("the host whose links recover last from a fault of the whole cluster is not blamed", () => {
+  test("does not blame the node whose links recover last from a cluster-wide fault", () => {
     const ended = signs("loss", { untilMs: NOW_MS - 20_000 });
     const { findings } = json(cluster(6, (from, to) => ofHost(2, LOSS)(from, to) ?? ended));
     expect(findings.filter(({ scope }) => scope !== "link")).toEqual([]);
   });
 
-  test("a fault of the whole cluster does not hide another one of a host", () => {
+  test("reports a node's fault beside a cluster-wide fault of another kind", () => {
     const nodes = cluster(6, (from, to) => ofHost(2, LOSS)(from, to) ?? signs("large-packets", { packetBytes: 1_400 }));
     expect(found(nodes)).toEqual([
       "bad host: h2 loses packets.",
@@ -134,7 +134,7 @@ describe("findingsOf: who is blamed", () => {
     ]);
   });
 
-  test("links that are younger than a delay do not clear the slow host", () => {
+  test("does not let links that began after a delay clear the slow node", () => {
     const slow = signs("slow", { rttUs: 30_000, usualUs: 500 });
     const young = { watchedSinceMs: SINCE_MS + 1_000 };
     const nodes = cluster(9, (from, to) => ofHost(1, Math.max(from, to) <= 4 ? slow : young)(from, to));
@@ -142,14 +142,14 @@ describe("findingsOf: who is blamed", () => {
   });
 });
 
-describe("findingsOf: what a host says of itself", () => {
+describe("findingsOf: self-reported hints", () => {
   const stalled = (host: number) => (host === 2 ? { stalledAtMs: NOW_MS - 5_000 } : undefined);
 
-  test("a stall that no peer sees is no finding", () => {
+  test("ignores a self-reported stall that no peer sees", () => {
     expect(json(cluster(4, () => undefined, stalled))).toMatchObject({ level: "good", findings: [] });
   });
 
-  test("a stall changes the advice for a slow host, and not its level", () => {
+  test("changes the advice but not the level for a slow node that reports a stall", () => {
     const { findings } = json(cluster(4, ofHost(2, signs("slow")), stalled));
     expect(findings).toMatchObject([
       { kind: "slow", level: "bad", advice: expect.stringContaining("processor of h2") },
@@ -160,7 +160,7 @@ describe("findingsOf: what a host says of itself", () => {
     ["the port is closed", {}, {}, /^Open the probe port/],
     ["only replies are dropped", { isReceiving: true }, {}, /^Probes arrive and replies do not/],
     ["a gateway rewrites addresses", {}, { unknownSender: "10.98.0.1" }, /^Probes reach h\d from 10\.98\.0\.1/],
-  ])("blocked probes get the missing rule as advice: %s", (_, half, says, advice) => {
+  ])("advises the right firewall change for blocked probes if %s", (_, half, says, advice) => {
     const blocked = { ...signs("no-answer", { tcpPasses: true }), ...half };
     expect(
       json(
@@ -174,8 +174,8 @@ describe("findingsOf: what a host says of itself", () => {
   });
 });
 
-describe("verdictJson: programs of release 0.2", () => {
-  test("a degraded finding ends the green, and leaves state, bad and faults alone", () => {
+describe("verdictJson: compatibility with release 0.2", () => {
+  test("shows a degraded finding in level, and leaves state, bad and faults unchanged", () => {
     const nodes = cluster(4, ofHost(2, signs("slight-loss", { lossRatio: 0.005 })));
     expect(json(nodes)).toMatchObject({
       level: "degraded",
@@ -190,7 +190,7 @@ describe("verdictJson: programs of release 0.2", () => {
   });
 
   test.each(["large-packets", "dead-paths", "new-flows", "tcp", "flapping"] as const)(
-    "a host with %s is a fault of a kind that they know, and gets no work",
+    "reports a node with %s as a loss fault, and warns placement of it",
     (what) => {
       const nodes = cluster(4, ofHost(2, signs(what)));
       expect(json(nodes)).toMatchObject({ state: "hosts-bad", bad: true, faults: [{ what: "loss", hosts: ["h2"] }] });

@@ -1,4 +1,4 @@
-/** The whole way from packets to findings, on a modelled network in virtual time, with one seed. */
+/** Tests the whole path from packets to findings on a simulated network, in virtual time and with a fixed seed. */
 import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
 import { GRAY_FAULTS, type GrayFault, OTHER_FAULTS, runGrayFault, usuallyRough } from "../../../harness/gray-faults.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
@@ -9,7 +9,7 @@ const faultNamed = (name: string) =>
   [...GRAY_FAULTS, ...OTHER_FAULTS].find((fault) => fault.name === name) as GrayFault;
 const said = (network: SimulatedNetwork) => sentenceOf(network.verdict(), network.time.nowMs());
 
-/** The levels of all looks in so many minutes. `each` is called before every look. */
+/** Returns the health levels seen in polls every 5 s for this many minutes. `each` is called before every poll. */
 async function levelsIn(network: SimulatedNetwork, minutes: number, each = (_seconds: number) => {}) {
   const levels = new Set<string>();
   for (let seconds = 0; seconds < minutes * 60; seconds += 5) {
@@ -21,7 +21,7 @@ async function levelsIn(network: SimulatedNetwork, minutes: number, each = (_sec
   return [...levels];
 }
 
-/** By the fault's name: the first sentence, a part of its proof, and a part of its advice. */
+/** Maps a fault's name to the expected status line, and to patterns for its evidence and its advice. */
 const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
   "a host drops packets above 1,400 bytes": ["host-3 drops large packets.", /above 1,400 bytes/, /MTU to 1400/],
   "one of a host's 8 paths is dead": ["host-3 has a bad path.", /\d+ % of the flows fail/, /bond or the equal-cost/],
@@ -36,27 +36,41 @@ const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
   ],
 };
 
-describe("the diagnosis names a fault in time, keeps it, and blames no other host", () => {
-  test.each(GRAY_FAULTS)("8 hosts, $name: $kind, $scope", async (fault) => {
-    const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 8, SEED);
-    expect({ isNamed: seconds !== undefined, isSteady, blamed }).toEqual({ isNamed: true, isSteady: true, blamed: [] });
-    const [suspect, proof = /./, advice = /./] = SENTENCES[fault.name] ?? [expect.any(String)];
-    expect(said(network)).toMatchObject({
-      suspect,
-      proof: expect.stringMatching(proof),
-      advice: expect.stringMatching(advice),
-    });
-  });
+describe("clusterHealthOf: simulated faults", () => {
+  test.each(GRAY_FAULTS)(
+    "with 8 nodes, finds $name as $kind of scope $scope in time and blames no other node",
+    async (fault) => {
+      const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 8, SEED);
+      expect({ isNamed: seconds !== undefined, isSteady, blamed }).toEqual({
+        isNamed: true,
+        isSteady: true,
+        blamed: [],
+      });
+      const [suspect, proof = /./, advice = /./] = SENTENCES[fault.name] ?? [expect.any(String)];
+      expect(said(network)).toMatchObject({
+        suspect,
+        proof: expect.stringMatching(proof),
+        advice: expect.stringMatching(advice),
+      });
+    },
+  );
 
-  test.each(OTHER_FAULTS)("4 hosts, $name: $kind, $scope, which ends after the repair", async (fault) => {
-    const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 4, SEED);
-    expect({ isNamed: seconds !== undefined, isSteady, blamed }).toEqual({ isNamed: true, isSteady: true, blamed: [] });
-    network.impairment = () => 0;
-    await network.time.pass(4 * MINUTE_MS);
-    expect(network.verdict()).toMatchObject({ level: "good", findings: [] });
-  });
+  test.each(OTHER_FAULTS)(
+    "with 4 nodes, finds $name as $kind of scope $scope and ends it after the repair",
+    async (fault) => {
+      const { seconds, isSteady, blamed, network } = await runGrayFault(fault, 4, SEED);
+      expect({ isNamed: seconds !== undefined, isSteady, blamed }).toEqual({
+        isNamed: true,
+        isSteady: true,
+        blamed: [],
+      });
+      network.impairment = () => 0;
+      await network.time.pass(4 * MINUTE_MS);
+      expect(network.verdict()).toMatchObject({ level: "good", findings: [] });
+    },
+  );
 
-  test("a jumbo frame that a switch drops is found with the size that passes", async () => {
+  test("reports the largest size that passes if a switch drops jumbo frames", async () => {
     const network = new SimulatedNetwork(4, SEED);
     for (const host of network.hosts) host.says.scanMtu = 9_000;
     await network.time.pass(3 * MINUTE_MS);
@@ -67,8 +81,8 @@ describe("the diagnosis names a fault in time, keeps it, and blames no other hos
   });
 });
 
-describe("no finding without a fault", () => {
-  test("at rest, green says what was tested, and scans add less than half to the probes' bytes", async () => {
+describe("clusterHealthOf: simulated healthy network", () => {
+  test("stays good and lists what was tested, while scans add less than half to the probe traffic", async () => {
     const network = new SimulatedNetwork(4, SEED);
     for (const host of network.hosts.slice(0, 3)) host.says.scanMtu = 9_000;
     expect(await levelsIn(network, 30)).toEqual(["good"]);
@@ -81,7 +95,7 @@ describe("no finding without a fault", () => {
     for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);
   });
 
-  test("all links have always had 0.3 % loss and 5 ms of jitter: bursts end once that is known", async () => {
+  test("stays good with a constant 0.3 % loss and 5 ms of jitter, and the scan bursts stop", async () => {
     const network = new SimulatedNetwork(4, SEED);
     network.impairment = usuallyRough(network);
     expect(await levelsIn(network, 15)).toEqual(["good"]);
@@ -91,7 +105,7 @@ describe("no finding without a fault", () => {
     expect(sent.scanBytes - before.scanBytes).toBeLessThan(sent.steadyBytes - before.steadyBytes);
   });
 
-  test("sidecars restart one after the other, again and again", async () => {
+  test("stays good during repeated rolling restarts of the sidecars", async () => {
     const network = new SimulatedNetwork(4, SEED);
     const restartOne = (seconds: number): void => {
       const host = network.host(1 + (Math.floor(seconds / 60) % 4));
@@ -102,7 +116,7 @@ describe("no finding without a fault", () => {
     expect(await levelsIn(network, 13, restartOne)).toEqual(["good"]);
   });
 
-  test("a host that has always been 150 ms away is named as the slowest link", async () => {
+  test("stays good with a node that is always 150 ms away, and names it in the slowest link", async () => {
     const network = new SimulatedNetwork(4, SEED);
     network.impairment = ({ from, to }) => (from === 4 || to === 4 ? 150 : 0);
     expect(await levelsIn(network, 5)).toEqual(["good"]);
@@ -111,7 +125,7 @@ describe("no finding without a fault", () => {
     );
   });
 
-  test("a host that takes no scans gets none, and green claims nothing of its links", async () => {
+  test("lists the links of a node that accepts no scans as untested, and never scans it", async () => {
     const network = new SimulatedNetwork(4, SEED);
     delete network.host(4).says.scanMtu;
     network.impairment = ({ to, isNewFlow }) => {
@@ -126,8 +140,8 @@ describe("no finding without a fault", () => {
   });
 });
 
-describe("the budget of bursts", () => {
-  test("a lasting loss costs few probes once it is found, and never more than 200 small ones a second", async () => {
+describe("scan bursts on a simulated network", () => {
+  test("send few probes once a persistent loss is found, and never more than 200 a second", async () => {
     const { network } = await runGrayFault(faultNamed("the whole switch loses 15 %"), 4, SEED);
     const { sent } = network.host(1);
     const before = { ...sent };
@@ -137,11 +151,13 @@ describe("the budget of bursts", () => {
   });
 });
 
-test("the diagnosis blames no host for what one liar signs", async () => {
-  const network = new SimulatedNetwork(4, SEED);
-  const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 }] as const;
-  network.host(1).forge = (half) => ({ ...half, faults });
-  await network.time.pass(3 * MINUTE_MS);
-  const { findings, suspects } = network.verdict();
-  expect([suspects, findings.map(({ scope }) => scope)]).toEqual([[], ["link", "link", "link"]]);
+describe("clusterHealthOf: simulated liar", () => {
+  test("blames no node for the faults that one lying node signs", async () => {
+    const network = new SimulatedNetwork(4, SEED);
+    const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 }] as const;
+    network.host(1).forge = (half) => ({ ...half, faults });
+    await network.time.pass(3 * MINUTE_MS);
+    const { findings, suspects } = network.verdict();
+    expect([suspects, findings.map(({ scope }) => scope)]).toEqual([[], ["link", "link", "link"]]);
+  });
 });

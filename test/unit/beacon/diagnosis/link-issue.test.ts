@@ -1,4 +1,3 @@
-/** Which links are bad. */
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
 import { compareTrouble, type LinkIssue, troubleOf } from "../../../../src/beacon/diagnosis/link-issue.js";
 
@@ -16,41 +15,43 @@ const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => (
 });
 const { rtt: _, ...unanswered } = link("n1", "n2", { lossRatio: 1, aToBLossRatio: 1 });
 
-test.each<[string, LinkView, number | undefined, Partial<LinkIssue> | undefined]>([
-  ["good", link("n1", "n2"), 400, undefined],
-  ["a little loss", link("n1", "n2", { lossRatio: 0.01 }), 400, undefined],
-  [
-    "loss on the way back",
-    link("n1", "n2", { lossRatio: 0.12, bToALossRatio: 0.12 }),
-    400,
-    { what: "loss", from: end("n2"), to: end("n1") },
-  ],
-  ["no answer", unanswered, 400, { what: "no-answer", from: end("n1") }],
-  [
-    "three times as slow, which nobody feels",
-    link("n1", "n2", { rtt: { p50Us: 1_200, p95Us: 2_000 } }),
-    400,
-    undefined,
-  ],
-  [
-    "slow",
-    link("n1", "n2", { rtt: { p50Us: 52_000, p95Us: 90_000 } }),
-    400,
-    { what: "slow", rttUs: 52_000, usualUs: 400 },
-  ],
-  ["far, as always", link("n1", "n2", { rtt: { p50Us: 152_000, p95Us: 190_000 } }), 150_000, undefined],
-  [
-    "the ends contradict each other",
-    link("n1", "n2", { state: "disputed", reason: "hash-mismatch" }),
-    undefined,
-    { what: "disputed" },
-  ],
-  ["only their medians differ", link("n1", "n2", { state: "disputed", reason: "rtt-apart" }), undefined, undefined],
-  ["estimated: nobody measures it", { a: end("n1"), b: end("n2"), state: "estimated" }, 400, undefined],
-])("%s", (_name, given, usualUs, expected) => {
-  const found = troubleOf(given, { usualUs });
-  if (expected === undefined) expect(found).toBeUndefined();
-  else expect(found).toMatchObject(expected);
+describe("linkIssueOf", () => {
+  test.each<[string, LinkView, number | undefined, Partial<LinkIssue> | undefined]>([
+    ["good", link("n1", "n2"), 400, undefined],
+    ["a little loss", link("n1", "n2", { lossRatio: 0.01 }), 400, undefined],
+    [
+      "loss on the way back",
+      link("n1", "n2", { lossRatio: 0.12, bToALossRatio: 0.12 }),
+      400,
+      { what: "loss", from: end("n2"), to: end("n1") },
+    ],
+    ["no answer", unanswered, 400, { what: "no-answer", from: end("n1") }],
+    [
+      "three times as slow, which nobody feels",
+      link("n1", "n2", { rtt: { p50Us: 1_200, p95Us: 2_000 } }),
+      400,
+      undefined,
+    ],
+    [
+      "slow",
+      link("n1", "n2", { rtt: { p50Us: 52_000, p95Us: 90_000 } }),
+      400,
+      { what: "slow", rttUs: 52_000, usualUs: 400 },
+    ],
+    ["far, as always", link("n1", "n2", { rtt: { p50Us: 152_000, p95Us: 190_000 } }), 150_000, undefined],
+    [
+      "the ends contradict each other",
+      link("n1", "n2", { state: "disputed", reason: "hash-mismatch" }),
+      undefined,
+      { what: "disputed" },
+    ],
+    ["only their medians differ", link("n1", "n2", { state: "disputed", reason: "rtt-apart" }), undefined, undefined],
+    ["estimated: nobody measures it", { a: end("n1"), b: end("n2"), state: "estimated" }, 400, undefined],
+  ])("judges a link without signed faults by its values: %s", (_name, given, usualUs, expected) => {
+    const found = troubleOf(given, { usualUs });
+    if (expected === undefined) expect(found).toBeUndefined();
+    else expect(found).toMatchObject(expected);
+  });
 });
 
 const loss = (from: string, to: string, lossRatio = 0.12): LinkIssue => ({
@@ -64,32 +65,38 @@ const loss = (from: string, to: string, lossRatio = 0.12): LinkIssue => ({
   rttUs: 400,
 });
 
-test("no answer is worse than loss, and much loss worse than little", () => {
-  const all: LinkIssue[] = [
-    { ...loss("a", "b"), kind: "disputed" },
-    loss("a", "b", 0.05),
-    loss("a", "c", 0.5),
-    { ...loss("a", "b"), kind: "slow" },
-    { ...loss("a", "d"), kind: "no-answer" },
-  ];
-  expect(all.sort(compareTrouble).map(({ kind, lossRatio }) => `${kind} ${String(lossRatio)}`)).toEqual([
-    "no-answer 0.12",
-    "loss 0.5",
-    "loss 0.05",
-    "slow 0.12",
-    "disputed 0.12",
-  ]);
+describe("compareIssues", () => {
+  test("sorts an outage before loss, and high loss before low loss", () => {
+    const all: LinkIssue[] = [
+      { ...loss("a", "b"), kind: "disputed" },
+      loss("a", "b", 0.05),
+      loss("a", "c", 0.5),
+      { ...loss("a", "b"), kind: "slow" },
+      { ...loss("a", "d"), kind: "no-answer" },
+    ];
+    expect(all.sort(compareTrouble).map(({ kind, lossRatio }) => `${kind} ${String(lossRatio)}`)).toEqual([
+      "no-answer 0.12",
+      "loss 0.5",
+      "loss 0.05",
+      "slow 0.12",
+      "disputed 0.12",
+    ]);
+  });
 });
 
-test("what its ends sign of the last half minute counts, not their five minutes", () => {
-  const ended = { half: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
-  const now = { half: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
-  const lossy = { lossRatio: 0.12, aToBLossRatio: 0.12 };
-  expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended } as never), { usualUs: 400 })).toBeUndefined();
-  expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), { usualUs: 400 })).toMatchObject({
-    what: "slow",
-    sinceMs: 5_000,
-    rttUs: 41_000,
-    usualUs: 500,
+describe("linkIssueOf: signed faults", () => {
+  test("uses the ends' active faults instead of the five-minute values", () => {
+    const ended = { half: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
+    const now = { half: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
+    const lossy = { lossRatio: 0.12, aToBLossRatio: 0.12 };
+    expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended } as never), { usualUs: 400 })).toBeUndefined();
+    expect(
+      troubleOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), { usualUs: 400 }),
+    ).toMatchObject({
+      what: "slow",
+      sinceMs: 5_000,
+      rttUs: 41_000,
+      usualUs: 500,
+    });
   });
 });

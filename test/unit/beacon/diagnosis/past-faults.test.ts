@@ -1,4 +1,4 @@
-/** The list of the last day's faults: what the hosts sign, how a reader places it, and that it stays as it was shown. */
+/** Tests the list of the last day's faults: how nodes sign and store them, and how a reader locates them. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -21,7 +21,7 @@ import { FormerStates } from "../../../../src/sidecar/view/former-states.js";
 import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 
-/** Seconds after a time two hours ago. */
+/** Returns the time that is `s` seconds after a point two hours ago. */
 const at = (s: number): number => NOW_MS - 7_200_000 + s * 1_000;
 const during = (fromS: number, toS: number) => ({ sinceMs: at(fromS), untilMs: at(toS) });
 const slow = (fromS: number, toS: number, ms = 40): LinkFault => ({
@@ -38,9 +38,9 @@ const loss = (fromS: number, toS: number, lossRatio = 0.1): LinkFault => ({
 
 interface Cluster {
   hosts: readonly number[];
-  /** What `host` signs of its link with `peer`. */
+  /** Returns the faults that `host` signs for its link with `peer`. */
   faults: (host: number, peer: number) => readonly LinkFault[];
-  /** The hosts have no link with these any more. */
+  /** No node has a link to these nodes any more. */
   unlinked?: readonly number[];
   down?: number;
   watchedSinceMs?: (host: number, peer: number) => number;
@@ -83,7 +83,7 @@ const ofHost =
   (host: number, peer: number) =>
     host === bad || peer === bad ? faults : [];
 
-describe("past faults", () => {
+describe("pastFaults", () => {
   const wasSlowAndDied = (end: Partial<LinkFault>) => (host: number, peer: number) => {
     const { untilMs: _, ...lasting } = slow(0, 0);
     return host === 3
@@ -91,14 +91,14 @@ describe("past faults", () => {
       : ofHost(3, { ...lasting, ...end }, { what: "no-answer", sinceMs: at(180), ...end })(host, peer);
   };
 
-  test("a host's fault stays after its death, and ends there", () => {
+  test("keeps a node's fault after the node dies, and ends it at that moment", () => {
     expect(listOf({ hosts: [1, 2, 3, 4], unlinked: [3], down: 3, faults: wasSlowAndDied({}) })).toMatchObject([
       { text: "node-3 is down.", sinceMs: at(180), untilMs: null },
       { text: "node-3 was slow for at least 3 min.", scope: "host", ...during(0, 180), figures: { latencyMs: 40 } },
     ]);
   });
 
-  test("the outage of a host that was removed stays, and is not called a recovery", () => {
+  test("keeps the outage of a removed node and marks it as cut short", () => {
     const faults = wasSlowAndDied({ untilMs: NOW_MS - 1_000, isCutShort: true });
     const cluster = { hosts: [1, 2, 4], unlinked: [3], faults };
     expect(listOf(cluster)).toMatchObject([
@@ -108,7 +108,7 @@ describe("past faults", () => {
     expect(verdictFor(viewsOf(cluster)).state).toBe("good");
   });
 
-  test("a fault that a sidecar has shown stays the same after two witnesses are gone, also for its clients", () => {
+  test("keeps a fault unchanged after two witnesses have left, also for API clients", () => {
     const faults = (host: number, peer: number) => ofHost(3, slow(host, 500 - host, 50 - host))(host, peer);
     const before = viewsOf({ hosts: [1, 2, 3, 4], faults });
     const [own, other] = viewsOf({ hosts: [3, 4], unlinked: [1, 2], faults }) as [NodeView, NodeView];
@@ -120,7 +120,7 @@ describe("past faults", () => {
     expect(former.update([own, other], NOW_MS + 86_400_001)).toEqual([]);
   });
 
-  test("links that began after a host's fault do not turn it into faults of links", () => {
+  test("still blames the node if good links to it began after its fault", () => {
     const faults = (host: number, peer: number) =>
       Math.max(host, peer) > 4 ? [] : ofHost(3, slow(0, 300))(host, peer);
     const watchedSinceMs = (host: number, peer: number): number => (Math.max(host, peer) > 4 ? at(3_000) : 0);
@@ -129,7 +129,7 @@ describe("past faults", () => {
     ]);
   });
 
-  test("two hosts that lose packets one after the other have their own times and figures", () => {
+  test("gives separate times and figures to two nodes that lose packets one after the other", () => {
     const faults = (second: LinkFault) => (host: number, peer: number) =>
       host * peer === 6
         ? [{ ...second, sinceMs: at(0), lossRatio: 0.3 }]
@@ -145,7 +145,7 @@ describe("past faults", () => {
     ]);
   });
 
-  test("two hosts that were down together are two outages, each until its last witness stopped probing", () => {
+  test("lists two nodes that were down together as two outages, each until its last witness stopped probing", () => {
     const faults = (host: number, peer: number): LinkFault[] => {
       if (host % 2 === 0 || peer % 2 === 1) return [];
       const outage = peer === 2 ? during(90, 140) : { ...during(0, 150 + host * 50), isCutShort: true as const };
@@ -157,7 +157,7 @@ describe("past faults", () => {
     ]);
   });
 
-  test("a link that is slow for an hour neither joins nor stretches the hosts' faults in that time", () => {
+  test("keeps a link that is slow for an hour apart from the nodes' faults in that hour", () => {
     const faults = (host: number, peer: number) =>
       host * peer === 2
         ? [slow(0, 3_600)]
@@ -168,7 +168,7 @@ describe("past faults", () => {
     ]);
   });
 
-  test("interruptions, stalls and degraded faults are listed, fit the schema, and colour nothing", () => {
+  test("lists interruptions, stalls and degraded faults in valid JSON, and the cluster stays good", () => {
     const faults = (host: number, peer: number): LinkFault[] => [
       ...ofHost(1, { what: "interruption", ...during(7_100, 7_104) })(host, peer),
       ...ofHost(2, { ...loss(100, 700, 0.01), what: "slight-loss" })(host, peer),
@@ -193,7 +193,7 @@ describe("past faults", () => {
   });
 });
 
-/** Probes each peer once a second. `rttOf`: in milliseconds, or undefined for a lost probe. */
+/** Probes each peer once a second. `rttOf` returns milliseconds, or undefined for a lost probe. */
 function probed(seconds: number, peers: readonly string[], rttOf: (s: number, peer: string) => number | undefined) {
   const log = new FaultLog();
   const lines: [message: string, fields: object][] = [];
@@ -216,7 +216,7 @@ function probed(seconds: number, peers: readonly string[], rttOf: (s: number, pe
 const only = (...peers: string[]) => new Set(peers);
 
 describe("FaultLog", () => {
-  test("a link has eight faults, and the others of the day are beside it", () => {
+  test("signs eight faults in the link report and the day's other faults outside it", () => {
     const { log } = probed(3_500, ["b"], (s) => (s % 300 >= 100 && s % 300 < 160 ? 42 : 1));
     expect(log.of("b")).toHaveLength(MAX_FAULTS);
     expect(log.others(only("b"), only("b"), at(3_500)).map(({ fault }) => fault.sinceMs)).toEqual(
@@ -226,7 +226,7 @@ describe("FaultLog", () => {
     expect(log.others(only(), only(), at(3_500 + 86_400))).toEqual([]);
   });
 
-  test("a lossy peer's death keeps the loss as it was, and both faults end when it is no longer probed", () => {
+  test("keeps the loss ratio when a lossy peer dies, and cuts both faults short when probing stops", () => {
     const { log } = probed(401, ["b"], (s) => (s >= 300 || (s >= 100 && s % 10 === 0) ? undefined : 1));
     const faults = log.others(only(), only(), at(900)).map(({ fault }) => fault);
     const cut = { untilMs: at(400), isCutShort: true };
@@ -237,7 +237,7 @@ describe("FaultLog", () => {
     expect(faults[0]?.lossRatio).toBeLessThan(0.15);
   });
 
-  test("a single interruption is beside the link, and makes the record due once", () => {
+  test("signs a single interruption outside the link report, which triggers one publication", () => {
     const { log, lines } = probed(200, ["b"], (s) => (s >= 100 && s < 104 ? undefined : 1));
     const otherFaults = log.others(only("b"), only("b"), at(200));
     expect([log.of("b"), otherFaults]).toEqual([
@@ -250,7 +250,7 @@ describe("FaultLog", () => {
     expect([isDue(without, within), isDue(within, within), isDue(within, without)]).toEqual([true, false, false]);
   });
 
-  test("of too many faults the bad ones stay, and they add less than 4 kB to a record", () => {
+  test("keeps the bad faults if there are too many, and they add less than 4 kB to a state", () => {
     const peers = Array.from({ length: 100 }, (_, i) => `prod-worker-${i}`);
     const brief: LinkFault = { what: "interruption", ...during(500, 504) };
     const log = new FaultLog(peers.map((peer, i) => [peer, [brief, slow(0, 100 + i)]]));
@@ -269,7 +269,7 @@ describe("FaultLog", () => {
 });
 
 describe("FaultTelemetry", () => {
-  test("a fault has one line when it begins and one when it ends", () => {
+  test("logs one line when a fault begins and one when it ends", () => {
     const { lines } = probed(400, ["b", "c", "d"], (s, peer) => (peer === "b" && s >= 100 && s < 200 ? 42 : 1));
     const fields = { kind: "slow", severity: "bad", peers: ["b"], since: new Date(at(100)).toISOString() };
     expect(lines).toMatchObject([
@@ -278,13 +278,13 @@ describe("FaultTelemetry", () => {
     ]);
   });
 
-  test("a dead rack is one line", () => {
+  test("logs one line for a whole dead rack", () => {
     const peers = Array.from({ length: 20 }, (_, i) => `n${i}`);
     const { lines } = probed(200, peers, (s, peer) => (peers.indexOf(peer) < 8 && s >= 100 ? undefined : 1));
     expect(lines).toMatchObject([["a network fault began", { kind: "no-answer", links: 8 }]]);
   });
 
-  test("a link that fails every three minutes for an hour writes a few lines, and the last one is an end", () => {
+  test("logs at most six lines for a link that fails every three minutes, and an end for each beginning", () => {
     const { lines } = probed(6_000, ["b"], (s) => (s < 3_600 && s % 180 >= 150 ? undefined : 1));
     expect(lines.length).toBeLessThanOrEqual(6);
     const count = (message: string): number => lines.filter(([line]) => line === message).length;
@@ -293,26 +293,28 @@ describe("FaultTelemetry", () => {
   });
 });
 
-test("observations.json: faults are read from a file of release 0.2, written for it, and checked", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "observations-"));
-  const path = join(folder, "observations.json");
-  const row = { peer: "node-a", scorePpm: 990_000, atMs: NOW_MS };
-  const faults: PeerFault[] = [
-    { peer: "node-a", fault: slow(0, 60) },
-    { peer: "node-a", fault: { what: "interruption", ...during(100, 104) } },
-    { peer: "gone", fault: loss(0, 60) },
-  ];
-  try {
-    writeObservations(folder, { observations: [row], faults });
-    expect(readObservations(folder)).toEqual({ observations: [row], faults });
-    const { v, observations } = JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
-    expect(observations).toEqual([{ ...row, faults: [slow(0, 60)] }]);
-    writeFileSync(path, JSON.stringify({ v, observations }));
-    expect(readObservations(folder)).toEqual({ observations: [row], faults: faults.slice(0, 1) });
-    const broken = [null, { peer: "a" }, { peer: "no name", fault: slow(0, 1) }, { peer: "a", fault: loss(0, 1, 7) }];
-    writeFileSync(path, JSON.stringify({ v, observations, faults: [...broken, ...faults] }));
-    expect(readObservations(folder).faults).toEqual(faults);
-  } finally {
-    await rm(folder, { recursive: true });
-  }
+describe("readObservations and writeObservations", () => {
+  test("keep faults, stay compatible with the file of release 0.2, and skip invalid entries", async () => {
+    const folder = await mkdtemp(join(tmpdir(), "observations-"));
+    const path = join(folder, "observations.json");
+    const row = { peer: "node-a", scorePpm: 990_000, atMs: NOW_MS };
+    const faults: PeerFault[] = [
+      { peer: "node-a", fault: slow(0, 60) },
+      { peer: "node-a", fault: { what: "interruption", ...during(100, 104) } },
+      { peer: "gone", fault: loss(0, 60) },
+    ];
+    try {
+      writeObservations(folder, { observations: [row], faults });
+      expect(readObservations(folder)).toEqual({ observations: [row], faults });
+      const { v, observations } = JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
+      expect(observations).toEqual([{ ...row, faults: [slow(0, 60)] }]);
+      writeFileSync(path, JSON.stringify({ v, observations }));
+      expect(readObservations(folder)).toEqual({ observations: [row], faults: faults.slice(0, 1) });
+      const broken = [null, { peer: "a" }, { peer: "no name", fault: slow(0, 1) }, { peer: "a", fault: loss(0, 1, 7) }];
+      writeFileSync(path, JSON.stringify({ v, observations, faults: [...broken, ...faults] }));
+      expect(readObservations(folder).faults).toEqual(faults);
+    } finally {
+      await rm(folder, { recursive: true });
+    }
+  });
 });

@@ -1,4 +1,4 @@
-/** The one verdict, and the sentence that says it. */
+/** Tests the assessment of the cluster's health and the status line that describes it. */
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
 import { type VerdictInputs, verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
@@ -29,15 +29,15 @@ const slow = { what: "slow", rttUs: 41_000, usualUs: 500 } as const;
 
 interface Cluster {
   hosts?: number;
-  /** By pairs such as "1-3": what both of them sign. */
+  /** Maps a link such as "1-3" to the fault that both of its ends sign. */
   faults?: Record<string, Partial<LinkFault>>;
   sent?: (pair: string) => number;
-  /** By number. */
+  /** Maps a node's number to overrides for its view. */
   nodes?: Record<number, Partial<NodeView>>;
   silent?: DependencyOutage[];
 }
 
-/** Each host has a link with each other one. */
+/** Builds a cluster in which every node has a link to every other node. */
 function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent = [] }: Cluster = {}): VerdictInputs {
   const numbers = Array.from({ length: hosts }, (_, i) => i + 1);
   const links = numbers.flatMap((a) =>
@@ -94,245 +94,252 @@ const down = (time: string, ...jobs: string[]): Partial<NodeView> => ({
 const lost = (time: string): Partial<NodeView> =>
   ({ alive: undefined, fault: { what: "no-answer", sinceMs: at(time) } }) as unknown as Partial<NodeView>;
 
-test.each([
-  ["one host of five", 5, ["1-3", "2-3", "3-4", "3-5"], ["node-3"]],
-  ["one host of three", 3, ["1-2", "2-3"], ["node-2"]],
-  ["two hosts of five", 5, ["1-2", "1-3", "1-4", "1-5", "2-3", "2-4", "2-5"], ["node-1", "node-2"]],
-  ["one link", 5, ["1-4"], []],
-  ["two links without a common host", 5, ["1-4", "2-3"], []],
-  ["everything: it is the network between them", 4, ["1-2", "1-3", "1-4", "2-3", "2-4", "3-4"], []],
-  ["half of a host's links: it may be their other ends", 5, ["1-2", "1-3"], []],
-])("the suspects of %s", (_name, hosts, bad, expected) => {
-  const inputs = cluster({ hosts, faults: all(slow, ...bad) });
-  expect(verdictOf(inputs).suspects.map(({ node }) => node)).toEqual(expected);
-});
+describe("clusterHealthOf", () => {
+  test.each([
+    ["one host of five", 5, ["1-3", "2-3", "3-4", "3-5"], ["node-3"]],
+    ["one host of three", 3, ["1-2", "2-3"], ["node-2"]],
+    ["two hosts of five", 5, ["1-2", "1-3", "1-4", "1-5", "2-3", "2-4", "2-5"], ["node-1", "node-2"]],
+    ["one link", 5, ["1-4"], []],
+    ["two links without a common host", 5, ["1-4", "2-3"], []],
+    ["everything: it is the network between them", 4, ["1-2", "1-3", "1-4", "2-3", "2-4", "3-4"], []],
+    ["half of a host's links: it may be their other ends", 5, ["1-2", "1-3"], []],
+  ])("names the right suspects if the slow links are those of %s", (_name, hosts, bad, expected) => {
+    const inputs = cluster({ hosts, faults: all(slow, ...bad) });
+    expect(verdictOf(inputs).suspects.map(({ node }) => node)).toEqual(expected);
+  });
 
-test.each(["loss", "no-answer"] as const)(
-  "a host has its %s since that began, not since another link of it was slow",
-  (what) => {
-    const faults = {
-      ...all({ what, lossRatio: 0.15, sinceMs: at("03:00:00") }, "1-4", "2-4", "3-4"),
-      "4-5": { ...slow, sinceMs: at("02:41:07") },
-    };
-    expect(verdictOf(cluster({ faults })).suspects).toMatchObject([{ node: "node-4", sinceMs: at("03:00:00") }]);
-  },
-);
-
-const wasSlow = { ...slow, sinceMs: at("06:32:20", 1), untilMs: at("06:46:20", 1) };
-test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: string]>([
-  [
-    "all good",
-    { faults: all(wasSlow, "1-3", "2-3", "3-4", "3-5") },
-    "All 10 links are good.",
-    "5 hosts reach each other as usual. The last fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
-    "Something is slow? It is not the network between these hosts.",
-  ],
-  [
-    "measuring",
-    { sent: (pair) => (pair.includes("5") ? 10 : 300) },
-    "Still measuring: 6 of 10 links are known.",
-    "All 6 are good. The others need 20 probes each: about 10 s more.",
-    "Nothing to do yet.",
-  ],
-  [
-    "one bad link",
-    { faults: { "1-4": { what: "loss", lossRatio: 0.12, sinceMs: at("02:53:31") } } },
-    "node-1 → node-4 loses packets.",
-    "12 % loss since 02:53:31 UTC. The other 9 links are good, also those of these two hosts.",
-    "Look at the path between them: cables, switches, routes.",
-  ],
-  [
-    "two bad links of one host",
-    { faults: { "1-3": { ...slow, rttUs: 42_000 }, "3-4": slow } },
-    "2 of 10 links are bad.",
-    "Both have node-3 at one end. Worst: node-1 → node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
-    "Look at what these links have in common: switches, routes, uplinks.",
-  ],
-  [
-    "one bad host",
-    {
-      faults: { ...all(slow, "1-3", "3-4", "3-5"), "2-3": { ...slow, rttUs: 42_000, sinceMs: at("02:41:07") } },
-      nodes: { 3: running("web", "cron") },
+  test.each(["loss", "no-answer"] as const)(
+    "dates a node's %s from its own start, not from an earlier delay of one link",
+    (what) => {
+      const faults = {
+        ...all({ what, lossRatio: 0.15, sinceMs: at("03:00:00") }, "1-4", "2-4", "3-4"),
+        "4-5": { ...slow, sinceMs: at("02:41:07") },
+      };
+      expect(verdictOf(cluster({ faults })).suspects).toMatchObject([{ node: "node-4", sinceMs: at("03:00:00") }]);
     },
-    "node-3 is slow.",
-    "4 of 10 links are bad, all with node-3 at one end. Worst: node-2 → node-3, 42 ms (usually 0.5 ms) since 02:41:07 UTC.",
-    "Look at node-3 first. 2 workloads run there: web, cron.",
-  ],
-  [
-    "two dead hosts",
-    { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
-    "node-2 and node-3 are down.",
-    "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
-    "Start node-2 and node-3. If they run, look at the network there. 5 workloads ran there.",
-  ],
-  [
-    "the same, and Consul is silent",
-    {
-      nodes: { 2: { ...lost("03:04:20"), ...running("web") }, 3: lost("03:06:02") },
-      silent: [noLeader("03:06:10")],
-    },
-    "Two hosts and Consul do not answer.",
-    "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, and cannot say if they are down. This sidecar still reaches both other hosts. The other 3 links are good.",
-    "Look at these hosts first, then at Consul's servers. 1 workload ran there: web.",
-  ],
-  [
-    "only Consul is silent",
-    { silent: [noLeader("03:12:13")] },
-    "Consul has no leader.",
-    "Since 03:12:13 UTC. This sidecar still reaches all 4 other hosts. Other values are up to 27 s old. All 10 links are good.",
-    "Look at Consul's servers.",
-  ],
-  [
-    "over",
-    { faults: all({ ...slow, sinceMs: at("02:41:07"), untilMs: at("03:12:02") }, "1-3", "2-3", "3-4", "3-5") },
-    "node-3 is good again.",
-    "It was slow for 30 min, 02:41:07 to 03:12:02 UTC.",
-    "Nothing to do now.",
-  ],
-])("%s", (_state, of, suspect, proof, advice) => {
-  expect(said(of)).toMatchObject({ suspect, proof, advice });
-});
-
-test("a suspect is proved by its own worst link, also if another link is worse", () => {
-  const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
-  expect(said({ faults })).toMatchObject({
-    suspect: "node-3 is slow.",
-    proof: expect.stringContaining("most with node-3 at one end. Worst: node-1 → node-3, 41 ms") as string,
-  });
-});
-
-test("more than two suspects are named by their zone, if it is one", () => {
-  const zone = (name?: string) => ({ state: { record: { zone: name } } }) as unknown as Partial<NodeView>;
-  const ill = (...zones: (string | undefined)[]): Cluster => ({
-    hosts: 8,
-    faults: Object.fromEntries(
-      [6, 7, 8].flatMap((end) =>
-        [1, 2, 3, 4, 5, 6, 7].slice(0, end - 1).map((other) => [`${String(other)}-${String(end)}`, slow]),
-      ),
-    ),
-    nodes: Object.fromEntries(zones.map((name, i) => [6 + i, zone(name)])),
-  });
-  expect(said(ill("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
-  expect(said(ill("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
-  expect(said(ill()).suspect).toBe("3 hosts are slow.");
-});
-
-test("a new cluster waits for the links that are to come, and one that joins for its own", () => {
-  expect(said({ ...cluster(), links: [] })).toMatchObject({
-    suspect: "Still measuring: 0 of 10 links are known.",
-    proof: "They need 20 probes each.",
-    look: "wait",
-  });
-  const four = cluster({ hosts: 4 });
-  for (const trust of ["pinned", "unverified", "expired"] as const) {
-    const { beacon: _, ...node } = host("node-5", { trust });
-    expect(said({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
-      suspect: "Still measuring: 6 of 10 links are known.",
-      proof: "All 6 are good. node-5 has no link yet. The others need 20 probes each.",
-    });
-  }
-  expect(said({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
-});
-
-test("in a large cluster, links that are drawn anew do not take the verdict back", () => {
-  const sumOf = (pair: string) => pair.split("-").reduce((sum, number) => sum + Number(number), 0);
-  expect(said({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
-  expect(said({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
-    "Still measuring: 171 of 190 links are known.",
   );
 });
 
-test("hosts that are gone, in maintenance, elsewhere or without a sidecar are counted and colour nothing", () => {
-  const others = [
-    host("left", { trust: "no-sidecar", alive: false, fault: { what: "removed" } }),
-    host("bare", { trust: "no-sidecar", alive: false }),
-    host("far.dc2", { trust: "federated" }),
-    host("guest", { trust: "unlisted" }),
-  ];
-  const inputs = cluster({
-    faults: all(slow, "1-2", "2-3", "2-4", "2-5"),
-    nodes: { 2: { alive: false, fault: { what: "node-down", isMaintenance: true } } },
+const wasSlow = { ...slow, sinceMs: at("06:32:20", 1), untilMs: at("06:46:20", 1) };
+
+describe("sentenceOf", () => {
+  test.each<[state: string, of: Cluster, suspect: string, proof: string, advice: string]>([
+    [
+      "all good",
+      { faults: all(wasSlow, "1-3", "2-3", "3-4", "3-5") },
+      "All 10 links are good.",
+      "5 hosts reach each other as usual. The last fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
+      "Something is slow? It is not the network between these hosts.",
+    ],
+    [
+      "measuring",
+      { sent: (pair) => (pair.includes("5") ? 10 : 300) },
+      "Still measuring: 6 of 10 links are known.",
+      "All 6 are good. The others need 20 probes each: about 10 s more.",
+      "Nothing to do yet.",
+    ],
+    [
+      "one bad link",
+      { faults: { "1-4": { what: "loss", lossRatio: 0.12, sinceMs: at("02:53:31") } } },
+      "node-1 → node-4 loses packets.",
+      "12 % loss since 02:53:31 UTC. The other 9 links are good, also those of these two hosts.",
+      "Look at the path between them: cables, switches, routes.",
+    ],
+    [
+      "two bad links of one host",
+      { faults: { "1-3": { ...slow, rttUs: 42_000 }, "3-4": slow } },
+      "2 of 10 links are bad.",
+      "Both have node-3 at one end. Worst: node-1 → node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
+      "Look at what these links have in common: switches, routes, uplinks.",
+    ],
+    [
+      "one bad host",
+      {
+        faults: { ...all(slow, "1-3", "3-4", "3-5"), "2-3": { ...slow, rttUs: 42_000, sinceMs: at("02:41:07") } },
+        nodes: { 3: running("web", "cron") },
+      },
+      "node-3 is slow.",
+      "4 of 10 links are bad, all with node-3 at one end. Worst: node-2 → node-3, 42 ms (usually 0.5 ms) since 02:41:07 UTC.",
+      "Look at node-3 first. 2 workloads run there: web, cron.",
+    ],
+    [
+      "two dead hosts",
+      { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
+      "node-2 and node-3 are down.",
+      "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
+      "Start node-2 and node-3. If they run, look at the network there. 5 workloads ran there.",
+    ],
+    [
+      "the same, and Consul is silent",
+      {
+        nodes: { 2: { ...lost("03:04:20"), ...running("web") }, 3: lost("03:06:02") },
+        silent: [noLeader("03:06:10")],
+      },
+      "Two hosts and Consul do not answer.",
+      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, and cannot say if they are down. This sidecar still reaches both other hosts. The other 3 links are good.",
+      "Look at these hosts first, then at Consul's servers. 1 workload ran there: web.",
+    ],
+    [
+      "only Consul is silent",
+      { silent: [noLeader("03:12:13")] },
+      "Consul has no leader.",
+      "Since 03:12:13 UTC. This sidecar still reaches all 4 other hosts. Other values are up to 27 s old. All 10 links are good.",
+      "Look at Consul's servers.",
+    ],
+    [
+      "over",
+      { faults: all({ ...slow, sinceMs: at("02:41:07"), untilMs: at("03:12:02") }, "1-3", "2-3", "3-4", "3-5") },
+      "node-3 is good again.",
+      "It was slow for 30 min, 02:41:07 to 03:12:02 UTC.",
+      "Nothing to do now.",
+    ],
+  ])("gives the status line, evidence and advice for: %s", (_state, of, suspect, proof, advice) => {
+    expect(said(of)).toMatchObject({ suspect, proof, advice });
   });
-  expect(said({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
-    suspect: "All 6 links are good.",
-    proof:
-      "4 hosts reach each other as usual. Not counted: 1 host left the cluster, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
-    look: "good",
+
+  test("quotes the suspect's own worst link even if another link is worse", () => {
+    const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
+    expect(said({ faults })).toMatchObject({
+      suspect: "node-3 is slow.",
+      proof: expect.stringContaining("most with node-3 at one end. Worst: node-1 → node-3, 41 ms") as string,
+    });
+  });
+
+  test("names more than two suspects by their zone if they share one", () => {
+    const zone = (name?: string) => ({ state: { record: { zone: name } } }) as unknown as Partial<NodeView>;
+    const ill = (...zones: (string | undefined)[]): Cluster => ({
+      hosts: 8,
+      faults: Object.fromEntries(
+        [6, 7, 8].flatMap((end) =>
+          [1, 2, 3, 4, 5, 6, 7].slice(0, end - 1).map((other) => [`${String(other)}-${String(end)}`, slow]),
+        ),
+      ),
+      nodes: Object.fromEntries(zones.map((name, i) => [6 + i, zone(name)])),
+    });
+    expect(said(ill("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
+    expect(said(ill("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
+    expect(said(ill()).suspect).toBe("3 hosts are slow.");
+  });
+
+  test("says that it is still measuring in a new cluster and after a node joins", () => {
+    expect(said({ ...cluster(), links: [] })).toMatchObject({
+      suspect: "Still measuring: 0 of 10 links are known.",
+      proof: "They need 20 probes each.",
+      look: "wait",
+    });
+    const four = cluster({ hosts: 4 });
+    for (const trust of ["pinned", "unverified", "expired"] as const) {
+      const { beacon: _, ...node } = host("node-5", { trust });
+      expect(said({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
+        suspect: "Still measuring: 6 of 10 links are known.",
+        proof: "All 6 are good. node-5 has no link yet. The others need 20 probes each.",
+      });
+    }
+    expect(said({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
+  });
+
+  test("stays good while a large cluster resamples its links, but waits for a new node", () => {
+    const sumOf = (pair: string) => pair.split("-").reduce((sum, number) => sum + Number(number), 0);
+    expect(said({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
+    expect(said({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
+      "Still measuring: 171 of 190 links are known.",
+    );
+  });
+
+  test("counts nodes that left, are in maintenance, remote or without a sidecar, and stays good", () => {
+    const others = [
+      host("left", { trust: "no-sidecar", alive: false, fault: { what: "removed" } }),
+      host("bare", { trust: "no-sidecar", alive: false }),
+      host("far.dc2", { trust: "federated" }),
+      host("guest", { trust: "unlisted" }),
+    ];
+    const inputs = cluster({
+      faults: all(slow, "1-2", "2-3", "2-4", "2-5"),
+      nodes: { 2: { alive: false, fault: { what: "node-down", isMaintenance: true } } },
+    });
+    expect(said({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
+      suspect: "All 6 links are good.",
+      proof:
+        "4 hosts reach each other as usual. Not counted: 1 host left the cluster, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
+      look: "good",
+    });
+  });
+
+  test.each<[string, Partial<NodeView>, string, "bad" | "wait"]>([
+    ["whose record is over, and that is down", { ...down("03:00:00"), trust: "expired" }, "node-2 is down.", "bad"],
+    ["that Consul removed as dead", { ...down("03:00:00"), trust: "no-sidecar" }, "node-2 is down.", "bad"],
+    ["without its sidecar", { fault: { what: "sidecar-down" } }, "The sidecar on node-2 is down.", "bad"],
+    ["without its agent", { fault: { what: "agent-down" } }, "The Consul agent on node-2 is down.", "bad"],
+    ["with another key", { trust: "pin-conflict" }, "node-2 is not trusted.", "bad"],
+  ])("is never good with a node %s", (_, node, suspect, look) => {
+    expect(said({ nodes: { 2: node } })).toMatchObject({ suspect, look });
+  });
+
+  test("stays good if only this reader's probes get no reply from a node", () => {
+    expect(said({ nodes: { 2: { fault: { what: "no-answer", sinceMs: SINCE_MS } } } }).look).toBe("good");
+  });
+
+  test("advises checking the local node if its sidecar reaches no other node", () => {
+    const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
+    expect(said({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
+      suspect: "Three hosts and Consul do not answer.",
+      advice: "No other host answers: look at this host's own network first.",
+    });
+  });
+
+  test("reports no Consul outage if the agent only refuses to describe itself", () => {
+    const refused: DependencyOutage = { source: "consul-agent", reason: "refused", sinceMs: SINCE_MS, forMs: 60_000 };
+    expect(said({ silent: [refused] }).look).toBe("good");
+    expect(said({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
+  });
+
+  test("mentions an acknowledged fault but stays good until its date", () => {
+    const ill = (untilMs: number): Cluster => ({
+      faults: all(slow, "1-3", "2-3", "3-4", "3-5"),
+      nodes: { 3: { knownUntilMs: untilMs }, 4: { ...down("03:00:00"), knownUntilMs: untilMs } },
+    });
+    expect(said(ill(at("00:00:00", 5)))).toMatchObject({
+      suspect: "All 6 links are good.",
+      proof: expect.stringContaining(
+        "node-4 is down, as is known until 2026-01-05. node-3 is slow, as is known until 2026-01-05.",
+      ) as string,
+      look: "good",
+    });
+    expect(said(ill(NOW_MS - 1)).suspect).toBe("node-4 is down.");
   });
 });
 
-test.each<[string, Partial<NodeView>, string, "bad" | "wait"]>([
-  ["whose record is over, and that is down", { ...down("03:00:00"), trust: "expired" }, "node-2 is down.", "bad"],
-  ["that Consul removed as dead", { ...down("03:00:00"), trust: "no-sidecar" }, "node-2 is down.", "bad"],
-  ["without its sidecar", { fault: { what: "sidecar-down" } }, "The sidecar on node-2 is down.", "bad"],
-  ["without its agent", { fault: { what: "agent-down" } }, "The Consul agent on node-2 is down.", "bad"],
-  ["with another key", { trust: "pin-conflict" }, "node-2 is not trusted.", "bad"],
-])("never green with a host %s", (_, node, suspect, look) => {
-  expect(said({ nodes: { 2: node } })).toMatchObject({ suspect, look });
-});
-
-test("a host that only this reader's probes miss is a matter of its link", () => {
-  expect(said({ nodes: { 2: { fault: { what: "no-answer", sinceMs: SINCE_MS } } } }).look).toBe("good");
-});
-
-test("a sidecar that reaches nobody is told to look at its own host", () => {
-  const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
-  expect(said({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
-    suspect: "Three hosts and Consul do not answer.",
-    advice: "No other host answers: look at this host's own network first.",
+describe("verdictJson", () => {
+  test("lists active faults first and then ended ones, with one entry per faulty node", () => {
+    const inputs = cluster({
+      faults: {
+        ...all(wasSlow, "1-3", "2-3", "3-4", "3-5"),
+        "1-2": { what: "loss", lossRatio: 0.1, sinceMs: at("01:00:00"), untilMs: at("01:00:30") },
+        "4-5": { what: "loss", lossRatio: 0.2 },
+      },
+    });
+    expect(verdictJson(verdictOf(inputs), NOW_MS).faults).toEqual([
+      {
+        what: "loss",
+        hosts: ["node-4", "node-5"],
+        sinceMs: SINCE_MS,
+        untilMs: null,
+        text: "node-4 → node-5 loses packets.",
+      },
+      {
+        what: "loss",
+        hosts: ["node-1", "node-2"],
+        sinceMs: at("01:00:00"),
+        untilMs: at("01:00:30"),
+        text: "node-1 → node-2 lost packets for 30 s.",
+      },
+      {
+        what: "slow",
+        hosts: ["node-3"],
+        sinceMs: wasSlow.sinceMs,
+        untilMs: wasSlow.untilMs,
+        text: "node-3 was slow for 14 min.",
+      },
+    ]);
   });
-});
-
-test("an agent that only refuses to say who it is hides nothing", () => {
-  const refused: DependencyOutage = { source: "consul-agent", reason: "refused", sinceMs: SINCE_MS, forMs: 60_000 };
-  expect(said({ silent: [refused] }).look).toBe("good");
-  expect(said({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
-});
-
-test("a trouble that is known until a date colours nothing until then, and is still named", () => {
-  const ill = (untilMs: number): Cluster => ({
-    faults: all(slow, "1-3", "2-3", "3-4", "3-5"),
-    nodes: { 3: { knownUntilMs: untilMs }, 4: { ...down("03:00:00"), knownUntilMs: untilMs } },
-  });
-  expect(said(ill(at("00:00:00", 5)))).toMatchObject({
-    suspect: "All 6 links are good.",
-    proof: expect.stringContaining(
-      "node-4 is down, as is known until 2026-01-05. node-3 is slow, as is known until 2026-01-05.",
-    ) as string,
-    look: "good",
-  });
-  expect(said(ill(NOW_MS - 1)).suspect).toBe("node-4 is down.");
-});
-
-test("faults of the last day: what lasts, then what is over, each host once", () => {
-  const inputs = cluster({
-    faults: {
-      ...all(wasSlow, "1-3", "2-3", "3-4", "3-5"),
-      "1-2": { what: "loss", lossRatio: 0.1, sinceMs: at("01:00:00"), untilMs: at("01:00:30") },
-      "4-5": { what: "loss", lossRatio: 0.2 },
-    },
-  });
-  expect(verdictJson(verdictOf(inputs), NOW_MS).faults).toEqual([
-    {
-      what: "loss",
-      hosts: ["node-4", "node-5"],
-      sinceMs: SINCE_MS,
-      untilMs: null,
-      text: "node-4 → node-5 loses packets.",
-    },
-    {
-      what: "loss",
-      hosts: ["node-1", "node-2"],
-      sinceMs: at("01:00:00"),
-      untilMs: at("01:00:30"),
-      text: "node-1 → node-2 lost packets for 30 s.",
-    },
-    {
-      what: "slow",
-      hosts: ["node-3"],
-      sinceMs: wasSlow.sinceMs,
-      untilMs: wasSlow.untilMs,
-      text: "node-3 was slow for 14 min.",
-    },
-  ]);
 });

@@ -1,6 +1,4 @@
-/**
- * The file of `proof export`: verified with a pinned key alone; whatever is changed in it is named, with its position.
- */
+/** Tests that a file of `proof export` verifies with only a pinned key, and that any change to it is detected. */
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
@@ -40,29 +38,7 @@ const withSegments = (changed: string[]): ProofFile => ({
   chains: [{ ...whole.chains[0], segments: changed }],
 });
 
-test("a chain, its events and its place under the root", () => {
-  expect(verify(whole)).toMatchObject({
-    ok: true,
-    chains: [
-      {
-        segments: 4,
-        signers: [hex(1)],
-        last: { record: { ended: "complete" } },
-        root: { position: 4, aggregate: { count: 3 } },
-        events: [{ type: "Started" }, { type: "Terminated", exitCode: 3, signal: 9 }],
-      },
-    ],
-  });
-});
-
-test("more chains than a call may have arguments are printed, as of a large merged file", () => {
-  const document = verifiedDocument(verify(whole), new Set([hex(1)]));
-  const one = verifiedText(document);
-  const many = verifiedText({ ...document, chains: Array.from({ length: 140_000 }, () => document.chains).flat() });
-  expect(many.length).toBe(one.length + 139_999 * one.indexOf("Not proved:"));
-}, 30_000);
-
-/** Each field of a segment, with another value that is as well formed. */
+/** This object has another valid value for each field of a segment. */
 const OTHER: { [F in keyof Required<ProofSegment>]: ProofSegment[F] } = {
   node: "node-9",
   datacenter: "dc9",
@@ -86,61 +62,8 @@ const OTHER: { [F in keyof Required<ProofSegment>]: ProofSegment[F] } = {
   ended: "failed",
   keptFrom: 1,
 };
-test.each(Object.entries(OTHER))(
-  "another %s in the second entry: under the node's old signature, and under a stranger's",
-  (field, value) => {
-    const second = chain[1] as Signed<ProofSegment>;
-    const changed = { ...second.record, [field]: value } as ProofSegment;
-    const strangers = signRecord(PROOF, changed, identity(2));
-    expect(verify(withSegments([segments[0] as string, base64(strangers), ...segments.slice(2)]))).toMatchObject({
-      ok: false,
-      step: "key",
-      chain: 1,
-      position: 2,
-    });
-    // The stranger's payload with the node's key and signature: the envelope is key, type, payload, signature.
-    const forged = Buffer.from(strangers);
-    Buffer.from(identity(1).publicKey).copy(forged, forged.indexOf(Buffer.from(identity(2).publicKey)));
-    Buffer.from(second.signature).copy(forged, forged.length - second.signature.length);
-    expect(verify(withSegments([segments[0] as string, base64(forged), ...segments.slice(2)]))).toMatchObject({
-      ok: false,
-      step: "signature",
-      chain: 1,
-      position: 2,
-    });
-    // Signed anew by the node itself: what follows names the one that stood there.
-    expect(
-      verify(
-        withSegments([segments[0] as string, base64(signRecord(PROOF, changed, identity(1))), ...segments.slice(2)]),
-      ),
-    ).toMatchObject({ ok: false, step: "chain", chain: 1 });
-  },
-);
 
-test.each([
-  ["removed", [0, 2, 3], 2],
-  ["the first removed", [1, 2, 3], 1],
-  ["reordered", [0, 2, 1, 3], 2],
-  ["doubled", [0, 1, 1, 2, 3], 3],
-])("an entry %s is named by its position", (_, order, position) => {
-  expect(verify(withSegments(order.map((at) => segments[at] as string)))).toMatchObject({
-    ok: false,
-    step: "chain",
-    chain: 1,
-    position,
-  });
-});
-
-test("the last entry removed: the root holds it, and nothing that is left", () => {
-  expect(verify(withSegments(segments.slice(0, 3)))).toMatchObject({
-    ok: false,
-    step: "root",
-    chain: 1,
-    detail: expect.stringContaining("none of the chain's"),
-  });
-});
-
-/** A byte between the values can change, such as a line end. */
+/** Asserts that changing any byte fails verification, unless the parsed JSON stays the same, as with whitespace. */
 function expectAllCovered(file: ProofFile): void {
   const text = Buffer.from(proofFileText(file));
   fc.assert(
@@ -160,32 +83,110 @@ function expectAllCovered(file: ProofFile): void {
   );
 }
 
-test("any value changed, anywhere in the file", () => expectAllCovered(whole));
+describe("verifyProofFile", () => {
+  test("accepts a chain and returns its events and its position under the root", () => {
+    expect(verify(whole)).toMatchObject({
+      ok: true,
+      chains: [
+        {
+          segments: 4,
+          signers: [hex(1)],
+          last: { record: { ended: "complete" } },
+          root: { position: 4, aggregate: { count: 3 } },
+          events: [{ type: "Started" }, { type: "Terminated", exitCode: 3, signal: 9 }],
+        },
+      ],
+    });
+  });
 
-test.each<unknown>([
-  "",
-  {},
-  null,
-  [],
-  { v: 1, chains: [], rotations: [] },
-  { v: 1, chains: [null], rotations: [] },
-  { v: 1, chains: [{ segments: [] }], rotations: [] },
-  { v: 1, chains: [{ segments: [], more: 1 }], rotations: [] },
-])("%j is not a proof, and nothing throws", (content) => {
-  expect(verifyProofFile(content, new Set([hex(1)]), openDecision)).toMatchObject({ ok: false });
+  test("gives a result that can be printed with more chains than a function call can have arguments", () => {
+    const document = verifiedDocument(verify(whole), new Set([hex(1)]));
+    const one = verifiedText(document);
+    const many = verifiedText({ ...document, chains: Array.from({ length: 140_000 }, () => document.chains).flat() });
+    expect(many.length).toBe(one.length + 139_999 * one.indexOf("Not proved:"));
+  }, 30_000);
+  test.each(Object.entries(OTHER))("rejects a changed %s in the second segment, whoever signs it", (field, value) => {
+    const second = chain[1] as Signed<ProofSegment>;
+    const changed = { ...second.record, [field]: value } as ProofSegment;
+    const strangers = signRecord(PROOF, changed, identity(2));
+    expect(verify(withSegments([segments[0] as string, base64(strangers), ...segments.slice(2)]))).toMatchObject({
+      ok: false,
+      step: "key",
+      chain: 1,
+      position: 2,
+    });
+    // This is the changed payload with the node's key and original signature.
+    const forged = Buffer.from(strangers);
+    Buffer.from(identity(1).publicKey).copy(forged, forged.indexOf(Buffer.from(identity(2).publicKey)));
+    Buffer.from(second.signature).copy(forged, forged.length - second.signature.length);
+    expect(verify(withSegments([segments[0] as string, base64(forged), ...segments.slice(2)]))).toMatchObject({
+      ok: false,
+      step: "signature",
+      chain: 1,
+      position: 2,
+    });
+    // If the node itself signs the changed segment, the hash chain breaks.
+    expect(
+      verify(
+        withSegments([segments[0] as string, base64(signRecord(PROOF, changed, identity(1))), ...segments.slice(2)]),
+      ),
+    ).toMatchObject({ ok: false, step: "chain", chain: 1 });
+  });
+
+  test.each([
+    ["removed", [0, 2, 3], 2],
+    ["the first removed", [1, 2, 3], 1],
+    ["reordered", [0, 2, 1, 3], 2],
+    ["doubled", [0, 1, 1, 2, 3], 3],
+  ])("gives the position if a segment is %s", (_, order, position) => {
+    expect(verify(withSegments(order.map((at) => segments[at] as string)))).toMatchObject({
+      ok: false,
+      step: "chain",
+      chain: 1,
+      position,
+    });
+  });
+
+  test("rejects a file without its last segment, because the root covers no other", () => {
+    expect(verify(withSegments(segments.slice(0, 3)))).toMatchObject({
+      ok: false,
+      step: "root",
+      chain: 1,
+      detail: expect.stringContaining("none of the chain's"),
+    });
+  });
+
+  test("rejects a change to any value in the file", () => expectAllCovered(whole));
+
+  test.each<unknown>([
+    "",
+    {},
+    null,
+    [],
+    { v: 1, chains: [], rotations: [] },
+    { v: 1, chains: [null], rotations: [] },
+    { v: 1, chains: [{ segments: [] }], rotations: [] },
+    { v: 1, chains: [{ segments: [], more: 1 }], rotations: [] },
+  ])("rejects %j without throwing", (content) => {
+    expect(verifyProofFile(content, new Set([hex(1)]), openDecision)).toMatchObject({ ok: false });
+  });
+
+  test("requires the chains to be sorted by allocation", () => {
+    const other = [segmentAfter(undefined, { allocation: "1b9b4c8d-0000-4000-8000-112233445566" })];
+    const [first, second] = [fileOf(chain).chains, fileOf(other).chains].flat() as [
+      ProofFile["chains"][0],
+      ProofFile["chains"][0],
+    ];
+    expect(verify({ v: 1, chains: [first, second], rotations: [] })).toMatchObject({ ok: true });
+    expect(verify({ v: 1, chains: [second, first], rotations: [] })).toMatchObject({
+      ok: false,
+      step: "file",
+      chain: 2,
+    });
+  });
 });
 
-test("two chains stand in the order of their allocations", () => {
-  const other = [segmentAfter(undefined, { allocation: "1b9b4c8d-0000-4000-8000-112233445566" })];
-  const [first, second] = [fileOf(chain).chains, fileOf(other).chains].flat() as [
-    ProofFile["chains"][0],
-    ProofFile["chains"][0],
-  ];
-  expect(verify({ v: 1, chains: [first, second], rotations: [] })).toMatchObject({ ok: true });
-  expect(verify({ v: 1, chains: [second, first], rotations: [] })).toMatchObject({ ok: false, step: "file", chain: 2 });
-});
-
-describe("a key that was rotated at epoch 5", () => {
+describe("verifyProofFile: key rotated at epoch 5", () => {
   const { byOld, byNew } = signRotation(
     { node: "node-1", datacenter: "dc1", epoch: 5, issuedAtMs: NOW_MS },
     identity(1),
@@ -196,13 +197,13 @@ describe("a key that was rotated at epoch 5", () => {
   const after = segmentAfter(before, { epoch: 5 }, identity(2));
   const rotated = fileOf([before, after], { rotations, root: rootOver(after, identity(2), 5) });
 
-  test("what was signed before and after it verifies by the old key and by the new one", () => {
+  test("accepts segments from before and after the rotation if either key is trusted", () => {
     for (const trusted of [1, 2])
       expect(verify(rotated, trusted)).toMatchObject({ ok: true, chains: [{ signers: [hex(1), hex(2)] }] });
     expect(verify(rotated, 3)).toMatchObject({ ok: false, step: "key", position: 1 });
   });
 
-  test("without the rotation, or with another node's, it does not", () => {
+  test("rejects the new key if the rotation is missing or is for another node", () => {
     const foreign = signRotation(
       { node: "node-2", datacenter: "dc1", epoch: 5, issuedAtMs: NOW_MS },
       identity(1),
@@ -212,7 +213,7 @@ describe("a key that was rotated at epoch 5", () => {
       expect(verify({ ...rotated, rotations: other })).toMatchObject({ ok: false, step: "key", position: 2 });
   });
 
-  test("the old key says nothing from that epoch on, and the new one nothing before it", () => {
+  test("rejects the old key from that epoch on, and the new key before it", () => {
     expect(verify(fileOf([before, segmentAfter(before, { epoch: 5 })], { rotations }), 2)).toMatchObject({
       ok: false,
       step: "key",
@@ -227,7 +228,7 @@ describe("a key that was rotated at epoch 5", () => {
     });
   });
 
-  test("a rotation with one seal changed is named", () => {
+  test("rejects a rotation with a wrong envelope and gives its position", () => {
     expect(verify({ ...rotated, rotations: [[base64(byNew), base64(byNew)]] })).toMatchObject({
       ok: false,
       step: "rotations",
@@ -235,14 +236,14 @@ describe("a key that was rotated at epoch 5", () => {
     });
   });
 
-  test("rotations that lead to none of the given keys are not verified, and are no part of a proof", () => {
+  test("rejects unrelated rotations without checking their signatures, and more than 256 rotations", () => {
     const strange = Array.from({ length: 100 }, (_, i): [string, string] => {
       const sealed = signRotation(
         { node: "node-1", datacenter: "dc1", epoch: 5, issuedAtMs: NOW_MS },
         identity(100 + i),
         identity(101 + i),
       );
-      sealed.byOld.set([0, 0], sealed.byOld.length - 2); // a wrong signature
+      sealed.byOld.set([0, 0], sealed.byOld.length - 2); // This makes the signature invalid.
       return [base64(sealed.byOld), base64(sealed.byNew)];
     });
     const file = { ...rotated, rotations: [...strange, ...rotations] };
@@ -258,7 +259,7 @@ describe("a key that was rotated at epoch 5", () => {
   });
 });
 
-describe("with the beacons and the decision that the chain names", () => {
+describe("verifyProofFile: beacons and decision", () => {
   const beacons = [1, 2].map((sequence) =>
     signRecord(BEACON, beacon({ node: "node-1", sequence, priceMicroUsdPerGb: 10_000 * sequence }), identity(1)),
   );
@@ -297,7 +298,7 @@ describe("with the beacons and the decision that the chain names", () => {
     chains: [{ ...(full.chains[0] as ProofFile["chains"][0]), ...change }],
   });
 
-  test("it says what the node said of itself, who decided, by which policy, and where the node stood", () => {
+  test("returns the node's beacons and the decision's signer, policies and rank", () => {
     expect(verify(full)).toMatchObject({
       ok: true,
       chains: [
@@ -335,7 +336,7 @@ describe("with the beacons and the decision that the chain names", () => {
     );
   });
 
-  test("any value changed, anywhere in the file", () => expectAllCovered(full));
+  test("rejects a change to any value in the file", () => expectAllCovered(full));
 
   test.each<[string, () => string[], number]>([
     ["one missing", () => beacons.slice(0, 1).map(base64), 2],
@@ -354,11 +355,11 @@ describe("with the beacons and the decision that the chain names", () => {
       2,
     ],
     ["no beacon at all", () => [base64(Buffer.from("x")), base64(beacons[1] as Uint8Array)], 1],
-  ])("beacons: %s", (_, make, position) => {
+  ])("rejects wrong beacons: %s", (_, make, position) => {
     expect(verify(changed({ beacons: make() }))).toMatchObject({ ok: false, step: "beacon", chain: 1, position });
   });
 
-  test("a stranger's beacon is none, though the node named it", () => {
+  test("rejects a beacon by another key even if the segment refers to it", () => {
     const stranger = signRecord(BEACON, beacon({ node: "node-1" }), identity(3));
     const only = segmentAfter(undefined, { beaconHash: createHash("sha256").update(stranger).digest("hex") });
     expect(
@@ -370,7 +371,7 @@ describe("with the beacons and the decision that the chain names", () => {
     ).toMatchObject({ ok: false, step: "beacon", position: 1 });
   });
 
-  test("decisions: another one, one in which the node is no candidate, and none at all", async () => {
+  test("rejects a different decision, one without the node, and invalid bytes", async () => {
     const other = await sealedDecision({ node: "node-7", key: 7 });
     expect(verify(changed({ decision: base64(other.sealed) }))).toMatchObject({
       ok: false,

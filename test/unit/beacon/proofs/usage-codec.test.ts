@@ -1,4 +1,3 @@
-/** Usage statements on the wire: they come back as they went, and nonsense is refused by name. */
 import fc from "fast-check";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import {
@@ -47,62 +46,66 @@ const seen = fc
   )
   .map((all) => unique(all, compareSeen));
 
-test("any statement comes back as it went", () => {
-  fc.assert(
-    fc.property(
-      rows,
-      seen,
-      fc.integer({ min: 0, max: PERIOD_MS }),
-      fc.option(fc.constant("ab".repeat(32)), { nil: undefined }),
-      (listed, witnessed, later, previousHash) => {
-        const record: UsageStatement = {
-          node: "node-1",
-          datacenter: "dc1",
-          epoch: 3,
-          issuedAtMs: START_MS,
-          periodStartMs: START_MS,
-          periodMs: PERIOD_MS,
-          part: 0,
-          untilMs: START_MS + later,
-          rows: listed,
-          seen: witnessed,
-          ...(previousHash === undefined ? {} : { previousHash }),
-        };
-        const opened = verifyStatement(USAGE, signRecord(USAGE, record, identity(1)));
-        expect(opened).toMatchObject({ ok: true, signed: { record } });
-      },
-    ),
-    { numRuns: 100 },
-  );
+describe("USAGE codec", () => {
+  test("round-trips any valid traffic report", () => {
+    fc.assert(
+      fc.property(
+        rows,
+        seen,
+        fc.integer({ min: 0, max: PERIOD_MS }),
+        fc.option(fc.constant("ab".repeat(32)), { nil: undefined }),
+        (listed, witnessed, later, previousHash) => {
+          const record: UsageStatement = {
+            node: "node-1",
+            datacenter: "dc1",
+            epoch: 3,
+            issuedAtMs: START_MS,
+            periodStartMs: START_MS,
+            periodMs: PERIOD_MS,
+            part: 0,
+            untilMs: START_MS + later,
+            rows: listed,
+            seen: witnessed,
+            ...(previousHash === undefined ? {} : { previousHash }),
+          };
+          const opened = verifyStatement(USAGE, signRecord(USAGE, record, identity(1)));
+          expect(opened).toMatchObject({ ok: true, signed: { record } });
+        },
+      ),
+      { numRuns: 100 },
+    );
+  });
+
+  test("rejects a report with any changed byte without throwing", () => {
+    const { sealed } = statement({ seen: [seenOf(identity(2))] });
+    for (let at = 0; at < sealed.length; at++) {
+      const changed = Uint8Array.from(sealed);
+      changed[at] = (changed[at] ?? 0) ^ 1;
+      expect(verifyStatement(USAGE, changed).ok).toBe(false);
+    }
+  });
+
+  test.each([
+    ["a period that does not begin one", { periodStartMs: START_MS + 1 }, /period_start_ms/],
+    ["figures of after the period", { untilMs: START_MS + PERIOD_MS + 1 }, /until_ms/],
+    ["figures of before the period", { untilMs: START_MS - 1 }, /until_ms/],
+    ["counting for longer than the period", { rows: [row({ meteredMs: PERIOD_MS + 1 })] }, /metered_ms/],
+    ["the same row twice", { rows: [row(), row()] }, /rows/],
+    ["rows in another order", { rows: [row({ allocation: "b" }), row({ allocation: "a" })] }, /rows/],
+    ["negative bytes", { rows: [row({ bytesIn: -1 })] }, /bytes_in/],
+    ["a key of another length", { seen: [seenOf(identity(2), { key: "abcd" })] }, /seen.key/],
+    ["a name that rewrites a terminal", { rows: [row({ job: "web\u001b[2J" })] }, /job/],
+  ] as [string, Partial<UsageStatement>, RegExp][])("refuses to sign a report with %s", (_, fields, said) => {
+    expect(() => statement(fields)).toThrow(said);
+  });
 });
 
-test("every byte counts: one that is changed is refused, and nothing is thrown", () => {
-  const { sealed } = statement({ seen: [seenOf(identity(2))] });
-  for (let at = 0; at < sealed.length; at++) {
-    const changed = Uint8Array.from(sealed);
-    changed[at] = (changed[at] ?? 0) ^ 1;
-    expect(verifyStatement(USAGE, changed).ok).toBe(false);
-  }
-});
-
-test.each([
-  ["a period that does not begin one", { periodStartMs: START_MS + 1 }, /period_start_ms/],
-  ["figures of after the period", { untilMs: START_MS + PERIOD_MS + 1 }, /until_ms/],
-  ["figures of before the period", { untilMs: START_MS - 1 }, /until_ms/],
-  ["counting for longer than the period", { rows: [row({ meteredMs: PERIOD_MS + 1 })] }, /metered_ms/],
-  ["the same row twice", { rows: [row(), row()] }, /rows/],
-  ["rows in another order", { rows: [row({ allocation: "b" }), row({ allocation: "a" })] }, /rows/],
-  ["negative bytes", { rows: [row({ bytesIn: -1 })] }, /bytes_in/],
-  ["a key of another length", { seen: [seenOf(identity(2), { key: "abcd" })] }, /seen.key/],
-  ["a name that rewrites a terminal", { rows: [row({ job: "web\u001b[2J" })] }, /job/],
-] as [string, Partial<UsageStatement>, RegExp][])("%s cannot be sealed", (_, fields, said) => {
-  expect(() => statement(fields)).toThrow(said);
-});
-
-test("the document in KV has the sealed bytes, at the node's own place", () => {
-  const signed = statement();
-  expect(sealedUsageIn(Buffer.from(usageDocument(signed)))).toEqual(Buffer.from(signed.sealed));
-  expect(usageKey(signed.record)).toBe(`ibrl/v1/usage/dc1/node-1/${String(START_MS)}-0`);
-  for (const other of ["", "null", "[]", '{"v":2,"sealed":""}', '{"v":1,"sealed":5}'])
-    expect(sealedUsageIn(Buffer.from(other))).toBeNull();
+describe("usageDocument", () => {
+  test("contains the signed bytes and is stored under the node's key", () => {
+    const signed = statement();
+    expect(sealedUsageIn(Buffer.from(usageDocument(signed)))).toEqual(Buffer.from(signed.sealed));
+    expect(usageKey(signed.record)).toBe(`ibrl/v1/usage/dc1/node-1/${String(START_MS)}-0`);
+    for (const other of ["", "null", "[]", '{"v":2,"sealed":""}', '{"v":1,"sealed":5}'])
+      expect(sealedUsageIn(Buffer.from(other))).toBeNull();
+  });
 });

@@ -1,4 +1,4 @@
-/** What a node can send, from others' signed tests; and what nodes that cooperate can do to it. */
+/** Tests a node's measured bandwidth, and what colluding nodes can do to it. */
 import {
   capacityOf,
   ownCapacityOf,
@@ -29,7 +29,7 @@ const node = (name: string, ...bandwidthTests: BandwidthTest[]): Tested => ({
   issuedAtMs: NOW_MS,
   bandwidthTests,
 });
-/** A subject and testers that all signed the same, one test each. */
+/** Returns a subject and its testers, with one test per tester that both ends signed with the same rate. */
 function measured(...kbits: (number | undefined)[]): [Tested, Tested[]] {
   const testers = kbits.map((kbit, i) => node(`t${String(i)}`, test1(i, "s", kbit === undefined ? {} : { kbit })));
   return [
@@ -41,84 +41,92 @@ function measured(...kbits: (number | undefined)[]): [Tested, Tested[]] {
   ];
 }
 
-test("both ends have signed the same: agreed; otherwise the lower value counts, and the link says so", () => {
-  const tester = node("t", test1(1, "s", { kbit: 940_000 }));
-  const sent = (kbit: number) => node("s", test1(1, "t", { kbit, hasSent: true }));
-  expect(testOf(sent(940_000), tester)).toMatchObject({ state: "agreed", kbit: 940_000 });
-  expect(testOf(sent(300_000), tester)).toMatchObject({ state: "disputed", kbit: 300_000 });
-  expect(testOf(sent(2_000_000), tester)).toMatchObject({ state: "disputed", kbit: 940_000 });
-  const byOthers = node("s", test1(7, "other", { kbit: 940_000, hasSent: true }));
-  expect(testOf(byOthers, tester)).toMatchObject({ state: "unconfirmed", kbit: 940_000 });
-  expect(testOf(byOthers, node("t", test1(1, "s", {})))).toMatchObject({ state: "refused" });
-  expect(testOf(byOthers, node("t"))).toBeUndefined();
-});
+describe("lastTestOf", () => {
+  test("is agreed if both ends signed the same rate, and otherwise disputed, unconfirmed or refused", () => {
+    const tester = node("t", test1(1, "s", { kbit: 940_000 }));
+    const sent = (kbit: number) => node("s", test1(1, "t", { kbit, hasSent: true }));
+    expect(testOf(sent(940_000), tester)).toMatchObject({ state: "agreed", kbit: 940_000 });
+    expect(testOf(sent(300_000), tester)).toMatchObject({ state: "disputed", kbit: 300_000 });
+    expect(testOf(sent(2_000_000), tester)).toMatchObject({ state: "disputed", kbit: 940_000 });
+    const byOthers = node("s", test1(7, "other", { kbit: 940_000, hasSent: true }));
+    expect(testOf(byOthers, tester)).toMatchObject({ state: "unconfirmed", kbit: 940_000 });
+    expect(testOf(byOthers, node("t", test1(1, "s", {})))).toMatchObject({ state: "refused" });
+    expect(testOf(byOthers, node("t"))).toBeUndefined();
+  });
 
-test("a node that has signed no test does not take part: it has neither a value nor a refusal, whoever tried to test it", () => {
-  const testers = [node("t", test1(1, "s", {})), node("u", test1(2, "s", { kbit: 940_000 }))];
-  for (const subject of [node("s"), node("s", test1(3, "t", { kbit: 940_000 }))]) {
-    // also if it tests others
-    expect(testers.map((tester) => testOf(subject, tester))).toEqual([undefined, undefined]);
-    expect(capacityOf(subject, testers)).toBeUndefined();
-  }
-});
+  test("returns nothing for a node that never signed a test as the sender", () => {
+    const testers = [node("t", test1(1, "s", {})), node("u", test1(2, "s", { kbit: 940_000 }))];
+    for (const subject of [node("s"), node("s", test1(3, "t", { kbit: 940_000 }))]) {
+      // The second subject has tested others, which does not count.
+      expect(testers.map((tester) => testOf(subject, tester))).toEqual([undefined, undefined]);
+      expect(capacityOf(subject, testers)).toBeUndefined();
+    }
+  });
 
-test("the newest test counts that both have signed, and none for longer than a week", () => {
-  const tester = node(
-    "t",
-    test1(1, "s", { kbit: 100, endedAtMs: NOW_MS - 2 * HOUR_MS }),
-    test1(2, "s", { kbit: 200 }),
-    test1(3, "s", { kbit: 300 }),
-  );
-  const subject = node("s", test1(1, "t", { kbit: 100, hasSent: true }), test1(2, "t", { kbit: 200, hasSent: true }));
-  expect(testOf(subject, tester)).toMatchObject({ state: "agreed", kbit: 200 });
-  expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS + TESTS_KEPT_MS })).toBeUndefined();
-  expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS - DAY_MS })).toBeUndefined(); // signed before the test was
-});
-
-test("one tester is believed, two must agree, of more than two a third and one more", () => {
-  const capacity = (...kbits: (number | undefined)[]) => capacityOf(...measured(...kbits))?.kbit;
-  expect(capacity()).toBeUndefined();
-  expect(capacity(940)).toBe(940);
-  expect(capacity(940, 100)).toBe(100);
-  expect(capacity(940, 940, 100)).toBe(940);
-  expect(capacity(9_000, 100, 100)).toBe(100);
-  expect(capacity(9_000, 9_000, 100, 100, 100, 100)).toBe(100);
-  expect(capacity(9_000, undefined, undefined)).toBeUndefined(); // it let only a friend test it
-});
-
-test("a node knows its own value by what it signed itself", () => {
-  const [subject] = measured(940, 935, 100);
-  expect(ownCapacityOf(subject)).toEqual({ kbit: 935, isAtLeast: false, testers: 3 });
-  expect(ownCapacityOf(node("s", test1(1, "t", { kbit: 940 })))).toBeUndefined(); // its tests of others
-});
-
-test("at least: a test that did not become steady, or one that got more", () => {
-  expect(capacityOf(...measured(940, 935, 100))).toEqual({ kbit: 935, isAtLeast: false, testers: 3 });
-  expect(capacityOf(...measured(940, 310, 300))).toEqual({ kbit: 310, isAtLeast: true, testers: 3 });
-  const [subject] = measured(940);
-  expect(capacityOf(subject, [node("t0", test1(0, "s", { kbit: 940, isSteady: false }))])).toEqual({
-    kbit: 940,
-    isAtLeast: true,
-    testers: 1,
+  test("uses the newest test that both ends signed, and ignores tests older than a week", () => {
+    const tester = node(
+      "t",
+      test1(1, "s", { kbit: 100, endedAtMs: NOW_MS - 2 * HOUR_MS }),
+      test1(2, "s", { kbit: 200 }),
+      test1(3, "s", { kbit: 300 }),
+    );
+    const subject = node("s", test1(1, "t", { kbit: 100, hasSent: true }), test1(2, "t", { kbit: 200, hasSent: true }));
+    expect(testOf(subject, tester)).toMatchObject({ state: "agreed", kbit: 200 });
+    expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS + TESTS_KEPT_MS })).toBeUndefined();
+    // This state was signed before the test took place.
+    expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS - DAY_MS })).toBeUndefined();
   });
 });
 
-test("only records of trusted nodes count, and a capacity from elsewhere does not stay", () => {
-  const tests = (name: string, of: BandwidthTest) => ({ node: name, bandwidthTests: [of] });
-  const subject = linkedView(1, [], tests("s", test1(1, "t", { kbit: 940_000, hasSent: true })));
-  const tester = linkedView(2, [], tests("t", test1(1, "s", { kbit: 940_000 })));
-  expect(withCapacities([subject, tester]).map(({ capacity }) => capacity?.kbit)).toEqual([940_000, undefined]);
-  expect(
-    withCapacities([
-      { ...subject, capacity: { kbit: 1, isAtLeast: false, testers: 9 } },
-      { ...tester, trust: "pin-conflict" },
-    ])[0],
-  ).not.toHaveProperty("capacity");
+describe("capacityOf", () => {
+  test("returns the rate that one tester, both of two, or more than a third of the testers measured", () => {
+    const capacity = (...kbits: (number | undefined)[]) => capacityOf(...measured(...kbits))?.kbit;
+    expect(capacity()).toBeUndefined();
+    expect(capacity(940)).toBe(940);
+    expect(capacity(940, 100)).toBe(100);
+    expect(capacity(940, 940, 100)).toBe(940);
+    expect(capacity(9_000, 100, 100)).toBe(100);
+    expect(capacity(9_000, 9_000, 100, 100, 100, 100)).toBe(100);
+    expect(capacity(9_000, undefined, undefined)).toBeUndefined(); // The node allowed only its accomplice to test it.
+  });
+
+  test("can be computed by a node from its own copies of the tests", () => {
+    const [subject] = measured(940, 935, 100);
+    expect(ownCapacityOf(subject)).toEqual({ kbit: 935, isAtLeast: false, testers: 3 });
+    // The node's tests of others do not count.
+    expect(ownCapacityOf(node("s", test1(1, "t", { kbit: 940 })))).toBeUndefined();
+  });
+
+  test("marks the result as a lower bound if the rate was not steady or another tester measured more", () => {
+    expect(capacityOf(...measured(940, 935, 100))).toEqual({ kbit: 935, isAtLeast: false, testers: 3 });
+    expect(capacityOf(...measured(940, 310, 300))).toEqual({ kbit: 310, isAtLeast: true, testers: 3 });
+    const [subject] = measured(940);
+    expect(capacityOf(subject, [node("t0", test1(0, "s", { kbit: 940, isSteady: false }))])).toEqual({
+      kbit: 940,
+      isAtLeast: true,
+      testers: 1,
+    });
+  });
+});
+
+describe("withCapacities", () => {
+  test("uses only trusted nodes' tests and discards an earlier capacity", () => {
+    const tests = (name: string, of: BandwidthTest) => ({ node: name, bandwidthTests: [of] });
+    const subject = linkedView(1, [], tests("s", test1(1, "t", { kbit: 940_000, hasSent: true })));
+    const tester = linkedView(2, [], tests("t", test1(1, "s", { kbit: 940_000 })));
+    expect(withCapacities([subject, tester]).map(({ capacity }) => capacity?.kbit)).toEqual([940_000, undefined]);
+    expect(
+      withCapacities([
+        { ...subject, capacity: { kbit: 1, isAtLeast: false, testers: 9 } },
+        { ...tester, trust: "pin-conflict" },
+      ])[0],
+    ).not.toHaveProperty("capacity");
+  });
 });
 
 /**
- * A week in which each node tests others by its schedule. The colluders refuse all honest testers and confirm tenfold
- * for each other.
+ * Simulates a week of scheduled tests, and returns the share of colluders whose capacity is too high. Colluders refuse
+ * all honest testers and confirm ten times the true rate for each other.
  */
 function liftedShare(nodes: number, colluders: number, seed: number): number {
   const TRUE_KBIT = 100_000;
@@ -155,46 +163,50 @@ function liftedShare(nodes: number, colluders: number, seed: number): number {
   return names.filter((name) => isColluder(name) && capacity(name) > TRUE_KBIT).length / colluders;
 }
 
-test("colluders cannot raise their own value: up to a quarter in small clusters, five in large ones", () => {
-  for (let seed = 1; seed <= 5; seed += 1) {
-    expect(liftedShare(5, 1, seed)).toBe(0);
-    expect(liftedShare(9, 2, seed)).toBe(0);
-    expect(liftedShare(20, 5, seed)).toBe(0);
-    expect(liftedShare(100, 5, seed)).toBe(0);
-  }
-  expect(liftedShare(100, 40, 1)).toBe(1); // and the bound is one: more of them can
-});
-
-test("each node is tested by about three others a day, a new one by three within minutes, whatever the size of the cluster", () => {
-  for (const nodes of [4, 30, 100]) {
-    const others = Array.from({ length: nodes - 1 }, (_, i) => `n${String(i)}`);
-    const schedules = others.map((_, i) => new TestSchedule(seededRandom(i + 1)));
-    let [first, later] = [0, 0];
-    for (const schedule of schedules) {
-      for (let minute = 0; minute < 8 * 1_440; minute += 2) {
-        const due = schedule.next(others, minute * 60_000);
-        if (due === undefined) continue;
-        schedule.tested(due, others, minute * 60_000);
-        if (minute <= 8) first += 1;
-        if (minute > 1_440) later += 1;
-      }
+describe("capacityOf: collusion", () => {
+  test("resists a quarter of colluders in a small cluster, and five in a large one", () => {
+    for (let seed = 1; seed <= 5; seed += 1) {
+      expect(liftedShare(5, 1, seed)).toBe(0);
+      expect(liftedShare(9, 2, seed)).toBe(0);
+      expect(liftedShare(20, 5, seed)).toBe(0);
+      expect(liftedShare(100, 5, seed)).toBe(0);
     }
-    // Each node has as many tests as it makes, on average.
-    expect(first / schedules.length).toBeGreaterThan(2);
-    expect(later / schedules.length / 7).toBeGreaterThan(1.5);
-    expect(later / schedules.length / 7).toBeLessThan(4.5);
-  }
+    expect(liftedShare(100, 40, 1)).toBe(1); // With this many colluders the attack succeeds.
+  });
 });
 
-test("a node that refuses is tried again soon, then each hour, and its turn is over after a day", () => {
-  const schedule = new TestSchedule(() => 0.5);
-  const tries: number[] = [];
-  for (let nowMs = 0; nowMs < 3 * DAY_MS; nowMs += 10_000) {
-    if (schedule.next(["s"], nowMs) === undefined) continue;
-    tries.push(nowMs);
-    if (schedule.failed("s", ["s"], nowMs) >= DAY_MS) break;
-  }
-  expect((tries[1] ?? 0) - (tries[0] ?? 0)).toBeLessThan(120_000);
-  expect(tries.length).toBeLessThan(40);
-  expect((tries.at(-1) ?? 0) - (tries[0] ?? 0)).toBeGreaterThanOrEqual(DAY_MS);
+describe("TestSchedule", () => {
+  test("tests each node about three times a day, and a new node three times within minutes, in any cluster size", () => {
+    for (const nodes of [4, 30, 100]) {
+      const others = Array.from({ length: nodes - 1 }, (_, i) => `n${String(i)}`);
+      const schedules = others.map((_, i) => new TestSchedule(seededRandom(i + 1)));
+      let [first, later] = [0, 0];
+      for (const schedule of schedules) {
+        for (let minute = 0; minute < 8 * 1_440; minute += 2) {
+          const due = schedule.next(others, minute * 60_000);
+          if (due === undefined) continue;
+          schedule.tested(due, others, minute * 60_000);
+          if (minute <= 8) first += 1;
+          if (minute > 1_440) later += 1;
+        }
+      }
+      // On average a node is tested as often as it tests others.
+      expect(first / schedules.length).toBeGreaterThan(2);
+      expect(later / schedules.length / 7).toBeGreaterThan(1.5);
+      expect(later / schedules.length / 7).toBeLessThan(4.5);
+    }
+  });
+
+  test("retries a node that refuses soon, then hourly, and gives up after a day", () => {
+    const schedule = new TestSchedule(() => 0.5);
+    const tries: number[] = [];
+    for (let nowMs = 0; nowMs < 3 * DAY_MS; nowMs += 10_000) {
+      if (schedule.next(["s"], nowMs) === undefined) continue;
+      tries.push(nowMs);
+      if (schedule.failed("s", ["s"], nowMs) >= DAY_MS) break;
+    }
+    expect((tries[1] ?? 0) - (tries[0] ?? 0)).toBeLessThan(120_000);
+    expect(tries.length).toBeLessThan(40);
+    expect((tries.at(-1) ?? 0) - (tries[0] ?? 0)).toBeGreaterThanOrEqual(DAY_MS);
+  });
 });

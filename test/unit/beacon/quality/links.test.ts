@@ -1,4 +1,4 @@
-/** Links as a reader joins them, from states that were really sealed and opened. */
+/** Tests how a reader joins link reports, using states that are really signed and verified. */
 import { type LinkView, linksOf, linksOfNode, measuredLinks } from "../../../../src/beacon/quality/links.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
@@ -23,163 +23,167 @@ const only = (views: readonly NodeView[], nowMs = NOW_MS): LinkView => {
   return links[0] as LinkView;
 };
 
-test("two halves whose exchanges agree: agreed, with the word of each end and the worse of both", () => {
-  const back = { ...outgoing, session: 78 };
-  const a = linkedView(1, [halfAbout(2, { outgoing })]);
-  const b = linkedView(2, [
-    halfAbout(1, {
-      incoming,
-      outgoing: back,
-      rtt: { minUs: 9_500, p50Us: 11_000, p95Us: 11_500, p99Us: 12_000 },
-      endMs: NOW_MS - 4_000,
-      jitterUs: 300,
-      duplicates: 2,
-      reordered: 1,
-      longestBurst: 3,
-    }),
-  ]);
-  const link = only([a, b]);
-  expect(link).toMatchObject({
-    a: { name: "node-1" },
-    b: { name: "node-2" },
-    state: "agreed",
-    probedBy: "both",
-    rtt: { p50Us: 11_000, p95Us: 12_000 },
-    jitterUs: 500,
-    lossRatio: 0,
-    aToBLossRatio: 0,
-    bToALossRatio: 0,
-    ageMs: 4_000,
-    fromA: { ageMs: 1_000, loss: { ratio: 0 }, joined: { sent: 64, compared: 64 }, half: { pdv: { p95Us: 3_000 } } },
-    fromB: { ageMs: 4_000, half: { duplicates: 2, reordered: 1, longestBurst: 3 } },
+describe("linksOf", () => {
+  test("marks a link with matching exchanges as agreed, and gives the worse of both ends' values", () => {
+    const back = { ...outgoing, session: 78 };
+    const a = linkedView(1, [halfAbout(2, { outgoing })]);
+    const b = linkedView(2, [
+      halfAbout(1, {
+        incoming,
+        outgoing: back,
+        rtt: { minUs: 9_500, p50Us: 11_000, p95Us: 11_500, p99Us: 12_000 },
+        endMs: NOW_MS - 4_000,
+        jitterUs: 300,
+        duplicates: 2,
+        reordered: 1,
+        longestBurst: 3,
+      }),
+    ]);
+    const link = only([a, b]);
+    expect(link).toMatchObject({
+      a: { name: "node-1" },
+      b: { name: "node-2" },
+      state: "agreed",
+      probedBy: "both",
+      rtt: { p50Us: 11_000, p95Us: 12_000 },
+      jitterUs: 500,
+      lossRatio: 0,
+      aToBLossRatio: 0,
+      bToALossRatio: 0,
+      ageMs: 4_000,
+      fromA: { ageMs: 1_000, loss: { ratio: 0 }, joined: { sent: 64, compared: 64 }, half: { pdv: { p95Us: 3_000 } } },
+      fromB: { ageMs: 4_000, half: { duplicates: 2, reordered: 1, longestBurst: 3 } },
+    });
+    expect(link).not.toHaveProperty("reason");
+    expect(link.fromB).not.toHaveProperty("joined");
   });
-  expect(link).not.toHaveProperty("reason");
-  expect(link.fromB).not.toHaveProperty("joined");
-});
 
-test("disputed by hash: one end shifted a time", () => {
-  const shifted = clean.sender.map((item) => (item.sequence === 33 ? { ...item, answered: item.answered + 1n } : item));
-  const link = only([
-    linkedView(1, [halfAbout(2, { outgoing: recordOf(shifted, 64) })]),
-    linkedView(2, [reflecting(1, incoming)]),
-  ]);
-  expect(link).toMatchObject({ state: "disputed", reason: "hash-mismatch", probedBy: "a", rtt: { p50Us: 10_000 } });
-});
-
-test("disputed by round trips that are too far apart, and the larger one is shown", () => {
-  const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
-  const link = only([
-    linkedView(1, [halfAbout(2, { outgoing })]),
-    linkedView(2, [halfAbout(1, { incoming, rtt: slow })]),
-  ]);
-  expect(link).toMatchObject({ state: "disputed", reason: "rtt-apart", rtt: { p50Us: 30_000, p95Us: 40_000 } });
-});
-
-test("one end's word alone is unconfirmed, whichever end it is, and says whose", () => {
-  expect(only([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [])])).toMatchObject({
-    state: "unconfirmed",
-    probedBy: "a",
-    fromA: {},
-    rtt: {},
+  test("disputes a link if one end shifted a timestamp", () => {
+    const shifted = clean.sender.map((item) =>
+      item.sequence === 33 ? { ...item, answered: item.answered + 1n } : item,
+    );
+    const link = only([
+      linkedView(1, [halfAbout(2, { outgoing: recordOf(shifted, 64) })]),
+      linkedView(2, [reflecting(1, incoming)]),
+    ]);
+    expect(link).toMatchObject({ state: "disputed", reason: "hash-mismatch", probedBy: "a", rtt: { p50Us: 10_000 } });
   });
-  const fromB = only([linkedView(1, []), linkedView(2, [halfAbout(1, { outgoing })])]);
-  expect(fromB).toMatchObject({ state: "unconfirmed", probedBy: "b", fromB: { loss: { ratio: 0 } } });
-  expect(fromB).not.toHaveProperty("fromA");
-});
 
-test("an end that only reflects confirms the other's probes, and has no values of its own", () => {
-  const link = only([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [reflecting(1, incoming)])]);
-  expect(link).toMatchObject({ state: "agreed", probedBy: "a", fromB: { half: { sent: 0 } } });
-  expect(link.fromB).not.toHaveProperty("loss");
-});
+  test("disputes a link whose round-trip times are far apart, and gives the larger one", () => {
+    const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
+    const link = only([
+      linkedView(1, [halfAbout(2, { outgoing })]),
+      linkedView(2, [halfAbout(1, { incoming, rtt: slow })]),
+    ]);
+    expect(link).toMatchObject({ state: "disputed", reason: "rtt-apart", rtt: { p50Us: 30_000, p95Us: 40_000 } });
+  });
 
-test("a half that names another key than the peer's own does not count", () => {
-  const about9 = halfAbout(9, { peer: "node-2", outgoing });
-  const link = only([linkedView(1, [about9]), linkedView(2, [reflecting(1, incoming)])]);
-  expect(link).toMatchObject({ state: "unknown" });
-  expect(link).not.toHaveProperty("fromA");
-  expect(link).not.toHaveProperty("rtt");
-});
+  test("marks a link with only one report as unconfirmed, and says which end probes", () => {
+    expect(only([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [])])).toMatchObject({
+      state: "unconfirmed",
+      probedBy: "a",
+      fromA: {},
+      rtt: {},
+    });
+    const fromB = only([linkedView(1, []), linkedView(2, [halfAbout(1, { outgoing })])]);
+    expect(fromB).toMatchObject({ state: "unconfirmed", probedBy: "b", fromB: { loss: { ratio: 0 } } });
+    expect(fromB).not.toHaveProperty("fromA");
+  });
 
-test.each(["expired", "pin-conflict", "equivocation", "unverified", "no-sidecar"] as const)(
-  "a node that is %s has no link, whatever its view holds",
-  (trust) => {
-    const a = linkedView(1, [halfAbout(2, { outgoing }), halfAbout(3)]);
-    const b = linkedView(2, [halfAbout(1, { incoming })], {}, { trust });
-    expect(
-      linksOf([a, b, bareView("node-7"), linkedView(3, [])], NOW_MS).map((link) => [link.a.name, link.b.name]),
-    ).toEqual([["node-1", "node-3"]]);
-  },
-);
+  test("lets an end that only replies confirm the other end's probes", () => {
+    const link = only([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [reflecting(1, incoming)])]);
+    expect(link).toMatchObject({ state: "agreed", probedBy: "a", fromB: { half: { sent: 0 } } });
+    expect(link.fromB).not.toHaveProperty("loss");
+  });
 
-test.each<Partial<NodeView>>([
-  { alive: false },
-  { alive: true, fault: { what: "sidecar-down" } },
-  { fault: { what: "no-answer" } },
-])("what a node signed last says nothing of its links once it is gone: %j", (gone) => {
-  const b = linkedView(2, [halfAbout(1, { incoming })], {}, gone);
-  expect(only([linkedView(1, []), b])).toMatchObject({ state: "unknown" });
-  expect(only([linkedView(1, [halfAbout(2, { outgoing })]), b])).toMatchObject({ state: "unconfirmed" });
-});
+  test("ignores a report that names another key than the peer's", () => {
+    const about9 = halfAbout(9, { peer: "node-2", outgoing });
+    const link = only([linkedView(1, [about9]), linkedView(2, [reflecting(1, incoming)])]);
+    expect(link).toMatchObject({ state: "unknown" });
+    expect(link).not.toHaveProperty("fromA");
+    expect(link).not.toHaveProperty("rtt");
+  });
 
-test("a state over its validity says nothing any more, nor does a half of long ago in a fresh state", () => {
-  const stale = linkedView(1, [halfAbout(2, { outgoing })]);
-  const later = NOW_MS + 300_001;
-  expect(only([stale, linkedView(2, [], { issuedAtMs: later })], later)).toMatchObject({ state: "unknown" });
-  const kept = linkedView(1, [halfAbout(2, { outgoing, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })]);
-  expect(only([kept, linkedView(2, [])])).toMatchObject({ state: "unknown" });
-  const early = linkedView(1, [halfAbout(2, { outgoing, endMs: NOW_MS + 10_001 })]);
-  expect(only([early, linkedView(2, [])])).toMatchObject({ state: "unknown" });
-});
+  test.each(["expired", "pin-conflict", "equivocation", "unverified", "no-sidecar"] as const)(
+    "gives no link to a node that is %s",
+    (trust) => {
+      const a = linkedView(1, [halfAbout(2, { outgoing }), halfAbout(3)]);
+      const b = linkedView(2, [halfAbout(1, { incoming })], {}, { trust });
+      expect(
+        linksOf([a, b, bareView("node-7"), linkedView(3, [])], NOW_MS).map((link) => [link.a.name, link.b.name]),
+      ).toEqual([["node-1", "node-3"]]);
+    },
+  );
 
-test("of two halves about one peer the newer counts", () => {
-  const old = halfAbout(2, { endMs: NOW_MS - 90_000, startMs: NOW_MS - 120_000, jitterUs: 1 });
-  for (const halves of [
-    [old, halfAbout(2)],
-    [halfAbout(2), old],
-  ])
-    expect(only([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
-});
+  test.each<Partial<NodeView>>([
+    { alive: false },
+    { alive: true, fault: { what: "sidecar-down" } },
+    { fault: { what: "no-answer" } },
+  ])("ignores the last reports of a node that is down: %j", (gone) => {
+    const b = linkedView(2, [halfAbout(1, { incoming })], {}, gone);
+    expect(only([linkedView(1, []), b])).toMatchObject({ state: "unknown" });
+    expect(only([linkedView(1, [halfAbout(2, { outgoing })]), b])).toMatchObject({ state: "unconfirmed" });
+  });
 
-test("what an end measured with a copy of a node's key is not about that node", () => {
-  const misled = linkedView(1, [halfAbout(2, { peer: "node-copy", received: 0 })]);
-  expect(measuredLinks([misled, linkedView(2, [])], NOW_MS)).toEqual([]);
-  // So no end hides a link by giving its peer another name.
-  expect(only([misled, linkedView(2, [halfAbout(1, { received: 32 })])])).toMatchObject({
-    probedBy: "b",
-    lossRatio: 0.5,
+  test("ignores an expired state, and reports that ended too long ago or in the future", () => {
+    const stale = linkedView(1, [halfAbout(2, { outgoing })]);
+    const later = NOW_MS + 300_001;
+    expect(only([stale, linkedView(2, [], { issuedAtMs: later })], later)).toMatchObject({ state: "unknown" });
+    const kept = linkedView(1, [halfAbout(2, { outgoing, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })]);
+    expect(only([kept, linkedView(2, [])])).toMatchObject({ state: "unknown" });
+    const early = linkedView(1, [halfAbout(2, { outgoing, endMs: NOW_MS + 10_001 })]);
+    expect(only([early, linkedView(2, [])])).toMatchObject({ state: "unknown" });
+  });
+
+  test("uses the newer of two reports about one peer", () => {
+    const old = halfAbout(2, { endMs: NOW_MS - 90_000, startMs: NOW_MS - 120_000, jitterUs: 1 });
+    for (const halves of [
+      [old, halfAbout(2)],
+      [halfAbout(2), old],
+    ])
+      expect(only([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
+  });
+
+  test("ignores a report about a clone that has the node's key but another name", () => {
+    const misled = linkedView(1, [halfAbout(2, { peer: "node-copy", received: 0 })]);
+    expect(measuredLinks([misled, linkedView(2, [])], NOW_MS)).toEqual([]);
+    // An end still cannot hide a link by misnaming its peer, because the peer's own report counts.
+    expect(only([misled, linkedView(2, [halfAbout(1, { received: 32 })])])).toMatchObject({
+      probedBy: "b",
+      lossRatio: 0.5,
+    });
+  });
+
+  test("gives the links to the node that signed last if two nodes share a key", () => {
+    const views = (twinAtMs: number) => [
+      linkedView(1, [halfAbout(2, { outgoing, peer: twinAtMs > NOW_MS ? "node-twin" : "node-2" })]),
+      linkedView(2, [reflecting(1, incoming)]),
+      linkedView(2, [reflecting(1, incoming)], { node: "node-twin", issuedAtMs: twinAtMs }),
+    ];
+    const states = (twinAtMs: number) =>
+      linksOf(views(twinAtMs), NOW_MS).map(({ a, b, state }) => `${a.name} ${b.name} ${state}`);
+    expect(states(NOW_MS - 100_000)).toEqual([
+      "node-1 node-2 agreed",
+      "node-1 node-twin unknown",
+      "node-2 node-twin unknown",
+    ]);
+    expect(states(NOW_MS + 1_000)).toEqual([
+      "node-1 node-2 unknown",
+      "node-1 node-twin agreed",
+      "node-2 node-twin unknown",
+    ]);
+    const [one, ...gone] = views(NOW_MS).map((view, i) => (i === 0 ? view : { ...view, alive: false }));
+    expect(linksOf([one as NodeView, ...gone], NOW_MS).map(({ state }) => state)).toEqual([
+      "unconfirmed",
+      "unknown",
+      "unknown",
+    ]);
+    expect(measuredLinks(views(NOW_MS - 100_000), NOW_MS).map(({ b }) => b.name)).toEqual(["node-2"]);
   });
 });
 
-test("of two nodes with one key, the one that signed last has the links", () => {
-  const views = (twinAtMs: number) => [
-    linkedView(1, [halfAbout(2, { outgoing, peer: twinAtMs > NOW_MS ? "node-twin" : "node-2" })]),
-    linkedView(2, [reflecting(1, incoming)]),
-    linkedView(2, [reflecting(1, incoming)], { node: "node-twin", issuedAtMs: twinAtMs }),
-  ];
-  const states = (twinAtMs: number) =>
-    linksOf(views(twinAtMs), NOW_MS).map(({ a, b, state }) => `${a.name} ${b.name} ${state}`);
-  expect(states(NOW_MS - 100_000)).toEqual([
-    "node-1 node-2 agreed",
-    "node-1 node-twin unknown",
-    "node-2 node-twin unknown",
-  ]);
-  expect(states(NOW_MS + 1_000)).toEqual([
-    "node-1 node-2 unknown",
-    "node-1 node-twin agreed",
-    "node-2 node-twin unknown",
-  ]);
-  const [one, ...gone] = views(NOW_MS).map((view, i) => (i === 0 ? view : { ...view, alive: false }));
-  expect(linksOf([one as NodeView, ...gone], NOW_MS).map(({ state }) => state)).toEqual([
-    "unconfirmed",
-    "unknown",
-    "unknown",
-  ]);
-  expect(measuredLinks(views(NOW_MS - 100_000), NOW_MS).map(({ b }) => b.name)).toEqual(["node-2"]);
-});
-
-describe("what nobody probes", () => {
-  test("is estimated from the two signed coordinates, and is as old as the older state", () => {
+describe("linksOf: links that are not probed", () => {
+  test("estimates the round-trip time from both coordinates, with the age of the older state", () => {
     const link = only([
       linkedView(1, [], { coordinate: coordinateAt(1), issuedAtMs: NOW_MS - 20_000 }),
       linkedView(2, [], { coordinate: coordinateAt(8) }),
@@ -189,7 +193,7 @@ describe("what nobody probes", () => {
     expect(link).not.toHaveProperty("probedBy");
   });
 
-  test("is unknown with fewer, and without a state at all", () => {
+  test("marks the link as unknown if a coordinate or a state is missing", () => {
     const { state: _, ...unread } = fullView({ name: "node-2", key: 2 });
     expect(only([linkedView(1, [], { coordinate: coordinateAt(1) }), linkedView(2, [])])).toMatchObject({
       state: "unknown",
@@ -200,24 +204,26 @@ describe("what nobody probes", () => {
   });
 });
 
-test("a link on which nothing comes back is unmeasured with loss 1, and no estimate stands in for it", () => {
-  const a = linkedView(1, [halfAbout(2, { received: 0, longestBurst: 64 })], { coordinate: coordinateAt(1) });
-  const link = only([a, linkedView(2, [], { coordinate: coordinateAt(2) })]);
-  expect(link).toMatchObject({ state: "unconfirmed", lossRatio: 1, estimateUs: 1_000 });
-  for (const absent of ["rtt", "aToBLossRatio", "bToALossRatio", "jitterUs"]) expect(link).not.toHaveProperty(absent);
+describe("linksOf: dead links", () => {
+  test("gives a loss of 1 and does not replace the missing round-trip time with the estimate", () => {
+    const a = linkedView(1, [halfAbout(2, { received: 0, longestBurst: 64 })], { coordinate: coordinateAt(1) });
+    const link = only([a, linkedView(2, [], { coordinate: coordinateAt(2) })]);
+    expect(link).toMatchObject({ state: "unconfirmed", lossRatio: 1, estimateUs: 1_000 });
+    for (const absent of ["rtt", "aToBLossRatio", "bToALossRatio", "jitterUs"]) expect(link).not.toHaveProperty(absent);
+  });
 });
 
-describe("loss by direction", () => {
+describe("linksOf: loss by direction", () => {
   const half = (parts: Parameters<typeof halfAbout>[1]): LinkView =>
     only([linkedView(1, [halfAbout(2, parts)]), linkedView(2, [])]);
 
-  test("is that of the reflector's own sequence where it explains the loss", () => {
+  test("uses the reflector's sequence numbers if they explain the loss", () => {
     const link = half({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 8 } });
     expect(link).toMatchObject({ lossRatio: 0.1, aToBLossRatio: 0.02 });
-    expect(link.bToALossRatio).toBeCloseTo(8 / 98, 9); // of the 98 that were answered
+    expect(link.bToALossRatio).toBeCloseTo(8 / 98, 9); // The reflector replied to 98 probes.
   });
 
-  test("is unknown where most of the loss is undetermined, and zero where nothing was lost", () => {
+  test("is absent if most of the loss is undetermined, and 0 if nothing was lost", () => {
     expect(half({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 0 } })).not.toHaveProperty(
       "aToBLossRatio",
     );
@@ -228,7 +234,7 @@ describe("loss by direction", () => {
     expect(half({ sent: 100, received: 100 })).toMatchObject({ aToBLossRatio: 0, bToALossRatio: 0 });
   });
 
-  test("is unknown where the end that lost much cannot tell, whatever the other end's few probes say", () => {
+  test("is absent if the end with high loss has no direction, even if the other end lost nothing", () => {
     const a = halfAbout(2, { sent: 255, received: 190 });
     const b = halfAbout(1, { sent: 16, received: 16 });
     const link = only([linkedView(1, [a]), linkedView(2, [b])]);
@@ -240,9 +246,9 @@ describe("loss by direction", () => {
     for (const direction of ["aToBLossRatio", "bToALossRatio"]) expect(link).not.toHaveProperty(direction);
   });
 
-  test("is told by the exchanges of both ends where one way is dead and no answer comes back", () => {
-    // a to b is cut: b's probes reach a, whose answers are lost; a's own probes never arrive, and b's last words on
-    // them are old.
+  test("comes from both ends' exchanges if one direction is dead", () => {
+    // The path from a to b is cut. The probes of b reach a, but their replies are lost. The probes of a never arrive,
+    // so b has only old exchanges for them.
     const dead = bothEnds(Array.from<Fate>({ length: 64 }).fill("backward"));
     const before = bothEnds(Array.from<Fate>({ length: 128 }).fill("back"));
     const a = halfAbout(2, {
@@ -265,17 +271,19 @@ describe("loss by direction", () => {
   });
 });
 
-test("pairs come once, in the order of the nodes; a node's own links have it first", () => {
-  const views = [1, 2, 3].map((seed) => linkedView(seed, []));
-  const names = (links: readonly LinkView[]): string[] => links.map(({ a, b }) => `${a.name} ${b.name}`);
-  expect(names(linksOf(views, NOW_MS))).toEqual(["node-1 node-2", "node-1 node-3", "node-2 node-3"]);
-  expect(names(linksOfNode(views[1] as NodeView, views, NOW_MS))).toEqual(["node-2 node-1", "node-2 node-3"]);
-  expect(linksOfNode(bareView("node-9"), views, NOW_MS)).toEqual([]);
-  expect(linksOf([], NOW_MS)).toEqual([]);
+describe("linksOf and linksOfNode", () => {
+  test("return each pair once in the order of the nodes, and a given node as end a", () => {
+    const views = [1, 2, 3].map((seed) => linkedView(seed, []));
+    const names = (links: readonly LinkView[]): string[] => links.map(({ a, b }) => `${a.name} ${b.name}`);
+    expect(names(linksOf(views, NOW_MS))).toEqual(["node-1 node-2", "node-1 node-3", "node-2 node-3"]);
+    expect(names(linksOfNode(views[1] as NodeView, views, NOW_MS))).toEqual(["node-2 node-1", "node-2 node-3"]);
+    expect(linksOfNode(bareView("node-9"), views, NOW_MS)).toEqual([]);
+    expect(linksOf([], NOW_MS)).toEqual([]);
+  });
 });
 
-describe("one end that lies is found out through the whole path", () => {
-  // Probe 20 never arrived, the answers to 21 and 22 were lost; everything else came back.
+describe("linksOf: one end lies", () => {
+  // Probe 20 never arrived, and the replies to 21 and 22 were lost. All other probes got a reply.
   const fates = Array.from({ length: 64 }, (_, i): Fate =>
     i === 20 ? "forward" : i === 21 || i === 22 ? "backward" : "back",
   );
@@ -292,7 +300,7 @@ describe("one end that lies is found out through the whole path", () => {
   const { direction: _, ...claimsNoLoss } = { ...honest.a, received: 64 };
   const spotless = { ...claimsNoLoss, outgoing: recordOf(truth.sender, 64) };
 
-  test("the honest account agrees, with the loss of each way", () => {
+  test("agrees on honest reports and gives the loss in each direction", () => {
     expect(told(truth.sender, truth.reflector)).toMatchObject({
       state: "agreed",
       lossRatio: 3 / 64,
@@ -302,14 +310,14 @@ describe("one end that lies is found out through the whole path", () => {
     });
   });
 
-  test("inventing an answer to a probe that never arrived", () => {
+  test("disputes an invented reply to a probe that never arrived", () => {
     expect(told([...truth.sender, exchange(20)], truth.reflector, { received: 62 })).toMatchObject({
       state: "disputed",
       reason: "unanswered-claim",
     });
   });
 
-  test("inventing answers that were lost on their way back: their T3 cannot be known", () => {
+  test("disputes invented copies of lost replies, because their T3 is wrong", () => {
     const invented = [21, 22].map((sequence) => ({ ...exchange(sequence), answered: exchange(sequence).sent + 1n }));
     expect(told([...truth.sender, ...invented], truth.reflector, { received: 63 })).toMatchObject({
       state: "disputed",
@@ -317,7 +325,7 @@ describe("one end that lies is found out through the whole path", () => {
     });
   });
 
-  test("the sender dropping slow answers: they count as its own link's loss", () => {
+  test("counts slow replies that the sender hides as loss", () => {
     const slow = new Set([3, 17, 50]);
     const link = told(
       truth.sender.filter(({ sequence }) => !slow.has(sequence)),
@@ -326,7 +334,7 @@ describe("one end that lies is found out through the whole path", () => {
     expect(link).toMatchObject({ lossRatio: 6 / 64, bToALossRatio: 5 / 63, fromA: { joined: { backwardLost: 5 } } });
   });
 
-  test("the sender leaving lost probes out of its counts: its own exchanges show them", () => {
+  test("finds loss that the sender omits from its counts in its exchanges", () => {
     const link = only([
       linkedView(1, [spotless]),
       linkedView(2, [{ ...honest.b, incoming: recordOf(truth.reflector, 64) }]),
@@ -334,7 +342,7 @@ describe("one end that lies is found out through the whole path", () => {
     expect(link).toMatchObject({ lossRatio: 3 / 64, aToBLossRatio: 1 / 64, fromA: { half: { received: 64 } } });
   });
 
-  test("the reflector dropping answers that it gave", () => {
+  test("disputes a reply that the reflector denies", () => {
     expect(
       told(
         truth.sender,
@@ -343,14 +351,14 @@ describe("one end that lies is found out through the whole path", () => {
     ).toMatchObject({ state: "disputed", reason: "unanswered-claim" });
   });
 
-  test.each(["sender", "reflector"] as const)("the %s shifting its times", (liar) => {
+  test.each(["sender", "reflector"] as const)("disputes timestamps that the %s shifted", (liar) => {
     const shifted = truth[liar].map((item) => ({ ...item, answered: item.answered - 300n }));
     expect(
       told(liar === "sender" ? shifted : truth.sender, liar === "reflector" ? shifted : truth.reflector),
     ).toMatchObject({ state: "disputed", reason: "hash-mismatch" });
   });
 
-  test("withholding exchanges earns no agreement", () => {
+  test("leaves the link unconfirmed if an end withholds its exchanges", () => {
     expect(only([linkedView(1, [spotless]), linkedView(2, [honest.b])])).toMatchObject({
       state: "unconfirmed",
       lossRatio: 0,

@@ -1,4 +1,4 @@
-/** The present values of a link: what an end signs, and what a reader makes of both ends. */
+/** Tests a link's current values: what one end signs, and how a reader combines both ends. */
 import type { CountedProbe } from "../../../../src/beacon/diagnosis/detectors.js";
 import { FaultLog } from "../../../../src/beacon/diagnosis/fault-log.js";
 import { listedLinks } from "../../../../src/beacon/diagnosis/unanswered.js";
@@ -14,10 +14,10 @@ import { sentenceOf } from "../../../../src/cli/views/nodes/verdict.js";
 import { halfAbout, linkedView } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 
-/** A round trip in microseconds, or the way on which the probe is lost. */
+/** The value is a round-trip time in microseconds, or the direction in which the probe is lost. */
 type Fate = number | "out" | "back";
 
-/** One probe a second, judged by the product's detectors. Returns what the end would sign after each probe. */
+/** Runs one probe a second through the real detectors, and returns what the end would sign after each probe. */
 function signedOver(seconds: number, fateAt: (second: number) => Fate) {
   const [log, probes] = [new FaultLog(), [] as CountedProbe[]];
   let replies = 0;
@@ -38,20 +38,23 @@ function signedOver(seconds: number, fateAt: (second: number) => Fate) {
 }
 const usual = (second: number): number => 500 + (second % 2) * 20;
 
-describe("presentOf", () => {
-  test.each([15_000, 40_000, 300_000])("has a delay of %i µs exactly while the fault lasts, and no jitter", (us) => {
-    const signed = signedOver(500, (second) => usual(second) + (second >= 300 && second < 400 ? us : 0));
-    const [begin, end] = [signed.findIndex(({ lasting }) => lasting), signed.findLastIndex(({ lasting }) => lasting)];
-    expect([begin > 300, end > 400, end < 430]).toEqual([true, true, true]);
-    for (const { present } of signed.slice(begin, end + 1)) expect(present.rtt?.p50Us).toBeGreaterThan(us);
-    for (const { present } of signed.slice(end + 1)) expect(present.rtt?.p95Us).toBeLessThan(1_000);
-    for (const at of [begin, end + 1]) expect(signed[at]?.present.jitterUs).toBeLessThan(30);
-  });
+describe("currentValuesOf", () => {
+  test.each([15_000, 40_000, 300_000])(
+    "shows a delay of %i µs exactly while the fault is active, without counting it as jitter",
+    (us) => {
+      const signed = signedOver(500, (second) => usual(second) + (second >= 300 && second < 400 ? us : 0));
+      const [begin, end] = [signed.findIndex(({ lasting }) => lasting), signed.findLastIndex(({ lasting }) => lasting)];
+      expect([begin > 300, end > 400, end < 430]).toEqual([true, true, true]);
+      for (const { present } of signed.slice(begin, end + 1)) expect(present.rtt?.p50Us).toBeGreaterThan(us);
+      for (const { present } of signed.slice(end + 1)) expect(present.rtt?.p95Us).toBeLessThan(1_000);
+      for (const at of [begin, end + 1]) expect(signed[at]?.present.jitterUs).toBeLessThan(30);
+    },
+  );
 
   test.each([
     [10, "out", { backwardLost: 0 }],
     [4, "back", { forwardLost: 0 }],
-  ] as const)("has the loss of one probe in %i (%s) exactly while the fault lasts", (every, way, direction) => {
+  ] as const)("shows the loss of one probe in %i (%s) exactly while the fault is active", (every, way, direction) => {
     const signed = signedOver(600, (s) => (s >= 300 && s < 450 && s % every === 0 ? way : usual(s)));
     const lasting = signed.filter((one) => one.lasting === "loss");
     expect(lasting.length).toBeGreaterThan(100);
@@ -62,7 +65,7 @@ describe("presentOf", () => {
     expect(new Set(after.map(({ present }) => present.lossRatio))).toEqual(new Set([0]));
   });
 
-  test("follows a lasting fault that gets worse, and one that gets better", () => {
+  test("follows an active fault that gets worse or better", () => {
     const worse = signedOver(330, (s) => (s % (s < 300 ? 20 : 2) === 0 ? "out" : usual(s)));
     expect(worse.at(-1)?.present.lossRatio).toBeCloseTo(0.5, 1);
     const better = signedOver(230, (s) => usual(s) + (s < 100 ? 0 : s < 200 ? 200_000 : 30_000));
@@ -70,12 +73,12 @@ describe("presentOf", () => {
     expect(better.at(-1)?.present.rtt?.p50Us).toBeCloseTo(30_500, -3);
   });
 
-  test("a silence is all loss and no round trip, and a short interruption is no loss", () => {
+  test("gives total loss for an outage, and no loss for a short interruption", () => {
     expect(signedOver(120, (s) => (s < 100 ? usual(s) : "out")).at(-1)?.present).toEqual({ lossRatio: 1 });
     expect(signedOver(120, (s) => (s >= 100 && s < 106 ? "out" : usual(s))).at(-1)?.present.lossRatio).toBe(0);
   });
 
-  test("a small loss comes from the scans, which have more probes", () => {
+  test("takes a small loss from the scans, which have more probes", () => {
     const probes = Array.from({ length: 100 }, (_, sequence): CountedProbe => {
       const head = { sequence, sentAtMs: NOW_MS + sequence * 1_000 };
       if (sequence === 90) return { outcome: "lost", ...head };
@@ -93,21 +96,23 @@ const SINCE_MS = NOW_MS - 30_000;
 const SLOW: LinkFault = { what: "slow", sinceMs: SINCE_MS, rttUs: 90_000, usualUs: 10_000 };
 const now = (p50Us: number, lossRatio = 0): LinkPresent => ({ lossRatio, rtt: { p50Us, p95Us: p50Us }, jitterUs: 50 });
 
-test("hasPresentMoved asks for a write only if a lasting fault has doubled or halved", () => {
-  const moved = (faults: LinkFault[], present: LinkPresent): boolean =>
-    hasPresentMoved([halfAbout(2, { faults, present: now(40_000, 0.1) })], [halfAbout(2, { faults, present })]);
-  const loss: LinkFault = { what: "loss", sinceMs: SINCE_MS };
-  expect([moved([SLOW], now(90_000)), moved([SLOW], now(15_000)), moved([loss], now(1, 0.3))]).not.toContain(false);
-  expect([moved([SLOW], now(60_000)), moved([loss], now(1, 0.15)), moved([], now(1, 0.9))]).not.toContain(true);
+describe("hasFaultValueMoved", () => {
+  test("returns true only if the value of an active fault has doubled or halved", () => {
+    const moved = (faults: LinkFault[], present: LinkPresent): boolean =>
+      hasPresentMoved([halfAbout(2, { faults, present: now(40_000, 0.1) })], [halfAbout(2, { faults, present })]);
+    const loss: LinkFault = { what: "loss", sinceMs: SINCE_MS };
+    expect([moved([SLOW], now(90_000)), moved([SLOW], now(15_000)), moved([loss], now(1, 0.3))]).not.toContain(false);
+    expect([moved([SLOW], now(60_000)), moved([loss], now(1, 0.15)), moved([], now(1, 0.9))]).not.toContain(true);
+  });
 });
 
-describe("a reader", () => {
+describe("linksOf: current values", () => {
   const pair = (a: Partial<SignedLinkHalf>, b: Partial<SignedLinkHalf>): NodeView[] => [
     linkedView(1, [halfAbout(2, { faults: [], ...a })]),
     linkedView(2, [halfAbout(1, { faults: [], ...b })]),
   ];
 
-  test("has one figure for the link, its hosts and the sentence, and five minutes in JSON", () => {
+  test("gives the link, its nodes and the status line the same figure, and keeps the five-minute value in JSON", () => {
     const nodes = pair({ faults: [SLOW], present: now(40_000) }, { present: now(41_000) });
     expect(withNetworks(nodes, NOW_MS)[0]?.network).toEqual({ latencyUs: 41_000, jitterUs: 50, lossRatio: 0 });
     expect(sentenceOf(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS).proof).toContain("41 ms (usually 10");
@@ -116,32 +121,35 @@ describe("a reader", () => {
     ]);
   });
 
-  test("divides the present loss between the directions", () => {
+  test("splits the current loss between the directions", () => {
     const lossy = { ...now(10_000, 0.2), direction: { forwardLost: 0, backwardLost: 3 } };
     expect(linksOf(pair({ present: lossy }, { present: now(10_000) }), NOW_MS)).toMatchObject([
       { lossRatio: 0.2, aToBLossRatio: 0, bToALossRatio: expect.closeTo(0.2), fiveMinutes: { lossRatio: 0 } },
     ]);
   });
 
-  test("takes the lasting fault of an end of release 0.2, and after its end the newer peer's values", () => {
+  test("uses the active fault of an end with release 0.2, and the other end's values once it has ended", () => {
     expect(linksOf(pair({ faults: [SLOW] }, {}), NOW_MS)[0]?.rtt?.p50Us).toBe(90_000);
     const over: LinkFault = { what: "loss", sinceMs: SINCE_MS, untilMs: NOW_MS - 5_000, lossRatio: 0.5 };
     expect(linksOf(pair({ received: 48, faults: [over] }, { present: now(900) }), NOW_MS)[0]?.lossRatio).toBe(0);
   });
 
-  test.each([undefined, NOW_MS + 60_000])("says no answer of a dead host's links (known until %s)", (knownUntilMs) => {
-    const dead = { alive: false, fault: { what: "node-down" as const }, ...(knownUntilMs && { knownUntilMs }) };
-    const nodes = [
-      // The first peer has not published since the death, and the second one has dropped the link.
-      linkedView(1, [halfAbout(2, { faults: [] }), halfAbout(3, { faults: [] })]),
-      linkedView(2, [halfAbout(1, { faults: [] })]),
-      linkedView(3, [halfAbout(1), halfAbout(2)], {}, dead),
-    ];
-    const verdict = verdictOf({ nodes, silent: [], nowMs: NOW_MS });
-    const lines = linkList(listedLinks(nodes, verdict, NOW_MS), { columns: 200, color: false, verdict }).split("\n");
-    const ofDead = lines.filter((line) => line.includes("node-3"));
-    expect(ofDead).toEqual([expect.stringContaining("no answer"), expect.stringContaining("no answer")]);
-    const { proof, advice } = sentenceOf(verdict, NOW_MS);
-    expect(knownUntilMs === undefined ? advice : proof).toMatch(/^(Start node-3\.|2 hosts reach each other)/);
-  });
+  test.each([undefined, NOW_MS + 60_000])(
+    "lists the links of a dead node as without answer (acknowledged until %s)",
+    (knownUntilMs) => {
+      const dead = { alive: false, fault: { what: "node-down" as const }, ...(knownUntilMs && { knownUntilMs }) };
+      const nodes = [
+        // The first peer has not published since the node died, and the second peer has dropped the link.
+        linkedView(1, [halfAbout(2, { faults: [] }), halfAbout(3, { faults: [] })]),
+        linkedView(2, [halfAbout(1, { faults: [] })]),
+        linkedView(3, [halfAbout(1), halfAbout(2)], {}, dead),
+      ];
+      const verdict = verdictOf({ nodes, silent: [], nowMs: NOW_MS });
+      const lines = linkList(listedLinks(nodes, verdict, NOW_MS), { columns: 200, color: false, verdict }).split("\n");
+      const ofDead = lines.filter((line) => line.includes("node-3"));
+      expect(ofDead).toEqual([expect.stringContaining("no answer"), expect.stringContaining("no answer")]);
+      const { proof, advice } = sentenceOf(verdict, NOW_MS);
+      expect(knownUntilMs === undefined ? advice : proof).toMatch(/^(Start node-3\.|2 hosts reach each other)/);
+    },
+  );
 });

@@ -36,7 +36,7 @@ import { mesh, observation, type Observed, signedState, unsignedState } from "..
 
 const MAX_NODES = 10;
 
-/** One colluder's word about one node; null: it withholds. */
+/** This is what a colluder reports about one node. Null means that it withholds its report. */
 const lie: fc.Arbitrary<Observed | null> = fc.option(
   fc.record({
     sent: fc.constantFrom(0, 9, 10, 64, 1_000),
@@ -44,7 +44,7 @@ const lie: fc.Arbitrary<Observed | null> = fc.option(
     exchanges: fc.constantFrom("none" as const, "seen" as const, "forged" as const),
   }),
 );
-/** All slander the honest and praise their own: what a coalition would do first. */
+/** Returns the obvious attack: the first k nodes praise each other and report total loss for everybody else. */
 const party =
   (k: number) =>
   (from: number, to: number): Observed =>
@@ -54,130 +54,136 @@ const attack = fc.integer({ min: 4, max: MAX_NODES }).chain((n) =>
   fc.record({
     n: fc.constant(n),
     k: fc.integer({ min: 1, max: Math.floor(n / 3) }),
-    /** Probes of 64 that an honest node saw answered by each other node. */
+    /** Each number says how many of 64 probes from an honest node to another node got a reply. */
     truth: fc.array(fc.nat(64), { minLength: n * n, maxLength: n * n }),
     lies: fc.option(fc.array(lie, { minLength: n * n, maxLength: n * n })),
     omitted: fc.subarray([1, 2, 3]),
   }),
 );
 
-/** In ppm, from the whole vote of an honest observer: three parts success, one part that it answered. */
+/** Returns an honest observer's vote in ppm: three parts for the share of replies, and one part for full uptime. */
 const votePpm = (received: number): number => Math.floor((3 * Math.floor((received * 1_000_000) / 64) + 1_000_000) / 4);
 
-test("up to a third of the nodes, lying in everything that they sign, leave every honest score within the honest votes", () => {
-  let known = 0;
-  fc.assert(
-    fc.property(attack, ({ n, k, truth, lies, omitted }) => {
-      const cell = (from: number, to: number): number => (from - 1) * n + to - 1;
-      const seen = (from: number, to: number): Observed | null =>
-        from > k
-          ? { received: truth[cell(from, to)] ?? 0 }
-          : lies === null
-            ? party(k)(from, to)
-            : (lies[cell(from, to)] ?? null);
-      const states = mesh(n, seen).filter((_, i) => i >= k || !omitted.includes(i + 1)); // a colluder may also be silent
-      const reputations = reputationsOf(states);
-      for (let subject = 1; subject <= n; subject += 1) {
-        const scored = reputations.nodes.find(({ key }) => key === keyOf(subject));
-        if (scored?.scorePpm === undefined) continue;
-        known += 1;
-        const honest = Array.from({ length: n }, (_, i) => i + 1).filter((o) => o > k && o !== subject);
-        const votes = honest.map((o) => votePpm(truth[cell(o, subject)] ?? 0)).sort((a, b) => a - b);
-        expect(scored.scorePpm).toBeLessThanOrEqual(votes.at(-1) ?? 0);
-        if (subject > k) expect(scored.scorePpm).toBeGreaterThanOrEqual(votes[0] ?? 0);
-      }
-    }),
-    { numRuns: 120 },
-  );
-  expect(known).toBeGreaterThan(120); // unknown everywhere would hold the bound too
-});
+describe("reputationsOf: collusion", () => {
+  test("keeps every honest score within the honest votes if up to a third of the nodes lie", () => {
+    let known = 0;
+    fc.assert(
+      fc.property(attack, ({ n, k, truth, lies, omitted }) => {
+        const cell = (from: number, to: number): number => (from - 1) * n + to - 1;
+        const seen = (from: number, to: number): Observed | null =>
+          from > k
+            ? { received: truth[cell(from, to)] ?? 0 }
+            : lies === null
+              ? party(k)(from, to)
+              : (lies[cell(from, to)] ?? null);
+        // A colluder can also publish no state at all.
+        const states = mesh(n, seen).filter((_, i) => i >= k || !omitted.includes(i + 1));
+        const reputations = reputationsOf(states);
+        for (let subject = 1; subject <= n; subject += 1) {
+          const scored = reputations.nodes.find(({ key }) => key === keyOf(subject));
+          if (scored?.scorePpm === undefined) continue;
+          known += 1;
+          const honest = Array.from({ length: n }, (_, i) => i + 1).filter((o) => o > k && o !== subject);
+          const votes = honest.map((o) => votePpm(truth[cell(o, subject)] ?? 0)).sort((a, b) => a - b);
+          expect(scored.scorePpm).toBeLessThanOrEqual(votes.at(-1) ?? 0);
+          if (subject > k) expect(scored.scorePpm).toBeGreaterThanOrEqual(votes[0] ?? 0);
+        }
+      }),
+      { numRuns: 120 },
+    );
+    expect(known).toBeGreaterThan(120); // This guards against a test that passes only because every score is unknown.
+  });
 
-test("where all vote, the score stays between the two quartiles of the honest votes", () => {
-  fc.assert(
-    fc.property(
-      fc.integer({ min: 1, max: 3 }).chain((k) =>
-        fc.record({
-          k: fc.constant(k),
-          truth: fc.array(fc.integer({ min: 33, max: 64 }), { minLength: 100, maxLength: 100 }),
-          low: fc.boolean(),
-        }),
+  test("keeps the score between the quartiles of the honest votes if all nodes vote", () => {
+    fc.assert(
+      fc.property(
+        fc.integer({ min: 1, max: 3 }).chain((k) =>
+          fc.record({
+            k: fc.constant(k),
+            truth: fc.array(fc.integer({ min: 33, max: 64 }), { minLength: 100, maxLength: 100 }),
+            low: fc.boolean(),
+          }),
+        ),
+        ({ k, truth, low }) => {
+          const n = 3 * k + 1;
+          const cell = (from: number, to: number): number => from * n + to;
+          const states = mesh(n, (from, to) =>
+            from > k ? { received: truth[cell(from, to) % 100] ?? 64 } : { received: low ? 0 : 64 },
+          );
+          const subject = n;
+          const honest = Array.from({ length: n }, (_, i) => i + 1).filter((o) => o > k && o !== subject);
+          const votes = honest.map((o) => votePpm(truth[cell(o, subject) % 100] ?? 64)).sort((a, b) => a - b);
+          const rank = Math.ceil((n - 1) / 2);
+          const score = reputationsOf(states).nodes.find(({ key }) => key === keyOf(subject))?.scorePpm;
+          expect(score).toBeGreaterThanOrEqual(votes[rank - k - 1] ?? NaN);
+          expect(score).toBeLessThanOrEqual(votes[rank - 1] ?? NaN);
+        },
       ),
-      ({ k, truth, low }) => {
-        const n = 3 * k + 1;
-        const cell = (from: number, to: number): number => from * n + to;
-        const states = mesh(n, (from, to) =>
-          from > k ? { received: truth[cell(from, to) % 100] ?? 64 } : { received: low ? 0 : 64 },
-        );
-        const subject = n;
-        const honest = Array.from({ length: n }, (_, i) => i + 1).filter((o) => o > k && o !== subject);
-        const votes = honest.map((o) => votePpm(truth[cell(o, subject) % 100] ?? 64)).sort((a, b) => a - b);
-        const rank = Math.ceil((n - 1) / 2);
-        const score = reputationsOf(states).nodes.find(({ key }) => key === keyOf(subject))?.scorePpm;
-        expect(score).toBeGreaterThanOrEqual(votes[rank - k - 1] ?? NaN);
-        expect(score).toBeLessThanOrEqual(votes[rank - 1] ?? NaN);
-      },
-    ),
-    { numRuns: 60 },
-  );
-});
+      { numRuns: 60 },
+    );
+  });
 
-test.each([1, 2, 3])("%d of three times as many, and not one less, is what it takes: the bound is tight", (k) => {
-  const n = 3 * k;
-  const slander = (c: number) =>
-    reputationsOf(
-      mesh(n, (from, to) => (from <= c && to === n ? { received: 0, exchanges: "forged" } : {})),
-    ).nodes.find(({ key }) => key === keyOf(n))?.scorePpm;
-  if (n > 3) expect(slander(k)).toBe(1_000_000);
-  expect(slander(Math.ceil((n - 1) / 2))).not.toBe(1_000_000);
-});
+  test.each([1, 2, 3])("resists %d colluders among three times as many nodes, but not half of the observers", (k) => {
+    const n = 3 * k;
+    const slander = (c: number) =>
+      reputationsOf(
+        mesh(n, (from, to) => (from <= c && to === n ? { received: 0, exchanges: "forged" } : {})),
+      ).nodes.find(({ key }) => key === keyOf(n))?.scorePpm;
+    if (n > 3) expect(slander(k)).toBe(1_000_000);
+    expect(slander(Math.ceil((n - 1) / 2))).not.toBe(1_000_000);
+  });
 
-test("where the honest agree, colluders change nothing, neither for a victim nor for one of their own", () => {
-  const bad = 1; // a colluder that answers nobody, praised by the other colluder
-  const states = mesh(7, (from, to) =>
-    from <= 2 && to <= 2
-      ? {}
-      : from <= 2
-        ? { received: 0, exchanges: "forged" }
-        : to === bad
-          ? { received: 0, exchanges: "none" }
-          : {},
-  );
-  const reputations = reputationsOf(states);
-  expect(
-    reputations.nodes.filter(({ key }) => key !== keyOf(1) && key !== keyOf(2)).map(({ scorePpm }) => scorePpm),
-  ).toEqual(Array(5).fill(1_000_000));
-  expect(reputations.nodes.find(({ key }) => key === keyOf(bad))).not.toHaveProperty("scorePpm");
-});
+  test("lets colluders change no score if the honest nodes agree", () => {
+    const bad = 1; // This colluder replies to nobody, and the other colluder praises it.
+    const states = mesh(7, (from, to) =>
+      from <= 2 && to <= 2
+        ? {}
+        : from <= 2
+          ? { received: 0, exchanges: "forged" }
+          : to === bad
+            ? { received: 0, exchanges: "none" }
+            : {},
+    );
+    const reputations = reputationsOf(states);
+    expect(
+      reputations.nodes.filter(({ key }) => key !== keyOf(1) && key !== keyOf(2)).map(({ scorePpm }) => scorePpm),
+    ).toEqual(Array(5).fill(1_000_000));
+    expect(reputations.nodes.find(({ key }) => key === keyOf(bad))).not.toHaveProperty("scorePpm");
+  });
 
-test("a crowd that observes one victim only does not outvote the few who do: the score becomes unknown", () => {
-  // 5 honest nodes probe the victim of 18; 6 colluders, a third, all claim that it never answers.
-  const states = mesh(18, (from, to) =>
-    from <= 6 ? (to === 18 ? { received: 0 } : null) : (to - from + 18) % 18 <= 5 ? {} : null,
-  );
-  expect(reputationsOf(states).nodes.find(({ key }) => key === keyOf(18))).not.toHaveProperty("scorePpm");
-});
+  test("gives no score if colluders who observe only the victim outnumber its few honest observers", () => {
+    // Of 18 nodes, 5 honest ones probe the victim, and 6 colluders claim that it never replies.
+    const states = mesh(18, (from, to) =>
+      from <= 6 ? (to === 18 ? { received: 0 } : null) : (to - from + 18) % 18 <= 5 ? {} : null,
+    );
+    expect(reputationsOf(states).nodes.find(({ key }) => key === keyOf(18))).not.toHaveProperty("scorePpm");
+  });
 
-test("a state of a colluder that names the victim under a second half of its own gives it no second vote", () => {
-  const states = mesh(4);
-  const twice = signedState(1, [...(states[0]?.record.links ?? []), observation(4, { received: 0 })]);
-  expect(reputationsOf([twice, ...states.slice(1)]).nodes.find(({ key }) => key === keyOf(4))).toMatchObject({
-    scorePpm: 1_000_000,
-    observers: 3,
+  test("counts one vote if a colluder signs two reports about the victim", () => {
+    const states = mesh(4);
+    const twice = signedState(1, [...(states[0]?.record.links ?? []), observation(4, { received: 0 })]);
+    expect(reputationsOf([twice, ...states.slice(1)]).nodes.find(({ key }) => key === keyOf(4))).toMatchObject({
+      scorePpm: 1_000_000,
+      observers: 3,
+    });
   });
 });
 
-describe("in clusters of any size", () => {
+describe("reputationsOf: sampled observers", () => {
   interface Member {
     name: string;
     draw: string;
   }
-  /** As an honest node draws it: nobody can know it before. */
+  /** Returns a seed like that of an honest node, which nobody can predict. */
   const numberOf = (name: string, day = "today"): string =>
     createHash("sha256").update(`secret of ${name}, ${day}`).digest("hex").slice(0, 16);
   const member = (name: string): Member => ({ name, draw: numberOf(name) });
   const honest = (count: number): Member[] => Array.from({ length: count }, (_, i) => member(`node-${String(i)}`));
 
-  /** What each signs of whom it is drawn for. `subjects`: all, unless a test looks at a few of thousands. */
+  /**
+   * Builds the states in which each node observes the nodes that it is sampled for. `subjects` limits this in large
+   * clusters.
+   */
   function clusterOf(
     members: readonly Member[],
     seen: (observer: string, subject: string) => number | null,
@@ -204,12 +210,12 @@ describe("in clusters of any size", () => {
     [101, true],
     [102, true],
     [500, true],
-  ])("of %i nodes all have a score: %s", (count, known) => {
+  ])("with %i nodes, gives every node a score: %s", (count, known) => {
     const scores = scoresOf(clusterOf(honest(count), () => 900_000));
     expect([...scores.values()]).toEqual(Array(count).fill(known ? 900_000 : undefined));
   });
 
-  test("so have those of 5,000, by some 100 observers each; in any order of the records the bytes are the same", () => {
+  test("scores nodes by about 100 observers in a cluster of 5,000, whatever the order of the records", () => {
     const members = honest(5_000);
     const subjects = members.slice(0, 30);
     const states = clusterOf(members, () => 900_000, subjects);
@@ -220,7 +226,7 @@ describe("in clusters of any size", () => {
     expect(reputationHash(reputationsOf([...states].reverse()))).toBe(reputationHash(reputations));
   });
 
-  /** Of many names those that observe the subject by a number that is known. */
+  /** Searches for node names that are sampled as observers under the subject's known seed. */
   const preparedNames = (subject: Member, count: number, nodes: number): string[] => {
     const names: string[] = [];
     for (let i = 0; names.length < count; i += 1)
@@ -229,7 +235,7 @@ describe("in clusters of any size", () => {
   };
   const isLiar = (name: string): boolean => name.startsWith("liar");
 
-  test("if a quarter of the nodes choose names that observe one victim, they move its score only until its next number", () => {
+  test("lets a quarter of the nodes with chosen names lower a victim's score only until its next seed", () => {
     const [nodes, liars] = [400, 100];
     const before = { name: "node-0", draw: numberOf("node-0", "yesterday") };
     const members = [...honest(nodes - liars), ...preparedNames(before, liars, nodes).map(member)];
@@ -239,11 +245,12 @@ describe("in clusters of any size", () => {
       slander,
       [before],
     );
-    expect(scoresOf(then).get("node-0")).toBe(0); // the attack is real: all of them observe it
+    // The attack works under the old seed, for which all liars are observers.
+    expect(scoresOf(then).get("node-0")).toBe(0);
     expect([...scoresOf(clusterOf(members, slander)).values()]).toEqual(Array(nodes).fill(1_000_000));
   });
 
-  test("a group of 35 that chose its names and its number to praise one of its own does not outvote the others", () => {
+  test("resists 35 colluders who chose their names and a seed to praise one of their own", () => {
     const [nodes, liars] = [400, 35];
     const members = honest(nodes - liars);
     const criticsBy = (draw: string): number => members.filter(({ name }) => isDrawn(name, "liar", draw, nodes)).length;
@@ -260,7 +267,7 @@ describe("in clusters of any size", () => {
     ).toBe(600_000);
   });
 
-  test("votes of who is not drawn do not count, and neither does work that he placed", () => {
+  test("ignores the votes and work outcomes of nodes that were not sampled", () => {
     const members = honest(300);
     const victim = members[0] ?? member("");
     const states = clusterOf(members, () => 1_000_000).map(({ record }) =>
@@ -275,7 +282,7 @@ describe("in clusters of any size", () => {
     expect(scoresOf(states).get(victim.name)).toBe(1_000_000);
   });
 
-  /** That c of n are drawn, each with probability q; by logarithms, since the numbers are large. */
+  /** The binomial probabilities are computed with logarithms, because the factorials would overflow. */
   const logFactorial = [0];
   for (let i = 1; i <= 5_000; i += 1) logFactorial.push((logFactorial[i - 1] ?? 0) + Math.log(i));
   const binomial = (n: number, q: number, c: number): number =>
@@ -288,7 +295,7 @@ describe("in clusters of any size", () => {
             c * Math.log(q) +
             (n - c) * Math.log1p(-q),
         );
-  /** That at least half of an honest node's observers are colluders. */
+  /** Returns the probability that at least half of an honest node's observers are colluders. */
   function probability(nodes: number, colluders: number): number {
     const q = Math.min(1, OBSERVERS / (nodes - 1));
     const others = nodes - 1 - colluders;
@@ -306,7 +313,7 @@ describe("in clusters of any size", () => {
     [500, [0, 0, 1e-12, 9e-5]],
     [5_000, [0, 0, 1e-10, 4e-4]],
   ])(
-    "of %i nodes one, a tenth, a fifth and a third: that they move an honest score is so probable",
+    "with %i nodes, has the documented odds that one node, a tenth, a fifth or a third move an honest score",
     (nodes, expected) => {
       const found = [1, ...[10, 5, 3].map((share) => Math.floor(nodes / share))].map((colluders) =>
         probability(nodes, colluders),
@@ -316,14 +323,14 @@ describe("in clusters of any size", () => {
   );
 
   test.each([102, 500, 5_000])(
-    "of %i nodes, 38 that observe each other would have to try a million million numbers",
+    "with %i nodes, makes 38 colluders try 10^12 seeds to outnumber a member's honest observers",
     (nodes) => {
       const critics = Array.from({ length: 38 }, (_, h) => binomial(nodes - 38, OBSERVERS / (nodes - 1), h));
       expect(critics.reduce((a, b) => a + b)).toBeLessThan(1e-12);
     },
   );
 
-  test("and draws keep to the formula", () => {
+  test("samples observers as the binomial formula predicts", () => {
     const [nodes, colluders, draws] = [200, 85, 400];
     const names = honest(nodes)
       .slice(1)

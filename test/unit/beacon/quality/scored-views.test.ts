@@ -1,4 +1,3 @@
-/** The scores in the views of a reader. */
 import { judged } from "../../../../src/beacon/quality/judged.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
@@ -12,26 +11,28 @@ const views = (n: number, received = 64): NodeView[] =>
 
 const scoredOf = (all: readonly NodeView[]): NodeView[] => judged(all, 0);
 
-test("views get the score that was computed here, and lose any other; who is not believed has none", () => {
-  const [first, second, ...rest] = views(6) as [NodeView, NodeView, ...NodeView[]];
-  const scored = scoredOf([
-    { ...first, trust: "pin-conflict" },
-    second,
-    ...rest,
-    bareView("node-9", { reputation: { score: 1, observers: 9 } }),
-  ]);
-  expect(scored.map(({ reputation }) => reputation?.score)).toEqual([undefined, 1, 1, 1, 1, 1, undefined]);
-  expect(scoredOf(views(3)).map(({ reputation }) => reputation)).toEqual([undefined, undefined, undefined]);
-});
+describe("withPeerMeasurements", () => {
+  test("replaces earlier scores with computed ones, and gives untrusted nodes none", () => {
+    const [first, second, ...rest] = views(6) as [NodeView, NodeView, ...NodeView[]];
+    const scored = scoredOf([
+      { ...first, trust: "pin-conflict" },
+      second,
+      ...rest,
+      bareView("node-9", { reputation: { score: 1, observers: 9 } }),
+    ]);
+    expect(scored.map(({ reputation }) => reputation?.score)).toEqual([undefined, 1, 1, 1, 1, 1, undefined]);
+    expect(scoredOf(views(3)).map(({ reputation }) => reputation)).toEqual([undefined, undefined, undefined]);
+  });
 
-test("a rotated key keeps what was observed under the old one, as soon as its rotation is known", () => {
-  const [first, ...rest] = views(4) as [NodeView, ...NodeView[]];
-  const state = signedState(9, first.state?.record.links ?? [], { node: "node-1", epoch: 13 });
-  const rotated = (more: Partial<NodeView>): NodeView[] => [
-    fullView({ name: "node-1", key: 9, view: { state, ...more } }),
-    ...rest,
-  ];
-  const scoreOfFirst = (of: readonly NodeView[]): NodeView["reputation"] => scoredOf(of)[0]?.reputation;
-  expect(scoreOfFirst(rotated({}))).toBeUndefined();
-  expect(scoreOfFirst(rotated({ rotations: [rotation(1, 9, 13, "node-1")] }))).toEqual({ score: 1, observers: 3 });
+  test("keeps a node's score under its new key once the rotation is known", () => {
+    const [first, ...rest] = views(4) as [NodeView, ...NodeView[]];
+    const state = signedState(9, first.state?.record.links ?? [], { node: "node-1", epoch: 13 });
+    const rotated = (more: Partial<NodeView>): NodeView[] => [
+      fullView({ name: "node-1", key: 9, view: { state, ...more } }),
+      ...rest,
+    ];
+    const scoreOfFirst = (of: readonly NodeView[]): NodeView["reputation"] => scoredOf(of)[0]?.reputation;
+    expect(scoreOfFirst(rotated({}))).toBeUndefined();
+    expect(scoreOfFirst(rotated({ rotations: [rotation(1, 9, 13, "node-1")] }))).toEqual({ score: 1, observers: 3 });
+  });
 });

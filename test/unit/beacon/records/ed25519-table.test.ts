@@ -1,6 +1,5 @@
 /**
- * The table of accepted and rejected keys and signatures (test/vectors/ed25519), line by line, through `verifyRecord`
- * as well.
+ * Runs every key and signature in test/vectors/ed25519 through the key checks, `verifySignature` and `verifyRecord`.
  */
 import { createHash, createPublicKey, verify } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -24,7 +23,7 @@ interface SignatureCase {
   signature: string;
   published?: string;
   named: ReturnType<typeof namedKeyFault>;
-  /** Null: versions of Node.js differ. */
+  /** The value is null if versions of Node.js disagree. */
   nodeCrypto: boolean | null;
   nobleStrict: boolean;
   libsodium: boolean;
@@ -33,7 +32,7 @@ interface SignatureCase {
 interface KeyCase {
   what: string;
   key: string;
-  /** Null: only a signature shows that it is no key. */
+  /** The value is null if the key is valid, or if only a signature check shows that it is not. */
   fault: KeyFault | null;
   named: ReturnType<typeof namedKeyFault>;
 }
@@ -56,88 +55,92 @@ const acceptedByNoble = ({ publicKey, message, signature }: SignatureCase) => {
   try {
     return nobleVerify(bytes(signature), bytes(message), bytes(publicKey), { zip215: false });
   } catch {
-    return false; // a wrong length throws
+    return false; // The library throws for a wrong length.
   }
 };
 
-test.each(keys)("key of $what: $named", ({ key, fault, named }) => {
-  expect(keyFault(bytes(key))).toBe(fault);
-  expect(namedKeyFault(bytes(key))).toBe(named);
-  const envelope = ibrl.v1.Envelope.encode({
-    public_key: bytes(key),
-    payload_type: 1,
-    payload: Buffer.alloc(4),
-    signature: Buffer.alloc(64, 2),
-  }).finish();
-  const reason = fault === null ? "bad-signature" : "bad-key";
-  expect(verifyRecord(BEACON, envelope, context())).toMatchObject({ ok: false, reason });
+describe("keyFault and namedKeyFault", () => {
+  test.each(keys)("classify the key of $what as $named", ({ key, fault, named }) => {
+    expect(keyFault(bytes(key))).toBe(fault);
+    expect(namedKeyFault(bytes(key))).toBe(named);
+    const envelope = ibrl.v1.Envelope.encode({
+      public_key: bytes(key),
+      payload_type: 1,
+      payload: Buffer.alloc(4),
+      signature: Buffer.alloc(64, 2),
+    }).finish();
+    const reason = fault === null ? "bad-signature" : "bad-key";
+    expect(verifyRecord(BEACON, envelope, context())).toMatchObject({ ok: false, reason });
+  });
+
+  test("are tested with all eight torsion points in every possible encoding", () => {
+    const decoded = (key: string) => Point.fromBytes(bytes(key), true); // ZIP 215 also accepts non-canonical encodings.
+    const points = keys.slice(0, 14).map(({ key }) => decoded(key));
+    expect(points.every((point) => point.isSmallOrder())).toBe(true);
+    expect(new Set(points.map((point) => point.toHex())).size).toBe(8);
+    // Only y = 0 and y = 1 have a second encoding y + p < 2^255. Only y = 1 and y = -1 have x = 0, which allows either
+    // sign.
+    expect(new Set(keys.slice(0, 14).map(({ key }) => key)).size).toBe(14);
+  });
 });
 
-test("the table has all eight torsion points, each in every encoding that 32 bytes have for it", () => {
-  const decoded = (key: string) => Point.fromBytes(bytes(key), true); // ZIP 215 reads non-canonical encodings too
-  const points = keys.slice(0, 14).map(({ key }) => decoded(key));
-  expect(points.every((point) => point.isSmallOrder())).toBe(true);
-  expect(new Set(points.map((point) => point.toHex())).size).toBe(8);
-  // y is small enough for a second encoding, y + p < 2^255, only for y = 0 and y = 1; x = 0 has a second sign only for
-  // y = 1 and y = -1.
-  expect(new Set(keys.slice(0, 14).map(({ key }) => key)).size).toBe(14);
-});
+describe("verifySignature", () => {
+  test.each(signatures)("for vector $source $id ($what) returns $accepted", (vector) => {
+    const [key, message, signature] = [vector.publicKey, vector.message, vector.signature].map(bytes) as [
+      Buffer,
+      Buffer,
+      Buffer,
+    ];
+    expect(namedKeyFault(key)).toBe(vector.named);
+    if (vector.nodeCrypto !== null) expect(acceptedByNode(vector)).toBe(vector.nodeCrypto);
+    expect(acceptedByNoble(vector)).toBe(vector.nobleStrict);
 
-test.each(signatures)("$source $id, $what: accepted $accepted", (vector) => {
-  const [key, message, signature] = [vector.publicKey, vector.message, vector.signature].map(bytes) as [
-    Buffer,
-    Buffer,
-    Buffer,
-  ];
-  expect(namedKeyFault(key)).toBe(vector.named);
-  if (vector.nodeCrypto !== null) expect(acceptedByNode(vector)).toBe(vector.nodeCrypto);
-  expect(acceptedByNoble(vector)).toBe(vector.nobleStrict);
+    const accepted = keyFault(key) === null && isSigned(message, key, signature);
+    expect(accepted).toBe(vector.accepted);
+    expect(accepted).toBe(vector.libsodium);
+    if (vector.published === "valid" || vector.published === "invalid")
+      expect(accepted).toBe(vector.published === "valid");
+  });
 
-  const accepted = keyFault(key) === null && isSigned(message, key, signature);
-  expect(accepted).toBe(vector.accepted);
-  expect(accepted).toBe(vector.libsodium);
-  if (vector.published === "valid" || vector.published === "invalid")
-    expect(accepted).toBe(vector.published === "valid");
-});
-
-test("an R of small order is refused for each of the eight points, although the signature fits", () => {
-  // The key 5B + T has a component of order 8. With S = 5h its R is -hT, which is always of small order.
-  const torsion = Point.fromBytes(bytes(keys[6]?.key ?? ""), false);
-  const key = Point.BASE.multiply(5n).add(torsion).toBytes();
-  const { n } = Point.CURVE();
-  for (const { key: encoded } of keys.slice(0, 8)) {
-    const r = bytes(encoded);
-    const point = Point.fromBytes(r, false);
-    const fitting = Array.from({ length: 64 }, (_, i) => Buffer.from(`record ${String(i)}`)).flatMap((message) => {
-      const hash = createHash("sha512").update(r).update(key).update(message).digest().reverse();
-      const h = BigInt(`0x${hash.toString("hex")}`) % n;
-      const s = Buffer.from(((5n * h) % n).toString(16).padStart(64, "0"), "hex").reverse();
-      const left = torsion.multiply(8n - (h % 8n), false);
-      return left.equals(point) ? [{ message, signature: Buffer.concat([r, s]) }] : [];
-    });
-    expect(fitting.length).toBeGreaterThan(0);
-    for (const { message, signature } of fitting.slice(0, 3)) {
-      expect(nobleVerify(signature, message, key, { zip215: false })).toBe(true);
-      expect(isSigned(message, key, signature)).toBe(false);
+  test("rejects each of the eight small-order points as R, even if the equation holds", () => {
+    // The key 5B + T has a component of order 8. With S = 5h its R is -hT, which is always of small order.
+    const torsion = Point.fromBytes(bytes(keys[6]?.key ?? ""), false);
+    const key = Point.BASE.multiply(5n).add(torsion).toBytes();
+    const { n } = Point.CURVE();
+    for (const { key: encoded } of keys.slice(0, 8)) {
+      const r = bytes(encoded);
+      const point = Point.fromBytes(r, false);
+      const fitting = Array.from({ length: 64 }, (_, i) => Buffer.from(`record ${String(i)}`)).flatMap((message) => {
+        const hash = createHash("sha512").update(r).update(key).update(message).digest().reverse();
+        const h = BigInt(`0x${hash.toString("hex")}`) % n;
+        const s = Buffer.from(((5n * h) % n).toString(16).padStart(64, "0"), "hex").reverse();
+        const left = torsion.multiply(8n - (h % 8n), false);
+        return left.equals(point) ? [{ message, signature: Buffer.concat([r, s]) }] : [];
+      });
+      expect(fitting.length).toBeGreaterThan(0);
+      for (const { message, signature } of fitting.slice(0, 3)) {
+        expect(nobleVerify(signature, message, key, { zip215: false })).toBe(true);
+        expect(isSigned(message, key, signature)).toBe(false);
+      }
     }
-  }
-});
+  });
 
-test("noble, which multiplies by the cofactor, accepts all that we accept, and more only if the key or R is odd", () => {
-  expect(signatures.filter(({ accepted, nobleStrict }) => accepted && !nobleStrict)).toEqual([]);
-  const more = signatures.filter(({ accepted, nobleStrict }) => nobleStrict && !accepted);
-  expect(more.map(({ source, id }) => `${source} ${String(id)}`)).toEqual([
-    "speccheck 2",
-    "speccheck 4",
-    "speccheck 5",
-    "ours 1",
-    "ours 2",
-    "ours 3",
-    "ours 4",
-    "ours 7",
-  ]);
-  for (const { publicKey, signature } of more) {
-    const points = [publicKey, signature.slice(0, 64)].map((point) => Point.fromBytes(bytes(point), false));
-    expect(points.some((point) => point.isSmallOrder() || !point.isTorsionFree())).toBe(true);
-  }
+  test("accepts a subset of what noble accepts, which differs only for a key or R with a torsion component", () => {
+    expect(signatures.filter(({ accepted, nobleStrict }) => accepted && !nobleStrict)).toEqual([]);
+    const more = signatures.filter(({ accepted, nobleStrict }) => nobleStrict && !accepted);
+    expect(more.map(({ source, id }) => `${source} ${String(id)}`)).toEqual([
+      "speccheck 2",
+      "speccheck 4",
+      "speccheck 5",
+      "ours 1",
+      "ours 2",
+      "ours 3",
+      "ours 4",
+      "ours 7",
+    ]);
+    for (const { publicKey, signature } of more) {
+      const points = [publicKey, signature.slice(0, 64)].map((point) => Point.fromBytes(bytes(point), false));
+      expect(points.some((point) => point.isSmallOrder() || !point.isTorsionFree())).toBe(true);
+    }
+  });
 });

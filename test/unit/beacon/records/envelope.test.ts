@@ -10,13 +10,13 @@ import { beacon, context, identity, NOW_MS, state, workload } from "../../../har
 const me = identity(1);
 const reasonOf = (opened: ReturnType<typeof verifyRecord>) => (opened.ok ? "opened" : opened.reason);
 
-describe("size of the sealed beacon", () => {
-  test("is at most 180 bytes for a 23-letter node name, typical values and two capabilities", () => {
+describe("signRecord", () => {
+  test("produces at most 180 bytes for a typical beacon with a 23-letter node name", () => {
     expect(beacon().node).toHaveLength(23);
     expect(signRecord(BEACON, beacon(), me).length).toBeLessThanOrEqual(180);
   });
 
-  test("over 350 bytes it is refused by name, and nothing is sealed", () => {
+  test("throws RecordSizeError for a beacon above 350 bytes", () => {
     const capabilities = Array.from({ length: 12 }, (_, i) => `a-rather-long-capability-${String(i)}`);
     expect(() => signRecord(BEACON, beacon({ capabilities }), me)).toThrow(RecordSizeError);
     expect(() => signRecord(BEACON, beacon({ capabilities }), me)).toThrow(
@@ -24,7 +24,7 @@ describe("size of the sealed beacon", () => {
     );
   });
 
-  test("the longest node name and the largest values still fit", () => {
+  test("fits the longest node name and the largest values into a beacon", () => {
     const largest = beacon({
       node: "n".repeat(128),
       epoch: Number.MAX_SAFE_INTEGER,
@@ -35,10 +35,10 @@ describe("size of the sealed beacon", () => {
   });
 });
 
-describe("open", () => {
-  test("refuses a field that an envelope does not have, also where the decoder keeps such fields", () => {
+describe("verifyRecord", () => {
+  test("rejects an unknown envelope field, even if the decoder keeps unknown fields", () => {
     const sealed = signRecord(BEACON, beacon(), me);
-    const more = Buffer.concat([sealed, Buffer.from([15 << 3, 1])]); // field 15, a varint
+    const more = Buffer.concat([sealed, Buffer.from([15 << 3, 1])]); // These bytes add field 15 as a varint.
     for (const discards of [true, false]) {
       protobuf.Reader.discardUnknown = discards;
       try {
@@ -50,7 +50,7 @@ describe("open", () => {
     }
   });
 
-  test("gives back what was sealed, the signature and the bytes themselves", () => {
+  test("returns the record with its signature, bytes, age and key ID", () => {
     const sealed = signRecord(BEACON, beacon(), me);
     const opened = verifyRecord(BEACON, sealed, context({ nowMs: NOW_MS + 1_500, node: beacon().node }));
     if (!opened.ok) throw new Error(opened.detail);
@@ -61,7 +61,7 @@ describe("open", () => {
     expect(opened.verified.beaconId).toBe(Buffer.from(me.publicKey.subarray(0, 8)).toString("hex"));
   });
 
-  test("an epoch or a sequence that no process comes to is refused, so that a thief cannot use them up", () => {
+  test("rejects an impossibly high epoch or sequence, so that a key thief cannot exhaust them", () => {
     const last = Math.floor(NOW_MS / 1_000);
     expect(verifyRecord(BEACON, signRecord(BEACON, beacon({ epoch: last }), me), context())).toMatchObject({
       ok: true,
@@ -72,12 +72,12 @@ describe("open", () => {
       detail: expect.stringContaining("epoch"),
     });
     expect(() => signRecord(BEACON, beacon({ sequence: 0x1_0000_0000 }), me)).toThrow(/^sequence: /);
-    // A second after the highest that he can sign, the node is past him.
+    // One second later, the node can sign a higher epoch than the thief could.
     const restarted = beacon({ epoch: last + 1, issuedAtMs: NOW_MS + 1_000 });
     expect(verifyRecord(BEACON, signRecord(BEACON, restarted, me), context())).toMatchObject({ ok: true });
   });
 
-  test("any record within its ranges survives the round trip, unknown staying unknown and zero zero", () => {
+  test("round-trips any valid beacon, and keeps absent values apart from 0", () => {
     const us = fc.integer({ min: 0, max: 3_600_000_000 });
     const ppm = fc.integer({ min: 0, max: 1_000_000 }).map((n) => n / 1e6);
     const kbit = fc.integer({ min: 0, max: 0xffffffff });
@@ -111,7 +111,7 @@ describe("open", () => {
     );
   });
 
-  test("the caller may reuse its buffer", () => {
+  test("copies its input, so that the caller can reuse the buffer", () => {
     const buffer = Buffer.from(signRecord(BEACON, beacon(), me));
     const opened = verifyRecord(BEACON, buffer, context());
     buffer.fill(0);
@@ -122,7 +122,7 @@ describe("open", () => {
   test.each([
     ["beacon", BEACON, signRecord(BEACON, beacon(), me)],
     ["state", STATE, signRecord(STATE, state({ workloads: [workload(1), workload(2)] }), me)],
-  ] as const)("every bit of a sealed %s flipped in turn is rejected, and nothing is thrown", (_, purpose, sealed) => {
+  ] as const)("rejects a signed %s with any flipped bit without throwing", (_, purpose, sealed) => {
     for (let at = 0; at < sealed.length; at++) {
       for (let bit = 0; bit < 8; bit++) {
         const flipped = Uint8Array.from(sealed);
@@ -132,7 +132,7 @@ describe("open", () => {
     }
   });
 
-  test("no input throws, and no mutated input opens", () => {
+  test("rejects random and spliced input without throwing", () => {
     const sealed = signRecord(BEACON, beacon(), me);
     fc.assert(
       fc.property(
@@ -150,12 +150,12 @@ describe("open", () => {
     );
   });
 
-  test("a beacon is no state, and a state no beacon", () => {
+  test("rejects a beacon as a state, and a state as a beacon", () => {
     expect(reasonOf(verifyRecord(STATE, signRecord(BEACON, beacon(), me), context()) as never)).toBe("wrong-purpose");
     expect(reasonOf(verifyRecord(BEACON, signRecord(STATE, state(), me), context()))).toBe("wrong-purpose");
   });
 
-  test("the signature covers domain, type, key and payload, each with its length before it, and nothing else", () => {
+  test("expects a signature over exactly the length-prefixed domain, type, key and payload", () => {
     const { payload, signature } = ibrl.v1.Envelope.decode(signRecord(BEACON, beacon(), me));
     const sized = (bytes: Uint8Array) => {
       const length = Buffer.alloc(4);
@@ -168,7 +168,7 @@ describe("open", () => {
     expect(Buffer.compare(sign(null, signed, me.privateKey), signature)).toBe(0);
   });
 
-  test("keys and signatures of other lengths are refused", () => {
+  test("rejects keys and signatures of the wrong length", () => {
     for (const change of [
       { public_key: me.publicKey.subarray(1) },
       { signature: new Uint8Array(63) },
@@ -179,12 +179,12 @@ describe("open", () => {
     }
   });
 
-  test("a signature for one domain passes for no other, even with the same type number", () => {
+  test("rejects a signature for another domain with the same type number", () => {
     const other = { ...BEACON, domain: "ibrl/v1/state" };
     expect(reasonOf(verifyRecord(BEACON, signRecord(other, beacon(), me), context()))).toBe("bad-signature");
   });
 
-  test("a signature over type, key or payload alone does not pass", () => {
+  test("rejects a signature over the payload alone", () => {
     const payload = encodeBeacon(beacon());
     const bare = ibrl.v1.Envelope.encode({
       public_key: me.publicKey,
@@ -195,20 +195,20 @@ describe("open", () => {
     expect(reasonOf(verifyRecord(BEACON, bare, context()))).toBe("bad-signature");
   });
 
-  test("the public key itself in the place of the signature does not pass, as it did with the ancestor", () => {
+  test("rejects the public key in place of a signature", () => {
     const payload = encodeBeacon(beacon());
     const signature = Buffer.concat([me.publicKey, me.publicKey]);
     const forged = ibrl.v1.Envelope.encode({ public_key: me.publicKey, payload_type: 1, payload, signature }).finish();
     expect(reasonOf(verifyRecord(BEACON, forged, context()))).toBe("bad-signature");
   });
 
-  test("another's payload under one's own key does not pass", () => {
+  test("rejects an envelope whose public key was replaced", () => {
     const stolen = ibrl.v1.Envelope.decode(signRecord(BEACON, beacon(), me));
     stolen.public_key = identity(2).publicKey;
     expect(reasonOf(verifyRecord(BEACON, ibrl.v1.Envelope.encode(stolen).finish(), context()))).toBe("bad-signature");
   });
 
-  test("the same fields in another encoding are no envelope: one record has one byte string", () => {
+  test("rejects a non-canonical encoding of the same fields", () => {
     const sealed = signRecord(BEACON, beacon(), me);
     const unknownField = Buffer.concat([sealed, Buffer.from([0x78, 0x01])]);
     const repeated = Buffer.concat([sealed.subarray(0, 34), sealed]);
@@ -223,11 +223,11 @@ describe("open", () => {
     ["10 s before it was issued", { nowMs: NOW_MS - 10_000 }, "opened"],
     ["at the end of its validity", { nowMs: NOW_MS + 300_000 }, "opened"],
     ["a millisecond after", { nowMs: NOW_MS + 300_001 }, "expired"],
-  ])("in %s: %j → %s", (_, at, expected) => {
+  ])("checks node, datacenter and age (%s): %j gives %s", (_, at, expected) => {
     expect(reasonOf(verifyRecord(BEACON, signRecord(BEACON, beacon(), me), context(at)))).toBe(expected);
   });
 
-  test("bytes over the purpose's size are refused before they are looked at", () => {
+  test("rejects oversized input before parsing it", () => {
     expect(reasonOf(verifyRecord(BEACON, new Uint8Array(351), context()))).toBe("oversized");
     expect(reasonOf(verifyRecord(BEACON, new Uint8Array(350), context()))).toBe("malformed-envelope");
   });

@@ -6,25 +6,29 @@ import { namedKeyFault } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { beacon, context, identity } from "../../../harness/records.js";
 
-/** All of them, and the non-canonical ones, are in test/vectors/ed25519, which ed25519-table.test.ts runs. */
+/**
+ * These are two of the small-order points. ed25519-table.test.ts covers all of them, including non-canonical encodings.
+ */
 const IDENTITY = "0100000000000000000000000000000000000000000000000000000000000000";
 const ORDER_8 = "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a";
 
-test("a key with a torsion component can sign records, and nobody can name it as one to trust", () => {
-  const torsion = Point.fromHex(ORDER_8, false);
-  const mixed = Point.fromBytes(identity(1).publicKey, false).add(torsion).toBytes();
-  expect([keyFault(identity(1).publicKey), namedKeyFault(identity(1).publicKey)]).toEqual([null, null]);
-  expect([keyFault(mixed), namedKeyFault(mixed)]).toEqual([null, "torsion"]);
-});
+describe("keyFault", () => {
+  test("accepts a key with a torsion component, which namedKeyFault rejects", () => {
+    const torsion = Point.fromHex(ORDER_8, false);
+    const mixed = Point.fromBytes(identity(1).publicKey, false).add(torsion).toBytes();
+    expect([keyFault(identity(1).publicKey), namedKeyFault(identity(1).publicKey)]).toEqual([null, null]);
+    expect([keyFault(mixed), namedKeyFault(mixed)]).toEqual([null, "torsion"]);
+  });
 
-test("one constant signature for every message under the identity key, which some versions of Node.js accept, is refused", () => {
-  const key = Buffer.from(IDENTITY, "hex");
-  const signature = Buffer.concat([key, Buffer.alloc(32)]); // R = identity, S = 0
-  const forged = ibrl.v1.Envelope.encode({
-    public_key: key,
-    payload_type: 1,
-    payload: encodeBeacon(beacon()),
-    signature,
-  }).finish();
-  expect(verifyRecord(BEACON, forged, context())).toMatchObject({ ok: false, reason: "bad-key" });
+  test("makes verifyRecord reject the identity key's universal signature, which some Node.js versions accept", () => {
+    const key = Buffer.from(IDENTITY, "hex");
+    const signature = Buffer.concat([key, Buffer.alloc(32)]); // The signature has R = identity and S = 0.
+    const forged = ibrl.v1.Envelope.encode({
+      public_key: key,
+      payload_type: 1,
+      payload: encodeBeacon(beacon()),
+      signature,
+    }).finish();
+    expect(verifyRecord(BEACON, forged, context())).toMatchObject({ ok: false, reason: "bad-key" });
+  });
 });

@@ -36,51 +36,53 @@ const coordinate = {
 const probe = { address: "192.0.2.17", port: 8862, publicKey: "ab".repeat(32) };
 const back = (more: Partial<NodeState>) => decodeState(encodeState(state(more)));
 
-test("links, coordinate and contact come back as they were signed", () => {
-  const silent: SignedLinkHalf = {
-    peerKey,
-    peer: "node-3",
-    startMs: 1,
-    endMs: 2,
-    sent: 5,
-    received: 0,
-    duplicates: 0,
-    reordered: 0,
-    longestBurst: 5,
-  };
-  const full = state({ links: [half, silent], coordinate, probe });
-  expect(back(full)).toEqual(full);
-  expect(back(full).links?.[1]).not.toHaveProperty("rtt");
+describe("state codec: links", () => {
+  test("round-trips link reports, the coordinate and the probe address", () => {
+    const silent: SignedLinkHalf = {
+      peerKey,
+      peer: "node-3",
+      startMs: 1,
+      endMs: 2,
+      sent: 5,
+      received: 0,
+      duplicates: 0,
+      reordered: 0,
+      longestBurst: 5,
+    };
+    const full = state({ links: [half, silent], coordinate, probe });
+    expect(back(full)).toEqual(full);
+    expect(back(full).links?.[1]).not.toHaveProperty("rtt");
+  });
+
+  test.each<[string, Partial<SignedLinkHalf>]>([
+    ["links.peer_key", { peerKey: "abcd" }],
+    ["links.peer", { peer: "a b" }],
+    ["links.received", { sent: 1, received: 2 }],
+    ["links.end_ms", { endMs: NOW_MS - 400_000 }],
+    ["links.rtt_p50_us", { rtt: { minUs: 5, p50Us: 4, p95Us: 9, p99Us: 9 } }],
+    ["links.rtt_p50_us", { received: 0 }],
+    ["links.sent", { sent: -1, received: -1 }],
+    ["links.jitter_us", { jitterUs: Number.NaN }],
+    ["links.outgoing.chunks", { outgoing: { session: 1, firstChunk: 5, lastChunk: 4, chunks: bytesOf() } }],
+    ["links.outgoing.chunks", { outgoing: { session: 1, firstChunk: 0, lastChunk: 64, chunks: bytesOf() } }],
+    [
+      "links.outgoing.chunks",
+      { outgoing: { session: 1, firstChunk: 0, lastChunk: 1, chunks: bytesOf("0001".repeat(3 * CHUNK_BYTES)) } },
+    ],
+    ["links.incoming.session", { incoming: { session: 70_000, firstChunk: 0, lastChunk: 0, chunks: bytesOf() } }],
+  ])("rejects an invalid %s and names the field", (field, change) => {
+    const { rtt, ...withoutRtt } = { ...half, ...change };
+    const changed =
+      change.received === 0 || rtt === undefined
+        ? { ...withoutRtt, ...(rtt === undefined ? {} : { rtt }) }
+        : { ...withoutRtt, rtt };
+    expect(() => encodeState(state({ links: [changed] }))).toThrow(RecordError);
+    expect(() => encodeState(state({ links: [changed] }))).toThrow(`${field}: `);
+  });
 });
 
-test.each<[string, Partial<SignedLinkHalf>]>([
-  ["links.peer_key", { peerKey: "abcd" }],
-  ["links.peer", { peer: "a b" }],
-  ["links.received", { sent: 1, received: 2 }],
-  ["links.end_ms", { endMs: NOW_MS - 400_000 }],
-  ["links.rtt_p50_us", { rtt: { minUs: 5, p50Us: 4, p95Us: 9, p99Us: 9 } }],
-  ["links.rtt_p50_us", { received: 0 }],
-  ["links.sent", { sent: -1, received: -1 }],
-  ["links.jitter_us", { jitterUs: Number.NaN }],
-  ["links.outgoing.chunks", { outgoing: { session: 1, firstChunk: 5, lastChunk: 4, chunks: bytesOf() } }],
-  ["links.outgoing.chunks", { outgoing: { session: 1, firstChunk: 0, lastChunk: 64, chunks: bytesOf() } }],
-  [
-    "links.outgoing.chunks",
-    { outgoing: { session: 1, firstChunk: 0, lastChunk: 1, chunks: bytesOf("0001".repeat(3 * CHUNK_BYTES)) } },
-  ],
-  ["links.incoming.session", { incoming: { session: 70_000, firstChunk: 0, lastChunk: 0, chunks: bytesOf() } }],
-])("an impossible %s is refused by its name", (field, change) => {
-  const { rtt, ...withoutRtt } = { ...half, ...change };
-  const changed =
-    change.received === 0 || rtt === undefined
-      ? { ...withoutRtt, ...(rtt === undefined ? {} : { rtt }) }
-      : { ...withoutRtt, rtt };
-  expect(() => encodeState(state({ links: [changed] }))).toThrow(RecordError);
-  expect(() => encodeState(state({ links: [changed] }))).toThrow(`${field}: `);
-});
-
-describe("exchanges on the wire", () => {
-  /** As protobuf writes them: tag, length, contents. */
+describe("state codec: exchanges", () => {
+  /** Encodes a protobuf field in hex: tag, length and contents. */
   const inside = (tag: string, ...contents: string[]): string =>
     tag + (contents.join("").length / 2).toString(16).padStart(2, "0") + contents.join("");
   const chunk = (index: string, bitmap: string, hash = "11".repeat(8)): string =>
@@ -92,7 +94,7 @@ describe("exchanges on the wire", () => {
     return decodeState(Buffer.from(whole, "hex")).links?.[0]?.outgoing;
   };
 
-  test("any fields of a later release are passed over", () => {
+  test("skips unknown fields of a later release", () => {
     const expected = bytesOf("0001".padEnd(20, "1"), "00".repeat(CHUNK_BYTES), "0002".padEnd(20, "1"));
     const found = { session: 7, firstChunk: 3, lastChunk: 5, chunks: expected };
     expect(read(chunk("03", "01"), chunk("05", "02"))).toEqual(found);
@@ -110,42 +112,44 @@ describe("exchanges on the wire", () => {
     ["with a short hash", [chunk("03", "01", "11".repeat(7))]],
     ["without a hash", [inside("22", "0803", "1001")]],
     ["that ends elsewhere", [inside("22", "0803", "1001", "1a08")]],
-  ])("a chunk %s is refused", (_, fields) => {
+  ])("rejects a chunk %s", (_, fields) => {
     expect(() => read(...fields)).toThrow(RecordError);
   });
 });
 
-test("observations and draws come back as they were signed; impossible ones are refused by their name", () => {
-  const full = state({
-    observations: [
-      { peer: "node-2", scorePpm: 0 },
-      { peer: "node-3", scorePpm: 1_000_000 },
-    ],
-    draws: ["0011223344556677", "8899aabbccddeeff"],
+describe("state codec: other fields", () => {
+  test("round-trips observations and seeds, and names the field of an invalid one", () => {
+    const full = state({
+      observations: [
+        { peer: "node-2", scorePpm: 0 },
+        { peer: "node-3", scorePpm: 1_000_000 },
+      ],
+      draws: ["0011223344556677", "8899aabbccddeeff"],
+    });
+    expect(decodeState(encodeState(full))).toEqual(full);
+    const observed =
+      (...observations: [string, number][]) =>
+      () =>
+        encodeState(state({ observations: observations.map(([peer, scorePpm]) => ({ peer, scorePpm })) }));
+    expect(observed(["node-2", 1_000_001])).toThrow("observations.score_ppm: ");
+    expect(observed(["a b", 0])).toThrow("observations.peer: ");
+    expect(observed(["node-3", 0], ["node-2", 0])).toThrow("observations: ");
+    expect(observed(["node-2", 0], ["node-2", 0])).toThrow("observations: ");
+    for (const draws of [["00"], Array<string>(3).fill("0011223344556677")])
+      expect(() => encodeState(state({ draws }))).toThrow("draws: ");
   });
-  expect(decodeState(encodeState(full))).toEqual(full);
-  const observed =
-    (...observations: [string, number][]) =>
-    () =>
-      encodeState(state({ observations: observations.map(([peer, scorePpm]) => ({ peer, scorePpm })) }));
-  expect(observed(["node-2", 1_000_001])).toThrow("observations.score_ppm: ");
-  expect(observed(["a b", 0])).toThrow("observations.peer: ");
-  expect(observed(["node-3", 0], ["node-2", 0])).toThrow("observations: ");
-  expect(observed(["node-2", 0], ["node-2", 0])).toThrow("observations: ");
-  for (const draws of [["00"], Array<string>(3).fill("0011223344556677")])
-    expect(() => encodeState(state({ draws }))).toThrow("draws: ");
-});
 
-test("an address without a port, a key of another length, a coordinate of 17 dimensions are refused", () => {
-  expect(() => encodeState(state({ probe: { ...probe, port: 0 } }))).toThrow(/probe_port/);
-  expect(() => encodeState(state({ probe: { ...probe, publicKey: "ab" } }))).toThrow(/probe_key/);
-  expect(() =>
-    encodeState(state({ coordinate: { ...coordinate, vectorNs: Array.from({ length: 17 }, () => 0) } })),
-  ).toThrow(/vector_ns/);
-});
+  test("rejects probe port 0, a probe key of the wrong length and a coordinate with 17 dimensions", () => {
+    expect(() => encodeState(state({ probe: { ...probe, port: 0 } }))).toThrow(/probe_port/);
+    expect(() => encodeState(state({ probe: { ...probe, publicKey: "ab" } }))).toThrow(/probe_key/);
+    expect(() =>
+      encodeState(state({ coordinate: { ...coordinate, vectorNs: Array.from({ length: 17 }, () => 0) } })),
+    ).toThrow(/vector_ns/);
+  });
 
-test("a state with 64 links and full exchange records stays far below what KV takes", () => {
-  const exchanges = { session: 1, firstChunk: 0, lastChunk: 11, chunks: bytesOf("ff".repeat(12 * CHUNK_BYTES)) };
-  const links = Array.from({ length: 64 }, () => ({ ...half, outgoing: exchanges, incoming: exchanges }));
-  expect(encodeState(state({ links })).length).toBeLessThan(64 * 1024);
+  test("encodes 64 links with full exchanges in less than 64 KiB", () => {
+    const exchanges = { session: 1, firstChunk: 0, lastChunk: 11, chunks: bytesOf("ff".repeat(12 * CHUNK_BYTES)) };
+    const links = Array.from({ length: 64 }, () => ({ ...half, outgoing: exchanges, incoming: exchanges }));
+    expect(encodeState(state({ links })).length).toBeLessThan(64 * 1024);
+  });
 });

@@ -1,4 +1,4 @@
-/** What stands beside signed bytes for people: a reader compares what it knows, and a later release may add to it. */
+/** Tests the readable copies beside signed bytes. A reader compares the fields that it knows and ignores the others. */
 import {
   isCopyOf,
   metaMismatch,
@@ -11,13 +11,13 @@ import { verifiedBeacon, verifiedState } from "../../../harness/records.js";
 
 const workload = { id: "1", job: "j", namespace: "default", taskGroup: "g", status: "running", createdAtMs: 1_000 };
 
-describe("service meta", () => {
+describe("metaMismatch", () => {
   const measured = verifiedBeacon();
   const { latency: _latency, ...record } = measured.record;
   const beacon = { ...measured, record };
   const meta = serviceMeta(beacon);
 
-  test("a key that this release does not know is passed over; its own count, the absent ones too", () => {
+  test("ignores unknown keys, and reports a changed, added or missing known key", () => {
     expect(metaMismatch({ ...meta, "ibrl-uplink-mbps": "940", team: "blue" }, beacon)).toBeUndefined();
     expect(metaMismatch({ ...meta, "ibrl-class": "latency-1ms" }, beacon)).toContain("ibrl-class is latency-1ms");
     expect(metaMismatch({ ...meta, "ibrl-latency-us": "7" }, beacon)).toBe(
@@ -28,7 +28,7 @@ describe("service meta", () => {
   });
 });
 
-describe("the state's document in KV", () => {
+describe("stateMatchesCopy", () => {
   const state = verifiedState({ workloads: [workload] });
   type Readable = { workloads: object[]; [field: string]: unknown };
   const agrees = (change: (readable: Readable) => unknown): boolean => {
@@ -37,7 +37,7 @@ describe("the state's document in KV", () => {
     return stateAgrees(parseSignedDocument(Buffer.from(JSON.stringify(document))) as never, state);
   };
 
-  test("fields that this release does not know are passed over, wherever they stand", () => {
+  test("ignores unknown fields at any depth", () => {
     expect(agrees(() => {})).toBe(true);
     expect(agrees((readable) => Object.assign(readable, { uplink: { mbps: 940 } }))).toBe(true);
     expect(agrees(({ workloads }) => Object.assign(workloads[0] ?? {}, { priority: 50 }))).toBe(true);
@@ -54,16 +54,18 @@ describe("the state's document in KV", () => {
     ["a workload more", ({ workloads }) => workloads.push(workload)],
     ["a workload fewer", ({ workloads }) => workloads.pop()],
     ["another kind of value", (readable) => Object.assign(readable, { workloads: { 0: workload, length: 1 } })],
-  ])("%s is tampering", (_, change) => {
+  ])("returns false for %s", (_, change) => {
     expect(agrees(change)).toBe(false);
   });
 });
 
-test("what JSON can hold that is no object of ours is no copy, and nothing inherited is one", () => {
-  for (const shown of [null, undefined, 1, "x", [], [1]]) expect(isCopyOf(shown, { a: 1 })).toBe(false);
-  expect([isCopyOf({}, { toString: undefined }), isCopyOf([1], [1]), isCopyOf({ a: null }, { a: undefined })]).toEqual([
-    true,
-    true,
-    false,
-  ]);
+describe("isCopyOf", () => {
+  test("rejects values of another JSON type, and ignores inherited properties", () => {
+    for (const shown of [null, undefined, 1, "x", [], [1]]) expect(isCopyOf(shown, { a: 1 })).toBe(false);
+    expect([
+      isCopyOf({}, { toString: undefined }),
+      isCopyOf([1], [1]),
+      isCopyOf({ a: null }, { a: undefined }),
+    ]).toEqual([true, true, false]);
+  });
 });

@@ -1,4 +1,4 @@
-/** Signed payloads of every kind, with every optional field and with none: their bytes stay, and are read as before. */
+/** Pins the encoding of every type of signed payload, with all optional fields and with none. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../../../src/dev/project-root.js";
@@ -28,9 +28,9 @@ const PURPOSES = [
 
 interface Vector {
   kind: string;
-  /** Hex. */
+  /** The payload is in hex. */
   payload: string;
-  /** Bytes are `{ hex }`. */
+  /** Byte arrays in the record are written as `{ hex }`. */
   record: unknown;
 }
 
@@ -42,21 +42,26 @@ const vectors = JSON.parse(
       : value,
 ) as Vector[];
 
-test("every kind of signed record has a vector", () => {
-  expect(new Set(vectors.map(({ kind }) => `ibrl/v1/${kind}`))).toEqual(new Set(PURPOSES.map(({ domain }) => domain)));
-});
+describe("payload codecs", () => {
+  test("have a test vector for every type of signed record", () => {
+    expect(new Set(vectors.map(({ kind }) => `ibrl/v1/${kind}`))).toEqual(
+      new Set(PURPOSES.map(({ domain }) => domain)),
+    );
+  });
 
-test.each(vectors.map((vector, i) => [`${vector.kind} ${String(i)}`, vector] as const))(
-  "%s has the bytes that it always had, and is read as before, also with fields of a later release",
-  (_, { kind, payload, record }) => {
-    const purpose = PURPOSES.find(({ domain }) => domain === `ibrl/v1/${kind}`) as Purpose<unknown>;
-    const bytes = Buffer.from(payload, "hex");
-    expect(Buffer.from(purpose.encode(record)).toString("hex")).toBe(payload);
-    const laterField = Buffer.from([0xc2, 0x3e, 0x02, 0x68, 0x69]); // field 1000, two bytes
-    for (const read of [bytes, Buffer.concat([bytes, laterField])]) {
-      const back = purpose.decode(read) as object;
-      expect(back).toEqual(record);
-      expect(purpose.encode(back)).toEqual(purpose.encode(record));
-    }
-  },
-);
+  test.each(vectors.map((vector, i) => [`${vector.kind} ${String(i)}`, vector] as const))(
+    "encode %s to the recorded bytes, and decode it also with unknown fields",
+    (_, { kind, payload, record }) => {
+      const purpose = PURPOSES.find(({ domain }) => domain === `ibrl/v1/${kind}`) as Purpose<unknown>;
+      const bytes = Buffer.from(payload, "hex");
+      expect(Buffer.from(purpose.encode(record)).toString("hex")).toBe(payload);
+      // These bytes add field 1000 with two bytes of content.
+      const laterField = Buffer.from([0xc2, 0x3e, 0x02, 0x68, 0x69]);
+      for (const read of [bytes, Buffer.concat([bytes, laterField])]) {
+        const back = purpose.decode(read) as object;
+        expect(back).toEqual(record);
+        expect(purpose.encode(back)).toEqual(purpose.encode(record));
+      }
+    },
+  );
+});

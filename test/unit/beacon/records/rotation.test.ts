@@ -27,10 +27,10 @@ const pin = (seed: number, more: Partial<Pin> = {}): Pin => ({
 });
 const n1 = (by: number, epoch = 12, sequence = 1) => verifiedBeacon({ node: "n1", epoch, sequence }, identity(by));
 
-describe("a rotation", () => {
+describe("signRotation and verifyRotation", () => {
   const sealed = signRotation(statement, identity(1), identity(2));
 
-  test("opens as what both keys signed, and survives its document", () => {
+  test("round-trip a rotation, also through its JSON document", () => {
     const opened = verifyRotation(sealed, place);
     if (!opened.ok) throw new Error(opened.detail);
     expect(opened.rotation).toMatchObject({ ...statement, oldKey: keyHex(1), newKey: keyHex(2) });
@@ -64,16 +64,16 @@ describe("a rotation", () => {
       },
       "wrong-purpose",
     ],
-  ] as const)("%s is refused", (_, forged, reason) => {
+  ] as const)("reject a rotation %s", (_, forged, reason) => {
     expect(verifyRotation(forged, place)).toMatchObject({ ok: false, reason });
   });
 
-  test("to the key itself, or from the epoch in which nothing was said, cannot be signed", () => {
+  test("refuse to sign a rotation to the same key, or for epoch 1", () => {
     expect(() => signRotation(statement, identity(1), identity(1))).toThrow("new_key");
     expect(() => signRotation({ ...statement, epoch: 1 }, identity(1), identity(2))).toThrow("epoch");
   });
 
-  test("with any bit of either seal changed is refused, and nothing is thrown", () => {
+  test("reject a change to any byte of either envelope without throwing", () => {
     for (const side of ["byOld", "byNew"] as const) {
       for (let at = 0; at < sealed[side].length; at += 1) {
         expect(verifyRotation({ ...sealed, [side]: flipped(sealed[side], at) }, place).ok).toBe(false);
@@ -89,17 +89,17 @@ describe("a rotation", () => {
     [{ v: 2, byOld: "", byNew: "" }],
     [{ v: 1, byOld: 1, byNew: "" }],
     [{ v: 1, byOld: "" }],
-  ])("is not read from %j", (document) => {
+  ])("get no envelopes from the invalid document %j", (document) => {
     expect(readRotationDocument(document)).toBeNull();
   });
 });
 
-describe("a chain", () => {
+describe("followRotations", () => {
   const chain = [rotation(1, 2, 5), rotation(2, 3, 7), rotation(3, 4, 9)];
   const branch = rotation(2, 9, 8);
   const back = rotation(3, 1, 8);
 
-  test("is followed from any of its keys to its end, whatever order it was read in", () => {
+  test("follows a chain from any of its keys to its end, in any input order", () => {
     fc.assert(
       fc.property(fc.shuffledSubarray(chain, { minLength: 3 }), fc.integer({ min: 0, max: 3 }), (read, from) => {
         expect(chainFrom(keyHex(from + 1), read).steps).toEqual(chain.slice(from));
@@ -108,7 +108,7 @@ describe("a chain", () => {
     );
   });
 
-  test("ends before what is missing, and a later part of it is of no use", () => {
+  test("stops at a missing rotation", () => {
     fc.assert(
       fc.property(fc.subarray([0, 1, 2]), (present) => {
         const steps = chainFrom(
@@ -121,25 +121,25 @@ describe("a chain", () => {
     );
   });
 
-  test("does not go back in epochs", () => {
+  test("stops if the epoch does not rise", () => {
     expect(chainFrom(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 5)]).steps).toHaveLength(1);
     expect(chainFrom(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 4)]).steps).toHaveLength(1);
-    // Nor for a reader who starts in its middle.
+    // This also holds for a reader that starts in the middle of the chain.
     expect(chainFrom(keyHex(2), [rotation(1, 2, 5), rotation(2, 3, 4)], [keyHex(1)]).steps).toHaveLength(0);
     expect(keysBefore(keyHex(3), [rotation(1, 2, 5), rotation(2, 3, 5)])).toEqual([keyHex(2)]);
   });
 
-  test("is not held up by a hand-over from a stranger's key to one of its own, which a thief can sign", () => {
+  test("ignores a rotation from an unrelated key to the node's key, which a thief can sign", () => {
     expect(chainFrom(keyHex(1), [rotation(9, 1, 1_000_000), ...chain]).steps).toEqual(chain);
   });
 
-  test("that comes back to a key of its own stops before it", () => {
+  test("stops before returning to a former key", () => {
     expect(chainFrom(keyHex(1), [...chain.slice(0, 2), back]).steps).toEqual(chain.slice(0, 2));
     expect(chainFrom(keyHex(3), [back], [keyHex(1), keyHex(2)]).steps).toEqual([]);
     expect(keysBefore(keyHex(1), [...chain.slice(0, 2), back])).toEqual([keyHex(2), keyHex(3)]);
   });
 
-  test("with two rotations of one key is a fork: followed up to it, named the same by every reader", () => {
+  test("stops at a fork, and reports the same pair in any input order", () => {
     fc.assert(
       fc.property(fc.shuffledSubarray([...chain, branch], { minLength: 4 }), (read) => {
         const { steps, fork } = chainFrom(keyHex(1), read);
@@ -151,15 +151,15 @@ describe("a chain", () => {
     );
   });
 
-  test("in which one hand-over is stated twice is no fork", () => {
+  test("does not treat the same rotation signed twice as a fork", () => {
     const twice = rotation(1, 2, 6);
     expect(chainFrom(keyHex(1), [twice, ...chain])).toEqual({ steps: chain });
     expect(forkAt(keyHex(1), [twice, ...chain])).toBeUndefined();
   });
 });
 
-describe("a lineage", () => {
-  test("is the first key of each node's own chain; a key that two nodes came to by different ways stands for itself", () => {
+describe("lineageOf", () => {
+  test("maps each key to its node's first key, and a key that two nodes rotated to onto itself", () => {
     const read = [rotation(1, 2, 5), rotation(2, 3, 7), rotation(11, 12, 5, "n2"), rotation(13, 3, 5, "n3")];
     for (const order of [read, [...read].reverse()]) {
       expect([1, 2, 3, 11, 12, 13].map((seed) => lineageOf(order)(keyHex(seed)))).toEqual(
@@ -171,8 +171,8 @@ describe("a lineage", () => {
 
 const claim = (seed: number) => ({ record: { node: "n1", datacenter: "dc1" }, key: { hex: keyHex(seed) } });
 
-describe("pins", () => {
-  test("follow to the end of the chain, keep the keys they came by, and are told to the disk once", () => {
+describe("PinStore.follow", () => {
+  test("moves a pin to the end of the chain, keeps the former keys, and stores the result once", () => {
     const written: (readonly Pin[])[] = [];
     const book = new PinStore([pin(1)], (all) => written.push(all));
     expect(book.follow([rotation(2, 3, 7), rotation(1, 2, 5)]).moved).toEqual([
@@ -191,7 +191,7 @@ describe("pins", () => {
     ]);
   });
 
-  test("of a reader without history are the ones in KV; the chain behind them names the identity", () => {
+  test("learns the former keys of a pin that a new reader got from KV", () => {
     const book = new PinStore([]);
     book.learn([pin(2)]);
     book.follow([rotation(1, 2, 5)]);
@@ -204,7 +204,7 @@ describe("pins", () => {
     });
   });
 
-  test("that KV has not moved yet are no dispute; that KV moved first are one until the rotation is read", () => {
+  test("sees no conflict if KV lags behind a rotation, and a conflict if KV is ahead until the rotation is read", () => {
     const book = new PinStore([pin(1)]);
     book.learn([pin(2)]);
     expect(book.dispute("n1", "dc1")).toContain(keyHex(2));
@@ -216,13 +216,13 @@ describe("pins", () => {
     expect(book.dispute("n1", "dc1")).toContain(keyHex(8));
   });
 
-  test("are not moved by a rotation of another node or of a key that was never pinned", () => {
+  test("ignores a rotation of another node or of a key that was never pinned", () => {
     const book = new PinStore([pin(1)]);
     expect(book.follow([rotation(1, 2, 5, "n2"), rotation(7, 8, 5)]).moved).toEqual([]);
     expect(book.trustOf(claim(1))).toEqual({ trust: "pinned", by: "cluster" });
   });
 
-  test("at a fork stay, and no key of the node is believed any more: whoever holds the key signed twice", () => {
+  test("keeps the pin at a fork, and trusts none of the three keys", () => {
     const book = new PinStore([pin(1)]);
     const pair = [rotation(1, 2, 5), rotation(1, 3, 5)] as const;
     expect(book.follow(pair).forks).toEqual([forkAt(keyHex(1), pair)]);
@@ -236,7 +236,7 @@ describe("pins", () => {
     }
   });
 
-  test("at a fork that comes later end the trust in a record that is held", () => {
+  test("ends the trust in a stored record if a fork appears later", () => {
     const book = new PinStore([pin(1)]);
     const registry = new Registry(book);
     expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
@@ -248,41 +248,43 @@ describe("pins", () => {
     });
   });
 
-  test("that followed before the thief's rotation appeared stay with the first; it is told, and costs the node nothing", () => {
+  test("reports a fork of a former key, but keeps trusting the key that it followed first", () => {
     const book = new PinStore([pin(1)]);
     book.follow([rotation(1, 2, 5)]);
     const { moved, forks } = book.follow([rotation(1, 2, 5), rotation(1, 3, 6)]);
-    expect(book.rotationsOf("n1", "dc1")).toMatchObject([{ newKey: keyHex(2) }]); // nor its past
+    expect(book.rotationsOf("n1", "dc1")).toMatchObject([{ newKey: keyHex(2) }]); // The node also keeps its history.
     expect({ moved: moved.length, forks: forks.length }).toEqual({ moved: 0, forks: 1 });
     expect(book.trustOf(claim(2))).toEqual({ trust: "pinned", by: "cluster" });
     expect(book.trustOf(claim(3))).toMatchObject({ refused: "pin-conflict" });
   });
 });
 
-test("hundreds of rotations of one node cost little: each is looked at some times for each other one, and not again while nothing changed", () => {
-  let looks = 0;
-  const chain = Array.from({ length: 256 }, (_, i) => ({
-    node: "n1",
-    datacenter: "dc1",
-    epoch: i + 2,
-    issuedAtMs: NOW_MS,
-    oldKey: `key-${String(i)}`,
-    get newKey() {
-      looks += 1;
-      return `key-${String(i + 1)}`;
-    },
-  })) as unknown as Rotation[];
-  expect(lineageOf(chain)("key-200")).toBe("key-0");
-  expect(looks).toBeLessThan(4 * 256 ** 2);
-  const book = new PinStore([{ ...pin(1), publicKey: "key-0" }]);
-  expect(book.follow(chain).moved).toMatchObject([{ publicKey: "key-256" }]);
-  looks = 0;
-  expect(book.follow([...chain]).moved).toEqual([]);
-  expect(looks).toBe(0);
+describe("lineageOf and PinStore.follow", () => {
+  test("take at most quadratic time for 256 rotations, and none if nothing changed", () => {
+    let looks = 0;
+    const chain = Array.from({ length: 256 }, (_, i) => ({
+      node: "n1",
+      datacenter: "dc1",
+      epoch: i + 2,
+      issuedAtMs: NOW_MS,
+      oldKey: `key-${String(i)}`,
+      get newKey() {
+        looks += 1;
+        return `key-${String(i + 1)}`;
+      },
+    })) as unknown as Rotation[];
+    expect(lineageOf(chain)("key-200")).toBe("key-0");
+    expect(looks).toBeLessThan(4 * 256 ** 2);
+    const book = new PinStore([{ ...pin(1), publicKey: "key-0" }]);
+    expect(book.follow(chain).moved).toMatchObject([{ publicKey: "key-256" }]);
+    looks = 0;
+    expect(book.follow([...chain]).moved).toEqual([]);
+    expect(looks).toBe(0);
+  });
 });
 
-describe("the registry at a rotation", () => {
-  test("has no gap: what the old key said stands until the new key speaks, and then one entry is left", () => {
+describe("Registry: key rotation", () => {
+  test("trusts the old key's record until the new key signs one, and then replaces it", () => {
     const book = new PinStore([pin(1)]);
     const registry = new Registry(book);
     registry.admit(n1(1), "meta", 0);
@@ -293,7 +295,7 @@ describe("the registry at a rotation", () => {
     expect(registry.trustOf("n1", 1).trust).toBe("pinned");
   });
 
-  test("a reader that comes between the rotation and the new key's first record believes the old one's last, for a minute", () => {
+  test("accepts the old key's last record in a new reader for one minute after the rotation", () => {
     const handover = rotation(1, 2, 13);
     const seen = (afterMs: number) => {
       const book = new PinStore([pin(1)]);
@@ -308,7 +310,7 @@ describe("the registry at a rotation", () => {
     expect([seen(5_000), seen(59_999), seen(60_000)]).toEqual(["pinned", "pinned", "unverified"]);
   });
 
-  test("a stolen old key is useless: refused once the rotation is known, and what it said before ends with its validity", () => {
+  test("rejects new records by the old key, and lets its stored record expire", () => {
     const book = new PinStore([pin(1)]);
     const registry = new Registry(book);
     registry.admit(n1(1), "meta", 0);

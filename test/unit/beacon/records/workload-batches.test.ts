@@ -1,7 +1,4 @@
-/**
- * A node's workloads, ten to a batch beside its signed state: bytes, KV documents, and that nothing but what was signed
- * is believed.
- */
+/** Tests workload batches: their encoding, their KV documents, and that only signed content is accepted. */
 import { RecordError } from "../../../../src/beacon/records/fields.js";
 import {
   batchDocuments,
@@ -25,7 +22,7 @@ const wire = ibrl.v1;
 const NODE = state().node;
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
 
-/** A signed state that names these batches, whatever they hold. */
+/** Returns a signed state that refers to these batches, whatever they contain. */
 function naming(batches: readonly Uint8Array[], count: number) {
   const { workloads: _, ...record } = state();
   const opened = verifyRecord(
@@ -39,7 +36,7 @@ function naming(batches: readonly Uint8Array[], count: number) {
 const batchOf = (...workloads: Workload[]) =>
   wire.WorkloadBatch.encode({ workloads: workloads.map(({ id, job }) => ({ id, job })) }).finish();
 
-describe("bytes", () => {
+describe("state codec: workload batches", () => {
   test.each([
     [0, 0],
     [1, 0],
@@ -48,7 +45,7 @@ describe("bytes", () => {
     [20, 2],
     [23, 3],
     [1_000, 100],
-  ])("%i workloads: %i batches, and all of them come back with their proofs", (count, batches) => {
+  ])("stores %i workloads in %i batches, and round-trips them with their proofs", (count, batches) => {
     const workloads = placedWorkloads(count);
     const { record, sealed } = verifiedState({ workloads });
     expect(record.workloads).toEqual(workloads);
@@ -59,13 +56,13 @@ describe("bytes", () => {
     expect([payload.workload_count, payload.batched_workloads]).toEqual(batches === 0 ? [count, null] : [null, count]);
   });
 
-  test("the state of a thousand workloads is smaller than that of ten, but for the hashes", () => {
+  test("needs only the batch hashes in a state with 1,000 workloads", () => {
     expect(verifiedState({ workloads: placedWorkloads(1_000) }).sealed.length).toBeLessThan(
       verifiedState({ workloads: placedWorkloads(10) }).sealed.length + 100 * 34,
     );
   });
 
-  test("without its batches the workloads of a state are unknown, and it is encoded again as it was", () => {
+  test("decodes a state without its batches as having unknown workloads, and encodes it unchanged", () => {
     const whole = verifiedState({ workloads: placedWorkloads(23) });
     const alone = decodeState(wire.Envelope.decode(whole.sealed).payload);
     expect(alone).not.toHaveProperty("workloads");
@@ -89,7 +86,7 @@ describe("bytes", () => {
       "workload_batches",
       { batched_workloads: 11, workload_batches: [1, 2].map((i) => Buffer.alloc(32, i)), workload_count: 0 },
     ],
-  ])("an impossible %s is refused by its name: %j", (field, fields) => {
+  ])("rejects an invalid %s and names the field: %j", (field, fields) => {
     const payload = wire.NodeState.encode(
       Object.assign(wire.NodeState.decode(encodeState(state())), { workload_count: null, ...fields }),
     ).finish();
@@ -97,7 +94,7 @@ describe("bytes", () => {
     expect(() => decodeState(payload)).toThrow(`${field}: `);
   });
 
-  test("a node seals all of its workloads with a proof each, however many they are, and has them itself", () => {
+  test("lets RecordSigner sign 600 workloads with a proof each", () => {
     const workloads = placedWorkloads(600);
     const proofs = new Map(workloads.map(({ id, proof }) => [id, proof]));
     const clock = { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() };
@@ -116,7 +113,7 @@ describe("bytes", () => {
     expect(batchDocuments(sealed).size).toBe(60);
   });
 
-  test("workloads out of order, or one of them twice, are not sealed; nor is a text that would rewrite a terminal", () => {
+  test("refuses to encode unsorted or duplicate workloads, or control characters", () => {
     const [first, second, ...others] = placedWorkloads(12) as [Workload, Workload, ...Workload[]];
     for (const workloads of [
       [second, first, ...others],
@@ -129,21 +126,21 @@ describe("bytes", () => {
   });
 });
 
-describe("batches that came beside a state", () => {
+describe("withBatches", () => {
   const whole = verifiedState({ workloads: placedWorkloads(23) });
   const bytes = whole.record.batches?.bytes ?? [];
   const alone = naming(bytes, 23);
   const [first, second, third] = bytes as [Uint8Array, Uint8Array, Uint8Array];
   const flipped = (at: number) => Uint8Array.from(first, (byte, i) => (i === at ? byte ^ 1 : byte));
 
-  test("as they were signed they are its workloads", () => {
+  test("adds the workloads of the signed batches to the state", () => {
     expect(withBatches(alone, bytes)).toMatchObject({
       ok: true,
       verified: { hash: alone.hash, record: { workloads: whole.record.workloads, batches: { bytes } } },
     });
   });
 
-  test("any changed byte of one is noticed", () => {
+  test("rejects a batch with any changed byte", () => {
     for (let at = 0; at < first.length; at += 1)
       expect(withBatches(alone, [flipped(at), second, third])).toMatchObject({ ok: false, reason: "incomplete" });
   });
@@ -156,11 +153,11 @@ describe("batches that came beside a state", () => {
     ["one twice", "incomplete", [first, second, second]],
     ["another node's or an older one", "incomplete", [first, second, ...batchesOf(placedWorkloads(23, 1)).slice(2)]],
     ["one that is too large to be honest", "oversized", [first, new Uint8Array(128 * 1024 + 1), third]],
-  ])("%s: %s", (_, reason, came) => {
+  ])("rejects wrong batches (%s) as %s", (_, reason, came) => {
     expect(withBatches(alone, came)).toMatchObject({ ok: false, reason });
   });
 
-  test("beside a state that has its workloads in itself none may come", () => {
+  test("rejects batches for a state that contains its workloads itself", () => {
     expect(withBatches(verifiedState({ workloads: placedWorkloads(10) }), [first])).toMatchObject({
       ok: false,
       reason: "readable-mismatch",
@@ -179,16 +176,16 @@ describe("batches that came beside a state", () => {
       11,
       [batchOf(...w.slice(0, 10)), batchOf({ ...(w[10] as Workload), job: "\u001b[2J" })],
     ],
-  ])("signed, %s: malformed-payload", (_, count, batches) => {
+  ])("rejects correctly signed batches %s as malformed-payload", (_, count, batches) => {
     expect(withBatches(naming(batches, count), batches)).toMatchObject({ ok: false, reason: "malformed-payload" });
   });
 });
 
-describe("in KV", () => {
+describe("StateStore: workload batches in KV", () => {
   const whole = verifiedState({ workloads: placedWorkloads(23) });
   const keys = (whole.record.batches?.hashes ?? []).map((hash) => batchKey(NODE, hash));
 
-  /** One reader, and what it says of a store that changes. */
+  /** Returns a StateStore over a fake KV store that the test can change. */
   function reader() {
     const values = new Map<string, string | Uint8Array>([
       [stateKey(NODE), stateDocument(whole)],
@@ -213,7 +210,7 @@ describe("in KV", () => {
     }) as unknown;
   const text = (value: string | Uint8Array | undefined) => Buffer.from(value ?? "").toString();
 
-  test("each batch is a small document that people can read, under the beginning of its hash", () => {
+  test("stores each batch as a small readable document under the start of its hash", () => {
     const documents = [...batchDocuments(whole)].map(
       ([key, value]) =>
         [key, JSON.parse(value) as { v: number; workloads: Record<string, unknown>[]; bytes: string }] as const,
@@ -231,7 +228,7 @@ describe("in KV", () => {
     for (const value of batchDocuments(whole).values()) expect(value.length).toBeLessThan(16 * 1024);
   });
 
-  test("they stand in no part of the state: null in its readable copy, no count in its sealed bytes", () => {
+  test("has neither a readable copy nor a count of batched workloads in the state's document", () => {
     const { state: readable } = JSON.parse(stateDocument(whole)) as { state: Record<string, unknown> };
     expect(Object.keys(readable)).toEqual([
       "node",
@@ -251,7 +248,7 @@ describe("in KV", () => {
     expect([payload.workload_count, payload.workloads]).toEqual([null, []]);
   });
 
-  test("a state and its batches are one; what stands beside them under other names does not count", async () => {
+  test("joins a state with its batches and ignores orphaned ones", async () => {
     const { values, rejected, read } = reader();
     values.set(batchKey(NODE, "0".repeat(64)), "an orphan");
     expect(await read()).toEqual(accepted());
@@ -298,7 +295,7 @@ describe("in KV", () => {
       ({ values }) => values.set(keys[0] ?? "", JSON.stringify({ v: 1, workloads: [], bytes: "A".repeat(200_000) })),
     ],
     ["a value that is larger than Consul takes", "oversized", ({ oversized }) => oversized.push(keys[0] ?? "")],
-  ])("%s rejects the whole state, as %s, once; put back, the same state is accepted", async (_, reason, change) => {
+  ])("rejects the state for %s as %s, reports that once, and accepts it after a repair", async (_, reason, change) => {
     const at = reader();
     expect(await at.read()).toEqual(accepted());
     const before = new Map(at.values);
@@ -311,7 +308,7 @@ describe("in KV", () => {
     expect(at.rejected).toHaveLength(1);
   });
 
-  test("a state from ahead of this clock is looked at again at each read, counted once, and accepted when its time has come", async () => {
+  test("reports a state from the future once, and accepts it when its time has come", async () => {
     const at = reader();
     at.clock.wallMs = NOW_MS - 60_000;
     for (let times = 0; times < 3; times += 1)
@@ -321,7 +318,7 @@ describe("in KV", () => {
     expect(at.rejected).toEqual([`${NODE} issued-in-future`]);
   });
 
-  test("a state that waits for its batches is not given up for an older one that has all of its own", async () => {
+  test("does not fall back to an older state while a newer one lacks its batches", async () => {
     const { values, read } = reader();
     const newer = verifiedState({ sequence: whole.record.sequence + 1, workloads: placedWorkloads(11) });
     values.set(stateKey(NODE), stateDocument(newer));

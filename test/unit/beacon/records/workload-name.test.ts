@@ -1,4 +1,4 @@
-/** What lists call a workload, and how its name gets there: from the job's meta into the node's signed record. */
+/** Tests a workload's display name, and its way from the Nomad job's metadata into the signed state. */
 import { metaOf, readMeta } from "../../../../src/agents/nomad/job-meta.js";
 import type { Workload, WorkloadSource } from "../../../../src/beacon/records/record.js";
 import { workload as table } from "../../../../src/beacon/records/workload-codec.js";
@@ -15,39 +15,43 @@ const SOURCE: WorkloadSource = {
   allowOverlap: false,
 };
 
-test.each([
-  [{ name: "web" }, "web"],
-  [{}, "nginx:1.27"],
-  [{ imageRef: "podman://docker.io/library/nginx:1.27" }, "nginx:1.27"],
-  [{ imageRef: "exec:///usr/bin/python3?arg=-m&arg=http.server&artifact=https://host/x" }, "python3 -m http.server"],
-  [{ imageRef: "raw_exec:///bin/sh?arg=-c&arg=echo%20one%3F%0Aecho%20two" }, "sh -c echo one? echo two"],
-  [{ imageRef: `exec:///x?arg=${"y".repeat(100)}` }, `x ${"y".repeat(57)}…`],
-])("a workload of %j is called %j", (of, name) => {
-  expect(workloadName({ job: "ibrl-1", source: { ...SOURCE, ...of } })).toBe(name);
+describe("workloadName", () => {
+  test.each([
+    [{ name: "web" }, "web"],
+    [{}, "nginx:1.27"],
+    [{ imageRef: "podman://docker.io/library/nginx:1.27" }, "nginx:1.27"],
+    [{ imageRef: "exec:///usr/bin/python3?arg=-m&arg=http.server&artifact=https://host/x" }, "python3 -m http.server"],
+    [{ imageRef: "raw_exec:///bin/sh?arg=-c&arg=echo%20one%3F%0Aecho%20two" }, "sh -c echo one? echo two"],
+    [{ imageRef: `exec:///x?arg=${"y".repeat(100)}` }, `x ${"y".repeat(57)}…`],
+  ])("shows a workload with %j as %j", (of, name) => {
+    expect(workloadName({ job: "ibrl-1", source: { ...SOURCE, ...of } })).toBe(name);
+  });
+
+  test("uses the job ID if no sidecar placed the job", () => {
+    expect(workloadName({ job: "billing" })).toBe("billing");
+  });
 });
 
-test("a job that was not placed here keeps its own name", () => {
-  expect(workloadName({ job: "billing" })).toBe("billing");
-});
+describe("readMeta", () => {
+  test("carries the name from the job's metadata into the signed record, and none if there is none", () => {
+    for (const source of [{ ...SOURCE, name: "web" }, SOURCE]) {
+      const meta = readMeta(new Map(Object.entries(metaOf({ source, orderHash: "h" }))));
+      expect(meta?.source).toEqual(source);
+      const workload: Workload = {
+        id: "a",
+        job: "ibrl-1",
+        namespace: "default",
+        taskGroup: "work",
+        status: "running",
+        createdAtMs: 1,
+        source,
+      };
+      expect(table.read(table.write(workload))).toEqual(workload);
+    }
+  });
 
-test("the name goes from the job's meta into the signed record, and a job without one has none", () => {
-  for (const source of [{ ...SOURCE, name: "web" }, SOURCE]) {
-    const meta = readMeta(new Map(Object.entries(metaOf({ source, orderHash: "h" }))));
-    expect(meta?.source).toEqual(source);
-    const workload: Workload = {
-      id: "a",
-      job: "ibrl-1",
-      namespace: "default",
-      taskGroup: "work",
-      status: "running",
-      createdAtMs: 1,
-      source,
-    };
-    expect(table.read(table.write(workload))).toEqual(workload);
-  }
-});
-
-test("a name that somebody else wrote into the meta is left out if it is not valid", () => {
-  const meta = { ...metaOf({ source: SOURCE, orderHash: "h" }), ibrl_name: "\u001b[2J" };
-  expect(readMeta(new Map(Object.entries(meta)))?.source).toEqual(SOURCE);
+  test("leaves out an invalid name in the job's metadata", () => {
+    const meta = { ...metaOf({ source: SOURCE, orderHash: "h" }), ibrl_name: "\u001b[2J" };
+    expect(readMeta(new Map(Object.entries(meta)))?.source).toEqual(SOURCE);
+  });
 });

@@ -1,4 +1,3 @@
-/** Attestations: what a node signs for who asks, and every way in which one does not count. */
 import {
   type Asked,
   ATTESTATION,
@@ -44,57 +43,59 @@ const check = (sealed: Uint8Array, asked: Partial<Asked> = {}, overrides = {}, a
     against,
   );
 
-test.each<[Asked["type"], string | undefined]>([
-  ["NODE_IDENTITY", undefined],
-  ["STATE_HASH", undefined],
-  ["WORKLOAD", "web"],
-  ["WORKLOAD", runs.id],
-])("%s %s is made and verified, with its age", (type, asked) => {
-  const { sealed, nodeId } = attestor().attest(question({ type, workload: asked ?? "", nodeId: held.record.nodeId }));
-  const checked = check(sealed, { type, ...(asked === undefined ? {} : { workload: asked }) });
-  if (!checked.ok) throw new Error(checked.detail);
-  const { record, ageMs } = checked.verified;
-  expect(nodeId).toBe(held.record.nodeId);
-  expect({ ageMs, ...record }).toMatchObject({
-    nodeId,
-    ageMs: 15,
-    type,
-    nonce: NONCE,
-    stateHash: held.hash,
-    epoch: held.record.epoch,
-    sequence: held.record.sequence,
+describe("Attestor", () => {
+  test.each<[Asked["type"], string | undefined]>([
+    ["NODE_IDENTITY", undefined],
+    ["STATE_HASH", undefined],
+    ["WORKLOAD", "web"],
+    ["WORKLOAD", runs.id],
+  ])("signs a verifiable attestation of type %s for the workload %s", (type, asked) => {
+    const { sealed, nodeId } = attestor().attest(question({ type, workload: asked ?? "", nodeId: held.record.nodeId }));
+    const checked = check(sealed, { type, ...(asked === undefined ? {} : { workload: asked }) });
+    if (!checked.ok) throw new Error(checked.detail);
+    const { record, ageMs } = checked.verified;
+    expect(nodeId).toBe(held.record.nodeId);
+    expect({ ageMs, ...record }).toMatchObject({
+      nodeId,
+      ageMs: 15,
+      type,
+      nonce: NONCE,
+      stateHash: held.hash,
+      epoch: held.record.epoch,
+      sequence: held.record.sequence,
+    });
+    expect(record.workload).toEqual(
+      type === "WORKLOAD" ? { allocation: runs.id, job: "web", namespace: "default", status: "running" } : undefined,
+    );
+    expect(signed).toEqual([[type, 0]]);
   });
-  expect(record.workload).toEqual(
-    type === "WORKLOAD" ? { allocation: runs.id, job: "web", namespace: "default", status: "running" } : undefined,
-  );
-  expect(signed).toEqual([[type, 0]]);
-});
 
-test.each<[string, Partial<AttestationQuestion>, AttestError["code"], RegExp]>([
-  ["another type", { type: "TEE" }, "invalid", /none of NODE_IDENTITY, STATE_HASH, WORKLOAD/],
-  ["a short nonce", { nonce: new Uint8Array(15) }, "invalid", /15 bytes; it takes 16 to 64/],
-  ["a long nonce", { nonce: new Uint8Array(65) }, "invalid", /65 bytes/],
-  ["another node", { nodeId: "no-such" }, "not-found", /attests for node-1/],
-  ["no workload", { type: "WORKLOAD" }, "invalid", /workload is missing/],
-  ["a workload of another type", { workload: "web" }, "invalid", /does not go with NODE_IDENTITY/],
-  ["a workload that is not here", { type: "WORKLOAD", workload: "db" }, "not-found", /no workload "db"/],
-])("a question for %s is refused", (_, asked, code, message) => {
-  const ask = () => attestor().attest(question(asked));
-  expect(ask).toThrow(AttestError);
-  expect(ask).toThrow(message);
-  expect(ask).toThrow(expect.objectContaining({ code }) as Error);
-});
-
-test("who speaks for no node attests to nothing", () => {
-  const nobody = new Attestor({
-    self: { records: undefined, identity: identity(1) },
-    clock: { nowMs: () => NOW_MS, monoMs: () => 1 },
-    onSigned: () => {},
+  test.each<[string, Partial<AttestationQuestion>, AttestError["code"], RegExp]>([
+    ["another type", { type: "TEE" }, "invalid", /none of NODE_IDENTITY, STATE_HASH, WORKLOAD/],
+    ["a short nonce", { nonce: new Uint8Array(15) }, "invalid", /15 bytes; it takes 16 to 64/],
+    ["a long nonce", { nonce: new Uint8Array(65) }, "invalid", /65 bytes/],
+    ["another node", { nodeId: "no-such" }, "not-found", /attests for node-1/],
+    ["no workload", { type: "WORKLOAD" }, "invalid", /workload is missing/],
+    ["a workload of another type", { workload: "web" }, "invalid", /does not go with NODE_IDENTITY/],
+    ["a workload that is not here", { type: "WORKLOAD", workload: "db" }, "not-found", /no workload "db"/],
+  ])("rejects a request with %s", (_, asked, code, message) => {
+    const ask = () => attestor().attest(question(asked));
+    expect(ask).toThrow(AttestError);
+    expect(ask).toThrow(message);
+    expect(ask).toThrow(expect.objectContaining({ code }) as Error);
   });
-  expect(() => nobody.attest(question())).toThrow(expect.objectContaining({ code: "unavailable" }) as Error);
+
+  test("throws unavailable if the sidecar has no signed records", () => {
+    const nobody = new Attestor({
+      self: { records: undefined, identity: identity(1) },
+      clock: { nowMs: () => NOW_MS, monoMs: () => 1 },
+      onSigned: () => {},
+    });
+    expect(() => nobody.attest(question())).toThrow(expect.objectContaining({ code: "unavailable" }) as Error);
+  });
 });
 
-describe("an attestation does not count", () => {
+describe("checkAttestation", () => {
   const { sealed } = attestor().attest(question({ type: "WORKLOAD", workload: "web" }));
   const asked: Partial<Asked> = { type: "WORKLOAD", workload: "web" };
   const opened = verifyStatement(ATTESTATION, sealed);
@@ -102,7 +103,7 @@ describe("an attestation does not count", () => {
   const by = (changes: Partial<Attestation>, seed = 1) =>
     signRecord(ATTESTATION, { ...opened.signed.record, ...changes }, identity(seed));
 
-  test("it does as it was made", () => expect(check(sealed, asked)).toMatchObject({ ok: true }));
+  test("accepts an unchanged attestation", () => expect(check(sealed, asked)).toMatchObject({ ok: true }));
 
   test.each<[string, string, () => ReturnType<typeof check>]>([
     ["with an old answer's nonce", "wrong-nonce", () => check(by({ nonce: "cd".repeat(32) }), asked)],
@@ -142,9 +143,9 @@ describe("an attestation does not count", () => {
       "wrong-purpose",
       () => check(signRecord(STATE, state({ node: "node-1" }), identity(1)), asked),
     ],
-  ])("%s is refused: %s", (_, reason, checked) => expect(checked()).toMatchObject({ ok: false, reason }));
+  ])("rejects an attestation %s as %s", (_, reason, checked) => expect(checked()).toMatchObject({ ok: false, reason }));
 
-  test("with any byte changed, and no bytes make it throw", () => {
+  test("rejects any changed byte and malformed input without throwing", () => {
     for (let i = 0; i < sealed.length; i += 1) {
       const changed = Uint8Array.from(sealed);
       changed[i] = (changed[i] ?? 0) ^ 0x01;
@@ -154,7 +155,7 @@ describe("an attestation does not count", () => {
       expect(check(bytes, asked).ok).toBe(false);
   });
 
-  test("as anything else: its domain is its own", () => {
+  test("has a purpose of its own, so that an attestation is no valid beacon or state", () => {
     for (const opened of [verifyStatement(BEACON, sealed), verifyStatement(STATE, sealed)])
       expect(opened).toMatchObject({
         ok: false,

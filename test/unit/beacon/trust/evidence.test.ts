@@ -1,4 +1,3 @@
-/** Evidence: what two signed records prove, that it is kept once and within bounds, and that a changed byte is seen. */
 import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -27,11 +26,11 @@ const twin = duplicateProcess(
   said(5, { epoch: 11, issuedAtMs: NOW_MS }),
   said(1, { epoch: 12, issuedAtMs: NOW_MS - 1_000 }),
 );
-/** A key that nobody has, with the ID of another: to find a real one takes 2^64 tries. */
+/** This made-up key has the ID of another key. Finding a real one would take 2^64 tries. */
 const namesake = `${keyHex(2).slice(0, 16)}${"0".repeat(48)}`;
 const collision = idCollision(namesake, undefined, said(1, {}, 2));
 
-describe("is proof", () => {
+describe("verifyEvidence", () => {
   test.each<[string, Contradiction]>([
     ["two beacons with one sequence", twice],
     [
@@ -41,7 +40,7 @@ describe("is proof", () => {
     ["a later record of an earlier start", twin],
     ["one key that speaks for two nodes", duplicateProcess(said(1), said(9, { node: "n2" }))],
     ["a record by a key with the ID of the pinned one", collision],
-  ])("%s, also after it went through a file", (_, found) => {
+  ])("accepts %s, also after a round trip through JSON", (_, found) => {
     expect(verifyEvidence(found)).toMatchObject({ ok: true });
     const again = readEvidenceDocument(JSON.parse(JSON.stringify(evidenceDocument({ ...found, seenAtMs: NOW_MS }))));
     expect(again).toMatchObject({ kind: found.kind, node: found.node, seenAtMs: NOW_MS });
@@ -73,11 +72,11 @@ describe("is proof", () => {
       "a third key as the pinned one's",
       { ...collision, records: [...twice.records.slice(0, 1), ...collision.records] },
     ],
-  ])("%s is not", (_, found) => {
+  ])("rejects %s", (_, found) => {
     expect(verifyEvidence(found)).toMatchObject({ ok: false, reason: expect.any(String) as string });
   });
 
-  test("nothing of which a byte was changed, in either record", () => {
+  test("rejects a change to any byte of either record", () => {
     for (const [at, { sealed }] of twice.records.entries()) {
       for (let i = 0; i < sealed.length; i += 1) {
         const records = twice.records.map((record, j) =>
@@ -89,8 +88,8 @@ describe("is proof", () => {
   });
 });
 
-describe("the registry hands over", () => {
-  test("both records of an equivocation, of beacons and of states, and flags the peer", () => {
+describe("Registry: evidence", () => {
+  test("reports both records of an equivocation of beacons or states, and marks the node", () => {
     const found: Contradiction[] = [];
     const registry = new Registry(firstUsePins(), (each) => found.push(each));
     registry.admit(said(5, { queueDepth: 1 }), "meta", 0);
@@ -106,7 +105,7 @@ describe("the registry hands over", () => {
     expect(found.map((each) => verifyEvidence(each).ok)).toEqual([true, true]);
   });
 
-  test("the newcomer's record at an ID that is another key's", () => {
+  test("reports the new record in an ID collision", () => {
     const found: Contradiction[] = [];
     const pins = firstUsePins();
     pins.claimId("n9", namesake);
@@ -117,7 +116,7 @@ describe("the registry hands over", () => {
   });
 });
 
-describe("kept", () => {
+describe("EvidenceStore", () => {
   const told: string[] = [];
   const logger = { error: (fields: object) => void told.push(Object.values(fields).join(" ")) };
   const metrics = createMetrics({ defaults: false });
@@ -130,7 +129,7 @@ describe("kept", () => {
   });
   afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-  test("once for each kind, node and key, on the disk for its owner alone, and still after a restart", () => {
+  test("stores evidence once per kind, node and key in a private file, also across a restart", () => {
     const first = book((all) => writeEvidence(dir, all), readEvidence(dir));
     for (const found of [twice, equivocation("beacon", said(6, { queueDepth: 1 }), said(6, { queueDepth: 2 })), twin])
       first.keep(found);
@@ -144,7 +143,7 @@ describe("kept", () => {
     expect(told).toEqual(["equivocation n1", "duplicate-process n1"]);
   });
 
-  test("within bounds: no flood pushes the first out, and none makes the file grow", () => {
+  test("limits the number and size of entries, and keeps the first ones in a flood", () => {
     let all: readonly Evidence[] = [];
     const flooded = book((written) => (all = [...written]));
     flooded.keep(twice);
@@ -159,14 +158,14 @@ describe("kept", () => {
     expect(all).toMatchObject([twin]);
   });
 
-  test("told where the disk does not take it", () => {
+  test("logs the error if the evidence cannot be written", () => {
     book(() => {
       throw new Error("no space");
     }).keep(twice);
     expect(told).toEqual(["equivocation n1 no space"]);
   });
 
-  test("in a file that is none, it stops the start", () => {
+  test("cannot be loaded from an invalid file", () => {
     writeFileSync(join(dir, "evidence.json"), '{"v":1,"evidence":[{}]}', { mode: 0o600 });
     expect(() => readEvidence(dir)).toThrow("is not a file of conflicting records");
   });

@@ -14,8 +14,8 @@ const pinOf = (by: { publicKey: Uint8Array }, origin: Pin["origin"] = "cluster")
 });
 const n1 = (sequence: number, by = a, more = {}) => verifiedBeacon({ node: "n1", sequence, ...more }, by);
 
-describe("an event in the name of a node that the catalog does not have", () => {
-  test("leaves nothing, in any number: no entry, no pin", () => {
+describe("Registry: events for nodes that are not in the catalog", () => {
+  test("rejects them without storing an entry or a pin", () => {
     const pins = firstUsePins();
     const registry = new Registry(pins);
     registry.sidecars = new Map([["n1", undefined]]);
@@ -29,14 +29,14 @@ describe("an event in the name of a node that the catalog does not have", () => 
     expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
   });
 
-  test("counts where a pin has the node: the catalog may be what cannot be read", () => {
+  test("accepts them for a pinned node, because the catalog may be unreadable", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
   });
 });
 
-describe("order", () => {
-  test("newer replaces, older is superseded, the same bytes again change nothing", () => {
+describe("Registry: order of records", () => {
+  test("accepts a newer record, rejects an older one, and ignores a duplicate", () => {
     const registry = new Registry(firstUsePins());
     expect(registry.admit(n1(5), "meta", 0)).toMatchObject({ ok: true, change: "new" });
     expect(registry.admit(n1(6), "event", 1)).toMatchObject({ ok: true, change: "newer" });
@@ -45,7 +45,7 @@ describe("order", () => {
     expect(registry.byNode("n1")?.verified.record.sequence).toBe(6);
   });
 
-  test("a new epoch beats any sequence, however late its clock says it was issued", () => {
+  test("prefers a higher epoch over any sequence and time of issue", () => {
     const registry = new Registry(firstUsePins());
     registry.admit(n1(900), "meta", 0);
     const restarted = n1(1, a, { epoch: 13, issuedAtMs: NOW_MS - 60_000 });
@@ -53,7 +53,7 @@ describe("order", () => {
     expect(registry.admit(n1(901), "meta", 2)).toMatchObject({ reason: "superseded" });
   });
 
-  test("two records with one sequence: both kept as evidence, the node flagged, the earlier one stays", () => {
+  test("keeps the first of two records with one sequence, and distrusts the node until its next epoch", () => {
     const registry = new Registry(firstUsePins());
     const first = n1(5, a, { queueDepth: 1 });
     const second = n1(5, a, { queueDepth: 9 });
@@ -71,22 +71,24 @@ describe("order", () => {
   });
 });
 
-test("one key that speaks for two nodes: each is shown as what it said itself", () => {
-  const registry = new Registry(firstUsePins());
-  registry.admit(n1(5), "meta", 0);
-  registry.admit(n1(3, a, { node: "n2" }), "meta", 1);
-  expect(["n1", "n2"].map((node) => registry.byNode(node)?.verified.record)).toMatchObject([
-    { node: "n1", sequence: 5 },
-    { node: "n2", sequence: 3 },
-  ]);
-  expect(trustedNodes(registry, 2)).toEqual(["n1", "n2"]);
-  registry.sidecars = new Map([["n1", undefined]]);
-  registry.sweep(300_002);
-  expect([registry.trustOf("n1", 300_002).trust, registry.byNode("n2")]).toEqual(["expired", undefined]);
+describe("Registry: shared keys", () => {
+  test("keeps a separate record for each of two nodes with the same key", () => {
+    const registry = new Registry(firstUsePins());
+    registry.admit(n1(5), "meta", 0);
+    registry.admit(n1(3, a, { node: "n2" }), "meta", 1);
+    expect(["n1", "n2"].map((node) => registry.byNode(node)?.verified.record)).toMatchObject([
+      { node: "n1", sequence: 5 },
+      { node: "n2", sequence: 3 },
+    ]);
+    expect(trustedNodes(registry, 2)).toEqual(["n1", "n2"]);
+    registry.sidecars = new Map([["n1", undefined]]);
+    registry.sweep(300_002);
+    expect([registry.trustOf("n1", 300_002).trust, registry.byNode("n2")]).toEqual(["expired", undefined]);
+  });
 });
 
-describe("pins", () => {
-  test("the first key is trusted on first use and pinned; another one is quarantined and does not unseat it", () => {
+describe("Registry: pins", () => {
+  test("pins the first key on first use, and rejects another key afterwards", () => {
     const learned: Pin[][] = [];
     const registry = new Registry(firstUsePins([], (pins) => learned.push([...pins])));
     registry.admit(n1(5), "meta", 0);
@@ -96,7 +98,7 @@ describe("pins", () => {
     expect(registry.byNode("n1")?.verified.key.hex).toBe(hex(a.publicKey));
   });
 
-  test("a first key is one of first use whatever record brought it, until the next start of the reader", () => {
+  test("shows a first-use key as first-use until the reader restarts, and then as pinned", () => {
     const pins = firstUsePins();
     pins.firstUse(n1(1));
     for (const [of, trust] of [
@@ -109,14 +111,14 @@ describe("pins", () => {
     }
   });
 
-  test("a pin from before makes the node pinned, and a stranger's key a conflict from the first record on", () => {
+  test("trusts only the pinned key if a pin already exists", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     expect(registry.admit(n1(1, b), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
     registry.admit(n1(1), "meta", 1);
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
 
-  test("the cluster's pin confirms a key trusted on first use", () => {
+  test("shows a first-use key as pinned once the pin in KV confirms it", () => {
     const pins = firstUsePins();
     const registry = new Registry(pins);
     registry.admit(n1(1), "event", 0);
@@ -125,7 +127,7 @@ describe("pins", () => {
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
 
-  test("a pin rewritten in KV is not followed: the held key stays and the node is shown in conflict", () => {
+  test("keeps the stored key and shows a conflict if the pin in KV is changed", () => {
     const pins = new PinStore([pinOf(a)]);
     const registry = new Registry(pins);
     pins.learn([pinOf(b)]);
@@ -137,10 +139,10 @@ describe("pins", () => {
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
 
-  // Real collisions cost 2^32 work: the twin is given the ID by hand, the record is real.
+  // A real collision takes 2^32 tries, so this made-up key copies the ID of a real one.
   const twin = hex(a.publicKey).slice(0, 16) + hex(b.publicKey).slice(16);
 
-  test("the 8-byte ID of a key that signed an accepted record is refused under another whole key", () => {
+  test("rejects a key whose 8-byte ID belongs to another accepted key", () => {
     const pins = new PinStore([{ node: "elder", datacenter: "dc1", publicKey: twin, origin: "cluster" }, pinOf(a)]);
     pins.claimId("elder", twin);
     const registry = new Registry(pins);
@@ -149,13 +151,13 @@ describe("pins", () => {
   });
 });
 
-describe("what is not believed", () => {
+describe("Registry: untrusted input", () => {
   const alive = new Map([
     ["n1", undefined],
     ["n2", undefined],
   ]);
 
-  test("a pin that somebody made up takes nobody's 8-byte ID", () => {
+  test("does not let a pin without an accepted record claim an 8-byte ID", () => {
     const twin = hex(a.publicKey).slice(0, 16) + hex(b.publicKey).slice(16);
     const registry = new Registry(
       new PinStore([{ node: "made-up", datacenter: "dc1", publicKey: twin, origin: "cluster" }, pinOf(a)]),
@@ -163,7 +165,7 @@ describe("what is not believed", () => {
     expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: true });
   });
 
-  test("no first key is trusted before the pins were read, nor before the node's own is there; by no carrier", () => {
+  test("trusts no new key from any source until the pins were read and the node has one", () => {
     const learned: Pin[][] = [];
     const pins = new PinStore([], (all) => learned.push([...all]));
     const registry = new Registry(pins);
@@ -182,14 +184,14 @@ describe("what is not believed", () => {
     expect(learned.flat().map(({ publicKey }) => publicKey)).not.toContain(hex(b.publicKey));
   });
 
-  test("this reader's own node speaks by the key that it has, before any pin was read", () => {
+  test("trusts the reader's own key before any pin was read", () => {
     const registry = new Registry(new PinStore([]));
     expect(registry.admit(n1(1), "self", 0)).toMatchObject({ ok: true });
     registry.sweep(1);
     expect(registry.trustOf("n1", 1)).toEqual({ trust: "first-use" });
   });
 
-  test("another key at the node's own place in the catalog is a conflict, as it is for a reader that holds nothing; the right one back ends it", () => {
+  test("shows a conflict while the catalog has another key, with or without a stored record", () => {
     for (const holds of [true, false]) {
       const registry = new Registry(new PinStore([pinOf(a)]));
       registry.sidecars = alive;
@@ -207,7 +209,7 @@ describe("what is not believed", () => {
     }
   });
 
-  test("another key in an event shakes nobody: whoever has the gossip key can fire one", () => {
+  test("keeps trusting a node after an event with another key, which anybody with the gossip key can send", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     registry.sidecars = alive;
     registry.admit(n1(1), "meta", 0);
@@ -215,7 +217,7 @@ describe("what is not believed", () => {
     expect(registry.trustOf("n1", 1)).toEqual({ trust: "pinned" });
   });
 
-  test("a newer record that is refused for its time is told beside the one that is held, until that one ends", () => {
+  test("mentions a rejected newer record in the detail while the stored one is still valid", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     registry.sidecars = alive;
     registry.admit(n1(1), "meta", 0);
@@ -236,8 +238,8 @@ describe("what is not believed", () => {
   });
 });
 
-describe("age and liveness", () => {
-  test("a record ends after its validity by the monotonic clock, not before, and not by a stepped wall clock", () => {
+describe("Registry: expiry", () => {
+  test("expires a record exactly after its validity on the monotonic clock", () => {
     const registry = new Registry(firstUsePins());
     registry.admit(n1(1), "meta", 1_000);
     registry.sidecars = new Map([["n1", undefined]]);
@@ -248,7 +250,7 @@ describe("age and liveness", () => {
     expect(registry.trustOf("n1", 301_001).trust).toBe("expired");
   });
 
-  test("what was old when it came has only the rest of its validity", () => {
+  test("gives a record that arrives late only the rest of its validity", () => {
     const registry = new Registry(firstUsePins());
     registry.admit(verifiedBeacon({ node: "n1" }, a, { nowMs: NOW_MS + 299_000 }), "kv", 0);
     registry.sidecars = new Map([["n1", undefined]]);
@@ -256,14 +258,14 @@ describe("age and liveness", () => {
     expect(registry.sweep(1_001).expired).toEqual(["n1"]);
   });
 
-  test("a clock that runs ahead buys no longer life", () => {
+  test("gives a record from a clock that is ahead no longer life", () => {
     const registry = new Registry(firstUsePins());
     registry.admit(verifiedBeacon({ node: "n1", issuedAtMs: NOW_MS + 9_000 }, a, { nowMs: NOW_MS }), "kv", 0);
     registry.sidecars = new Map([["n1", undefined]]);
     expect(registry.sweep(300_001).expired).toEqual(["n1"]);
   });
 
-  test("what Consul no longer knows is forgotten once it is over its age; what it knows is shown as expired", () => {
+  test("removes an expired node that has left Consul's catalog", () => {
     const registry = new Registry(firstUsePins());
     registry.admit(n1(1), "meta", 0);
     registry.sidecars = new Map();
@@ -272,7 +274,7 @@ describe("age and liveness", () => {
     expect(registry.byNode("n1")).toBeUndefined();
   });
 
-  test("an expired node that speaks again is believed again", () => {
+  test("trusts an expired node again when it publishes a new record", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     registry.admit(n1(1), "meta", 0);
     registry.sidecars = new Map([["n1", undefined]]);

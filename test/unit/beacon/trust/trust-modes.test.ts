@@ -1,4 +1,4 @@
-/** Modes and pins at the registry: whom it believes, and how that changes under its records. */
+/** Tests which nodes the registry trusts in each trust mode, as pins and allow-lists change. */
 import {
   ALLOW_LIST,
   type AllowList,
@@ -53,19 +53,19 @@ function reader(mode: TrustMode, pins: readonly Pin[] = []) {
   return { clock, book, lists, policy, registry, allow, trust };
 }
 
-describe("allow-list", () => {
-  test("the key that a listed one vouched for counts as listed; the listed one is given up", () => {
+describe("TrustPolicy: allow-list mode", () => {
+  test("trusts the key that a listed key was rotated to, and rejects the old one", () => {
     const { book, registry, allow, trust } = reader("allow-list", [pinOf("n1", a)]);
     allow(1, { n1: a });
     book.follow([rotation(1, 2, 13)]);
     expect(registry.admit(verifiedBeacon({ node: "n1", epoch: 13 }, b), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["pinned", undefined]);
     expect(registry.admit(n1(99), "event", 0)).toMatchObject({ reason: "superseded-key" });
-    allow(2, { n1: identity(3) }); // the operator's word is the last
+    allow(2, { n1: identity(3) }); // A newer list overrides the rotation.
     expect(trust()[0]).toBe("pin-conflict");
   });
 
-  test("nobody is believed without a list, however well pinned", () => {
+  test("trusts no node without a valid list, even a pinned one", () => {
     const { registry, lists, trust } = reader("allow-list", [pinOf("n1", a)]);
     expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["unlisted", "no valid allow-list was read"]);
@@ -74,7 +74,7 @@ describe("allow-list", () => {
     expect(trustedNodes(registry, 0)).toEqual([]);
   });
 
-  test("a node is believed from the list that names it on, without another record, and not any more when it is taken off", () => {
+  test("trusts a node as soon as it is listed, and stops when it is removed", () => {
     const { registry, allow, trust } = reader("allow-list");
     registry.admit(n1(1), "meta", 0);
     allow(1, { n2: b });
@@ -86,7 +86,7 @@ describe("allow-list", () => {
     expect(trust()[0]).toBe("unlisted");
   });
 
-  test("another key for a listed node is a pin-conflict, and the listed one stays", () => {
+  test("rejects another key for a listed node until the list names that key", () => {
     const { registry, allow, trust } = reader("allow-list");
     allow(1, { n1: a });
     registry.admit(n1(1), "meta", 0);
@@ -99,7 +99,7 @@ describe("allow-list", () => {
     expect(registry.size).toBe(1);
   });
 
-  test("a listed node is not shaken by what stands in KV", () => {
+  test("ignores a changed pin in KV for a listed node", () => {
     const { registry, allow, book, trust } = reader("allow-list", [pinOf("n1", a)]);
     allow(1, { n1: a });
     book.compare("dc1", [pinOf("n1", b)]);
@@ -107,7 +107,7 @@ describe("allow-list", () => {
     expect(trust()[0]).toBe("pinned");
   });
 
-  test("a list that has ended believes nobody", () => {
+  test("trusts no node after the list has expired", () => {
     const { registry, allow, clock, trust } = reader("allow-list");
     allow(1, { n1: a }, { expiresAtMs: NOW_MS + 1_000 });
     registry.admit(n1(1), "meta", 0);
@@ -119,7 +119,7 @@ describe("allow-list", () => {
     expect(trust()).toEqual(["unlisted", expect.stringMatching(/^the allow-list, serial 1, expired at /)]);
   });
 
-  test("it leaves the pins alone: no key is learned on first use", () => {
+  test("pins no key on first use", () => {
     const { registry, book, allow } = reader("allow-list");
     allow(1, { n1: a });
     registry.admit(n1(1), "meta", 0);
@@ -127,8 +127,8 @@ describe("allow-list", () => {
   });
 });
 
-describe("open", () => {
-  test("what is well signed is shown, whoever signs, labelled unverified, and never believed", () => {
+describe("TrustPolicy: open mode", () => {
+  test("shows any validly signed record as unverified, and trusts none", () => {
     const { registry, book, trust } = reader("open", [pinOf("n1", b)]);
     registry.admit(n1(1), "meta", 0);
     expect(trust()).toEqual(["unverified", expect.stringMatching(/^open mode: /)]);
@@ -148,7 +148,7 @@ describe("open", () => {
     expect(book.all()).toEqual([pinOf("n1", b)]);
   });
 
-  test("it ends with its validity like any other", () => {
+  test("expires a record after its validity", () => {
     const { registry, trust } = reader("open");
     registry.admit(n1(1), "meta", 0);
     registry.sidecars = new Map([["n1", undefined]]);
@@ -156,8 +156,8 @@ describe("open", () => {
   });
 });
 
-describe("first use", () => {
-  test("an operator's list settles the nodes that it names, the others are as pinned", () => {
+describe("TrustPolicy: first-use mode", () => {
+  test("uses the allow-list for listed nodes and the pins for all others", () => {
     const { registry, allow, trust } = reader("first-use", [pinOf("n1", b), pinOf("n2", b)]);
     expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
     allow(1, { n1: a });
@@ -166,20 +166,21 @@ describe("first use", () => {
     expect(registry.admit(verifiedBeacon({ node: "n2" }, a), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
   });
 
-  test("a pin that was seen in the cluster and is gone is a conflict; put back, the node is believed again", () => {
+  test("shows a conflict while a pin is deleted from KV, and trusts the node again when it is restored", () => {
     const { registry, book, trust } = reader("first-use");
     book.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
     registry.admit(n1(1), "meta", 0);
     book.compare("dc1", [pinOf("n2", b)]);
     registry.sweep(1);
     expect(trust()).toEqual(["pin-conflict", "its pin is gone from KV"]);
-    expect(registry.admit(n1(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" }); // no way back to first use
+    // Deleting the pin does not bring back trust on first use.
+    expect(registry.admit(n1(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" });
     book.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
     registry.sweep(3);
     expect(trust()).toEqual(["pinned", undefined]);
   });
 
-  test("a key that only this reader has seen cannot go missing from the cluster", () => {
+  test("sees no conflict if a first-use pin is missing from KV", () => {
     const { registry, book, trust } = reader("first-use");
     registry.admit(n1(1), "meta", 0);
     book.compare("dc1", []);
@@ -187,13 +188,13 @@ describe("first use", () => {
     expect(trust()[0]).toBe("first-use");
   });
 
-  test("pins of another datacenter are not missed here", () => {
+  test("sees no conflict if a pin is missing from another datacenter's list", () => {
     const book = new PinStore([pinOf("n1", a)]);
     book.compare("dc2", []);
     expect(book.dispute("n1", "dc1")).toBeUndefined();
   });
 
-  test("a node that the operator unpinned may come back with another key", () => {
+  test("accepts another key after the operator removed the pin", () => {
     const { registry, book, trust } = reader("first-use", [pinOf("n1", a)]);
     registry.admit(n1(1), "meta", 0);
     expect(registry.admit(n1(9, b), "meta", 1).ok).toBe(false);
@@ -205,24 +206,26 @@ describe("first use", () => {
   });
 });
 
-test("the same bytes are judged again when pins or lists change, and not before", () => {
-  const { registry, allow, book } = reader("first-use", [pinOf("n1", b)]);
-  const counted: string[] = [];
-  const clock = { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() };
-  const intake = new RecordIntake(registry, clock, {
-    accepted: () => counted.push("accepted"),
-    rejected: (_c, _n, { reason }) => counted.push(reason),
+describe("RecordIntake", () => {
+  test("checks a rejected record again only after the pins or the allow-list change", () => {
+    const { registry, allow, book } = reader("first-use", [pinOf("n1", b)]);
+    const counted: string[] = [];
+    const clock = { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() };
+    const intake = new RecordIntake(registry, clock, {
+      accepted: () => counted.push("accepted"),
+      rejected: (_c, _n, { reason }) => counted.push(reason),
+    });
+    const sealed = signRecord(BEACON, beacon({ node: "n1" }), a);
+    const offer = () => intake.accept(sealed, { carrier: "meta", datacenter: "dc1", node: "n1" })?.ok;
+    expect([offer(), offer()]).toEqual([false, false]);
+    allow(1, { n1: a });
+    expect(offer()).toBe(true);
+    expect(counted).toEqual(["pin-conflict", "accepted"]);
+    const other = signRecord(BEACON, beacon({ node: "n2" }), a);
+    const offerOther = () => intake.accept(other, { carrier: "meta", datacenter: "dc1", node: "n2" })?.ok;
+    book.learn([pinOf("n2", b)]);
+    expect([offerOther(), offerOther()]).toEqual([false, false]);
+    book.replace([]); // Removing the last pins also counts as a change.
+    expect(offerOther()).toBe(true);
   });
-  const sealed = signRecord(BEACON, beacon({ node: "n1" }), a);
-  const offer = () => intake.accept(sealed, { carrier: "meta", datacenter: "dc1", node: "n1" })?.ok;
-  expect([offer(), offer()]).toEqual([false, false]);
-  allow(1, { n1: a });
-  expect(offer()).toBe(true);
-  expect(counted).toEqual(["pin-conflict", "accepted"]);
-  const other = signRecord(BEACON, beacon({ node: "n2" }), a);
-  const offerOther = () => intake.accept(other, { carrier: "meta", datacenter: "dc1", node: "n2" })?.ok;
-  book.learn([pinOf("n2", b)]);
-  expect([offerOther(), offerOther()]).toEqual([false, false]);
-  book.replace([]); // the last ones too
-  expect(offerOther()).toBe(true);
 });
