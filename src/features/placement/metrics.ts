@@ -1,4 +1,4 @@
-/** The metrics of policies and placement. They are registered also while the feature is off. */
+/** Defines the metrics of policies and placement. They are registered even while the feature is off. */
 import type { Registry } from "prom-client";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault } from "../../policy/wasm/wasm-host.js";

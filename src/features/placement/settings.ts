@@ -1,4 +1,4 @@
-/** The settings of placement. */
+/** Defines the flags of placement, and reads their values. */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
 const policy = settingGroup("Policy");
@@ -48,7 +48,7 @@ export const PLACEMENT_SETTINGS = [
 ] as const;
 
 export interface PlacementSettings {
-  /** It is true if this sidecar starts, stops and moves workloads. */
+  /** The flag is true if this sidecar starts, stops and moves workloads. */
   placer: boolean;
   eligibility: "off" | "dry-run" | "on";
   /** The path is empty if there is no cluster policy. */

@@ -133,6 +133,7 @@ export function orderHash({
         env,
         policyText,
         allowOverlap,
+        // A default value adds nothing to the hash. The format must not change, because running jobs store it.
         ...(batch ? ["batch"] : []),
         ...(cpuMhz === cores * MHZ_PER_CORE ? [] : [cpuMhz]),
         ...(bandwidthMbit === 0 ? [] : [`${bandwidthMbit} Mbit/s`]),

@@ -1,4 +1,4 @@
-/** The gRPC and HTTP calls of placement. */
+/** Registers the gRPC and HTTP calls of placement with the sidecar's servers. */
 import { status } from "@grpc/grpc-js";
 import { legacyJson } from "../../../api/messages/legacy-json.js";
 import type { Caller } from "../../../api/guard/caller.js";
@@ -19,6 +19,7 @@ import { policyCalls, type PolicyService } from "./policy-calls.js";
 import { policyQueryEvent } from "./policy-query-event.js";
 import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
 
+/** The error for another HTTP method gives this as the reason why the route needs POST. */
 const WHY_POST = "it changes the cluster, and any web page can make a browser send a GET request";
 
 /** Returns the calls that start, stop and read workloads. */
@@ -71,7 +72,7 @@ export async function respondInJson(
   try {
     const fields = fieldsOf(body);
     if (name === "Spawn") checkFields(fields);
-    // Vistara Hypercore has those of the others in the query.
+    // Vistara Hypercore sends the fields of Stop and Logs in the URL's query.
     const request = name === "Spawn" ? fields : { ...Object.fromEntries(query), ...fields };
     const answer = await handlers[name](request as never, { signal, ...caller });
     return jsonResponse(200, { response: legacyJson(answer) });

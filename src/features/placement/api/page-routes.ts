@@ -1,4 +1,4 @@
-/** The routes with which the web UI explains a workload's node, and tries out a policy. */
+/** Serves the routes with which the web UI explains why a workload is on its node, and tries out a policy. */
 import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
 import {
   type HttpRequest,
@@ -30,7 +30,7 @@ export function pageRoutes(deps: PageRouteDeps): Routes {
   };
 }
 
-/** `?decision=ID&node=node-1`: why the workload is there, and what would move it. */
+/** Handles `?decision=ID&node=node-1`: explains why the workload is on that node, and what would move it. */
 async function why(deps: PageRouteDeps, { page }: RouteContext, { query, signal }: HttpRequest): Promise<HttpResponse> {
   if (page === undefined) return NO_PAGE;
   const id = query.get("decision") ?? "";
@@ -56,7 +56,7 @@ async function why(deps: PageRouteDeps, { page }: RouteContext, { query, signal 
   });
 }
 
-/** The body is a policy file. Nothing is stored, and nothing is placed. */
+/** Ranks the nodes by the policy file in the request's body. It stores nothing and places nothing. */
 async function rank(
   deps: PageRouteDeps,
   { page, reader }: RouteContext,

@@ -10,12 +10,13 @@ import { type Asked, ATTESTATION } from "../../../beacon/trust/attestation.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerAnswers } from "../choose/recheck.js";
 
-/** Short, because the next candidate has to wait. */
+/** The timeout is short because the next candidate has to wait. */
 const WITHIN_MS = 800;
+/** Only these errors count against the peer. Any other error makes the check inconclusive. */
 const SAYS_IT: ReadonlySet<ApiErrorCode> = new Set(["unreachable", "deadline", "protocol"]);
 const NONCE_BYTES = 32;
 
-/** `tls`: this sidecar's certificate, and the CA of the other sidecar. */
+/** Returns the peer check for Recheck. `tls` returns this sidecar's certificate and the CA to verify the peer with. */
 export function peerCall({ tls, clock }: { tls: () => ClientTls; clock: Pick<Clock, "nowMs"> }): PeerAnswers {
   return async (at, state, signal) => {
     const address = formatHostPort(at);

@@ -1,4 +1,4 @@
-/** The gRPC and HTTP status of each PlacementError. */
+/** Maps each PlacementError to its gRPC and HTTP status, and back. */
 import { Metadata, status, type StatusObject } from "@grpc/grpc-js";
 import { PlacementError, type PlacementErrorCode } from "../placement-error.js";
 
@@ -14,7 +14,7 @@ export const PLACEMENT_STATUS: Readonly<Record<PlacementErrorCode, { grpc: statu
   unavailable: { grpc: status.UNAVAILABLE, http: 503 },
 };
 
-/** Trailer with the PlacementError's code. It distinguishes a sidecar's answer from a connection error. */
+/** This gRPC trailer carries the PlacementError's code, which tells a sidecar's refusal from a connection error. */
 const REFUSAL = "ibrl-refusal";
 
 export function grpcStatusOf({ code, message }: PlacementError): StatusObject {
@@ -23,7 +23,7 @@ export function grpcStatusOf({ code, message }: PlacementError): StatusObject {
   return { code: PLACEMENT_STATUS[code].grpc, details: message, metadata };
 }
 
-/** Undefined if it was no PlacementError. */
+/** Rebuilds the PlacementError from a failed gRPC call, or returns undefined if the call failed for another reason. */
 export function refusalOf({ details, metadata }: { details: string; metadata: Metadata }): PlacementError | undefined {
   const code = metadata.get(REFUSAL)[0];
   return typeof code === "string" && code in PLACEMENT_STATUS

@@ -1,6 +1,6 @@
 /**
- * The service Policies. Checks requests; policy-requests.ts answers them. Stored documents are returned as they are in
- * KV.
+ * Handles the gRPC service Policies. It validates requests and passes them to policy-requests.ts. Stored documents are
+ * returned exactly as they are in KV.
  */
 import { status } from "@grpc/grpc-js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
@@ -16,16 +16,16 @@ import { CallError, type Handlers } from "../../../api/server/calls.js";
 export interface PolicyService {
   requests: Pick<PolicyRequests, "decide" | "put">;
   stored: StoredRecords;
-  /** Of --cluster-policy. */
+  /** Returns the policy from --cluster-policy, or undefined if there is none. */
   clusterPolicy: () => StoredDocument | undefined;
-  /** If the caller's Nomad token has submit-job. Rejects with NomadError. */
+  /** Resolves with true if the caller's Nomad token has the capability submit-job. Rejects with NomadError. */
   maySubmit: (nomadToken: string, signal: AbortSignal) => Promise<boolean>;
-  /** Rejects with ConsulError. */
+  /** Looks up the nodes that run each of the Consul services. Rejects with ConsulError. */
   services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
 }
 
 const MAX_SERVICES = 64;
-/** Consul's names, as policy files take them. */
+/** The pattern matches the Consul service names that a policy file can contain. */
 const SERVICE_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDefinition> {
@@ -95,7 +95,7 @@ async function documents(
   return stored.policies({ signal });
 }
 
-/** Because it becomes part of a KV key. */
+/** Throws CallError unless the value matches the rule. The check matters because the value becomes part of a KV key. */
 function matching(field: string, value: string, rule: RegExp): string {
   if (!rule.test(value)) throw new CallError(`${field}: ${JSON.stringify(value.slice(0, 80))} is not valid`);
   return value;
@@ -107,7 +107,7 @@ function time(field: string, value: unknown): number {
   return ms;
 }
 
-/** Nomad's own limit. */
+/** Throws CallError for a job ID that is over 1,024 characters long, or has white space or NUL, which Nomad forbids. */
 function jobId(job: string): string {
   if (job.length > 1_024 || /[\s\0]/.test(job)) throw new CallError("job: is no Nomad job ID");
   return job;

@@ -1,4 +1,6 @@
-/** The service Policies, for the command line. The caller verifies the answers. Every call rejects with ApiError. */
+/**
+ * Calls the gRPC service Policies for the command line, which verifies the responses. Each call rejects with ApiError.
+ */
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { ibrl } from "../../../proto/messages.js";
 import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
@@ -7,7 +9,7 @@ import { callSidecar } from "../../../api/client/client.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 
-/** Has the sidecar decide by the policy, sign the decision and store it. */
+/** Asks the sidecar to rank the nodes by the policy, and to sign and store the decision. */
 export async function askToDecide(
   order: { policy: Uint8Array; name: string; job?: string },
   options: CallOptions,
@@ -30,18 +32,20 @@ export async function findServices(names: readonly string[], options: CallOption
   return new Map((services ?? []).map(({ name, nodes }) => [name ?? "", nodes ?? []]));
 }
 
-/** The policy of its --cluster-policy; undefined if it has none. */
+/** Returns the policy from the sidecar's --cluster-policy, or undefined if it has none. */
 export async function askForClusterPolicy(options: CallOptions): Promise<StoredDocument | undefined> {
   try {
     const [document] =
       (await callSidecar(PoliciesDefinition.GetStored, { cluster_policy: true }, options)).documents ?? [];
     return document === undefined ? undefined : documentOf(document);
   } catch (error) {
-    if (error instanceof ApiError && error.code === "unimplemented") return undefined; // a server without policies
+    // This server has no Policies service.
+    if (error instanceof ApiError && error.code === "unimplemented") return undefined;
     throw error;
   }
 }
 
+/** Returns a reader of stored documents that asks a sidecar instead of Consul. */
 export function storedAt(options: CallOptions): StoredRecords {
   const ask = async (query: ibrl.v1.StoredQuery.$Properties, limit: Pick<CallOptions, "timeoutMs"> = {}) =>
     ((await callSidecar(PoliciesDefinition.GetStored, query, { ...options, ...limit })).documents ?? []).map(

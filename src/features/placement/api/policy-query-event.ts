@@ -5,8 +5,8 @@ import { cluster } from "../../../proto/messages.js";
 import type { PolicyQueries, PolicyQuestion } from "../choose/policy-queries.js";
 
 /**
- * POLICY_QUERY: of the workload_id, else of context["node"], else of this sidecar; policy_type is cluster, spawn or
- * empty.
+ * Handles the event POLICY_QUERY. It returns the policy of `workload_id` if that is set, else that of
+ * `context["node"]`, else this sidecar's. `policy_type` is "cluster", "spawn" or empty.
  */
 export function policyQueryEvent(queries: PolicyQueries): EventEntry {
   return eventHandler(

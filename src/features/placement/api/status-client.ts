@@ -8,14 +8,17 @@ import type { WorkloadStatus } from "../workload-status.js";
 import { STATUSES } from "./status-messages.js";
 
 /**
- * What became of one workload, or without an ID of all that should run and do not. By the sidecar's word. Rejects with
- * ApiError, also if Nomad does not answer.
+ * Returns the status of one workload or, without an ID, of all that should be running but are not. The sidecar's
+ * response is not signed. Rejects with ApiError, also during a Nomad outage.
  */
 export async function workloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
   return (await askNomad({ id: id ?? "" }, options)).workloads;
 }
 
-/** What a spawn would go by now. None from an earlier version. Rejects as `workloadStatuses`. */
+/**
+ * Returns each node's free capacity as a spawn would see it now. A sidecar of release 0.1 returns an empty list.
+ * Rejects with ApiError.
+ */
 export async function nodeRooms(options: CallOptions): Promise<NodeRoom[]> {
   return (await askNomad({ rooms: true }, options)).rooms;
 }

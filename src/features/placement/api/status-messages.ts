@@ -13,7 +13,7 @@ const status = message({
   name: filled(text),
   allocationId: filled(text),
   node: text,
-  // One that this version does not know counts as `waiting`.
+  // A status that this release does not know is read as `waiting`.
   status: { ...text, read: (value) => WORKLOAD_STATES.find((known) => known === value) ?? "waiting" },
   reason: text,
   sinceMs: number,

@@ -1,4 +1,4 @@
-/** Spawn, Stop and Logs of a sidecar, for the command line. */
+/** Calls Spawn, Stop and Logs on a sidecar, for the command line. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MethodDefinition, ServiceError } from "@grpc/grpc-js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
@@ -20,18 +20,20 @@ export type LogsRequest = cluster.services.api.VmLogsRequest.$Properties;
 export type LogsAnswer = cluster.services.api.VmLogsResponse.$Properties;
 export type LogChunk = cluster.services.api.LogChunk.$Properties;
 
-/** A call that was refused because the sidecar is busy is sent again within this time. */
+/** If the sidecar is busy, the call is retried after a random delay of up to this long. */
 const BUSY_MS = 1_000;
 
 export interface ClientCredentials {
-  /** The sidecar's API token, and the caller's Nomad token. */
+  /** The API token authenticates the caller to the sidecar, and the Nomad token is passed on to Nomad. */
   apiToken?: string;
   nomadToken?: string;
-  /** Undefined: plain text. */
+  /** The connection is not encrypted if this is undefined. */
   tls?: ClientTls | undefined;
 }
 
-/** Every call rejects with PlacementError if the sidecar refuses, or with ApiError. */
+/**
+ * A gRPC client for workloads. A call rejects with PlacementError if the sidecar refuses it, otherwise with ApiError.
+ */
 export class WorkloadClient extends GrpcConnection {
   constructor(address: string, { apiToken, nomadToken, tls }: ClientCredentials) {
     const headers = omitUndefined({
@@ -53,12 +55,12 @@ export class WorkloadClient extends GrpcConnection {
     return this.#patiently(Logs, request, timeoutMs);
   }
 
-  /** What became of the workload. Undefined if Nomad does not have it any more. */
+  /** Returns the workload's status, or undefined if Nomad does not have the job. */
   async status(id: string, timeoutMs: number): Promise<WorkloadStatus | undefined> {
     return STATUSES.read(await this.#patiently(Workloads, { id }, timeoutMs)).workloads[0];
   }
 
-  /** Ends when the workload ends. */
+  /** Streams the log until the workload ends. */
   follow(request: LogsRequest, signal: AbortSignal): AsyncGenerator<LogChunk> {
     return this.stream(FollowLogs, request, signal);
   }
@@ -68,8 +70,8 @@ export class WorkloadClient extends GrpcConnection {
   }
 
   /**
-   * Many spawns at once can be over the sidecar's limit of open calls. It refuses the others before it reads them, so
-   * they are sent again.
+   * Retries a call that exceeds the sidecar's limit of concurrent calls, as a burst of spawns can. That is safe,
+   * because the sidecar refuses such a call before it reads it.
    */
   async #patiently<Q, S>(method: MethodDefinition<Q, S>, request: Q, timeoutMs: number): Promise<S> {
     const deadline = Date.now() + timeoutMs;

@@ -1,4 +1,4 @@
-/** Handles the calls of ClusterService that concern workloads. Over HTTP a request can be any JSON, so each field is checked. */
+/** Handles the workload calls of ClusterService. Over HTTP a request can be any JSON, so each field is validated. */
 import { randomUUID } from "node:crypto";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
 import type { Handlers } from "../../../api/server/calls.js";
@@ -66,14 +66,14 @@ function spawnedMessage(spawned: Spawned): cluster.services.api.VmSpawnResponse.
   };
 }
 
-/** Throws PlacementError `invalid`. */
+/** Throws PlacementError `invalid` unless the value can be a workload ID or name. */
 function idOf(id: unknown): string {
   if (typeof id !== "string" || !/^[\x21-\x7e]{1,256}$/.test(id))
     throw invalid("id", "is missing, or is not 1 to 256 ASCII characters");
   return id;
 }
 
-/** Throws PlacementError `invalid`. */
+/** Throws PlacementError `invalid` for a malformed ID or an unknown stream. */
 function logQueryOf({ id, task, stream, whole }: { [name in keyof LogQuery]?: unknown }): LogQuery {
   const query: LogQuery = { id: idOf(id) };
   if (whole === true) query.whole = true;
