@@ -18,7 +18,7 @@ import { NodeSelection } from "./choose/node-selection.js";
 import { Recheck } from "./choose/recheck.js";
 import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
-import { conditionsOf } from "./eligibility/host-conditions.js";
+import { classifyNodes } from "./eligibility/host-conditions.js";
 import type { PlacementInputs } from "./inputs.js";
 import { JobPlacement } from "./job-placement.js";
 import { JobLocks } from "./job/job-locks.js";
@@ -150,7 +150,7 @@ function createLeaderLoops(
       const views = await nodes();
       const nowMs = clock.nowMs();
       const links = view.cache.links(views, nowMs);
-      return conditionsOf(views, verdictOf({ nodes: views, silent: view.silent(), nowMs, links }));
+      return classifyNodes(views, verdictOf({ nodes: views, silent: view.silent(), nowMs, links }));
     },
   });
   return {

@@ -13,7 +13,7 @@ import { invalid, PlacementError } from "./placement-error.js";
 import type { PlacementSettings } from "./settings.js";
 import { orderHash, type SpawnOrder } from "./spawn-order.js";
 import { maxFailoverMs } from "./move/move-rules.js";
-import type { Spawned } from "./workloads.js";
+import type { SpawnResult } from "./workloads.js";
 import type { Deadline } from "./deadline.js";
 import { readLogs } from "./log-reading.js";
 import { byReason } from "../../policy/no-match.js";
@@ -40,7 +40,7 @@ interface EarlierAttempt {
   /** The next registration of the job gets this generation number. */
   generation: number;
   /** The field is present if the workload is running or may still start. */
-  started?: Pick<Spawned, "url" | "node" | "status" | "allocationId" | "decisionId">;
+  started?: Pick<SpawnResult, "url" | "node" | "status" | "allocationId" | "decisionId">;
   /** The list names the node on which the earlier attempt failed, if it did. */
   rejected: PassedOver[];
 }
@@ -64,7 +64,7 @@ export interface PlacerDeps {
 export class Placer {
   constructor(private readonly deps: PlacerDeps) {}
 
-  async spawn(order: SpawnOrder, deadline: Deadline): Promise<Spawned> {
+  async spawn(order: SpawnOrder, deadline: Deadline): Promise<SpawnResult> {
     const { nomad, placement, outcomes, settings, logger } = this.deps;
     const { requestId, dryRun } = order;
     const reference = readReference(order.imageRef);
@@ -242,8 +242,8 @@ export class Placer {
     { state, allocation }: StartResult,
     node: string | undefined,
     deadline: Deadline,
-  ): Promise<Pick<Spawned, "url" | "node" | "status" | "allocationId">> {
-    const status: Spawned["status"] = state === "failed" ? "ended" : state;
+  ): Promise<Pick<SpawnResult, "url" | "node" | "status" | "allocationId">> {
+    const status: SpawnResult["status"] = state === "failed" ? "ended" : state;
     if (allocation === undefined) return { status, url: "", node: "" };
     const started = { status, node: node ?? allocation.nodeName, allocationId: allocation.id };
     const first = ports[0]?.workload ?? dynamicPorts[0];

@@ -28,7 +28,7 @@ const SPAWN_FIELDS = [
   "bandwidth_mbit",
   "name",
 ] as const;
-export type RawSpawn = Partial<Record<(typeof SPAWN_FIELDS)[number], unknown>>;
+export type RawSpawnRequest = Partial<Record<(typeof SPAWN_FIELDS)[number], unknown>>;
 
 export const SPAWN_LIMITS = {
   cores: 512,
@@ -51,7 +51,7 @@ const RESERVED_ENV_NAMES: ReadonlySet<string> = new Set(["__proto__", "construct
  * Rejects unknown fields and an empty request ID in a JSON request. A mistyped field would otherwise be ignored, and an
  * empty ID usually comes from an unset variable. Throws PlacementError `invalid`.
  */
-export function checkFields(raw: Readonly<Record<string, unknown>>): void {
+export function checkJsonFields(raw: Readonly<Record<string, unknown>>): void {
   const unknown = Object.keys(raw).find((name) => !SPAWN_FIELDS.some((field) => field === name));
   if (unknown !== undefined)
     throw invalid(
@@ -65,7 +65,7 @@ export function checkFields(raw: Readonly<Record<string, unknown>>): void {
  * Validates the request and fills in defaults. It calls `newId` if the request has no ID. Throws PlacementError
  * `invalid`.
  */
-export function readSpawn(raw: RawSpawn, newId: () => string) {
+export function readSpawn(raw: RawSpawnRequest, newId: () => string) {
   const imageRef = parseImageRef(raw.image_ref);
   const cores = parseInteger("cores", raw.cores, 1, SPAWN_LIMITS.cores);
   const order = {

@@ -15,7 +15,7 @@ import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import { SharedReadQueue } from "./choose/stored-records.js";
 import type { SpawnOrder } from "./spawn-order.js";
 import { needsAttention, listNotRunning, workloadStatusOf, type WorkloadStatus } from "./workload-status.js";
-import type { LogPart, LogQuery, Spawned, WorkloadCall, WorkloadNode, Workloads } from "./workloads.js";
+import type { LogPart, LogQuery, SpawnResult, WorkloadCall, WorkloadNode, Workloads } from "./workloads.js";
 import { followLogs, readLogs } from "./log-reading.js";
 import type { Placer } from "./placer.js";
 import { type Deadline, withDeadline } from "./deadline.js";
@@ -38,7 +38,7 @@ export interface WorkloadCallsDeps {
   nomad: Pick<NomadJobs, "job" | "jobs" | "jobAllocations" | "allocationsOf" | "allocationsByPrefix" | "stop" | "logs">;
   self: Pick<Self, "nodeRef">;
   locks: Pick<JobLocks, "hold">;
-  selection: Pick<NodeSelection, "rooms">;
+  selection: Pick<NodeSelection, "freeCapacity">;
   /** Lists the nodes of this cluster, without those of federated clusters. */
   nodes: () => Promise<NodeView[]>;
   clock: Pick<Clock, "nowMs">;
@@ -51,7 +51,7 @@ export class WorkloadCalls implements Workloads {
 
   constructor(private readonly deps: WorkloadCallsDeps) {}
 
-  spawn(order: SpawnOrder, call: WorkloadCall): Promise<Spawned> {
+  spawn(order: SpawnOrder, call: WorkloadCall): Promise<SpawnResult> {
     return this.#withCallDeadline(call, async (deadline) => (await this.#requirePlacer()).spawn(order, deadline));
   }
 
@@ -115,7 +115,7 @@ export class WorkloadCalls implements Workloads {
 
   /** Concurrent callers share one read, because it is expensive and anybody can request it. */
   rooms(call: WorkloadCall): Promise<NodeRoom[]> {
-    const read = () => this.deps.selection.rooms(AbortSignal.timeout(LIST_TIMEOUT_MS));
+    const read = () => this.deps.selection.freeCapacity(AbortSignal.timeout(LIST_TIMEOUT_MS));
     return this.#withCallDeadline(call, ({ signal }) => this.#capacityReads.read("", read, signal));
   }
 

@@ -15,7 +15,7 @@ export interface WorkloadCall {
   signal?: AbortSignal;
 }
 
-export interface Spawned {
+export interface SpawnResult {
   /** Stop and Logs take this workload ID. */
   id: string;
   requestId: string;
@@ -70,7 +70,7 @@ export interface LogPart {
 }
 
 export interface Workloads {
-  spawn(order: SpawnOrder, call: WorkloadCall): Promise<Spawned>;
+  spawn(order: SpawnOrder, call: WorkloadCall): Promise<SpawnResult>;
   /** Stops the workload and resolves with the node that it ran on, even if it was already stopped. */
   stop(id: string, call: WorkloadCall): Promise<WorkloadNode>;
   /** Returns the tail of the log. */

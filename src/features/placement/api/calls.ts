@@ -11,7 +11,7 @@ import { readJson } from "../../../beacon/read-json.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { type PolicyQueries, PolicyQueryError } from "../choose/policy-queries.js";
 import { PlacementError } from "../placement-error.js";
-import { checkFields } from "../spawn-order.js";
+import { checkJsonFields } from "../spawn-order.js";
 import type { Workloads } from "../workloads.js";
 import { pageRoutes } from "./page-routes.js";
 import { grpcStatusOf, PLACEMENT_STATUS } from "./placement-status.js";
@@ -20,7 +20,7 @@ import { policyQueryEvent } from "./policy-query-event.js";
 import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
 
 /** The error for another HTTP method gives this as the reason why the route needs POST. */
-const WHY_POST = "it changes the cluster, and any web page can make a browser send a GET request";
+const POST_ONLY_REASON = "it changes the cluster, and any web page can make a browser send a GET request";
 
 /** Returns the calls that start, stop and read workloads. */
 export function workloadApi(workloads: Workloads): FeatureCalls {
@@ -32,13 +32,13 @@ export function workloadApi(workloads: Workloads): FeatureCalls {
   return {
     services: [grpcService(WorkloadsDefinition, handlers)],
     routes: {
-      "/spawn": { methods: ["POST"], whyNot: WHY_POST, change: overHttp("Spawn") },
-      "/stop": { methods: ["POST"], whyNot: WHY_POST, change: overHttp("Stop") },
+      "/spawn": { methods: ["POST"], whyNot: POST_ONLY_REASON, change: overHttp("Spawn") },
+      "/stop": { methods: ["POST"], whyNot: POST_ONLY_REASON, change: overHttp("Stop") },
       // Logs can contain secrets, so they need an authenticated caller, as changes do.
       "/logs": { methods: ["GET", "POST"], change: overHttp("Logs") },
       [WorkloadsDefinition.Workloads.path]: protobufRoute(WorkloadsDefinition.Workloads, handlers.Workloads),
     },
-    statusOf,
+    statusOf: grpcStatusOfError,
   };
 }
 
@@ -48,11 +48,11 @@ export function policyApi(service: PolicyService, queries: PolicyQueries): Featu
     services: [grpcService(PoliciesDefinition, policyCalls(service))],
     events: [policyQueryEvent(queries)],
     routes: pageRoutes(service),
-    statusOf,
+    statusOf: grpcStatusOfError,
   };
 }
 
-function statusOf(error: unknown) {
+function grpcStatusOfError(error: unknown) {
   if (error instanceof PlacementError) return grpcStatusOf(error);
   if (error instanceof WasmPolicyError) return { code: status.INVALID_ARGUMENT, details: error.message };
   if (error instanceof PolicyQueryError)
@@ -70,12 +70,12 @@ export async function respondInJson(
   caller: Caller,
 ): Promise<HttpResponse> {
   try {
-    const fields = fieldsOf(body);
-    if (name === "Spawn") checkFields(fields);
+    const fields = parseJsonObject(body);
+    if (name === "Spawn") checkJsonFields(fields);
     // Vistara Hypercore sends the fields of Stop and Logs in the URL's query.
     const request = name === "Spawn" ? fields : { ...Object.fromEntries(query), ...fields };
-    const answer = await handlers[name](request as never, { signal, ...caller });
-    return jsonResponse(200, { response: legacyJson(answer) });
+    const response = await handlers[name](request as never, { signal, ...caller });
+    return jsonResponse(200, { response: legacyJson(response) });
   } catch (error) {
     if (error instanceof PlacementError) return errorResponse(PLACEMENT_STATUS[error.code].http, error.message);
     if (error instanceof SyntaxError) return errorResponse(400, `the body is not JSON: ${error.message}`);
@@ -83,7 +83,7 @@ export async function respondInJson(
   }
 }
 
-function fieldsOf(body: Buffer): Record<string, unknown> {
+function parseJsonObject(body: Buffer): Record<string, unknown> {
   if (body.length === 0) return {};
   const value = readJson(body);
   if (typeof value !== "object" || value === null || Array.isArray(value))

@@ -25,13 +25,17 @@ export interface PageRouteDeps {
 
 export function pageRoutes(deps: PageRouteDeps): Routes {
   return {
-    "/page/why": { methods: READ_METHODS, read: (context, request) => why(deps, context, request) },
-    "/page/rank": { methods: ["POST"], read: (context, request) => rank(deps, context, request) },
+    "/page/why": { methods: READ_METHODS, read: (context, request) => explainPlacement(deps, context, request) },
+    "/page/rank": { methods: ["POST"], read: (context, request) => rankNodes(deps, context, request) },
   };
 }
 
 /** Handles `?decision=ID&node=node-1`: explains why the workload is on that node, and what would move it. */
-async function why(deps: PageRouteDeps, { page }: RouteContext, { query, signal }: HttpRequest): Promise<HttpResponse> {
+async function explainPlacement(
+  deps: PageRouteDeps,
+  { page }: RouteContext,
+  { query, signal }: HttpRequest,
+): Promise<HttpResponse> {
   if (page === undefined) return NO_PAGE;
   const id = query.get("decision") ?? "";
   const value = /^[0-9a-f]{32}$/.test(id) ? await deps.stored.decision(id, { signal }) : undefined;
@@ -57,7 +61,7 @@ async function why(deps: PageRouteDeps, { page }: RouteContext, { query, signal 
 }
 
 /** Ranks the nodes by the policy file in the request's body. It stores nothing and places nothing. */
-async function rank(
+async function rankNodes(
   deps: PageRouteDeps,
   { page, reader }: RouteContext,
   { body, signal }: HttpRequest,

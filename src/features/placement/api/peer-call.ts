@@ -8,34 +8,39 @@ import { ApiError, type ApiErrorCode } from "../../../api/messages/api-error.js"
 import { verifyRecord } from "../../../beacon/records/envelope.js";
 import { type Asked, ATTESTATION } from "../../../beacon/trust/attestation.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { PeerAnswers } from "../choose/recheck.js";
+import type { PeerCheck } from "../choose/recheck.js";
 
 /** The timeout is short because the next candidate has to wait. */
-const WITHIN_MS = 800;
+const ATTESTATION_TIMEOUT_MS = 800;
 /** Only these errors count against the peer. Any other error makes the check inconclusive. */
-const SAYS_IT: ReadonlySet<ApiErrorCode> = new Set(["unreachable", "deadline", "protocol"]);
+const PEER_FAULT_CODES: ReadonlySet<ApiErrorCode> = new Set(["unreachable", "deadline", "protocol"]);
 const NONCE_BYTES = 32;
 
 /** Returns the peer check for Recheck. `tls` returns this sidecar's certificate and the CA to verify the peer with. */
-export function peerCall({ tls, clock }: { tls: () => ClientTls; clock: Pick<Clock, "nowMs"> }): PeerAnswers {
+export function peerCall({ tls, clock }: { tls: () => ClientTls; clock: Pick<Clock, "nowMs"> }): PeerCheck {
   return async (at, state, signal) => {
     const address = formatHostPort(at);
-    const asked: Asked = { type: "NODE_IDENTITY", nonce: randomBytes(NONCE_BYTES).toString("hex") };
+    const challenge: Asked = { type: "NODE_IDENTITY", nonce: randomBytes(NONCE_BYTES).toString("hex") };
     try {
-      const shown = tls();
-      const { sealed } = await askToAttest(asked, { address, tls: shown, timeoutMs: WITHIN_MS, signal });
+      const credentials = tls();
+      const { sealed } = await askToAttest(challenge, {
+        address,
+        tls: credentials,
+        timeoutMs: ATTESTATION_TIMEOUT_MS,
+        signal,
+      });
       const { node, datacenter } = state.record;
       const opened = verifyRecord(ATTESTATION, sealed, { nowMs: clock.nowMs(), node, datacenter });
       if (!opened.ok) return `its sidecar at ${address} answers for another node: ${opened.reason}: ${opened.detail}`;
       const { key, record } = opened.verified;
       return key.hex === state.key.hex &&
-        record.nonce === asked.nonce &&
-        record.audience === certificateHash(shown.cert) &&
-        record.type === asked.type
+        record.nonce === challenge.nonce &&
+        record.audience === certificateHash(credentials.cert) &&
+        record.type === challenge.type
         ? undefined
         : `another sidecar than the one of this node answers at ${address}`;
     } catch (error) {
-      return error instanceof ApiError && SAYS_IT.has(error.code) && !signal.aborted
+      return error instanceof ApiError && PEER_FAULT_CODES.has(error.code) && !signal.aborted
         ? `its sidecar at ${address} does not answer: ${error.message}`
         : undefined;
     }

@@ -15,17 +15,23 @@ export const PLACEMENT_STATUS: Readonly<Record<PlacementErrorCode, { grpc: statu
 };
 
 /** This gRPC trailer carries the PlacementError's code, which tells a sidecar's refusal from a connection error. */
-const REFUSAL = "ibrl-refusal";
+const REFUSAL_TRAILER = "ibrl-refusal";
 
 export function grpcStatusOf({ code, message }: PlacementError): StatusObject {
   const metadata = new Metadata();
-  metadata.set(REFUSAL, code);
+  metadata.set(REFUSAL_TRAILER, code);
   return { code: PLACEMENT_STATUS[code].grpc, details: message, metadata };
 }
 
 /** Rebuilds the PlacementError from a failed gRPC call, or returns undefined if the call failed for another reason. */
-export function refusalOf({ details, metadata }: { details: string; metadata: Metadata }): PlacementError | undefined {
-  const code = metadata.get(REFUSAL)[0];
+export function placementErrorFromGrpc({
+  details,
+  metadata,
+}: {
+  details: string;
+  metadata: Metadata;
+}): PlacementError | undefined {
+  const code = metadata.get(REFUSAL_TRAILER)[0];
   return typeof code === "string" && code in PLACEMENT_STATUS
     ? new PlacementError(code as PlacementErrorCode, details)
     : undefined;

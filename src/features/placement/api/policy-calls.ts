@@ -26,13 +26,13 @@ export interface PolicyService {
 
 const MAX_SERVICES = 64;
 /** The pattern matches the Consul service names that a policy file can contain. */
-const SERVICE_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
+const SERVICE_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDefinition> {
   return {
     Decide: async ({ policy, policy_name: name, job }, { signal }) => {
       const { id, document, warnings } = await service.requests.decide(
-        { policy: policy ?? new Uint8Array(), name: name || "spawn", ...(job ? { job: jobId(job) } : {}) },
+        { policy: policy ?? new Uint8Array(), name: name || "spawn", ...(job ? { job: requireJobId(job) } : {}) },
         { signal },
       );
       return { name: id, value: Buffer.from(document), policy_warnings: [...warnings] };
@@ -48,18 +48,18 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
       const { warnings, ...stored } = await service.requests.put(order, { signal });
       return { ...stored, policy_warnings: [...warnings] };
     },
-    GetStored: async (query, { signal }) => ({ documents: await documents(service, query, signal) }),
+    GetStored: async (query, { signal }) => ({ documents: await readStoredDocuments(service, query, signal) }),
     FindServices: async ({ names }, { signal }) => {
-      const asked = (names ?? []).map((name) => matching("names", name, SERVICE_RULE));
-      if (asked.length > MAX_SERVICES)
-        throw new CallError(`names: at most ${MAX_SERVICES} are allowed, not ${asked.length}`);
-      const found = await service.services(asked, { signal });
+      const serviceNames = (names ?? []).map((name) => requireMatch("names", name, SERVICE_NAME_RULE));
+      if (serviceNames.length > MAX_SERVICES)
+        throw new CallError(`names: at most ${MAX_SERVICES} are allowed, not ${serviceNames.length}`);
+      const found = await service.services(serviceNames, { signal });
       return { services: [...found].map(([name, nodes]) => ({ name, nodes: [...nodes] })) };
     },
   };
 }
 
-async function documents(
+async function readStoredDocuments(
   { stored, clusterPolicy }: PolicyService,
   {
     decision,
@@ -80,35 +80,35 @@ async function documents(
     const { node } = usage;
     return stored.usage(
       {
-        ...(node ? { node: matching("usage.node", node, NAME_RULE) } : {}),
-        fromMs: time("usage.from_ms", usage.from_ms),
-        toMs: time("usage.to_ms", usage.to_ms),
+        ...(node ? { node: requireMatch("usage.node", node, NAME_RULE) } : {}),
+        fromMs: requireTimeMs("usage.from_ms", usage.from_ms),
+        toMs: requireTimeMs("usage.to_ms", usage.to_ms),
       },
       { signal },
     );
   }
   if (decision)
-    return one(decision, await stored.decision(matching("decision", decision, DECISION_ID_RULE), { signal }));
-  if (job) return [(await stored.decisionFor(jobId(job), { signal })) ?? []].flat();
-  if (policy) return one(policy, await stored.policy(matching("policy", policy, POLICY_NAME_RULE), { signal }));
-  if (hash) return one(hash, await stored.policyBytes(matching("policy_hash", hash, POLICY_HASH_RULE), { signal }));
+    return one(decision, await stored.decision(requireMatch("decision", decision, DECISION_ID_RULE), { signal }));
+  if (job) return [(await stored.decisionFor(requireJobId(job), { signal })) ?? []].flat();
+  if (policy) return one(policy, await stored.policy(requireMatch("policy", policy, POLICY_NAME_RULE), { signal }));
+  if (hash) return one(hash, await stored.policyBytes(requireMatch("policy_hash", hash, POLICY_HASH_RULE), { signal }));
   return stored.policies({ signal });
 }
 
 /** Throws CallError unless the value matches the rule. The check matters because the value becomes part of a KV key. */
-function matching(field: string, value: string, rule: RegExp): string {
+function requireMatch(field: string, value: string, rule: RegExp): string {
   if (!rule.test(value)) throw new CallError(`${field}: ${JSON.stringify(value.slice(0, 80))} is not valid`);
   return value;
 }
 
-function time(field: string, value: unknown): number {
+function requireTimeMs(field: string, value: unknown): number {
   const ms = Number(value ?? 0);
   if (!Number.isSafeInteger(ms)) throw new CallError(`${field}: must be a time in milliseconds`);
   return ms;
 }
 
 /** Throws CallError for a job ID that is over 1,024 characters long, or has white space or NUL, which Nomad forbids. */
-function jobId(job: string): string {
+function requireJobId(job: string): string {
   if (job.length > 1_024 || /[\s\0]/.test(job)) throw new CallError("job: is no Nomad job ID");
   return job;
 }

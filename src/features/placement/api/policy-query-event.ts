@@ -2,7 +2,7 @@ import { CallError } from "../../../api/server/calls.js";
 import { type EventEntry, eventHandler } from "../../../api/server/event-calls.js";
 import { policyMessage } from "../../../beacon/records/state-codec.js";
 import { cluster } from "../../../proto/messages.js";
-import type { PolicyQueries, PolicyQuestion } from "../choose/policy-queries.js";
+import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
 
 /**
  * Handles the event POLICY_QUERY. It returns the policy of `workload_id` if that is set, else that of
@@ -12,15 +12,15 @@ export function policyQueryEvent(queries: PolicyQueries): EventEntry {
   return eventHandler(
     cluster.services.api.ClusterEvent.POLICY_QUERY,
     ["PolicyQuery", "PolicyContext"],
-    async (asked, signal) => policyMessage(await queries.answer(questionIn(asked), { signal })),
+    async (asked, signal) => policyMessage(await queries.answer(parsePolicyQuery(asked), { signal })),
   );
 }
 
-function questionIn({
+function parsePolicyQuery({
   workload_id: workload,
   policy_type: type,
   context,
-}: cluster.services.api.PolicyQuery): PolicyQuestion {
+}: cluster.services.api.PolicyQuery): PolicyQuery {
   const node = context["node"];
   if (type !== "" && type !== "cluster" && type !== "spawn")
     throw new CallError(`policy_type ${JSON.stringify(type)} is not cluster or spawn`);

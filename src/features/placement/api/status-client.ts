@@ -5,14 +5,14 @@ import { ApiError } from "../../../api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
 import type { NodeRoom } from "../../../policy/evaluate/candidates.js";
 import type { WorkloadStatus } from "../workload-status.js";
-import { STATUSES } from "./status-messages.js";
+import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 
 /**
  * Returns the status of one workload or, without an ID, of all that should be running but are not. The sidecar's
  * response is not signed. Rejects with ApiError, also during a Nomad outage.
  */
 export async function workloadStatuses(id: string | undefined, options: CallOptions): Promise<WorkloadStatus[]> {
-  return (await askNomad({ id: id ?? "" }, options)).workloads;
+  return (await callWorkloads({ id: id ?? "" }, options)).workloads;
 }
 
 /**
@@ -20,11 +20,11 @@ export async function workloadStatuses(id: string | undefined, options: CallOpti
  * Rejects with ApiError.
  */
 export async function nodeRooms(options: CallOptions): Promise<NodeRoom[]> {
-  return (await askNomad({ rooms: true }, options)).rooms;
+  return (await callWorkloads({ rooms: true }, options)).rooms;
 }
 
-async function askNomad(query: { id?: string; rooms?: boolean }, options: CallOptions) {
-  const answer = await callSidecar(ClusterServiceDefinition.Workloads, { ...query, with_problem: true }, options);
-  if (answer.problem) throw new ApiError("server", options.address, answer.problem);
-  return STATUSES.read(answer);
+async function callWorkloads(query: { id?: string; rooms?: boolean }, options: CallOptions) {
+  const response = await callSidecar(ClusterServiceDefinition.Workloads, { ...query, with_problem: true }, options);
+  if (response.problem) throw new ApiError("server", options.address, response.problem);
+  return WORKLOAD_STATUSES_CODEC.read(response);
 }

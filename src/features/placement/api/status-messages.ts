@@ -29,7 +29,7 @@ const room = message({
     wire: "",
   },
 });
-export const STATUSES = table<
+export const WORKLOAD_STATUSES_CODEC = table<
   cluster.services.api.WorkloadStatuses.$Properties,
   { workloads: WorkloadStatus[]; rooms: NodeRoom[] }
 >({ workloads: list(status, Infinity), rooms: list(room, Infinity) });

@@ -5,8 +5,8 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { cluster } from "../../../proto/messages.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
-import { refusalOf } from "./placement-status.js";
-import { STATUSES } from "./status-messages.js";
+import { placementErrorFromGrpc } from "./placement-status.js";
+import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 import type { WorkloadStatus } from "../workload-status.js";
 import { MAX_ANSWER_BYTES } from "../../../api/client/client.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
@@ -21,7 +21,7 @@ export type LogsAnswer = cluster.services.api.VmLogsResponse.$Properties;
 export type LogChunk = cluster.services.api.LogChunk.$Properties;
 
 /** If the sidecar is busy, the call is retried after a random delay of up to this long. */
-const BUSY_MS = 1_000;
+const MAX_BUSY_RETRY_DELAY_MS = 1_000;
 
 export interface ClientCredentials {
   /** The API token authenticates the caller to the sidecar, and the Nomad token is passed on to Nomad. */
@@ -44,20 +44,20 @@ export class WorkloadClient extends GrpcConnection {
   }
 
   spawn(request: SpawnRequest, timeoutMs: number): Promise<SpawnAnswer> {
-    return this.#patiently(Spawn, request, timeoutMs);
+    return this.#callWithRetry(Spawn, request, timeoutMs);
   }
 
   stop(id: string, timeoutMs: number): Promise<NodeAnswer> {
-    return this.#patiently(Stop, { id }, timeoutMs);
+    return this.#callWithRetry(Stop, { id }, timeoutMs);
   }
 
   logs(request: LogsRequest, timeoutMs: number): Promise<LogsAnswer> {
-    return this.#patiently(Logs, request, timeoutMs);
+    return this.#callWithRetry(Logs, request, timeoutMs);
   }
 
   /** Returns the workload's status, or undefined if Nomad does not have the job. */
   async status(id: string, timeoutMs: number): Promise<WorkloadStatus | undefined> {
-    return STATUSES.read(await this.#patiently(Workloads, { id }, timeoutMs)).workloads[0];
+    return WORKLOAD_STATUSES_CODEC.read(await this.#callWithRetry(Workloads, { id }, timeoutMs)).workloads[0];
   }
 
   /** Streams the log until the workload ends. */
@@ -66,22 +66,23 @@ export class WorkloadClient extends GrpcConnection {
   }
 
   protected override async failure(error: ServiceError): Promise<Error> {
-    return refusalOf(error) ?? super.failure(error);
+    return placementErrorFromGrpc(error) ?? super.failure(error);
   }
 
   /**
    * Retries a call that exceeds the sidecar's limit of concurrent calls, as a burst of spawns can. That is safe,
    * because the sidecar refuses such a call before it reads it.
    */
-  async #patiently<Q, S>(method: MethodDefinition<Q, S>, request: Q, timeoutMs: number): Promise<S> {
+  async #callWithRetry<Q, S>(method: MethodDefinition<Q, S>, request: Q, timeoutMs: number): Promise<S> {
     const deadline = Date.now() + timeoutMs;
     for (;;) {
       try {
         return await this.call(method, request, deadline);
       } catch (error) {
-        if (!(error instanceof ApiError && error.code === "busy") || Date.now() + BUSY_MS >= deadline) throw error;
+        if (!(error instanceof ApiError && error.code === "busy") || Date.now() + MAX_BUSY_RETRY_DELAY_MS >= deadline)
+          throw error;
       }
-      await sleep(BUSY_MS * Math.random());
+      await sleep(MAX_BUSY_RETRY_DELAY_MS * Math.random());
     }
   }
 }

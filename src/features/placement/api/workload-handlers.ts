@@ -5,8 +5,8 @@ import type { Handlers } from "../../../api/server/calls.js";
 import type { cluster } from "../../../proto/messages.js";
 import { invalid, PlacementError } from "../placement-error.js";
 import { readSpawn } from "../spawn-order.js";
-import type { LogPart, LogQuery, Spawned, Workloads } from "../workloads.js";
-import { STATUSES } from "./status-messages.js";
+import type { LogPart, LogQuery, SpawnResult, Workloads } from "../workloads.js";
+import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
 
 const { List: _list, ...workloadMethods } = ClusterServiceDefinition;
 export const WorkloadsDefinition = workloadMethods;
@@ -15,32 +15,32 @@ export type WorkloadHandlers = Handlers<typeof WorkloadsDefinition>;
 /** The handlers reject with PlacementError. */
 export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
   return {
-    Spawn: async (asked, call) => {
-      return spawnedMessage(await workloads.spawn(readSpawn(asked, randomUUID), call));
+    Spawn: async (request, call) => {
+      return spawnedMessage(await workloads.spawn(readSpawn(request, randomUUID), call));
     },
-    Stop: async ({ id: asked }, call) => {
-      const { id, address: ip, name } = await workloads.stop(idOf(asked), call);
+    Stop: async ({ id: request }, call) => {
+      const { id, address: ip, name } = await workloads.stop(parseWorkloadId(request), call);
       return { id, ip, name };
     },
     Logs: async (query, call) => {
-      const parts = await workloads.logs(logQueryOf(query), call);
-      const [stdout, stderr] = [textOf(parts, "stdout"), textOf(parts, "stderr")];
+      const parts = await workloads.logs(parseLogQuery(query), call);
+      const [stdout, stderr] = [streamText(parts, "stdout"), streamText(parts, "stderr")];
       return { logs: stdout + stderr, stdout, stderr };
     },
     // If the client stops reading, reading from Nomad stops too.
-    FollowLogs: async (query, call, tell) => {
-      for await (const { allocationId, task, stream, bytes } of workloads.follow(logQueryOf(query), call))
-        await tell({ allocation_id: allocationId, task, stream, data: bytes });
+    FollowLogs: async (query, call, send) => {
+      for await (const { allocationId, task, stream, bytes } of workloads.follow(parseLogQuery(query), call))
+        await send({ allocation_id: allocationId, task, stream, data: bytes });
     },
-    Workloads: async ({ id, rooms, with_problem: isTold }, call) => {
+    Workloads: async ({ id, rooms, with_problem: wantsProblem }, call) => {
       try {
-        return STATUSES.write(
+        return WORKLOAD_STATUSES_CODEC.write(
           rooms === true
             ? { workloads: [], rooms: (await workloads.rooms?.(call)) ?? [] }
-            : { workloads: await workloads.status(id ? idOf(id) : undefined, call), rooms: [] },
+            : { workloads: await workloads.status(id ? parseWorkloadId(id) : undefined, call), rooms: [] },
         );
       } catch (error) {
-        if (isTold === true && error instanceof PlacementError && error.code === "unavailable")
+        if (wantsProblem === true && error instanceof PlacementError && error.code === "unavailable")
           return { problem: error.message };
         throw error;
       }
@@ -48,7 +48,7 @@ export function workloadHandlers(workloads: Workloads): WorkloadHandlers {
   };
 }
 
-function spawnedMessage(spawned: Spawned): cluster.services.api.VmSpawnResponse.$Properties {
+function spawnedMessage(spawned: SpawnResult): cluster.services.api.VmSpawnResponse.$Properties {
   const json = (value: unknown) => (value === undefined ? null : Buffer.from(JSON.stringify(value)));
   return {
     id: spawned.id,
@@ -67,15 +67,15 @@ function spawnedMessage(spawned: Spawned): cluster.services.api.VmSpawnResponse.
 }
 
 /** Throws PlacementError `invalid` unless the value can be a workload ID or name. */
-function idOf(id: unknown): string {
+function parseWorkloadId(id: unknown): string {
   if (typeof id !== "string" || !/^[\x21-\x7e]{1,256}$/.test(id))
     throw invalid("id", "is missing, or is not 1 to 256 ASCII characters");
   return id;
 }
 
 /** Throws PlacementError `invalid` for a malformed ID or an unknown stream. */
-function logQueryOf({ id, task, stream, whole }: { [name in keyof LogQuery]?: unknown }): LogQuery {
-  const query: LogQuery = { id: idOf(id) };
+function parseLogQuery({ id, task, stream, whole }: { [name in keyof LogQuery]?: unknown }): LogQuery {
+  const query: LogQuery = { id: parseWorkloadId(id) };
   if (whole === true) query.whole = true;
   if (typeof task === "string" && task !== "") query.task = task;
   if (stream === "stdout" || stream === "stderr") query.stream = stream;
@@ -84,7 +84,7 @@ function logQueryOf({ id, task, stream, whole }: { [name in keyof LogQuery]?: un
   return query;
 }
 
-function textOf(parts: readonly LogPart[], stream: LogPart["stream"]): string {
+function streamText(parts: readonly LogPart[], stream: LogPart["stream"]): string {
   return parts
     .filter((part) => part.stream === stream)
     .map(({ bytes }) => Buffer.from(bytes).toString("utf8"))

@@ -204,7 +204,7 @@ export class NodeSelection {
   }
 
   /** Returns each node's load and availability as a spawn would see them now. Rejects with NomadError. */
-  async rooms(signal: AbortSignal): Promise<NodeRoom[]> {
+  async freeCapacity(signal: AbortSignal): Promise<NodeRoom[]> {
     const { views, nomad, loads } = await this.#readLoads({ job: "", promisedKbit: 0 }, signal);
     return views.map((view) => ({
       node: view.name,

@@ -12,7 +12,7 @@ import { policyContext, type ClusterPolicy } from "./cluster-policy.js";
 import type { CallOptions } from "../../../agents/consul/api.js";
 import type { StoredRecords } from "./stored-records.js";
 
-export interface PolicyQuestion {
+export interface PolicyQuery {
   node?: string;
   /** The ID is that of a Nomad job or an allocation. The workload's latest decision is used. */
   workload?: string;
@@ -43,7 +43,7 @@ export class PolicyQueries {
    * Returns the policy of the workload or node, or this sidecar's if the query names neither. Rejects with
    * PolicyQueryError or ConsulError.
    */
-  async answer({ node, workload, role }: PolicyQuestion, options: CallOptions = {}): Promise<PolicyContext> {
+  async answer({ node, workload, role }: PolicyQuery, options: CallOptions = {}): Promise<PolicyContext> {
     if (workload !== undefined) return this.#policyOfWorkload(workload, role, options);
     if (node === undefined) return requireFound(this.deps.clusterPolicy?.context, "this sidecar has no cluster policy");
     const view = (await this.deps.nodes()).find(({ name }) => name === node);

@@ -23,11 +23,7 @@ import type { NodeChoice } from "./node-selection.js";
  * Asks a node's sidecar to prove that it has the key of its node record. Resolves with the reason if it fails to, and
  * with undefined if it succeeds or the result is inconclusive. Never rejects.
  */
-export type PeerAnswers = (
-  at: HostPort,
-  state: Verified<NodeState>,
-  signal: AbortSignal,
-) => Promise<string | undefined>;
+export type PeerCheck = (at: HostPort, state: Verified<NodeState>, signal: AbortSignal) => Promise<string | undefined>;
 
 export interface RecheckDeps {
   consul: Pick<ConsulApi, "kvGet" | "serviceInstances" | "nodes">;
@@ -35,7 +31,7 @@ export interface RecheckDeps {
   clock: Pick<Clock, "nowMs">;
   settings: Pick<PlacementSettings, "stopOnClientAfterMs">;
   /** The check is undefined if this sidecar has no certificate to present to a peer. */
-  checkPeer: PeerAnswers | undefined;
+  checkPeer: PeerCheck | undefined;
 }
 
 export class Recheck {

@@ -125,7 +125,7 @@ export class EligibilityKeeper {
   /** Changes the eligibility of Nomad clients as the rules decide. Returns true if there was something to change. */
   async #reconcileClients(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<boolean> {
     const { nomad, clock } = this.deps;
-    const known = { mode, ...stored, hosts: this.#conditions.hosts, nowMs: clock.nowMs() };
+    const known = { mode, ...stored, nodes: this.#conditions.nodes, nowMs: clock.nowMs() };
     const ids = clientsToRead(known);
     if (ids.length === 0) {
       this.#loggedWarnings.clear();
@@ -164,10 +164,10 @@ export class EligibilityKeeper {
 
   async #moveStep(mode: EligibilityMode, { notes, move }: Ledger, signal: AbortSignal): Promise<MoveStep> {
     if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
-    const { hosts } = this.#conditions;
+    const { nodes } = this.#conditions;
     // A node that has become good again keeps the allocations that still run there.
-    const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && hosts.get(node)?.condition === "bad");
-    const avoided = [...hosts.values()].flatMap(({ condition, clientId }) =>
+    const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && nodes.get(node)?.condition === "bad");
+    const avoided = [...nodes.values()].flatMap(({ condition, clientId }) =>
       condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
     );
     return this.#moves.findNextMove(leaving, new Set(avoided), signal);

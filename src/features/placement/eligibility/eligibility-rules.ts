@@ -23,7 +23,7 @@ export interface EligibilityInput {
   nowMs: number;
   datacenter: string;
   ledger: Ledger;
-  hosts: ReadonlyMap<string, TimedNodeCondition>;
+  nodes: ReadonlyMap<string, TimedNodeCondition>;
   /** This list has all of Nomad's clients. */
   listed: readonly ListedClient[];
   /**
@@ -49,41 +49,41 @@ const UNRESPONSIVE_BEFORE_ELIGIBLE_MS = 30_000;
 const LEADER_STOPPED_REASON = "The placement leader stopped.";
 
 /** Returns how many nodes can be ineligible at once in a cluster of this size. */
-export function maxIneligibleNodes(hosts: number): number {
-  return hosts < 3 ? 0 : Math.max(1, Math.floor(hosts / 10));
+export function maxIneligibleNodes(nodeCount: number): number {
+  return nodeCount < 3 ? 0 : Math.max(1, Math.floor(nodeCount / 10));
 }
 
 /** Returns the IDs of the Nomad clients that decideEligibility() needs: those in the ledger and those of bad nodes. */
-export function clientsToRead(situation: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "hosts">): string[] {
-  const noted = situation.ledger.notes.map(({ clientId }) => clientId);
-  return [...new Set([...noted, ...nodesToDisable(situation).map(({ clientId }) => clientId)])];
+export function clientsToRead(input: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">): string[] {
+  const noted = input.ledger.notes.map(({ clientId }) => clientId);
+  return [...new Set([...noted, ...nodesToDisable(input).map(({ clientId }) => clientId)])];
 }
 
-export function decideEligibility(situation: EligibilityInput): EligibilityDecision {
+export function decideEligibility(input: EligibilityInput): EligibilityDecision {
   const decision: EligibilityDecision = { notes: [], actions: [], calls: [], skipped: [] };
   // A node that has only just become unresponsive still counts toward the limit for keeping nodes ineligible, but not
   // toward the limit for adding one.
-  const unidentified = [...situation.hosts.values()].filter(
+  const unidentified = [...input.nodes.values()].filter(
     (host) => host.condition === "unresponsive" && !isLongUnresponsive(host) && host.clientId === undefined,
   );
   const keepLimit = maxIneligibleNodes(
-    countWorkingNodes(situation, (host) => !isLongUnresponsive(host)) + unidentified.length,
+    countWorkingNodes(input, (host) => !isLongUnresponsive(host)) + unidentified.length,
   );
-  const addLimit = maxIneligibleNodes(countWorkingNodes(situation, ({ condition }) => condition !== "unresponsive"));
+  const addLimit = maxIneligibleNodes(countWorkingNodes(input, ({ condition }) => condition !== "unresponsive"));
   const applyTransition = (
     { note, action, call }: EntryTransition,
     { node, clientId, isDryRun }: LedgerEntry,
   ): void => {
     if (note !== undefined) decision.notes.push(note);
-    if (action !== undefined) decision.actions.push({ atMs: situation.nowMs, node, ...action, isDryRun });
+    if (action !== undefined) decision.actions.push({ atMs: input.nowMs, node, ...action, isDryRun });
     if (call !== undefined) decision.calls.push({ clientId, isEligible: call === "enable" });
   };
-  for (const note of situation.ledger.notes) {
+  for (const note of input.ledger.notes) {
     const isOverLimit = decision.notes.filter(keepsNodeIneligible).length >= keepLimit;
-    applyTransition(nextTransition(note, situation, releaseReason(note, situation, isOverLimit)), note);
+    applyTransition(nextTransition(note, input, releaseReason(note, input, isOverLimit)), note);
   }
-  for (const host of nodesToDisable(situation)) {
-    const client = verifiedClient(host, situation);
+  for (const host of nodesToDisable(input)) {
+    const client = verifiedClient(host, input);
     if (typeof client === "string") {
       decision.skipped.push({ node: host.node, reason: client });
       continue;
@@ -92,14 +92,13 @@ export function decideEligibility(situation: EligibilityInput): EligibilityDecis
       node: host.node,
       clientId: client.id,
       phase: "disabling",
-      atMs: situation.nowMs,
+      atMs: input.nowMs,
       reason: host.finding,
       clientIndex: client.index,
       lastDrain: client.lastDrain,
-      isDryRun: situation.mode === "dry-run",
+      isDryRun: input.mode === "dry-run",
     };
-    if (!client.isEligible)
-      applyTransition(leaveToOperator(note, situation, "An operator has made it ineligible."), note);
+    if (!client.isEligible) applyTransition(leaveToOperator(note, input, "An operator has made it ineligible."), note);
     else if (decision.notes.filter(({ phase }) => phase !== "operator").length >= addLimit)
       decision.skipped.push({ node: host.node, reason: `At most ${addLimit} of the hosts can be ineligible.` });
     else applyTransition(note.isDryRun ? confirmIneligible(note) : { note, call: "disable" }, note);
@@ -114,21 +113,21 @@ interface EntryTransition {
   call?: "disable" | "enable";
 }
 
-function nextTransition(note: LedgerEntry, situation: EligibilityInput, release: string | undefined): EntryTransition {
-  const { mode, nowMs, hosts, clients } = situation;
+function nextTransition(note: LedgerEntry, input: EligibilityInput, release: string | undefined): EntryTransition {
+  const { mode, nowMs, nodes, clients } = input;
   const client = clients.get(note.clientId);
   if (client === undefined) return {};
-  if (note.phase === "operator") return mode === "off" || hasRecovered(hosts.get(note.node)) ? {} : { note };
+  if (note.phase === "operator") return mode === "off" || hasRecovered(nodes.get(note.node)) ? {} : { note };
   if (note.isDryRun) {
     if (mode === "on" || mode === "off") return {};
     return release === undefined || mode === "stopping" ? { note } : { action: { what: "eligible", reason: release } };
   }
   const changes = client.changes.filter(({ index }) => index > note.clientIndex);
   if (client.isDraining || client.lastDrain !== note.lastDrain)
-    return leaveToOperator(note, situation, "An operator has drained it.");
+    return leaveToOperator(note, input, "An operator has drained it.");
   if (note.phase === "enabling" && client.isEligible) return { action: { what: "eligible", reason: note.reason } };
   if (changes.some(({ isEligible }) => isEligible) || (note.phase === "ineligible" && client.isEligible))
-    return leaveToOperator(note, situation, "An operator has changed its eligibility.");
+    return leaveToOperator(note, input, "An operator has changed its eligibility.");
   if (note.phase === "enabling") return { note, call: "enable" };
   if (note.phase === "ineligible")
     return release === undefined
@@ -136,12 +135,11 @@ function nextTransition(note: LedgerEntry, situation: EligibilityInput, release:
       : { note: { ...note, phase: "enabling", atMs: nowMs, reason: release }, call: "enable" };
   if (!client.isEligible)
     return changes.some(({ atMs }) => atMs > note.atMs + CALL_LOST_AFTER_MS)
-      ? leaveToOperator(note, situation, "An operator has made it ineligible.")
+      ? leaveToOperator(note, input, "An operator has made it ineligible.")
       : confirmIneligible(note);
   // The call has had no effect so far. The entry stays for as long as the call can still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
-  const isWanted =
-    release === undefined && shouldDisable(note.node, situation) && verifiedClient(note, situation) === client;
+  const isWanted = release === undefined && shouldDisable(note.node, input) && verifiedClient(note, input) === client;
   if (!isWanted) return ageMs > CALL_LOST_AFTER_MS ? {} : { note };
   return { note: ageMs > CALL_LOST_AFTER_MS / 2 ? { ...note, atMs: nowMs } : note, call: "disable" };
 }
@@ -155,10 +153,10 @@ function leaveToOperator(note: LedgerEntry, { nowMs }: EligibilityInput, reason:
 }
 
 /** Returns why the node must become eligible again, or undefined if it can stay ineligible. */
-function releaseReason(note: LedgerEntry, { mode, hosts }: EligibilityInput, isOverLimit: boolean): string | undefined {
+function releaseReason(note: LedgerEntry, { mode, nodes }: EligibilityInput, isOverLimit: boolean): string | undefined {
   if (mode === "stopping") return LEADER_STOPPED_REASON;
   if (mode === "off" || (mode === "dry-run" && !note.isDryRun)) return `--nomad-eligibility is ${mode}.`;
-  const host = hosts.get(note.node);
+  const host = nodes.get(note.node);
   if (isLongUnresponsive(host)) return "Its sidecar does not publish.";
   if (hasRecovered(host)) return "It has been good for five minutes.";
   if (host?.clientId !== undefined && host.clientId !== note.clientId) return "It has another Nomad client.";
@@ -166,20 +164,20 @@ function releaseReason(note: LedgerEntry, { mode, hosts }: EligibilityInput, isO
 }
 
 /** Returns the nodes that have been bad for long enough and are not in the ledger yet, the longest first. */
-function nodesToDisable(situation: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "hosts">) {
-  const noted = new Set(situation.ledger.notes.map(({ node }) => node));
-  return [...situation.hosts]
+function nodesToDisable(input: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">) {
+  const noted = new Set(input.ledger.notes.map(({ node }) => node));
+  return [...input.nodes]
     .sort(([, a], [, b]) => b.forMs - a.forMs)
     .flatMap(([node, { clientId, finding = "" }]) =>
-      clientId !== undefined && !noted.has(node) && shouldDisable(node, situation) ? [{ node, clientId, finding }] : [],
+      clientId !== undefined && !noted.has(node) && shouldDisable(node, input) ? [{ node, clientId, finding }] : [],
     );
 }
 
 function shouldDisable(
   node: string,
-  { mode, nowMs, ledger, hosts }: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "hosts">,
+  { mode, nowMs, ledger, nodes }: Pick<EligibilityInput, "mode" | "nowMs" | "ledger" | "nodes">,
 ) {
-  const host = hosts.get(node);
+  const host = nodes.get(node);
   if (host?.condition !== "bad" || mode === "off" || mode === "stopping") return false;
   // A node that became eligible only because the last leader stopped has already been bad for two minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
@@ -209,10 +207,10 @@ function verifiedClient(
  * count once.
  */
 function countWorkingNodes(
-  { hosts, listed, ledger }: EligibilityInput,
+  { nodes, listed, ledger }: EligibilityInput,
   counts: (host: TimedNodeCondition) => boolean,
 ): number {
-  const named = new Set([...hosts.values()].filter(counts).map(({ clientId }) => clientId));
+  const named = new Set([...nodes.values()].filter(counts).map(({ clientId }) => clientId));
   const ours = new Set(ledger.notes.filter(({ phase }) => phase !== "operator").map(({ clientId }) => clientId));
   return listed.filter(({ id, isReady, isEligible }) => named.has(id) && (ours.has(id) || (isReady && isEligible)))
     .length;

@@ -22,13 +22,13 @@ export type TimedNodeCondition = HostCondition & { forMs: number };
 /** What the placement leader knows about the nodes. `hosts` is keyed by node name, and `atMs` is monotonic time. */
 export type ObservedConditions =
   /** This sidecar has observed nothing since it became the leader. */
-  | { state: "none"; hosts: ReadonlyMap<string, never> }
+  | { state: "none"; nodes: ReadonlyMap<string, never> }
   /** The last attempt to observe the nodes succeeded, at `atMs`. */
-  | { state: "fresh"; hosts: ReadonlyMap<string, TimedNodeCondition>; atMs: number }
+  | { state: "fresh"; nodes: ReadonlyMap<string, TimedNodeCondition>; atMs: number }
   /** An attempt has failed since the observation at `atMs`. */
-  | { state: "stale"; hosts: ReadonlyMap<string, TimedNodeCondition>; atMs: number };
+  | { state: "stale"; nodes: ReadonlyMap<string, TimedNodeCondition>; atMs: number };
 
-export const NO_CONDITIONS: ObservedConditions = { state: "none", hosts: new Map<string, never>() };
+export const NO_CONDITIONS: ObservedConditions = { state: "none", nodes: new Map<string, never>() };
 
 /** If two observations are further apart than this, all durations restart at 0. */
 const MAX_OBSERVATION_GAP_MS = 60_000;
@@ -38,7 +38,7 @@ const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([unde
 /**
  * Returns each node's condition by name, or undefined during a Consul outage, because the node views are stale then.
  */
-export function conditionsOf(nodes: readonly NodeView[], verdict: Verdict): Map<string, HostCondition> | undefined {
+export function classifyNodes(nodes: readonly NodeView[], verdict: Verdict): Map<string, HostCondition> | undefined {
   if (verdict.silent.some((source) => hidesNodes(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
   // The diagnosis reports nothing about these nodes, however bad their network is.
@@ -69,17 +69,17 @@ export function addObservation(
 ): ObservedConditions {
   if (seen === undefined) return before.state === "fresh" ? { ...before, state: "stale" } : before;
   const gapMs = before.state === "none" ? Infinity : monoMs - before.atMs;
-  const hosts = new Map<string, TimedNodeCondition>();
+  const nodes = new Map<string, TimedNodeCondition>();
   for (const node of new Set([...seen.keys(), ...inLedger])) {
     const now = seen.get(node) ?? { condition: "unresponsive" };
-    const last = before.hosts.get(node);
+    const last = before.nodes.get(node);
     const continues = last?.condition === now.condition && gapMs <= MAX_OBSERVATION_GAP_MS;
     const forMs = continues ? last.forMs + (before.state === "fresh" ? gapMs : 0) : 0;
-    hosts.set(node, {
+    nodes.set(node, {
       forMs,
       ...now,
       clientId: now.clientId ?? (now.condition === "unresponsive" ? last?.clientId : undefined),
     });
   }
-  return { state: "fresh", hosts, atMs: monoMs };
+  return { state: "fresh", nodes, atMs: monoMs };
 }

@@ -98,21 +98,21 @@ const FIRST_BACKOFF_MS = 1_000;
  */
 const STOP_MARGIN_MS = 2_000;
 
-export function decideMove(situation: MoveInput): MoveDecision {
-  const { placed, allowOverlap, disconnect, nowMs } = situation;
-  const cause = moveCause(situation);
+export function decideMove(input: MoveInput): MoveDecision {
+  const { placed, allowOverlap, disconnect, nowMs } = input;
+  const cause = moveCause(input);
   if (cause === undefined) return { state: "fine" };
   if (cause === "policy" || cause === "rebalance") {
     const minStayMs = Math.max(
       placed.moves > 0 ? STABLE_RUN_MS : SETTLE_DELAY_MS,
-      cause === "rebalance" ? (situation.rebalanceCooldownMs ?? 0) : 0,
+      cause === "rebalance" ? (input.rebalanceCooldownMs ?? 0) : 0,
     );
     return timeSincePlacedMs(placed, nowMs) < minStayMs
       ? { state: "wait", cause }
       : { state: "move", cause, atOnce: allowOverlap, moves: 1, tried: [] };
   }
-  const before = allocationLifetimeMs(situation) >= STABLE_RUN_MS ? { moves: 0, tried: [] } : placed;
-  const hasFailed = isWorkloadAtFault(cause, situation);
+  const before = allocationLifetimeMs(input) >= STABLE_RUN_MS ? { moves: 0, tried: [] } : placed;
+  const hasFailed = isWorkloadAtFault(cause, input);
   if (hasFailed && before.moves >= MAX_CONSECUTIVE_MOVES) return { state: "stuck", cause };
   const streak = hasFailed
     ? { moves: before.moves + 1, tried: [...before.tried, placed.node] }
@@ -123,7 +123,7 @@ export function decideMove(situation: MoveInput): MoveDecision {
   if (cause === "failed" || cause === "stopped" || cause === "unplaced" || allowOverlap)
     return { ...move, atOnce: allowOverlap };
   if (disconnect === undefined) return cause === "node-left" ? { ...move, atOnce: false } : { state: "wait", cause };
-  const [newest] = situation.allocations;
+  const [newest] = input.allocations;
   const leftMs = certainlyStoppedAfterMs(placed, newest, disconnect) - disconnect.forMs;
   if (leftMs <= 0) return { ...move, atOnce: true };
   const needsNewStopTimeout =

@@ -211,7 +211,7 @@ export class PlacementLeader {
     );
     this.#checks.retainJobs(ids);
     this.#retainSearches(new Set(toMove.map(({ id }) => id)));
-    this.#outcomes.check(placed, nowMs);
+    this.#outcomes.recordStableMoves(placed, nowMs);
 
     const ready = toMove.filter(({ id }) => {
       const state = this.#moveStates.get(id);

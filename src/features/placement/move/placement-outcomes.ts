@@ -86,7 +86,7 @@ export class MoveOutcomes {
   }
 
   /** Records the moves whose workloads have become stable. `placed` must have all jobs that IBRL currently manages. */
-  check(placed: readonly PlacedJob[], nowMs: number): void {
+  recordStableMoves(placed: readonly PlacedJob[], nowMs: number): void {
     for (const [job, { to, failedOn }] of this.#moves) {
       const now = placed.find(({ id }) => id === job);
       if (now?.meta.placed.node !== to) {

@@ -10,7 +10,7 @@ import { jobIdOf } from "../../../../src/features/placement/job/job.js";
 import type { JobLocks } from "../../../../src/features/placement/job/job-locks.js";
 import type { Deadline } from "../../../../src/features/placement/deadline.js";
 import { Placer } from "../../../../src/features/placement/placer.js";
-import { type RawSpawn, readSpawn } from "../../../../src/features/placement/spawn-order.js";
+import { type RawSpawnRequest, readSpawn } from "../../../../src/features/placement/spawn-order.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
@@ -31,7 +31,7 @@ const NODES = [1, 2, 3].map((key) =>
   }),
 );
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
-const ORDER: RawSpawn = {
+const ORDER: RawSpawnRequest = {
   image_ref: "raw_exec:///bin/sleep?arg=600",
   cores: 1,
   memory: 64,
@@ -133,7 +133,7 @@ function run(document: JobDocument): number {
   return job.index;
 }
 
-const spawn = (more: RawSpawn = {}) =>
+const spawn = (more: RawSpawnRequest = {}) =>
   placer.spawn(
     readSpawn({ ...ORDER, ...more }, () => "new"),
     deadline,

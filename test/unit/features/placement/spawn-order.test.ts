@@ -2,12 +2,17 @@
 import fc from "fast-check";
 import { cluster } from "../../../../src/proto/messages.js";
 import { PlacementError } from "../../../../src/features/placement/placement-error.js";
-import { checkFields, orderHash, type RawSpawn, readSpawn } from "../../../../src/features/placement/spawn-order.js";
+import {
+  checkJsonFields,
+  orderHash,
+  type RawSpawnRequest,
+  readSpawn,
+} from "../../../../src/features/placement/spawn-order.js";
 
-const GOOD: RawSpawn = { image_ref: "nginx", cores: 1, memory: 64 };
-const read = (raw: RawSpawn) => readSpawn(raw, () => "made");
+const GOOD: RawSpawnRequest = { image_ref: "nginx", cores: 1, memory: 64 };
+const read = (raw: RawSpawnRequest) => readSpawn(raw, () => "made");
 
-function problemOf(raw: RawSpawn): string {
+function problemOf(raw: RawSpawnRequest): string {
   try {
     read(raw);
   } catch (error) {
@@ -50,7 +55,7 @@ describe("readSpawn", () => {
     expect(read({ ...GOOD, name: "web-1.eu_2" }).name).toBe("web-1.eu_2");
   });
 
-  test.each<[RawSpawn, RegExp]>([
+  test.each<[RawSpawnRequest, RegExp]>([
     [{ image_ref: undefined }, /^image_ref is missing/],
     [{ image_ref: "" }, /^image_ref is missing/],
     [{ image_ref: "raw_exec:///bin/sleep 300" }, /^image_ref has a space.*\?arg=300/],
@@ -102,9 +107,9 @@ describe("readSpawn", () => {
   test("accepts a policy as text or base64, and checkFields rejects a mistyped field or an empty ID", () => {
     for (const policy of ['{"version":2}', Buffer.from('{"version":2}').toString("base64")])
       expect(Buffer.from(read({ ...GOOD, policy }).policy ?? []).toString()).toBe('{"version":2}');
-    expect(() => checkFields({ ...GOOD, polcy: "x" })).toThrow(/^"polcy" is not a field of a spawn request/);
-    expect(() => checkFields({ ...GOOD, request_id: "" })).toThrow(/^request_id is empty/);
-    expect(() => checkFields(GOOD)).not.toThrow();
+    expect(() => checkJsonFields({ ...GOOD, polcy: "x" })).toThrow(/^"polcy" is not a field of a spawn request/);
+    expect(() => checkJsonFields({ ...GOOD, request_id: "" })).toThrow(/^request_id is empty/);
+    expect(() => checkJsonFields(GOOD)).not.toThrow();
   });
 
   test("rejects numbers that overflow their protobuf field", () => {
@@ -165,7 +170,7 @@ describe("orderHash", () => {
         { batch: true },
         { cpu_mhz: 250 },
         { bandwidth_mbit: 200 },
-      ] satisfies RawSpawn[]
+      ] satisfies RawSpawnRequest[]
     ).map((more) => orderHash(read({ ...GOOD, ...more })));
     expect(new Set(hashes.slice(0, 3)).size).toBe(1);
     expect(new Set(hashes).size).toBe(10);

@@ -1,7 +1,7 @@
 /** Tests the last check of a chosen node against fresh reads of Consul's catalog and the signed node record. */
 import { SERVICE_NAME, stateDocument, stateKey } from "../../../../../src/beacon/records/consul-documents.js";
 import type { KvEntry, ReadOptions, ServiceInstance } from "../../../../../src/agents/consul/api.js";
-import { type PeerAnswers, Recheck } from "../../../../../src/features/placement/choose/recheck.js";
+import { type PeerCheck, Recheck } from "../../../../../src/features/placement/choose/recheck.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { someParts } from "../../../../harness/selection.js";
@@ -29,7 +29,7 @@ async function problem(
   instances: ServiceInstance[],
   document: string | null,
   nowMs = NOW_MS,
-  answers?: PeerAnswers,
+  answers?: PeerCheck,
 ): Promise<string | undefined> {
   const asked: (ReadOptions | undefined)[] = [];
   const read = <T>(value: T, options: ReadOptions | undefined) => {
@@ -56,7 +56,7 @@ describe("Recheck.findNodeProblem", () => {
 
   test("asks the node's sidecar at its address in Consul, but only if it has an mTLS port", async () => {
     const asked: object[] = [];
-    const answers: PeerAnswers = async (at, state) => {
+    const answers: PeerCheck = async (at, state) => {
       asked.push({ ...at, node: state.record.node });
       return "its sidecar does not answer";
     };

@@ -2,7 +2,7 @@
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
-import { conditionsOf } from "../../../../../src/features/placement/eligibility/host-conditions.js";
+import { classifyNodes } from "../../../../../src/features/placement/eligibility/host-conditions.js";
 import { ledgerKey } from "../../../../../src/features/placement/eligibility/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";
@@ -482,7 +482,7 @@ describe("conditionsOf", () => {
   let network: SimulatedNetwork;
   const conditions = (change: Partial<NodeView> = {}, silent: DependencyOutage[] = []) => {
     const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));
-    const all = conditionsOf(nodes, verdictOf({ nodes, silent, nowMs: network.time.nowMs() }));
+    const all = classifyNodes(nodes, verdictOf({ nodes, silent, nowMs: network.time.nowMs() }));
     return all && [...all.values()].map(({ condition }) => condition);
   };
 

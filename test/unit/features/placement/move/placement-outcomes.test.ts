@@ -67,21 +67,21 @@ describe("MoveOutcomes", () => {
     "records a move with the cause %s once the workload has run stably on the new node",
     (cause) => {
       moves.recordMove("web", cause, "a", "b");
-      moves.check(at("b"), STABLE_RUN_MS - 1);
-      moves.check(at("b", "pending"), STABLE_RUN_MS);
+      moves.recordStableMoves(at("b"), STABLE_RUN_MS - 1);
+      moves.recordStableMoves(at("b", "pending"), STABLE_RUN_MS);
       expect(recorded).toEqual([]);
-      moves.check(at("b"), STABLE_RUN_MS);
-      moves.check(at("b"), STABLE_RUN_MS);
+      moves.recordStableMoves(at("b"), STABLE_RUN_MS);
+      moves.recordStableMoves(at("b"), STABLE_RUN_MS);
       expect(recorded).toEqual([["b", ["a"]]]);
     },
   );
 
   test("records nothing until the workload is stable, and then blames every node that it failed on", () => {
     moves.recordMove("web", "failed", "a", "b");
-    moves.check(at("b"), 1_000);
+    moves.recordStableMoves(at("b"), 1_000);
     moves.recordMove("web", "failed", "b", "c");
     expect(recorded).toEqual([]);
-    moves.check(at("c"), STABLE_RUN_MS);
+    moves.recordStableMoves(at("c"), STABLE_RUN_MS);
     expect(recorded).toEqual([["c", ["a", "b"]]]);
   });
 
@@ -89,7 +89,7 @@ describe("MoveOutcomes", () => {
     "does not blame the node for a move with the cause %s",
     (cause) => {
       moves.recordMove("web", cause, "a", "b");
-      moves.check(at("b"), STABLE_RUN_MS);
+      moves.recordStableMoves(at("b"), STABLE_RUN_MS);
       expect(recorded).toEqual([]);
     },
   );
@@ -97,8 +97,8 @@ describe("MoveOutcomes", () => {
   test("records nothing for a workload that was stopped or moved by another sidecar", () => {
     for (const node of [undefined, "c"]) {
       moves.recordMove("web", "failed", "a", "b");
-      moves.check(at(node), STABLE_RUN_MS);
-      moves.check(at("b"), STABLE_RUN_MS);
+      moves.recordStableMoves(at(node), STABLE_RUN_MS);
+      moves.recordStableMoves(at("b"), STABLE_RUN_MS);
     }
     expect(recorded).toEqual([]);
   });
