@@ -28,7 +28,7 @@ import { OBSERVATION_FILE } from "../../sidecar/disk/observation-file.js";
 import { PIN_FILE, readPins } from "../../sidecar/disk/pin-file.js";
 import { NEXT_KEY_FILE, ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
 import { RUN_LOGS, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
-import { USED_FILE } from "../../features/placement/choose/cluster-policy.js";
+import { LAST_POLICY_HASH_FILE } from "../../features/placement/earlier-releases.js";
 import { PROBE_KEY_FILE } from "../../sidecar/probe/probe-keys.js";
 import { ALLOW_LIST_FILE } from "../../sidecar/watch/allow-list-watch.js";
 import { CommandError } from "../command/command-error.js";
@@ -49,7 +49,7 @@ const STATE_ENTRIES = [
   EARLIER_DEFAULTS_FILE,
   HISTORY_FILE,
   DECISION_LIST_FILE,
-  USED_FILE,
+  LAST_POLICY_HASH_FILE,
   RUN_LOGS.folder,
   TRAFFIC_REPORTS.folder,
   IDENTITY_FILE,

@@ -2,8 +2,9 @@
 import { readdirSync } from "node:fs";
 import type { Runtime } from "../../runtime/runtime.js";
 import { SettingsError } from "../../runtime/settings.js";
-import { type ClusterPolicy, readClusterPolicy, wasUsedIn } from "./choose/cluster-policy.js";
+import { type ClusterPolicy, readClusterPolicy } from "./choose/cluster-policy.js";
 import { wasmObserver } from "./choose/policy-telemetry.js";
+import { wasLastClusterPolicy } from "./earlier-releases.js";
 import { createPlacementMetrics, type PlacementMetrics } from "./metrics.js";
 import type { PlacementSettings } from "./settings.js";
 
@@ -22,7 +23,7 @@ export function readPlacementInputs(
   if (settings.jobTemplates !== "") checkDirectory("--job-templates", settings.jobTemplates);
   const metrics = createPlacementMetrics(runtime.metrics.registry);
   const clusterPolicy = readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>
-    wasUsedIn(stateDir, hash),
+    wasLastClusterPolicy(stateDir, hash),
   );
   return { settings, metrics, clusterPolicy };
 }

@@ -3,7 +3,7 @@
  * addition to the request's policy. The sidecar publishes its name and hash, so that a node with a different policy is
  * noticed.
  */
-import { basename, join } from "node:path";
+import { basename } from "node:path";
 import type { PolicyContext } from "../../../beacon/records/record.js";
 import { recordable } from "../../../beacon/records/fields.js";
 import type { Evaluator, PolicyIdentity } from "../../../policy/evaluate/evaluator.js";
@@ -14,8 +14,6 @@ import { policyHash } from "../../../policy/stored-policy.js";
 import { problemText } from "../../../policy/wording.js";
 import { readUpTo } from "../../../agents/read-file.js";
 import { SettingsError } from "../../../runtime/settings.js";
-import { readPrivate, writeAtomically } from "../../../sidecar/disk/atomic-file.js";
-import { readEpoch } from "../../../sidecar/disk/epoch.js";
 import type { StoredDocument } from "./stored-records.js";
 
 export interface ClusterPolicy {
@@ -58,22 +56,6 @@ export function readClusterPolicy(
     warnings: opened.warnings.map(problemText),
     fault,
   };
-}
-
-/**
- * This file in the state directory has the hash of the cluster policy of the last start. It is empty if there was none.
- */
-export const USED_FILE = "cluster-policy.sha256";
-
-/** Earlier releases, which read files that are refused now, have not stored the hash. */
-export function wasUsedIn(stateDir: string, hash: string): boolean {
-  const used = readPrivate(join(stateDir, USED_FILE));
-  return used === null ? readEpoch(stateDir) > 0 : used === hash;
-}
-
-export function storeUsed(stateDir: string, policy: ClusterPolicy | undefined): void {
-  const hash = policy?.evaluator.identity.hash ?? "";
-  if (readPrivate(join(stateDir, USED_FILE)) !== hash) writeAtomically(join(stateDir, USED_FILE), hash);
 }
 
 export function policyContext({ name, hash, mode }: PolicyIdentity, tags: readonly string[]): PolicyContext {

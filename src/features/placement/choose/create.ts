@@ -2,9 +2,9 @@
 import type { Core } from "../../../feature.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { PolicyService } from "../api/policy-calls.js";
+import { storeClusterPolicyHash } from "../earlier-releases.js";
 import type { PlacementInputs } from "../inputs.js";
 import { wasmObserver } from "./policy-telemetry.js";
-import { storeUsed } from "./cluster-policy.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequests } from "./policy-requests.js";
@@ -26,7 +26,7 @@ export function createPolicies({ settings, runtime, agents, self, view }: Core, 
   const { clock, logger } = runtime;
   const { consul, nomad } = agents;
   const { metrics, clusterPolicy } = inputs;
-  storeUsed(stateDir, clusterPolicy);
+  storeClusterPolicyHash(stateDir, clusterPolicy);
   if (clusterPolicy !== undefined) {
     logger.info(clusterPolicy.context, "cluster policy applies");
     for (const warning of clusterPolicy.warnings)

@@ -11,11 +11,11 @@ import { policyHash } from "../../../../../src/policy/stored-policy.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
 import { messageOf, type NodeStateMessage } from "../../../../../src/api/messages/contract.js";
 import { viewOf } from "../../../../../src/api/client/view-of.js";
+import { readClusterPolicy } from "../../../../../src/features/placement/choose/cluster-policy.js";
 import {
-  readClusterPolicy,
-  storeUsed,
-  wasUsedIn,
-} from "../../../../../src/features/placement/choose/cluster-policy.js";
+  storeClusterPolicyHash,
+  wasLastClusterPolicy,
+} from "../../../../../src/features/placement/earlier-releases.js";
 import { SettingsError } from "../../../../../src/runtime/settings.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
@@ -135,8 +135,8 @@ describe("readClusterPolicy", () => {
     const path = join(state, "policy.json");
     const start = (content: string) => {
       writeFileSync(path, content);
-      const policy = readClusterPolicy(path, noObserver, (hash) => wasUsedIn(state, hash));
-      storeUsed(state, policy);
+      const policy = readClusterPolicy(path, noObserver, (hash) => wasLastClusterPolicy(state, hash));
+      storeClusterPolicyHash(state, policy);
       return policy;
     };
     expect(() => start(text)).toThrow(fault); // The node is new.

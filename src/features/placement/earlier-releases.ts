@@ -1,0 +1,26 @@
+/**
+ * Lets a sidecar start after an upgrade with a cluster policy that release 0.1 or 0.2 accepted and this release rejects.
+ * The exception covers only the file that the sidecar last ran with, so each start records that file's hash.
+ */
+import { join } from "node:path";
+import { readPrivate, writeAtomically } from "../../sidecar/disk/atomic-file.js";
+import { readEpoch } from "../../sidecar/disk/epoch.js";
+import type { ClusterPolicy } from "./choose/cluster-policy.js";
+
+/** This file in the state directory has the hash of the last start's cluster policy. It is empty if there was none. */
+export const LAST_POLICY_HASH_FILE = "cluster-policy.sha256";
+
+/**
+ * Returns true if the sidecar last started with the cluster policy that has this hash. Release 0.1 stored no hash, so
+ * any policy counts if the file is missing and the sidecar has run before.
+ */
+export function wasLastClusterPolicy(stateDir: string, hash: string): boolean {
+  const lastHash = readPrivate(join(stateDir, LAST_POLICY_HASH_FILE));
+  return lastHash === null ? readEpoch(stateDir) > 0 : lastHash === hash;
+}
+
+export function storeClusterPolicyHash(stateDir: string, policy: ClusterPolicy | undefined): void {
+  const path = join(stateDir, LAST_POLICY_HASH_FILE);
+  const hash = policy?.evaluator.identity.hash ?? "";
+  if (readPrivate(path) !== hash) writeAtomically(path, hash);
+}
