@@ -6,7 +6,7 @@ import { ConsulError } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import type { GroupAllocation, NomadClient, NomadEligibility } from "../../src/agents/nomad/eligibility.js";
 import { EligibilityKeeper, type KeeperDeps } from "../../src/features/placement/eligibility/eligibility-keeper.js";
-import type { HostCondition } from "../../src/features/placement/eligibility/host-conditions.js";
+import type { HostCondition } from "../../src/features/placement/eligibility/node-conditions.js";
 import { readLedger } from "../../src/features/placement/eligibility/ledger.js";
 import { KvStore } from "./kv-store.js";
 import { VirtualTime } from "./virtual-time.js";

@@ -18,7 +18,7 @@ import { NodeSelection } from "./choose/node-selection.js";
 import { Recheck } from "./choose/recheck.js";
 import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
-import { classifyNodes } from "./eligibility/host-conditions.js";
+import { classifyNodes } from "./eligibility/node-conditions.js";
 import type { PlacementInputs } from "./inputs.js";
 import { JobPlacement } from "./job-placement.js";
 import { JobLocks } from "./job/job-locks.js";

@@ -17,7 +17,7 @@ import { warnedHosts } from "../../../policy/warned.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { readMeasuredTraffic } from "./counted-traffic.js";
+import { readMeasuredTraffic } from "./measured-traffic.js";
 import type { Resources, NomadJobs } from "../../../agents/nomad/api.js";
 import { PlacementError } from "../placement-error.js";
 import type { Deadline } from "../deadline.js";

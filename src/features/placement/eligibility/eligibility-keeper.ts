@@ -12,7 +12,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { AllocationMoves, type MoveStep } from "./allocation-moves.js";
 import { clientsToRead, decideEligibility, type EligibilityMode } from "./eligibility-rules.js";
-import { type HostCondition, NO_CONDITIONS, addObservation } from "./host-conditions.js";
+import { type HostCondition, NO_CONDITIONS, addObservation } from "./node-conditions.js";
 import {
   type Action,
   CALL_LOST_AFTER_MS,

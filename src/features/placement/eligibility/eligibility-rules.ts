@@ -9,7 +9,7 @@
  * same path as a call that succeeds.
  */
 import type { ListedClient, NomadClient } from "../../../agents/nomad/eligibility.js";
-import type { TimedNodeCondition } from "./host-conditions.js";
+import type { TimedNodeCondition } from "./node-conditions.js";
 import { type Action, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "./ledger.js";
 
 /**

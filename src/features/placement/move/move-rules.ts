@@ -40,11 +40,11 @@ export interface MoveInput {
   isReplaced: boolean;
   /**
    * The flag is true if the node has violated the workload's policy for longer than the grace period
-   * (policy-breaks.ts).
+   * (policy-violations.ts).
    */
   violatesPolicy: boolean;
   /**
-   * The field has the policy's cool-down if another node has been better for long enough (policy-gains.ts). Otherwise
+   * The field has the policy's cool-down if another node has been better for long enough (rebalance-targets.ts). Otherwise
    * it is undefined.
    */
   rebalanceCooldownMs: number | undefined;

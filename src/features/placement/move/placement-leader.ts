@@ -33,7 +33,7 @@ import { JobChecks, type JobToMove } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
 import type { LeaderLock } from "./leader-lock.js";
 import { isMoveInProgress, mayStillRun, needsNewStopTimeout } from "./move-rules.js";
-import { JobOverview } from "./overview.js";
+import { JobOverview } from "./job-overview.js";
 import { MoveOutcomes, type PlacementOutcomes } from "./placement-outcomes.js";
 import { type Deadline, withDeadline } from "../deadline.js";
 import { isOutage } from "../placement-error.js";

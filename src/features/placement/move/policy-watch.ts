@@ -13,8 +13,8 @@ import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ClusterPolicy } from "../choose/cluster-policy.js";
 import { serviceNodes, servicesIn } from "../choose/service-nodes.js";
-import { PolicyViolations } from "./policy-breaks.js";
-import { RebalanceTargets } from "./policy-gains.js";
+import { PolicyViolations } from "./policy-violations.js";
+import { RebalanceTargets } from "./rebalance-targets.js";
 
 /** If two checks are further apart than this, nothing is known about the time between them, and durations restart. */
 const MAX_CHECK_GAP_MS = 20_000;

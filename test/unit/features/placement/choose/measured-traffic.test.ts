@@ -1,6 +1,6 @@
 /** Tests how a workload's traffic destinations are read from its node's signed reports. */
 import { usageDocument } from "../../../../../src/beacon/proofs/usage-record.js";
-import { readMeasuredTraffic } from "../../../../../src/features/placement/choose/counted-traffic.js";
+import { readMeasuredTraffic } from "../../../../../src/features/placement/choose/measured-traffic.js";
 import { identity } from "../../../../harness/records.js";
 import { keyOf, row, START_MS, statement } from "../../../../harness/usage.js";
 

@@ -2,7 +2,7 @@
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../../../src/policy/decide.js";
 import { whatMoves } from "../../../../../src/policy/why.js";
-import { PolicyViolations } from "../../../../../src/features/placement/move/policy-breaks.js";
+import { PolicyViolations } from "../../../../../src/features/placement/move/policy-violations.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";

@@ -2,7 +2,7 @@
 import { verdictOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/placement/eligibility/eligibility-rules.js";
-import { classifyNodes } from "../../../../../src/features/placement/eligibility/host-conditions.js";
+import { classifyNodes } from "../../../../../src/features/placement/eligibility/node-conditions.js";
 import { ledgerKey } from "../../../../../src/features/placement/eligibility/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";

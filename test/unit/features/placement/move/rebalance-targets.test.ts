@@ -1,7 +1,7 @@
 /** Another node is a rebalance target only if known values make it better in score and cost for the whole hold time. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide } from "../../../../../src/policy/decide.js";
-import { RebalanceTargets } from "../../../../../src/features/placement/move/policy-gains.js";
+import { RebalanceTargets } from "../../../../../src/features/placement/move/rebalance-targets.js";
 import { evaluator, policyFile } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";
 import { NOW_MS } from "../../../../harness/records.js";
