@@ -1,6 +1,6 @@
 /**
- * Files, keys and prices that the settings point to. They are read before anything is written to disk, so that a wrong
- * setting leaves nothing behind.
+ * Reads the files, keys and prices that the settings refer to. This happens before anything is written to disk, so that
+ * a wrong setting leaves nothing behind.
  */
 import { createHash } from "node:crypto";
 import type { Logger } from "pino";
@@ -17,12 +17,14 @@ import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
 
 export interface Inputs {
-  /** Of those who may sign an allow-list. */
+  /** These public keys may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
-  /** That all nodes share for their probes. Undefined: each two nodes agree on one. */
+  /**
+   * All nodes share this secret for their probes. If it is undefined, each pair of nodes relies on key agreement alone.
+   */
   probeKey: Uint8Array | undefined;
   price: PriceSource;
-  /** For some destinations. */
+  /** These prices apply to traffic to particular destinations (--beacon-price-to). */
   prices: Prices;
 }
 
@@ -68,7 +70,7 @@ export function readInputs(
   };
 }
 
-/** Logs a hash of the key: links between hosts with different keys are not measured. */
+/** Reads the shared probe key. It logs the key's hash, because nodes with different keys cannot measure their link. */
 function probeKeyIn(path: string, logger: Logger): Uint8Array | undefined {
   if (path === "") return undefined;
   let file: KeyFile;

@@ -1,6 +1,6 @@
 /**
- * Checks the files that settings name but that the sidecar uses only later, or only with another setting. Without this
- * check, a wrong path would start a sidecar that lacks a protection. The other files are read at the start anyway.
+ * Checks at startup the files that the settings name but that the sidecar opens only later, or only with another
+ * setting. A wrong path would otherwise go unnoticed, and could leave the sidecar without a protection.
  */
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -11,12 +11,12 @@ import { tlsOptions } from "../agents/tls.js";
 import { verifyAllowList } from "../beacon/trust/allow-list.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 
-/** `searchPath`: the value of PATH. Throws SettingsError, which names the setting and the file. */
+/** Throws SettingsError, which names the setting and the file. `searchPath` is the value of PATH. */
 export function checkNamedFiles(settings: CoreSettings, searchPath: string): void {
   const { consulEnv, nomadEnv, beaconPriceScript } = settings;
   const consul = consulSettingsFrom({ ...consulEnv, CONSUL_DATACENTER: undefined });
   if (consul.tokenFile !== null) tokenAt("CONSUL_HTTP_TOKEN_FILE", consul.tokenFile);
-  // A connection with TLS reads its certificates itself.
+  // Certificates are checked here only for a plain connection, because a TLS connection reads them anyway.
   for (const [prefix, { address, tls }] of Object.entries({ CONSUL: consul, NOMAD: nomadSettingsFrom(nomadEnv) }))
     if (!address.secure && (tls.caFile ?? tls.caPath ?? tls.certFile) !== null) tlsOptions(tls, prefix);
   if (beaconPriceScript !== "") checkProgram("--beacon-price-script", beaconPriceScript, searchPath);

@@ -1,13 +1,10 @@
-/**
- * The API token of this sidecar. Callers who have it can start and stop workloads. It is created at the first start. If
- * the file is deleted, the next start creates a new one.
- */
+/** Stores this sidecar's API token, which allows a caller to start and stop workloads. */
 import { join } from "node:path";
 import { loadOrCreateSecret } from "./atomic-file.js";
 
 export const API_TOKEN_FILE = "api.token";
 
-/** 32 random octets in hex, 0600. Throws StateError. */
+/** Returns the token, 32 random bytes in hex, and creates it if the file is missing. Throws StateError. */
 export function loadOrCreateApiToken(stateDir: string): string {
   const fix = "Delete it: the sidecar then creates a new one.";
   return loadOrCreateSecret(join(stateDir, API_TOKEN_FILE), ["is not an API token", fix]);

@@ -1,13 +1,13 @@
 /**
- * Files that survive a power cut. The path has either the old or the new content, which is on the disk when the call
- * returns. Steps: write a temporary file, fsync it, rename it, fsync the directory. Tests inject a file system that
- * fails at each step.
+ * Reads and writes the private files of the state directory. A write survives a power cut with either the old or the
+ * new content: it writes a temporary file, fsyncs it, renames it, and fsyncs the directory.
  */
 import { randomBytes } from "node:crypto";
 import * as nodeFs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isPast } from "../../beacon/records/record.js";
 
+/** Tests replace these functions to make each step of a write fail. */
 export type FileSystem = Pick<
   typeof nodeFs,
   | "openSync"
@@ -22,7 +22,7 @@ export type FileSystem = Pick<
   | "readFileSync"
 >;
 
-/** Never a change of the owner: a sidecar can be using the directory. */
+/** This advice does not suggest chown, because a running sidecar may be using the directory. */
 export const RUN_AS_OWNER =
   "Run this as the user that the directory belongs to. " +
   "If you tried the sidecar as another user before, `sudo hypercore identity adopt` gives that directory to the service.";
@@ -30,8 +30,8 @@ export const RUN_AS_OWNER =
 const { O_RDONLY, O_NOFOLLOW, O_WRONLY, O_CREAT, O_EXCL } = nodeFs.constants;
 
 /**
- * Writes with mode 0600. `exclusive` does not replace a file: it returns false if the path exists. Throws StateError
- * `unwritable`; the old content is then unchanged.
+ * Writes a file with mode 0600. With `exclusive`, it returns false instead of replacing an existing file. Throws
+ * StateError with the code `unwritable`.
  */
 export function writeAtomically(
   path: string,
@@ -60,17 +60,17 @@ export function writeAtomically(
     try {
       fs.unlinkSync(temporary);
     } catch {
-      // renamed, or never made
+      // The file was renamed, or never created.
     }
   }
 }
 
-/** A write that takes longer is not under way any more. */
+/** A temporary file that is older than this cannot belong to a write in progress. */
 const LEFT_MS = 60_000;
 
 /**
- * Deletes the temporary files of writes that a crash interrupted. One can contain a private key. `nowMs` is Unix time.
- * Throws StateError, and errors of node:fs.
+ * Deletes the temporary files that a crash left behind, because they can contain a private key. `nowMs` is Unix time.
+ * Throws StateError and errors of node:fs.
  */
 export function removeLeftovers(folder: string, nowMs: number): void {
   for (const name of namesIn(folder)) {
@@ -81,7 +81,7 @@ export function removeLeftovers(folder: string, nowMs: number): void {
   }
 }
 
-/** Replaces a file with another one. After a power cut, the path has one of the two. Throws StateError. */
+/** Renames `from` to `path` and syncs the directory. Throws StateError. */
 export function replaceAtomically(from: string, path: string): void {
   try {
     nodeFs.renameSync(from, path);
@@ -91,7 +91,7 @@ export function replaceAtomically(from: string, path: string): void {
   }
 }
 
-/** link(2) refuses an existing name where rename(2) would replace it. */
+/** Returns false if `to` exists. It uses link(2), because rename(2) would replace the file. */
 function linkAsNew(from: string, to: string, fs: FileSystem): boolean {
   try {
     fs.linkSync(from, to);
@@ -112,8 +112,8 @@ function syncFolder(folder: string, fs: FileSystem): void {
 }
 
 /**
- * The content of a private file; null if there is none. Throws StateError for a symlink, for other kinds of files, and
- * if other users have access or own it.
+ * Returns the content of a file, or null if it does not exist. Throws StateError unless it is a regular file that the
+ * current user owns and nobody else can access.
  */
 export function readPrivate(path: string, fs: FileSystem = nodeFs): string | null {
   let fd: number;
@@ -154,8 +154,8 @@ export function readPrivate(path: string, fs: FileSystem = nodeFs): string | nul
 }
 
 /**
- * 32 random octets in hex, which are made at the first start. `invalid` says what a file with something else is not, and
- * what to do. Throws StateError.
+ * Returns the secret in a file, and creates it from 32 random bytes in hex if the file is missing. Throws StateError,
+ * with the texts in `invalid` if the file has any other content.
  */
 export function loadOrCreateSecret(path: string, invalid: readonly [found: string, fix: string]): string {
   const existing = readPrivate(path)?.trim();
@@ -167,14 +167,15 @@ export function loadOrCreateSecret(path: string, invalid: readonly [found: strin
   throw new StateError("content", path, ...invalid);
 }
 
-/** `{ "v": 1, … }`, which readDocument() reads. Throws StateError. */
+/** Writes the fields as JSON with the format version `"v": 1`, for readDocument(). Throws StateError. */
 export function writeDocument(path: string, fields: object, fs?: FileSystem): void {
   writeAtomically(path, `${JSON.stringify({ v: 1, ...fields }, null, 1)}\n`, {}, fs);
 }
 
 /**
- * What `read` makes of the file's fields; null if there is no file. If `read` throws or returns undefined, the file is
- * not valid: null, or StateError if `invalid` says what it is not, and what to do. Throws StateError if it cannot be read.
+ * Reads a JSON document and parses its fields with `read`. Returns null if the file is missing. An invalid document
+ * also gives null, or a StateError with the texts in `invalid` if they are given. Throws StateError if the file cannot
+ * be read.
  */
 export function readDocument<T>(
   path: string,
@@ -189,13 +190,13 @@ export function readDocument<T>(
     const value = fields["v"] === 1 ? read(fields) : undefined;
     if (value !== undefined) return value;
   } catch {
-    // not JSON
+    // Malformed JSON and errors of `read` are handled below.
   }
   if (invalid === undefined) return null;
   throw new StateError("content", path, ...invalid);
 }
 
-/** In the order of the alphabet; none if there is no such folder. Throws StateError. */
+/** Returns the sorted names in a directory, or none if it does not exist. Throws StateError. */
 export function namesIn(folder: string): string[] {
   try {
     return nodeFs.readdirSync(folder).sort();
@@ -215,7 +216,7 @@ export function makeStateFolder(path: string): void {
   }
 }
 
-/** Without `recursive`, which never ends if a parent exists but allows no directories, such as /proc (Node 20). */
+/** Creates a directory and its parents. Node 20's `recursive` option hangs below a directory such as /proc. */
 function makeFolder(path: string): void {
   try {
     nodeFs.mkdirSync(path, { mode: 0o700 });
@@ -240,7 +241,7 @@ function unwritable(path: string, error: unknown): StateError {
   return new StateError("unwritable", path, `cannot be written (${message})`, fix, { cause: error });
 }
 
-/** A problem with the state directory. The sidecar does not start. `fix` says what to do. */
+/** A StateError is a problem with a file in the state directory. `fix` tells the operator what to do. */
 export class StateError extends Error {
   override readonly name = "StateError";
   constructor(

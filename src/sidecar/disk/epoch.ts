@@ -1,7 +1,6 @@
 /**
- * The start counter (epoch). It is raised and written to disk before the first record is signed. Readers order records
- * by (epoch, sequence), so an epoch must never be used twice. After a restored backup, `raiseAbove` uses the one that
- * the cluster knows.
+ * Stores the epoch, a counter that each start raises and saves before it signs a record. Peers order records by (epoch,
+ * sequence), so an epoch must never be reused.
  */
 import { join } from "node:path";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
@@ -12,7 +11,9 @@ export class EpochCounter {
   #epoch: number;
   #sequence = 0;
 
-  /** Reads, raises and writes it. Throws StateError. `onUnkept`: a later one is in use but could not be written. */
+  /**
+   * Raises and saves the epoch, or throws StateError. `onSaveError` is called if `raiseAbove` later fails to save it.
+   */
   constructor(
     private readonly stateDir: string,
     private readonly onUnkept: (error: unknown) => void,
@@ -36,8 +37,8 @@ export class EpochCounter {
   }
 
   /**
-   * Returns true if the cluster knows a later start than the disk, and the epoch was raised above it. If the disk
-   * fails, the sidecar continues: the next start learns it from the cluster again.
+   * Makes the epoch greater than the given one, and returns true if it had to change. A failure to save it is not
+   * fatal, because the next start learns the epoch from the cluster.
    */
   raiseAbove(epoch: number): boolean {
     if (epoch < this.#epoch) return false;
@@ -56,7 +57,7 @@ export class EpochCounter {
   }
 }
 
-/** The epoch of the last start; 0 if there was none. Throws StateError. */
+/** Returns the epoch of the last start, or 0 if there was none. Throws StateError. */
 export function readEpoch(stateDir: string, fs?: FileSystem): number {
   const read = ({ epoch }: Record<string, unknown>) =>
     Number.isSafeInteger(epoch) && (epoch as number) >= 0 ? (epoch as number) : undefined;

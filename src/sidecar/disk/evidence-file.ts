@@ -1,11 +1,11 @@
-/** Evidence on this node's disk: signed records that contradict each other, for `hypercore trust evidence`. */
+/** Stores signed records that contradict each other in the state directory, for `hypercore trust evidence`. */
 import { join } from "node:path";
 import { type Evidence, evidenceDocument, readEvidenceDocument } from "../../beacon/trust/evidence.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
 
 export const EVIDENCE_FILE = "evidence.json";
 
-/** Oldest first. Throws StateError. */
+/** Returns the stored evidence, oldest first. Throws StateError. */
 export function readEvidence(stateDir: string): Evidence[] {
   const read = ({ evidence }: Record<string, unknown>) => (evidence as unknown[]).map(evidenceIn);
   const fix = "Move it to another place: the sidecar then starts a new one.";

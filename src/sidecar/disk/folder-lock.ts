@@ -1,7 +1,6 @@
 /**
- * One sidecar for each state directory. The sidecar listens on a socket in it, and the kernel ends that with the
- * process, however it ends. Two sidecars with one directory would have one key: the later one silences the first, and
- * takes the service away when it stops.
+ * Ensures that only one sidecar uses a state directory, because two would share one key. The lock is a listening Unix
+ * socket in the directory, which the kernel releases however the process ends.
  */
 import { closeSync, openSync, rmSync, statSync } from "node:fs";
 import { connect, createServer, type Server } from "node:net";
@@ -10,7 +9,7 @@ import { SettingsError } from "../../runtime/setting-values.js";
 import { makeStateFolder } from "./atomic-file.js";
 
 const NAME = "sidecar.sock";
-/** Nobody else starts at the same time so often. */
+/** An attempt is repeated only after removing a stale socket, so a few are enough. */
 const TRIES = 5;
 
 export class FolderLock {
@@ -20,8 +19,8 @@ export class FolderLock {
   constructor(private readonly folder: string) {}
 
   /**
-   * Makes the folder. Rejects with SettingsError if another sidecar uses it, and with StateError. A file system without
-   * sockets has no lock.
+   * Creates the directory and locks it. Rejects with SettingsError if another sidecar holds the lock, or with
+   * StateError. On a file system without sockets, it resolves without a lock.
    */
   async take(): Promise<void> {
     makeStateFolder(this.folder);
@@ -29,9 +28,9 @@ export class FolderLock {
     try {
       fd = openSync(this.folder, "r");
     } catch {
-      return; // another user's: the first file that is read says so, and what to do
+      return; // The directory is another user's. Reading its first file gives a better error.
     }
-    // The path of a socket can have 107 bytes.
+    // A socket's path is limited to 107 bytes, so Linux reaches the directory through its file descriptor.
     const path = process.platform === "linux" ? `/proc/self/fd/${fd}/${NAME}` : join(this.folder, NAME);
     try {
       for (let left = TRIES; left > 0; left -= 1) {
@@ -52,14 +51,14 @@ export class FolderLock {
             `another sidecar uses ${this.folder}. Stop it, or choose another directory for this one.`,
           );
         if (refused !== "ECONNREFUSED") return;
-        rmSync(path, { force: true }); // of a process that was killed
+        rmSync(path, { force: true }); // A killed process left this socket behind.
       }
     } finally {
       closeSync(fd);
     }
   }
 
-  /** Takes it again if somebody deleted the socket. Rejects as take() does. */
+  /** Takes the lock again if somebody deleted the socket. Rejects as take() does. */
   async keep(): Promise<void> {
     if (this.#server === undefined || this.#found() === this.#inode) return;
     this.#server.close();
@@ -77,7 +76,7 @@ export class FolderLock {
   }
 }
 
-/** Undefined if the event came, otherwise the code of the error. */
+/** Calls `start`, and resolves to undefined when the event fires, or to the code of the error that comes instead. */
 function outcome(
   of: { once(event: string, heard: (error: NodeJS.ErrnoException) => void): unknown },
   event: string,

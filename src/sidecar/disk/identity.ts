@@ -1,6 +1,6 @@
 /**
- * The node's ed25519 key, created at the first start. If it cannot be read or written, the sidecar does not start,
- * because with a new key it would be another node for all others.
+ * Stores the node's ed25519 key, which the first start creates. The sidecar does not start if it cannot read or write
+ * the key, because peers would reject a replacement.
  */
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from "node:crypto";
 import { join } from "node:path";
@@ -9,35 +9,36 @@ import { type FileSystem, readPrivate, StateError, writeAtomically } from "./ato
 
 export interface Identity {
   privateKey: KeyObject;
-  /** 32 bytes. */
+  /** The raw key has 32 bytes. */
   publicKey: Uint8Array;
-  /** What people see: hex of the first 8 bytes of the key. */
+  /** This short ID, which listings show, is the first 8 bytes of the public key in hex. */
   beaconId: string;
+  /** The field is true if the key was just generated rather than read from disk. */
   created: boolean;
 }
 
-/** PKCS #8 PEM, 0600: `openssl pkey -in identity.pem -pubout` reads it. */
+/** The file is a PKCS #8 PEM with mode 0600, which `openssl pkey -in identity.pem -pubout` can read. */
 export const IDENTITY_FILE = "identity.pem";
 
-/** The key in a file; null where there is none. Throws StateError with the file and the fix. */
+/** Returns the key in the file, or null if the file is missing. Throws StateError. */
 export function readIdentity(stateDir: string, file: string = IDENTITY_FILE, fs?: FileSystem): Identity | null {
   const path = join(stateDir, file);
   const content = readPrivate(path, fs);
   return content === null ? null : identityOf(content, path, false);
 }
 
-/** Throws StateError with the file and the fix. `file` must not be one with a key in use. */
+/** Returns the key in the file, and generates one if the file is missing. Throws StateError. */
 export function loadOrCreateIdentity(stateDir: string, fs?: FileSystem, file: string = IDENTITY_FILE): Identity {
   const existing = readIdentity(stateDir, file, fs);
   if (existing !== null) return existing;
   const path = join(stateDir, file);
   const pem = pemOf(generateKeyPairSync("ed25519").privateKey);
-  // Another start was faster: its key is the node's.
+  // If a concurrent start has created the file first, its key wins.
   if (!writeAtomically(path, pem, { exclusive: true }, fs)) return loadOrCreateIdentity(stateDir, fs, file);
   return identityOf(pem, path, true);
 }
 
-/** Writes the key in use again if its file is gone. Throws StateError, also if the file has another key. */
+/** Restores the key file if it was deleted. Throws StateError, also if the file holds another key. */
 export function keepIdentity(stateDir: string, { privateKey, beaconId: inUse }: Identity): void {
   const path = join(stateDir, IDENTITY_FILE);
   const stored = readIdentity(stateDir);

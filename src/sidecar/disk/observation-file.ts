@@ -1,4 +1,4 @@
-/** What this node observed of others, so that a restart costs neither their reputation nor the last day's faults. */
+/** Stores this node's scores of its peers and the last day's link faults, so that they survive a restart. */
 import { join } from "node:path";
 import { hasFields, int, name, type Of, PPM, RecordError } from "../../beacon/records/fields.js";
 import { MAX_FAULTS, peerFault } from "../../beacon/records/link-codec.js";
@@ -9,23 +9,23 @@ import { readDocument, writeDocument } from "./atomic-file.js";
 export const OBSERVATION_FILE = "observations.json";
 
 const observation = {
-  /** Consul's name of the node. */
+  /** The peer is identified by its Consul node name. */
   peer: name,
   scorePpm: int(PPM),
-  /** Unix milliseconds. */
+  /** The observation was made at this Unix time. */
   atMs: int(),
 };
 export interface KeptObservation extends Of<typeof observation> {}
 
 export interface Observed {
   observations: readonly KeptObservation[];
-  /** All of them have an end. */
+  /** Only faults that have ended are stored. */
   faults: readonly PeerFault[];
 }
 
 /**
- * Empty if the file is not such a list: the nodes are soon observed again. Throws StateError if the file cannot be
- * read.
+ * Returns the stored observations. An invalid file counts as empty, because peers are soon observed again. Throws
+ * StateError if the file cannot be read.
  */
 export function readObservations(stateDir: string): Observed {
   const read = ({ observations, faults }: Record<string, unknown>): Observed => {
@@ -51,7 +51,9 @@ export function writeObservations(stateDir: string, { observations, faults }: Ob
   writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }) });
 }
 
-/** Undefined if a record cannot contain the row: one such fault would keep the node from signing anything. */
+/**
+ * Returns the fault if it has ended and fits in a record. One invalid fault would keep the node from signing at all.
+ */
 function signable(row: unknown): PeerFault | undefined {
   try {
     const { peer, fault } = peerFault.read(peerFault.write(row as PeerFault));

@@ -1,4 +1,4 @@
-/** The pinned keys that this sidecar has seen, on its disk. A changed pin in KV is a conflict. */
+/** Stores the pinned keys that this sidecar has seen, so that it notices a changed pin in KV even after a restart. */
 import { join } from "node:path";
 import { type Pin, readPin } from "../../beacon/trust/pins.js";
 import * as nodeFs from "node:fs";
@@ -6,10 +6,7 @@ import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
 
 export const PIN_FILE = "pins.json";
 
-/**
- * Throws StateError. If the file is not valid, the sidecar does not start, because without the pins it would trust any
- * key.
- */
+/** Throws StateError if the file is invalid, because a sidecar that started without its pins would trust any key. */
 export function readPins(stateDir: string, fs?: FileSystem): Pin[] {
   const read = ({ pins }: Record<string, unknown>) => (pins as unknown[]).map(pinOf);
   const fix = "Restore it from a backup. If you delete it, the sidecar trusts the key that each node has now.";
@@ -21,8 +18,8 @@ export function writePins(stateDir: string, pins: readonly Pin[], fs?: FileSyste
 }
 
 /**
- * The file of a running sidecar. `hypercore trust pin` and `unpin` change it directly, with the permissions of the file
- * system. A pin that the sidecar learns at the same moment can be lost, and is then learned again.
+ * Gives a running sidecar access to its pin file, and detects edits by `hypercore trust pin` and `unpin`. A pin that
+ * the sidecar learns during an edit can be lost, and is then learned again.
  */
 export class PinFile {
   #stamp: string | undefined;
@@ -47,20 +44,18 @@ export class PinFile {
     this.#stamp = this.#stampNow();
   }
 
-  /** Whether the pins must be written again: the last write failed, or the file is gone. */
+  /** Returns true if the pins must be written again, because the last write failed or the file is gone. */
   get isBehind(): boolean {
     return this.#hasFailed || this.#stampNow() === undefined;
   }
 
-  /**
-   * The pins if another process has changed the file; undefined if not, or if the file is missing. Throws StateError.
-   */
+  /** Returns the pins if another process has changed the file, and otherwise undefined. Throws StateError. */
   edited(): Pin[] | undefined {
     const stamp = this.#stampNow();
     return stamp === undefined || stamp === this.#stamp ? undefined : this.read();
   }
 
-  /** Undefined without a file. Each write creates a new inode. */
+  /** Returns a string that changes with each write of the file, or undefined if the file is missing. */
   #stampNow(): string | undefined {
     try {
       const { ino, mtimeMs, size } = this.fs.lstatSync(join(this.stateDir, PIN_FILE));

@@ -1,10 +1,10 @@
 /**
- * The files of a key rotation. They change in this order, so that after a power cut at any step the node continues with
- * one key and never signs a second rotation:
+ * Manages the files of a key rotation. They change in this order, so that after a power cut at any step the node
+ * continues with one key and never signs a second rotation:
  *
- *   identity.next.pem is created ─▶ rotations.json has the signed rotation ─▶ (published) ─▶ next replaces identity.pem
- *
- * rotations.json stays: it has the node's rotations from its first key to the present one.
+ *   1. identity.next.pem is created.
+ *   2. The signed rotation is appended to rotations.json, and then published.
+ *   3. identity.next.pem replaces identity.pem.
  */
 import { join } from "node:path";
 import {
@@ -19,22 +19,22 @@ import { type Identity, IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from
 export const NEXT_KEY_FILE = "identity.next.pem";
 export const ROTATIONS_FILE = "rotations.json";
 
-/** The next key. If none is prepared, creates one, and `created` is true. Throws StateError. */
+/** Returns the prepared key, and generates one if there is none. Throws StateError. */
 export function prepareNextKey(stateDir: string): Identity {
   return loadOrCreateIdentity(stateDir, undefined, NEXT_KEY_FILE);
 }
 
-/** Null while no rotation is prepared. Throws StateError. */
+/** Returns the prepared key, or null if there is none. Throws StateError. */
 export function readNextKey(stateDir: string): Identity | null {
   return readIdentity(stateDir, NEXT_KEY_FILE);
 }
 
-/** The old private key is gone after this. Throws StateError. */
+/** Replaces the current key with the prepared one, which destroys the old private key. Throws StateError. */
 export function adoptNextKey(stateDir: string): void {
   replaceAtomically(join(stateDir, NEXT_KEY_FILE), join(stateDir, IDENTITY_FILE));
 }
 
-/** The node's own chain, verified. Throws StateError. */
+/** Reads and verifies this node's chain of rotations. Throws StateError. */
 export function readOwnRotations(stateDir: string): Rotation[] {
   const read = ({ rotations }: Record<string, unknown>) => (rotations as unknown[]).map(rotationOf);
   const fix = "Restore it from a backup. Without it, nodes that know an older key do not accept the present one.";

@@ -1,7 +1,4 @@
-/**
- * The capabilities of this node, all detected: from Nomad's client and from the host. Healthy Nomad drivers count with
- * their own names. Operators add what cannot be detected. Pure.
- */
+/** Derives this node's capabilities from its healthy Nomad drivers, from the host, and from --capability. */
 import { canonicalCapabilities, isCapabilityName } from "../../beacon/records/capabilities.js";
 import type { NomadNode } from "../../agents/nomad/api.js";
 import type { HostFindings } from "./host.js";
@@ -11,9 +8,9 @@ const CONTAINER_DRIVERS: ReadonlySet<string> = new Set(["docker", "podman", "con
 const VM_DRIVERS: ReadonlySet<string> = new Set(["qemu"]);
 
 export interface Detected {
-  /** Sorted, each once. */
+  /** The names are sorted and unique. */
   names: string[];
-  /** Healthy drivers whose names are not valid in a beacon, for the caller to log. */
+  /** These healthy drivers were left out because their names are not valid in a beacon. */
   unnameable: string[];
 }
 
@@ -36,7 +33,7 @@ export function capabilitiesOf(
   return { names: canonicalCapabilities(names), unnameable: unnameable.sort() };
 }
 
-/** Why a capability of the operator is not valid; undefined if it is. */
+/** Returns an error message if the name is not a valid capability name, and otherwise undefined. */
 export function capabilityProblem(name: string): string | undefined {
   if (isCapabilityName(name)) return undefined;
   const advice = isCapabilityName(name.toLowerCase())

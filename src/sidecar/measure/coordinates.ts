@@ -1,6 +1,6 @@
 /**
- * This node's latency as an estimate from Consul's network coordinates. Only members that are alive count, because
- * coordinates also exist for nodes that cannot reach each other. The arithmetic is in beacon/quality/coordinate.ts.
+ * Estimates this node's latency from Consul's network coordinates. Only live members count, because coordinates also
+ * exist for unreachable nodes. The arithmetic is in beacon/quality/coordinate.ts.
  */
 import { distance, durationUs, isInitial, isUsable } from "../../beacon/quality/coordinate.js";
 import type { CallOptions, ConsulApi, NodeCoordinate } from "../../agents/consul/api.js";
@@ -8,28 +8,31 @@ import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 
 type Coordinate = Omit<NodeCoordinate, "node">;
 
-/** How many members an estimate is made from. */
+/** An estimate uses at most this many members. */
 const SAMPLE = 8;
-/** Serf takes no round trip above 10 s, but a member's wrong coordinate pulls the others beyond what a record can have. */
+/**
+ * A coordinate with a larger component is invalid. Serf ignores round trips above 10 s, but one wrong member can pull
+ * the others' coordinates beyond what a record can hold.
+ */
 const FARTHEST_S = 100;
 
 export interface LatencyEstimate {
-  /** Median over the peers, whole microseconds. */
+  /** This is the median of the estimated round-trip times to the peers, in whole microseconds. */
   rttUs: number;
-  /** How many peers it is the median of; at least 1. */
+  /** The median is taken over this many peers, at least 1. */
   peers: number;
 }
 
 /**
- * Microseconds, in steps of a nanosecond as Serf truncates. Undefined where there is no estimate
- * (beacon/quality/coordinate.ts).
+ * Returns the round-trip time between two coordinates, truncated to nanoseconds as in Serf, or undefined if they cannot
+ * be compared.
  */
 export function estimateRttUs(a: Coordinate, b: Coordinate): number | undefined {
   const seconds = distance(a, b);
   return seconds === undefined ? undefined : durationUs(seconds * 1e9);
 }
 
-/** The node's own coordinate, if it says something about distance. */
+/** Returns the coordinate, or the reason why it is unusable: it is missing, still initial, or invalid. */
 export function usableCoordinate(own: NodeCoordinate | null): Reading<NodeCoordinate> {
   if (own === null) return unmeasured("own-coordinate-missing");
   if (isInitial(own)) return unmeasured("own-coordinate-initial");
@@ -37,7 +40,7 @@ export function usableCoordinate(own: NodeCoordinate | null): Reading<NodeCoordi
   return isUsable(own) && isNear ? measured(own) : unmeasured("own-coordinate-invalid");
 }
 
-/** The median estimate from `own` to the peers. */
+/** Returns the median of the estimated round-trip times from `own` to the peers. */
 export function estimateLatency(own: NodeCoordinate, peers: readonly NodeCoordinate[]): Reading<LatencyEstimate> {
   const estimatesUs = peers.flatMap((peer) => estimateRttUs(own, peer) ?? []);
   const rttUs = median(estimatesUs);
@@ -53,9 +56,7 @@ function median(values: readonly number[]): number | undefined {
   return upper === undefined || lower === undefined ? undefined : (lower + upper) / 2;
 }
 
-/**
- * `node` is the Consul node name. Reads `stale`, because any server has the same coordinates. Rejects only if aborted.
- */
+/** Reads the coordinate of a Consul node. A stale read is enough, as all servers have it. Rejects only if aborted. */
 export async function readCoordinate(
   consul: Pick<ConsulApi, "coordinate">,
   node: string,
@@ -66,8 +67,8 @@ export async function readCoordinate(
 }
 
 /**
- * From the node to a few members that are alive, at random: all coordinates of a large cluster are megabytes. Rejects
- * only if aborted.
+ * Estimates the latency to a random sample of live members, because all coordinates of a large cluster would be
+ * megabytes. Rejects only if aborted.
  */
 export async function readLatencyEstimate(
   consul: Pick<ConsulApi, "coordinate" | "members">,

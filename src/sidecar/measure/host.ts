@@ -1,6 +1,6 @@
 /**
- * Checks if hardware virtualisation works and if a container engine answers. A file alone proves nothing: /dev/kvm can
- * exist without permission, and a socket file without its engine.
+ * Checks whether KVM is usable and whether a container engine accepts connections. It opens them, because /dev/kvm can
+ * exist without permission to use it, and a socket file can outlive its engine.
  */
 import { constants } from "node:fs";
 import { open } from "node:fs/promises";
@@ -25,7 +25,7 @@ export function defaultHostPaths(runtimeDir?: string): HostPaths {
   };
 }
 
-/** Never rejects: what cannot be used counts as missing. `connectTimeoutMs` applies to each socket. */
+/** Never rejects: anything unusable counts as missing. `connectTimeoutMs` applies to each socket. */
 export async function readHost(paths: HostPaths, connectTimeoutMs = 500): Promise<HostFindings> {
   const [kvm, ...engines] = await Promise.all([
     opensReadWrite(paths.kvm),
@@ -36,7 +36,7 @@ export async function readHost(paths: HostPaths, connectTimeoutMs = 500): Promis
 
 async function opensReadWrite(path: string): Promise<boolean> {
   try {
-    // NONBLOCK, because opening a FIFO or a dead device could block a thread for ever.
+    // Without O_NONBLOCK, opening a FIFO or a dead device could block a thread forever.
     const file = await open(path, constants.O_RDWR | constants.O_NONBLOCK);
     await file.close();
     return true;

@@ -1,15 +1,15 @@
 /**
- * Bytes that each network interface received and sent, from the kernel's counters in /proc/net/dev. They include
- * link-layer headers, and are those of this process's network namespace. Only on Linux; elsewhere they are unknown.
+ * Reads the byte counters of the network interfaces from /proc/net/dev, which exists only on Linux. The counters
+ * include link-layer headers, and cover this process's network namespace.
  */
 import { readFile } from "node:fs/promises";
 import type { InterfaceCounters } from "../../runtime/metrics.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 
 const PROC_NET_DEV = "/proc/net/dev";
-/** Loopback uses no bandwidth. */
+/** Loopback traffic is left out by default, because it uses no network bandwidth. */
 const LOOPBACK = "lo";
-/** In proc(5): octets stand first in each of the two groups of eight. */
+/** Each line has eight receive columns and eight transmit columns, and both groups begin with bytes (proc(5)). */
 const RECEIVED_AT = 0;
 const SENT_AT = 8;
 const COLUMNS = 16;
@@ -17,7 +17,7 @@ const COLUMNS = 16;
 /** Ignores lines that do not describe an interface. Names can contain anything except spaces and slashes. */
 export function parseNetDev(text: string, { loopback = false } = {}): InterfaceCounters[] {
   return text.split("\n").flatMap((line) => {
-    // Up to the last colon: `eth0:1` is a name too.
+    // The name runs to the last colon, because it can contain one, as in `eth0:1`.
     const [, name, numbers] = /^\s*(\S+):\s*([\d\s]+)$/.exec(line) ?? [];
     const columns = (numbers ?? "").trim().split(/\s+/).map(Number);
     const [receiveBytes, transmitBytes] = [columns[RECEIVED_AT], columns[SENT_AT]];
@@ -27,7 +27,7 @@ export function parseNetDev(text: string, { loopback = false } = {}): InterfaceC
   });
 }
 
-/** Never rejects. Without loopback. */
+/** Returns the counters of all interfaces except loopback. Never rejects. */
 export async function readInterfaces(path = PROC_NET_DEV): Promise<Reading<InterfaceCounters[]>> {
   try {
     return measured(parseNetDev(await readFile(path, "utf8")));

@@ -1,6 +1,6 @@
 /**
- * Takes all readings of this node at once. Some change slowly or are costly, and are taken less often. A value that
- * could not be read is absent, and the reason is logged at debug.
+ * Takes all readings of this node. Readings that are costly or change slowly are cached. A value that could not be read
+ * is absent, and the reason is logged at debug level.
  */
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
@@ -18,14 +18,14 @@ import { readLocalNomad, SparingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
 import { queueDepthOf, standingQueues, sumOf, workloadsOf } from "./workloads.js";
 
-/** Consul changes coordinates at most every 15 s, and the host's devices change rarely. */
+/** Slow readings are cached this long: Consul updates coordinates at most every 15 s, and devices rarely change. */
 const SLOW_MS = 15_000;
-/** While probes measure the latency, the coordinate only goes into the signed state, which is written more rarely. */
+/** The coordinate is cached longer while probes measure the latency, because it is then needed only for the state. */
 const COORDINATE_MS = 60_000;
-/** Short, because the agent has just answered. If it hangs now, the measurement does not wait. */
+/** This timeout is short, because the agent has just responded and the measurement must not wait for it. */
 const LOOK_MS = 1_000;
 
-/** Measures the values that a feature adds. `agent` is undefined while Consul does not answer. */
+/** Measures the values that a feature adds. `agent` is undefined while Consul does not respond. */
 export type ExtraReader = (
   agent: AgentSelf | undefined,
   allocations: Reading<readonly NodeAllocation[]>,
@@ -39,7 +39,7 @@ export interface LocalNodeReaderDeps {
   hostname: string;
   hostPaths: HostPaths;
   extraCapabilities: readonly string[];
-  /** What this node's probes measured; undefined while nothing is probed. */
+  /** Returns the latency, jitter and loss that this node's probes measured, or undefined while no peer is probed. */
   headline: () => NodeSummary | undefined;
   extraReaders: readonly ExtraReader[];
   clock: Clock;
@@ -47,7 +47,7 @@ export interface LocalNodeReaderDeps {
   logger: Logger;
 }
 
-/** `estimate`: only while nothing is probed. */
+/** `own` is this node's Consul coordinate. `estimate` is set only while no peer is probed. */
 interface Distance {
   own: NodeCoordinate;
   estimate?: LatencyEstimate;
@@ -68,7 +68,7 @@ export class LocalNodeReader implements NodeReader {
       return await this.#read(self, signal);
     } catch (error) {
       if (!signal.aborted) throw error;
-      return { capabilities: [] }; // stopping: nothing reads it
+      return { capabilities: [] }; // The sidecar is stopping, and the result is not used.
     }
   }
 
@@ -112,8 +112,8 @@ export class LocalNodeReader implements NodeReader {
   }
 
   /**
-   * As measured by probes. Consul's estimate is used only while no peer is probed: a node whose peers do not answer
-   * has no latency, even if its old coordinates still look good.
+   * Returns the latency, jitter and loss from the probes. Consul's estimate is used only while no peer is probed, so a
+   * node whose peers do not reply has no latency, even if its old coordinate looks good.
    */
   #network({ own, estimate }: Partial<Distance> = {}): Pick<
     Readings,
@@ -150,7 +150,7 @@ export class LocalNodeReader implements NodeReader {
     return measured(this.#distance.value);
   }
 
-  /** Looking again at queues that are not empty takes more requests. */
+  /** Returns the lengths of the Serf queues. Non-empty ones take further requests, so that result is cached. */
   async #readQueues(self: AgentSelf, signal: AbortSignal): Promise<AgentSelf["serfQueues"]> {
     const { clock, consul } = this.deps;
     if (sumOf(self.serfQueues) === 0) return self.serfQueues;

@@ -1,7 +1,7 @@
 /**
- * This node as Nomad knows it, read once for all that need it. NOMAD_ADDR can point to a server or to another machine,
- * whose drivers and allocations must not be published as this node's. So the Nomad node must name this Consul node, or
- * if it names none, this host.
+ * Reads this host's Nomad node, allocations and evaluations. NOMAD_ADDR could point to a server or to another machine,
+ * whose data must not be published as this node's. So the Nomad node must have this Consul node's name or, failing
+ * that, this hostname.
  */
 import type {
   NomadAgentSelf,
@@ -20,16 +20,16 @@ export type LocalCalls = Pick<NomadApi, "self" | "node" | "allocations" | "waiti
 type AllocationList = Awaited<ReturnType<NomadApi["allocations"]>>;
 
 export interface LocalIdentity {
-  /** Absent if no Consul agent has answered. */
+  /** The field is absent while no Consul agent responds. */
   consulNode?: string;
   hostname: string;
 }
 
 export interface LocalNomad {
   node: Reading<NomadNode>;
-  /** Including ended ones. */
+  /** The list includes allocations that have ended. */
   allocations: Reading<NodeAllocation[]>;
-  /** Blocked and pending evaluations that name this node. */
+  /** The list has the blocked and pending evaluations for this node. */
   evaluations: Reading<NomadEvaluation[]>;
 }
 
@@ -59,8 +59,8 @@ export async function readLocalNomad(
 }
 
 /**
- * Without `read-job`, Nomad silently leaves out allocations. If the client holds more than the list has, the number is
- * unknown. The client is asked first, so that an allocation that is placed in between does not look hidden.
+ * Returns the allocations only if the list is complete. Without `read-job`, Nomad silently omits some, which shows in
+ * the client's own count. That count is read first, so that a newly placed allocation does not look hidden.
  */
 function complete(
   self: NomadAgentSelf & { isClient: true },
@@ -81,7 +81,7 @@ function neither(reason: string, detail?: string): LocalNomad {
   return { node: unknown, allocations: unknown, evaluations: unknown };
 }
 
-/** How long it holds that none waits. To find those of one node, Nomad's servers search all evaluations. */
+/** An empty list of evaluations is cached this long, because Nomad's servers scan all evaluations to find a node's. */
 const EVALUATIONS_MS = 60_000;
 
 const UNENDING = new AbortController().signal;
@@ -90,13 +90,13 @@ interface Followed {
   nodeId: string;
   node: WatchedList<NomadNode>;
   allocations: WatchedList<AllocationList>;
-  /** When no evaluation waited for it. */
+  /** The node was last found to have no waiting evaluations at this monotonic time. */
   noneWaitedAtMs?: number;
 }
 
 /**
- * The same calls, which ask Nomad's servers only for what is new: every host makes them every few seconds. The client
- * on this host is asked each time. If it holds another number of allocations than before, their list is read anew.
+ * Caches the reads that go to Nomad's servers, because every node makes them every few seconds. Blocking queries keep
+ * the cache current. The local client is asked each time, and a change in its allocation count drops the cached list.
  */
 export class SparingNomad implements LocalCalls {
   #followed: Followed | undefined;

@@ -1,12 +1,13 @@
 /**
- * Prices by time of day, UTC: `00:00-06:00=0.005,18:00-23:00=0.02`, in dollars per GB. The end is exclusive. A time
- * range can pass midnight (`22:00-04:00`). 24:00 is the end of a day. At all other times the constant price applies.
+ * Parses and applies prices by time of day, such as `00:00-06:00=0.005,18:00-23:00=0.02`, in UTC and dollars per GB.
+ * The end of a range is exclusive and can be 24:00. A range can span midnight. The constant price applies at other
+ * times.
  */
 import { SettingsError } from "../../agents/typed-text.js";
 import { type PriceSource, pricesOf } from "./price.js";
 import { measured } from "./reading.js";
 
-/** Minutes of the day, 0..1440; `from` is less than `to`. A range that passes midnight becomes two. */
+/** Both ends are minutes of the day, from 0 to 1440, with `from` < `to`. A range across midnight is split in two. */
 interface Minutes {
   from: number;
   to: number;
@@ -14,23 +15,23 @@ interface Minutes {
 
 interface Span extends Minutes {
   microUsdPerGb: number;
-  /** As it was written. */
+  /** Error messages quote this original text of the entry. */
   shown: string;
 }
 
 export interface PriceSchedule {
-  /** In order of the day; no two share a minute. */
+  /** The spans are sorted by time and do not overlap. */
   spans: readonly Span[];
-  /** When the constant price applies, such as `06:00-18:00`. */
+  /** The constant price applies in these ranges, such as `06:00-18:00`. */
   gaps: readonly string[];
-  /** A gap of one minute, which is most likely a mistake. */
+  /** This is the first gap of exactly one minute, which is most likely a mistake. */
   missed?: string | undefined;
 }
 
 const DAY_MIN = 1_440;
 const MINUTE_MS = 60_000;
 
-/** Throws SettingsError that names the wrong range, or the two that overlap. */
+/** Throws a SettingsError that names the invalid range, or the two ranges that overlap. */
 export function parsePriceSchedule(text: string): PriceSchedule {
   const refuse = (shown: string, why: string) =>
     new SettingsError("--beacon-price-schedule", `${JSON.stringify(shown)} ${why}`);

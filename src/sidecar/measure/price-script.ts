@@ -1,9 +1,6 @@
 /**
- * A price from the operator's program. It runs every minute and prints dollars per GB. If it fails, the last price
- * stays valid for an hour. Then the price is unknown.
- *
- *   run ──price──▶ good ──60 s──▶ run            read(): the value while it is younger than an hour
- *    └──failure──▶ counted, logged once ──60 s──▶ run
+ * Gets the price from the operator's script, which runs every minute and prints dollars per GB. If the script fails,
+ * the last price stays valid for an hour, and after that the price is unknown.
  */
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
@@ -16,7 +13,7 @@ const PERIOD_MS = 60_000;
 const DEADLINE_MS = 10_000;
 export const LONGEST_PRICE_AGE_MS = 3_600_000;
 
-/** Results of the runs. HealthLog logs each change of state once. */
+/** Receives the result of each run of the script. HealthLog implements it. */
 export interface ScriptHealth {
   up(): void;
   down(error: unknown): void;
@@ -24,12 +21,12 @@ export interface ScriptHealth {
 
 export interface PriceScriptDeps {
   path: string;
-  /** Of the program. */
+  /** The script runs with these environment variables. */
   env: Readonly<Record<string, string | undefined>>;
   clock: Pick<Clock, "monoMs" | "sleep">;
   health: ScriptHealth;
   onFailure: () => void;
-  /** Rejects with ProgramError. */
+  /** Tests replace `runProgram` here. The function rejects with ProgramError. */
   run?: (options: ProgramOptions) => Promise<string>;
 }
 
@@ -38,7 +35,7 @@ export class PriceScript implements PriceSource {
 
   constructor(private readonly deps: PriceScriptDeps) {}
 
-  /** Runs until the signal aborts, and ends the program. Never rejects. */
+  /** Runs the script every minute until the signal aborts, and then kills a running one. Never rejects. */
   run(signal: AbortSignal): Promise<void> {
     const { clock, health, onFailure } = this.deps;
     const ask = async () => (this.#good = { microUsdPerGb: await this.#ask(signal), atMs: clock.monoMs() });
@@ -50,7 +47,7 @@ export class PriceScript implements PriceSource {
     return every(clock, PERIOD_MS, ask, { onResult: ended })(signal);
   }
 
-  /** The last result. Does not run the program. */
+  /** Returns the last price without running the script. */
   read(): Reading<number> {
     if (this.#good === undefined) return unmeasured("price-script-no-value");
     const ageMs = this.deps.clock.monoMs() - this.#good.atMs;
@@ -70,11 +67,6 @@ export class PriceScript implements PriceSource {
   }
 }
 
-/**
- * Runs a program once and returns its output. No shell, input or arguments. It has its own process group, which is
- * killed at the deadline, if it prints too much, and if the signal aborts. Processes that it leaves running after a
- * normal end are not killed.
- */
 export type ProgramErrorCode =
   | "not-started"
   | "deadline"
@@ -102,13 +94,19 @@ export interface ProgramOptions {
 }
 
 const MAX_OUTPUT_BYTES = 1_024;
-/** How much of stderr to log. */
+/** An error message quotes at most this many characters of stderr. */
 const MAX_COMPLAINT = 300;
 
-/** Returns stdout. Rejects with ProgramError, also if the exit code is not 0. The program has ended then. */
+/**
+ * Runs a program without shell, input or arguments, and returns its stdout. Rejects with ProgramError, also for a
+ * nonzero exit code.
+ *
+ * Its process group is killed at the deadline, if it prints too much, or if the signal aborts. Processes that it leaves
+ * behind after a normal exit are not killed.
+ */
 export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptions): Promise<string> {
   if (signal.aborted) throw new ProgramError("aborted", "stopped");
-  // Without a slash, a name would be looked for in PATH only.
+  // Without the `./`, spawn() would look for a bare name only in PATH.
   const child = spawn(!path.includes("/") && existsSync(path) ? `./${path}` : path, [], {
     env: { ...env },
     detached: process.platform !== "win32",
@@ -132,7 +130,7 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
   signal.addEventListener("abort", onAbort, { once: true });
   const deadline = setTimeout(() => end("deadline", `did not end within ${deadlineMs / 1_000} s`), deadlineMs);
   try {
-    // `close` comes when the program has ended and its output was read or closed.
+    // The `close` event comes after the program has exited and its output streams have closed.
     const [code, by] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve, reject) => {
       child.once("error", (error: NodeJS.ErrnoException) => {
         const hint = error.code === "ENOENT" ? hintFor(path) : "";
@@ -151,23 +149,23 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
   }
 }
 
-/** The system says of all of these only that there is no such file. */
+/** Explains an ENOENT that is caused by a missing interpreter, or by arguments in the path. */
 function hintFor(path: string): string {
   const [program = ""] = path.split(" ");
   if (existsSync(path)) return ". The file exists, but not the program that its first line names";
   return program !== path && existsSync(program) ? ". Arguments are not possible: write a script that has them" : "";
 }
 
-/** Also closes its output, which a child process in another group could keep open for ever. */
+/** Kills the process group and closes the pipes, which a descendant in another group could keep open forever. */
 function killGroup(child: ChildProcess): void {
   const { pid, exitCode, signalCode } = child;
-  // After its end, another process can have its number.
+  // After the exit, the PID may belong to another process.
   if (pid !== undefined && exitCode === null && signalCode === null) {
     try {
       if (process.platform === "win32") child.kill("SIGKILL");
       else process.kill(-pid, "SIGKILL");
     } catch {
-      // it has just ended
+      // The process has just exited.
     }
   }
   child.stdout?.destroy();

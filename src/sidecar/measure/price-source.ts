@@ -1,4 +1,4 @@
-/** The price source of the settings: a program, a schedule, or a constant. */
+/** Creates the price source that the settings select: a script, a schedule or a constant. */
 import { type Destination, DESTINATIONS, type Prices } from "../../beacon/records/prices.js";
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
@@ -10,14 +10,13 @@ import { PriceScript, type ScriptHealth } from "./price-script.js";
 export interface PriceSourceDeps {
   clock: Clock;
   logger: Pick<Logger, "debug" | "warn">;
-  /** Of the script's runs. */
   health: ScriptHealth;
   onScriptFailure: () => void;
-  /** The program gets it without tokens. */
+  /** The price script gets this environment, without the variables that hold secrets. */
   env: Readonly<Record<string, string | undefined>>;
 }
 
-/** Starts nothing. Throws SettingsError. */
+/** Creates the source without running the script. Throws SettingsError. */
 export function priceSourceFrom(
   settings: Pick<CoreSettings, "defaults" | "beaconPrice" | "beaconPriceSchedule" | "beaconPriceScript">,
   deps: PriceSourceDeps,
@@ -39,7 +38,7 @@ export function priceSourceFrom(
   return scheduledPrice(schedule, constant, clock);
 }
 
-/** `same-zone=0,internet=0.09`. Throws SettingsError. */
+/** Parses prices by destination, such as `same-zone=0,internet=0.09`. Throws SettingsError. */
 export function pricesIn(text: string): Prices {
   const where = "--beacon-price-to";
   const prices: Partial<Record<Destination, number>> = {};

@@ -1,6 +1,6 @@
 /**
- * A value, or the reason why there is none. A value that could not be read is neither 0 nor an error: its field is left
- * out, and the reason is logged at debug.
+ * A reading is a value, or the reason why there is none. A value that could not be read is never reported as 0 or
+ * thrown as an error: its field is left out of the record.
  */
 import { type AgentSelf, ConsulError } from "../../agents/consul/api.js";
 import { NomadError } from "../../agents/nomad/api.js";
@@ -8,9 +8,9 @@ import type { Beacon, NodeState, RecordHeader } from "../../beacon/records/recor
 
 export interface Unmeasured {
   value: undefined;
-  /** A constant word to match and count by, such as `nomad-unreachable`. */
+  /** The reason is a fixed code, such as `nomad-unreachable`. */
   reason: string;
-  /** Details for people. */
+  /** The detail is free text for the log. */
   detail?: string;
 }
 
@@ -25,8 +25,8 @@ export function unmeasured(reason: string, detail?: string): Unmeasured {
 }
 
 /**
- * The value of a call to Consul or Nomad, or `consul-CODE` or `nomad-CODE`. Rejects if the call was aborted, and with
- * errors of other kinds.
+ * Turns a call to Consul or Nomad into a reading, with the reason `consul-CODE` or `nomad-CODE` if it fails. Rejects if
+ * the call was aborted or throws any other error.
  */
 export async function readingOf<T>(call: Promise<T>): Promise<Reading<T>> {
   try {
@@ -40,16 +40,16 @@ export async function readingOf<T>(call: Promise<T>): Promise<Reading<T>> {
   }
 }
 
-/** The values of this node that its records are made of. Unknown is absent. */
+/** This node's records are built from these measured values. Unknown values are absent. */
 export interface Readings
   extends
     Omit<Beacon, keyof RecordHeader | "declaredReputation">,
     Pick<NodeState, "nomadNodeId" | "workloads" | "zone" | "rack" | "coordinate"> {
-  /** The Serf part of the queue depth. Only for its metric, not signed. */
+  /** This is Serf's share of the queue depth. It goes into a metric, and is not signed. */
   serfQueueDepth?: number;
 }
 
 export interface NodeReader {
-  /** `self` is absent while no Consul agent answers. Never rejects: unknown values are absent. */
+  /** Takes all readings. `self` is undefined while no Consul agent responds. A failed reading does not reject. */
   read(self: AgentSelf | undefined, signal: AbortSignal): Promise<Readings>;
 }

@@ -1,4 +1,4 @@
-/** This node's workloads: Nomad allocations that run or wait to start. Without Nomad they are unknown, not none. */
+/** Derives this node's workloads and queue depth from Nomad's allocations and Serf's queues. */
 import type { Workload } from "../../beacon/records/record.js";
 import { promisedKbit, readMeta } from "../../agents/nomad/job-meta.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
@@ -7,17 +7,19 @@ import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { LocalNomad } from "./local-nomad.js";
 
-/** Of one allocation, that its node's signed state names. */
+/** The signed state lists at most this many endpoints of one allocation. */
 const MAX_ENDPOINTS = 64;
 
-/** Sorted by allocation ID, so that the same workloads make the same record whatever order Nomad answers in. */
+/**
+ * Returns the running and queued allocations. They are sorted by ID, so that Nomad's order cannot change the record.
+ */
 export function workloadsOf(allocations: Reading<readonly NodeAllocation[]>): Reading<Workload[]> {
   if (allocations.value === undefined) return allocations;
   const workloads = allocations.value.filter(isHere).map(workloadOf);
   return measured(workloads.sort((a, b) => (a.id < b.id ? -1 : a.id > b.id ? 1 : 0)));
 }
 
-/** What is promised to each, in kbit/s, by allocation. Without those that are promised nothing. */
+/** Returns the reserved bandwidth in kbit/s by allocation ID, for the allocations that have a reservation. */
 export function promisesOf(allocations: Reading<readonly NodeAllocation[]>): Reading<Map<string, number>> {
   if (allocations.value === undefined) return allocations;
   return measured(
@@ -49,35 +51,30 @@ function workloadOf(a: NodeAllocation): Workload {
   return workload;
 }
 
-/** Placed on this node and not started yet. */
+/** Returns true if the allocation is placed on this node but has not started. */
 export function isQueued(allocation: NodeAllocation): boolean {
   return allocation.clientStatus === "pending" && allocation.desiredStatus === "run";
 }
 
 /**
- * Queue depth: the messages in the local agent's three Serf broadcast queues, plus Nomad's waiting work for this node.
- * That is allocations that have not started, and evaluations for this node that are blocked or pending. Without Consul
- * it is unknown. If Nomad is missing or does not show both, only the Serf queues count (`nomadWaiting` is then absent).
- *
- * Serf messages count only if they stay. Each sidecar's event is in every agent's queue for half a second, and all
- * sidecars have the same interval, so a sidecar that reads just after an event would always see a queue.
+ * The queue depth is the number of messages in the local agent's three Serf broadcast queues, plus the queued
+ * allocations and the blocked or pending evaluations of this node in Nomad. It is unknown without Consul.
  */
 export interface QueueDepth {
   total: number;
   serf: number;
-  /** Absent if Nomad's part is unknown and not in the total. */
+  /** The field is absent, and left out of the total, if Nomad's part is unknown. */
   nomadWaiting?: number;
 }
 
-/**
- * How often and after what time to read a queue again that is not empty. Together this is longer than an event stays in
- * it.
- */
+/** A non-empty queue is sampled this many more times. The samples span more time than an event stays in the queue. */
 const MORE_LOOKS = 2;
 const LOOK_AGAIN_MS = 400;
 
 /**
- * The smallest length of Serf's queues in this answer and, if they are not empty, in some more answers. Never rejects.
+ * Returns the shortest of a few samples of Serf's queues, so that only a lasting backlog counts. Each sidecar's event
+ * sits in every agent's queue for half a second, and all sidecars tick together, so a single sample could always be
+ * non-empty. Never rejects.
  */
 export async function standingQueues(
   first: AgentSelf,
@@ -92,7 +89,7 @@ export async function standingQueues(
       const { serfQueues } = await ask();
       if (sumOf(serfQueues) < sumOf(least)) least = serfQueues;
     } catch {
-      break; // use the answers so far; other parts report that the agent is away
+      break; // The samples so far are enough, and ConsulHealth reports the outage.
     }
   }
   return least;

@@ -1,4 +1,4 @@
-/** Probing, put together: this node measures its links to a few peers, and answers theirs. */
+/** Builds the parts that probe this node's links to a few peers and reply to their probes. */
 import { ownDraws } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -22,22 +22,25 @@ import { Probing } from "./probing.js";
 import { hostMtu } from "./scan/host-mtu.js";
 
 export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"> {
-  /** For `hypercore probe`. */
+  /** Runs the probes that `hypercore probe` requests. */
   asked: Pick<AskedProbes, "run">;
-  /** For tests of bandwidth, which are between the same nodes, at the same addresses and with the same keys. */
+  /** Bandwidth tests use these parts, because they share the probes' peers, addresses and keys. */
   pairs: Pick<Probing, "port" | "peers"> & { prober: Pick<Prober, "pause"> };
-  /** For the signed state. The first call starts the reflector, so that the first state names it. */
+  /**
+   * Returns the probing fields of the state record. The first call starts the reflector, so that the state has its
+   * port.
+   */
   ownLinks: () => Promise<
     Pick<
       NodeState,
       "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender" | "otherFaults"
     >
   >;
-  /** A day of links: what is usual. */
+  /** The history covers the last day of each link, and gives its baseline. */
   history: LinkHistory;
-  /** Records of the trusted nodes that this one has to do with. */
+  /** Returns the states of the trusted nodes that this node probes or is probed by. */
   peers: () => readonly Verified<NodeState>[];
-  /** Public keys of the nodes that this node has a link with. */
+  /** Returns the public keys of the nodes that this node has a link with. */
   linked: () => ReadonlySet<string>;
   loops: Loops;
 }
@@ -69,7 +72,8 @@ export function createProbe(
     {
       onSamples: (samples) => telemetry.sampled(samples),
       onReport: ({ reflector, callers, scans, skipped }) => {
-        if (port.isPublished) links.judge(); // the report's samples, before the next state is signed
+        // The faults must include this report's samples before the next state is signed.
+        if (port.isPublished) links.judge();
         telemetry.reported(links.headline(), links.linked(), reflector);
         telemetry.scanned(scans);
         skippedPeers.reported(skipped);
@@ -145,7 +149,7 @@ export function createProbe(
   };
 }
 
-/** A peer probes us as often as we probe it. Twice that leaves room for its jitter and for a restart. */
+/** Limits replies to twice a peer's probe rate, which leaves a margin for jitter and restarts. */
 function reflectorSettings({ probeIntervalMs, probeOpenRate: openAnswersPerSecond }: CoreSettings) {
   const { reflector } = DEFAULT_PROBE_SETTINGS;
   const answersPerSecond = Math.max(reflector.answersPerSecond, 2_000 / probeIntervalMs);

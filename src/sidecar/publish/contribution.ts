@@ -1,7 +1,7 @@
 import type { NodeState, ProofReference } from "../../beacon/records/record.js";
 import type { ExtraReader } from "../measure/local-node-reader.js";
 
-/** The values that a feature adds to this node's signed records. */
+/** A feature adds these values to this node's signed records. */
 export interface Contribution {
   capabilities?: readonly string[];
   /** Measures further values of the beacon. */

@@ -1,4 +1,4 @@
-/** Publishing, put together: what this node measures, signs and writes to Consul and Nomad. */
+/** Builds the parts that measure this node, sign its records and write them to Consul and Nomad. */
 import { hostname } from "node:os";
 import { unless } from "../../agents/agent-error.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
@@ -22,7 +22,7 @@ import { OwnPin, type OwnPinDeps } from "./own-key/own-pin.js";
 import { Publisher } from "./publisher.js";
 import { type OwnLinks, RecordSigner } from "./record-signer.js";
 
-/** Leaving Consul takes at most this long of the 10 s that a stop may take. */
+/** This timeout leaves time for the rest of the shutdown, which must end within 10 s. */
 const LEAVE_MS = 4_000;
 
 export interface PublishDeps {
@@ -36,16 +36,16 @@ export interface PublishDeps {
   formerKey: FormerKey | undefined;
 }
 
-/** How the sidecar gets the key that this host had before. */
+/** A FormerKey lets the sidecar recover the key that an earlier sidecar used on this host. */
 export interface FormerKey {
-  /** To the state directory, if it can read the key (cli/local/former-key.ts). */
+  /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/former-key.ts). */
   copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
-  /** Only in a Nomad job (cli/local/handed-over.ts). */
+  /** Tells `identity adopt` which key to hand over. It is set only in a Nomad job (cli/local/handed-over.ts). */
   awaitKey?: (publicKeyHex: string | undefined) => void;
 }
 
 export interface Publish {
-  /** Measures, signs and publishes once, before anything reads this node. */
+  /** Measures, signs and publishes once, so that the node has records before the servers take requests. */
   first(signal: AbortSignal): Promise<void>;
   /** Removes what this node published. Never rejects. */
   leave(): Promise<void>;
@@ -83,10 +83,10 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
   };
   const job: OwnPinDeps["job"] = formerKey?.awaitKey && {
     awaitKey: formerKey.awaitKey,
-    // A rebuilt machine's agent has another node ID, so its entry in the catalog is newer than the pin. This decides
-    // only if the sidecar waits, never who is trusted.
+    // A rebuilt machine's agent has another node ID, so its catalog entry is newer than the pin. This check decides
+    // only whether the sidecar waits, never who is trusted.
     isSameSince: async ({ node, nodeId }, index, signal) => {
-      if (settings.trustMode === "open") return false; // no key is expected, and none could be accepted
+      if (settings.trustMode === "open") return false; // In open mode, peers expect no particular key.
       const entry = await unless("permission", consul.nodeEntry(node, { signal }));
       return entry?.nodeId === nodeId && entry.modifyIndex < Number(index);
     },

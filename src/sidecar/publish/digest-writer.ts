@@ -1,4 +1,4 @@
-/** Keeps this node's digest keys as its record in KV is (beacon/records/record-digest.ts). All are written together. */
+/** Keeps this node's digest keys in KV consistent with its state record (beacon/records/record-digest.ts). */
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import { digestKey, digestPrefix, faultsKey } from "../../beacon/records/record-digest.js";
@@ -7,7 +7,7 @@ import type { CallOptions, ConsulApi, KvOperation } from "../../agents/consul/ap
 export class DigestWriter {
   constructor(private readonly consul: Pick<ConsulApi, "kvKeys" | "kvTxn">) {}
 
-  /** What to write with the record: nothing if its keys are there, and no other. Rejects with ConsulError. */
+  /** Returns the KV operations that bring the digest keys up to date with this state. Rejects with ConsulError. */
   async due(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
     const keys = [digestKey(state), faultsKey(state.record)].filter((key) => key !== undefined);
     const there = await this.#keysOf(state.record.node, options);
@@ -24,7 +24,7 @@ export class DigestWriter {
   }
 }
 
-/** Of one transaction: more were not written by a sidecar, and go with the next writes. */
+/** This limit keeps the deletions within one Consul transaction. Later writes delete any further keys. */
 const MOST = 60;
 
 function deletions(keys: readonly string[]): KvOperation[] {

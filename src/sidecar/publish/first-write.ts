@@ -1,7 +1,6 @@
 /**
- * How long a new sidecar waits before its first write, so that a cluster whose sidecars all start at once stays below
- * the write limit. If the others run already, it does not wait: it asks some members at random for their states. One
- * without a current state is starting too, or has no sidecar.
+ * Delays a new sidecar's first write, so that a cluster whose sidecars all start together stays within its write
+ * budget. The sidecar samples some members: the more of them lack a current state in KV, the longer it may wait.
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { documentFields, stateKey } from "../../beacon/records/consul-documents.js";
@@ -10,15 +9,15 @@ import type { Runtime } from "../../runtime/runtime.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
 
 /**
- * Pin, service with its check, and state. In a large cluster the first nodes write again before the last ones begin,
- * which is as much as one more.
+ * A new sidecar writes its pin, its service and its state. The fourth write accounts for large clusters, where the
+ * first nodes write again before the last ones begin.
  */
 export const FIRST_WRITES = 4;
-/** Random times crowd. So it takes twice the time. */
+/** Random start times form bursts, so the writes are spread over twice the time that the budget requires. */
 const SPREAD = 2;
-/** How long the first writes of a whole cluster take, for each of its nodes. */
+/** Each node adds this much to the period over which a cluster's first writes are spread. */
 export const FIRST_WRITES_MS = (FIRST_WRITES * SPREAD * 1_000) / CLUSTER_WRITES_PER_S;
-/** Somebody with the gossip key can invent members. */
+/** The member count is capped because anyone with the gossip key can invent members. */
 const MAX_NODES = 10_000;
 const ASKED = 8;
 
@@ -26,7 +25,7 @@ export interface FirstWriteDeps extends Pick<Runtime, "clock" | "random"> {
   consul: Pick<ConsulApi, "members" | "kvGet">;
 }
 
-/** In milliseconds. Rejects with ConsulError. */
+/** Returns a random delay, or 0 if the cluster is small or the other sidecars already run. Rejects with ConsulError. */
 export async function firstWriteDelayMs(
   { consul, clock, random }: FirstWriteDeps,
   own: string,
@@ -39,7 +38,7 @@ export async function firstWriteDelayMs(
   const isCurrent = async (node: string): Promise<boolean> => {
     const { value } = await consul.kvGet(stateKey(node), { consistency: "stale", signal });
     const { issuedAt } = (documentFields(value?.value ?? new Uint8Array())["state"] ?? {}) as { issuedAt?: string };
-    // Not verified: it only decides when to write. A running sidecar writes once in an interval, up to a tenth late.
+    // The signature is not checked, because the state only affects timing. The factor 1.2 allows for write jitter.
     const [issuedAtMs, nowMs] = [Date.parse(issuedAt ?? ""), clock.nowMs()];
     return nowMs - issuedAtMs < 1.2 * publishIntervalMs && isPast(issuedAtMs, nowMs);
   };

@@ -1,4 +1,4 @@
-/** Who this node is, by the Consul agent beside it. */
+/** Joins the cluster of the local Consul agent, which tells the sidecar its node name, datacenter and address. */
 import { stateKey } from "../../beacon/records/consul-documents.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { Self } from "../self/self.js";
@@ -10,14 +10,16 @@ export interface JoiningDeps {
   self: Self;
   pin: Pick<OwnPin, "recover" | "isOwn">;
   advertiseAddr: string | undefined;
-  /** Whether the agent with this address in its gossip pool runs on this host. Default: it does. */
+  /** Returns true if the agent with this gossip address runs on this host. Without the function, that is assumed. */
   isConsulHere?: (member: string) => Promise<boolean>;
 }
 
 /**
- * Takes the agent's answer. Returns what is new: the first agent that answers, or another one than before, makes the
- * node join its cluster. Returns `other-host` and does not join if the agent runs on another host, because the sidecar
- * would pin its own key for that host. Rejects with ConsulError while that cannot be asked.
+ * Updates `self` from the agent's description of itself, and returns what changed: `cluster` for the first or a
+ * different agent, `address` for a new address, otherwise undefined.
+ *
+ * Returns `other-host` without joining if the agent runs on another host, because the sidecar would pin its own key for
+ * that host. Rejects with ConsulError.
  */
 export async function join(
   agent: AgentSelf,
@@ -37,8 +39,8 @@ export async function join(
   if (isOtherHost) return "other-host";
   if (!isKnown || self.awaitsKey) self.awaitsKey = await pin.recover(node, self.awaitsKey, signal);
   if (!isKnown) {
-    // Above the epoch of this node's last record in KV: after a restored disk, peers would take new records for old
-    // ones. At any age: only the order of the records matters here.
+    // The epoch must exceed that of the node's last record in KV, however old. Otherwise peers would reject new records
+    // as outdated after the disk was restored from a backup.
     const stored = await ownState(consul, nodeName, signal);
     const opened = readStored(stored, node);
     if (opened.ok && self.isOwnKey(opened.verified.key.hex)) self.epoch.raiseAbove(opened.verified.record.epoch);
@@ -54,7 +56,7 @@ async function ownState(consul: JoiningDeps["consul"], node: string, signal: Abo
   try {
     return (await consul.kvGet(stateKey(node), { signal })).value;
   } catch (error) {
-    // Without the right to read, the node starts without this precaution. Other errors may pass: it is tried again.
+    // Without read permission, the node joins with the epoch from its disk. Other errors make the caller retry.
     if (error instanceof ConsulError && error.code === "permission") return null;
     throw error;
   }

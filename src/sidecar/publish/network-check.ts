@@ -1,4 +1,4 @@
-/** What the check "Network" of this host's service says. Pure. */
+/** Computes the status and output of "Network", the Consul check that shows this node's network diagnosis. */
 import { isWide } from "../../beacon/diagnosis/own-host.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { adviceText, findingText, percentText, timeText, troubleText } from "../../beacon/diagnosis/wording.js";
@@ -9,15 +9,15 @@ import type { OwnNetwork } from "../view/own-diagnosis.js";
 
 export interface NetworkCheck extends TtlUpdate {
   state: NetworkState | undefined;
-  /** Identifies what the output is about, without its figures and times. */
+  /** The subject identifies the finding without its figures and times, so that two outputs can be compared. */
   subject: string;
-  /** The host's figures, if the output shows them. */
+  /** The field is absent unless the output shows the node's latency and loss. */
   figures?: { latencyUs: number; lossRatio: number };
 }
 
 const MAX_LINKS_SHOWN = 4;
 
-/** `shown` is what Consul has. It is returned while it is still true, because each new output is a Raft write. */
+/** Returns the check to register. It keeps `shown`, Consul's current one, while that is true, to save a Raft write. */
 export function networkCheck(network: OwnNetwork | undefined, beacon: Beacon, shown?: NetworkCheck): NetworkCheck {
   const check = checkOf(network, beacon);
   return shown?.subject === check.subject && !haveMoved(shown.figures, check.figures) ? shown : check;
@@ -60,7 +60,7 @@ function linkText(trouble: LinkIssue): string {
   return `${trouble.from.name} → ${trouble.to.name}, ${troubleText(trouble)}`;
 }
 
-/** The deadband of the figures. A loss that has ended always counts. */
+/** Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. */
 function haveMoved(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
   if (before === undefined || now === undefined) return before !== now;
   return (

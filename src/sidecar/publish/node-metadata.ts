@@ -1,8 +1,9 @@
 /**
- * Writes this node's state and measured values to the dynamic metadata of its Nomad client, so that any Nomad job can use them in
- * a constraint or an affinity. Not signed. The keys begin with `unique.`: otherwise each value would make a computed
- * node class of its own, for which Nomad's schedulers keep state. Units as in listings: milliseconds, percent, US
- * dollars for 10^9 bytes. An unknown value has no key.
+ * Writes this node's network state and measurements to the dynamic metadata of its Nomad client, so that jobs can use
+ * them in constraints and affinities. The values are not signed.
+ *
+ * The keys begin with `unique.`, or else each value would create a computed node class in Nomad's schedulers. The units
+ * are milliseconds, percent and US dollars per 10^9 bytes. An unknown value has no key.
  */
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
@@ -16,7 +17,7 @@ import { beaconMovement } from "./significance.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 import { ThrottledWriter, type WriteOutcome } from "./throttled-writer.js";
 
-/** A write that hangs must not delay the sidecar's end. */
+/** The timeout is short, so that a hanging write does not delay the shutdown. */
 const WRITE_MS = 2_000;
 
 class NoNomadNodeError extends Error {
@@ -27,9 +28,8 @@ class NoNomadNodeError extends Error {
 export class NodeMetadata {
   readonly #writer: ThrottledWriter<Beacon>;
   readonly #budget: TokenBucket;
-  /** The client that may have metadata of ours. */
+  /** Metadata was last sent to the Nomad client with this ID, so `remove` must clear it there. */
   #nodeId: string | undefined;
-  /** As it was written last. */
   #state: NetworkState | undefined;
 
   constructor(
@@ -47,7 +47,7 @@ export class NodeMetadata {
     },
   ) {
     const { writesPerS, writeBurst } = deps.self.cadence;
-    // The same limit as for Consul, counted apart: these writes go to the Raft log of Nomad's servers.
+    // The rate is the same as for Consul, but the bucket is separate because Nomad has its own Raft log.
     this.#budget = new TokenBucket(writesPerS, writeBurst);
     const beaconMoved = beaconMovement();
     this.#writer = new ThrottledWriter({
@@ -59,7 +59,7 @@ export class NodeMetadata {
     });
   }
 
-  /** Once nothing is offered any more. Never rejects. */
+  /** Deletes the metadata. Call it after the last `offer` has ended. Never rejects. */
   async remove(): Promise<void> {
     if (this.#nodeId === undefined) return;
     const none = Object.fromEntries(Object.keys(metaOf(undefined)).map((key) => [key, null]));
@@ -84,7 +84,7 @@ export class NodeMetadata {
           if (nodeId === undefined) throw new NoNomadNodeError(`no Nomad client of ${beacon.node} answers`);
           this.#nodeId = nodeId;
           const state = diagnosis.current?.state;
-          // Not cut off by the signal: a write that arrives after the removal would stay.
+          // The signal does not abort this write, because an aborted write could still arrive after the removal.
           await set(nodeId, metaOf(beacon, state), { timeoutMs: WRITE_MS });
           this.#state = state;
         }),
@@ -95,14 +95,14 @@ export class NodeMetadata {
   }
 }
 
-/** Without estimates: work is not placed by them. */
+/** Drops an estimated latency, because workloads must not be placed by estimates. */
 function measuredOnly(beacon: Beacon): Beacon {
   if (beacon.latency?.source !== "estimated") return beacon;
   const { latency: _, ...rest } = beacon;
   return rest;
 }
 
-/** Every key that there is. */
+/** Returns all metadata keys. An unknown value is null, which makes Nomad delete the key. */
 export function metaOf(beacon: Partial<Beacon> | undefined, state?: NetworkState): NodeMeta {
   const { latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb } = beacon ?? {};
   return {
@@ -117,7 +117,7 @@ export function metaOf(beacon: Partial<Beacon> | undefined, state?: NetworkState
   };
 }
 
-/** `value` in units of 10^-digits. */
+/** Divides `value` by 10^digits and formats it without trailing zeros. */
 function decimal(value: number | undefined, digits: number): string | null {
   return value === undefined ? null : String(Number((value / 10 ** digits).toFixed(digits)));
 }

@@ -1,7 +1,4 @@
-/**
- * What the publish loop reports, as metrics and log lines. Each target's failures are logged once for each change of
- * state.
- */
+/** Turns the publisher's events into metrics and log lines. A write target is logged only when it fails or recovers. */
 import type { HealthLog } from "../../runtime/health-log.js";
 import { WRITE_TARGETS, type WriteTarget } from "../../runtime/metrics.js";
 import type { Runtime } from "../../runtime/runtime.js";
@@ -18,7 +15,7 @@ export class PublishTelemetry {
   readonly #nodeMetadata: HealthLog;
   #isEventTooLarge = false;
 
-  /** `health`: of something that is reached through Consul. */
+  /** `health` creates the health log of a dependency that is reached through Consul. */
   constructor(
     private readonly base: Pick<Runtime, "metrics" | "logger">,
     health: (dependency: string) => HealthLog,
@@ -60,13 +57,13 @@ export class PublishTelemetry {
     );
   }
 
-  /** The agent answers, but this node's last record could not be read from the cluster. */
+  /** Reports that the agent responds, but a read that is needed to join the cluster failed. */
   notJoined(error: unknown): void {
     this.base.metrics.consulError(error);
     this.#joining.down(error);
   }
 
-  /** `why`: of a record that was written. */
+  /** Reports the outcome of one write. `reason` is given only for the service and the KV state. */
   wrote(target: WriteTarget, outcome: WriteOutcome, error?: unknown, why?: WriteReason): void {
     const { metrics } = this.base;
     if (outcome === "written") {
@@ -102,7 +99,7 @@ export class PublishTelemetry {
     );
   }
 
-  /** Another process uses this node's key. Once for each of the two outcomes. */
+  /** Reports that another process uses this node's key. It is called at most once for each outcome. */
   readonly duplicate = (
     outcome: "stays" | "steps-down",
     { record: { node, epoch, sequence } }: { record: RecordHeader },

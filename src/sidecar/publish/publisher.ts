@@ -30,13 +30,13 @@ export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "adve
   registry: Pick<Registry, "admit">;
   peerRecords: Pick<PeerRecords, "nodes">;
   reader: NodeReader;
-  /** What the state contains beside the readings. */
+  /** Returns the fields of the state record that do not come from the readings, such as links and prices. */
   links: () => Promise<OwnLinks>;
   observer: Omit<PublishTelemetry, "duplicate" | "nodeMetadata">;
   standalone: { node: string; address: string };
 }
 
-/** Datacenter in the records of a sidecar without Consul. No Consul datacenter can have this name. */
+/** A sidecar that has not reached Consul signs its records with this datacenter. */
 const STANDALONE_DATACENTER = "standalone";
 
 export class Publisher {
@@ -46,7 +46,7 @@ export class Publisher {
     this.writes = new RecordWrites(deps);
   }
 
-  /** Until the signal aborts. Never rejects. */
+  /** Publishes at each tick until the signal aborts, then waits for pending writes. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, limits } = this.deps;
     await Promise.all([
@@ -65,10 +65,10 @@ export class Publisher {
     if (signal.aborted) return;
     const records = this.#sign(readings, await links());
     if (records === undefined) return;
-    // Also if the agent does not answer: when a write that is under way ends, the newest record is published.
+    // This check also runs while the agent is unreachable, because a pending write publishes the newest record.
     if (await duplicates.signed(records.beacon, signal)) this.writes.again();
     else if (self.steppedDown) return;
-    // An agent that may not be asked who it is: its last answer still holds.
+    // If the token may not read /v1/agent/self, the node keeps publishing under the name that it joined with.
     if (agent !== undefined || (sources.refused && self.joined)) this.writes.offer(records, signal);
   }
 
@@ -79,11 +79,11 @@ export class Publisher {
       const news = agent && (await join(agent, this.deps, signal));
       if (agent !== undefined && news !== "other-host") {
         if (news === "cluster") this.writes.anew();
-        // Others are told at once.
+        // Peers must learn a new address at once.
         if (news === "address") this.writes.again();
         if (news !== undefined) observer.joined(agent);
         const { lanMembers } = agent;
-        // Before they were listed: at most as many sidecars as members.
+        // Until the sidecars have been listed, the number of members is an upper bound for theirs.
         const sidecars = peerRecords.nodes?.size ?? lanMembers;
         self.cadence = cadenceFor(sidecars, this.writes.eventBytes, limits, lanMembers);
         return agent;

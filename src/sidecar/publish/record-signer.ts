@@ -1,6 +1,6 @@
 /**
- * Makes this node's signed records from its readings: one beacon and one state, with the same (epoch, sequence). Each
- * is verified at once as any reader does it, so that nothing is published that readers reject.
+ * Signs this node's readings as one beacon and one state, with the same epoch and sequence number. Each record is
+ * verified at once, so that the node never publishes what its peers would reject.
  */
 import { BEACON, verifyRecord, type Purpose, signRecord, STATE, type Verified } from "../../beacon/records/envelope.js";
 import type { NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
@@ -12,10 +12,7 @@ import type { CatalogNode } from "../../agents/consul/api.js";
 import type { Readings } from "../measure/reading.js";
 import type { Self, SignedRecords } from "../self/self.js";
 
-/**
- * Where this node is probed, what it measured of others, the cluster's policy as it applies it, how the workloads that
- * it placed went, tests of bandwidth, its prices, and which version it is.
- */
+/** Probing, features and settings add these fields to the state record, beside the node's readings. */
 export type OwnLinks = Pick<
   NodeState,
   | "probe"
@@ -38,11 +35,11 @@ export class RecordSigner {
     private readonly self: Pick<Self, "identity" | "epoch">,
     private readonly clock: Clock,
     private readonly declaredReputation: number,
-    /** By allocation. */
+    /** Returns the newest run record of a Nomad allocation. */
     private readonly proofOf: (allocation: string) => ProofReference | undefined = () => undefined,
   ) {}
 
-  /** Throws RecordSizeError or RecordError: a record of ours that does not fit, named. */
+  /** Throws RecordSizeError if a record is too large, and RecordError if one of its fields is invalid. */
   sign(who: CatalogNode, readings: Readings, validityMs: number, links: OwnLinks = {}): SignedRecords {
     const { workloads, coordinate, nomadNodeId, zone, rack, serfQueueDepth: _, ...headline } = readings;
     const header: RecordHeader = {

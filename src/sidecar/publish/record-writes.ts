@@ -1,7 +1,7 @@
 /**
- * Brings this node's newest records to Consul: the state to KV, the beacon to the service and, between these writes, as
- * an event. Each of the three fails alone and has at most one write under way. A slow one delays neither the others nor
- * the TTL check. A value that could not be written is replaced by the next one.
+ * Writes this node's newest records to Consul: the state to KV, and the beacon to the service registration and as a
+ * user event. The three targets are independent, and each has at most one write in flight, so a slow one delays neither
+ * the others nor the TTL check. A record that could not be written is replaced by the next one.
  */
 import { EVENT_NAME, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
@@ -30,7 +30,7 @@ export interface RecordWritesDeps extends Pick<Runtime, "clock" | "random" | "ba
   diagnosis: Pick<OwnDiagnosis, "current">;
   limits: CadenceLimits;
   observer: Pick<PublishTelemetry, "waits" | "wrote" | "eventTooLarge">;
-  /** The service's port in the catalog: gRPC's if peers reach it over mTLS at `address`, else 0. */
+  /** Returns the port to register: the gRPC port if peers can reach it over mTLS at `address`, and otherwise 0. */
   grpcPort: (address: string) => number;
 }
 
@@ -39,7 +39,7 @@ const MAX_EVENT_BYTES = 300;
 
 const PIN_AGAIN_MS = 60_000;
 
-/** A beacon is written after each state. By itself it is written only if no state was for longer than that. */
+/** Each state write triggers a beacon write, so the beacon's own interval is longer and serves only as a fallback. */
 const BEACON_LATER = 1.25;
 
 export class RecordWrites {
@@ -48,11 +48,11 @@ export class RecordWrites {
   readonly #kv: ThrottledWriter<NodeState>;
   readonly #states: StateWriter;
   readonly #digests: DigestWriter;
-  /** Consul's index of this node's state after its last write. */
+  /** Consul had this index for the node's state after the last write. Another index means that someone changed it. */
   #stateIndex: string | undefined;
-  /** Resolves when this node can write. */
+  /** The promise resolves when the startup delay is over (first-write.ts). */
   #firstWrite: Promise<void> | undefined;
-  /** When the pin is looked at again, and when an event is due, on the monotonic clock. */
+  /** This time and `#nextEventMs` are on the monotonic clock. */
   #pinAtMs = 0;
   #pinning: Promise<void> | undefined;
   #eventAtMs: number;
@@ -74,12 +74,12 @@ export class RecordWrites {
     this.#eventAtMs = clock.monoMs();
   }
 
-  /** Of the last event. */
+  /** Returns the payload size of the last user event. */
   get eventBytes(): number {
     return this.#eventBytes;
   }
 
-  /** Resolves when no write is under way. */
+  /** Resolves when no write is in flight. */
   async ended(): Promise<void> {
     while (this.#underWay.size > 0) await Promise.all(this.#underWay.values());
   }
@@ -87,12 +87,14 @@ export class RecordWrites {
   /** Removes the service and the state from Consul; the pinned key stays. Rejects with ConsulError. */
   async leave(signal: AbortSignal): Promise<void> {
     const { signing } = this.deps.self;
-    if (signing === undefined) return; // in no cluster, or the service is another process's
+    if (signing === undefined) return; // The node never joined, or the service belongs to another process.
     await this.#registration.deregister(signal);
     await Promise.all([this.#states.remove(signing.node, { signal }), this.#digests.remove(signing.node, { signal })]);
   }
 
-  /** Writes again what Consul lost, or has in another form than this process wrote it. Rejects with ConsulError. */
+  /**
+   * Schedules a rewrite of the service or the state if Consul lost it or someone changed it. Rejects with ConsulError.
+   */
   async compare(signal: AbortSignal): Promise<void> {
     const { signing } = this.deps.self;
     if (signing === undefined || this.#underWay.size > 0) return;
@@ -100,36 +102,33 @@ export class RecordWrites {
     const index = this.#stateIndex;
     if (index === undefined || this.#kv.last === undefined) return;
     const there = await this.#indexOfState(signing.node, signal);
-    if (there === index || index !== this.#stateIndex) return; // the same, or written meanwhile
+    if (there === index || index !== this.#stateIndex) return; // The state is unchanged, or this process rewrote it.
     this.#kv.forget();
     this.#states.forget();
   }
 
-  /** Changes with each write of it, by whomever, and costs less than reading it. */
+  /** Returns the state's Consul index, which changes with every write and is cheaper to read than the value. */
   async #indexOfState(node: string, signal: AbortSignal): Promise<string> {
     return (await this.deps.consul.kvKeys(stateKey(node), { signal })).index;
   }
 
-  /**
-   * Changes the key between two records: no write with the old key is under way, and everything is then written with
-   * the new one.
-   */
+  /** Calls `change`, which replaces the key, when no write is in flight. Then it republishes all with the new key. */
   async rekey(change: () => void): Promise<void> {
     await this.ended();
     change();
     this.#pinAtMs = 0;
-    // An event does not say why a key is new: peers are to read it in the catalog first.
+    // The event is delayed because it cannot explain a new key. Peers must see the key in the catalog first.
     this.again(1.5 * this.deps.limits.measureIntervalMs);
   }
 
-  /** Everything is due now, and an event after this time. */
+  /** Makes the next offer write the service and the state, and schedules an event after `eventInMs`. */
   again(eventInMs = 0): void {
     this.#service.forget();
     this.#kv.forget();
     this.#eventAtMs = this.deps.clock.monoMs() + eventInMs;
   }
 
-  /** The same in another cluster than before, which has nothing of this node. */
+  /** Forgets all that was written, because the node has joined a cluster that has none of its records. */
   anew(): void {
     this.again();
     this.#pinAtMs = 0;
@@ -138,13 +137,13 @@ export class RecordWrites {
     this.deps.self.published = undefined;
   }
 
-  /** What is due is written. `records`: the newest ones; newer ones take their place while they wait. */
+  /** Starts the writes that are due and returns at once. A write that has to wait uses the newest records by then. */
   offer(records: SignedRecords, signal: AbortSignal): void {
     const { self, diagnosis } = this.deps;
     const mayWrite = (this.#firstWrite ??= this.#awaitFirstWrite(signal));
     const newest = () => mayWrite.then(() => self.newest ?? records);
-    // The pin first, so that a peer reads the key in KV before it sees a record by it. Then the state: readers follow
-    // the catalog, and take a new beacon there for news of both.
+    // The order is pin, state, beacon. Peers must find the key in KV before they see a record signed with it, and they
+    // take a new beacon in the catalog as the sign that the state has changed too.
     const offerBeacon = () =>
       this.#start("service", async () => {
         if (this.#service.last === undefined) await this.#underWay.get("kv");
@@ -170,25 +169,26 @@ export class RecordWrites {
   }
 
   async passTtl(signal: AbortSignal): Promise<void> {
-    if (this.deps.self.signing === undefined || this.#service.last === undefined) return; // registering passes it
+    // The registration passes the first TTL.
+    if (this.deps.self.signing === undefined || this.#service.last === undefined) return;
     await this.#report("check", signal, async () => {
       if (!(await this.#registration.pass(signal))) this.#service.forget();
       return "written";
     });
   }
 
-  /** Never rejects: if nobody can be asked, the writes fail too, and have a backoff. */
+  /** Never rejects: if Consul is unreachable, the delay is skipped, and the writes fail and back off. */
   async #awaitFirstWrite(signal: AbortSignal): Promise<void> {
     const { clock, self, observer } = this.deps;
     const { publishIntervalMs } = self.cadence;
     const waitMs = await firstWriteDelayMs(this.deps, self.node?.node ?? "", publishIntervalMs, signal).catch(() => 0);
     if (waitMs === 0) return;
     observer.waits(waitMs);
-    self.writes.owe(FIRST_WRITES); // so that its next ones are not added to the first ones of others
+    self.writes.owe(FIRST_WRITES); // The debt keeps this node's later writes from adding to the first writes of others.
     await clock.sleep(waitMs, signal);
   }
 
-  /** Skips a target whose last write is still under way: the next measurement brings a newer value. */
+  /** Starts a write unless the target has one in flight. Skipping is safe, because the next tick has a newer record. */
   #start(target: WriteTarget, act: () => Promise<void>): void {
     if (this.#underWay.has(target)) return;
     this.#underWay.set(
@@ -197,7 +197,7 @@ export class RecordWrites {
     );
   }
 
-  /** One read for both writes that wait for it. */
+  /** Concurrent callers share one check of the pin. */
   #pin(signal: AbortSignal): Promise<void> {
     return (this.#pinning ??= this.#comparePin(signal).finally(() => (this.#pinning = undefined)));
   }
@@ -209,13 +209,13 @@ export class RecordWrites {
     await this.#report("pin", signal, async () => {
       const own = await pin.publish(place, signal);
       if (own !== undefined) pins.learn([own]);
-      // An operator accepts a new key, or somebody restores Consul from a backup.
+      // The pin is checked periodically, because an operator can accept a new key or restore Consul from a backup.
       this.#pinAtMs = clock.monoMs() + Math.min(PIN_AGAIN_MS, self.cadence.publishIntervalMs);
       return own === undefined ? "not-due" : "written";
     });
   }
 
-  /** `later`: after how many publish intervals it is written although nothing changed. Returns whether it was. */
+  /** Returns true if the record was written. An unchanged one is due after `intervalFactor` publish intervals. */
   async #write<R extends RecordHeader>(
     target: WriteTarget,
     writer: ThrottledWriter<R>,
@@ -241,7 +241,7 @@ export class RecordWrites {
     const nowMs = clock.monoMs();
     if (eventMs === null || nowMs < this.#eventAtMs) return;
     if (sealed.length > MAX_EVENT_BYTES) return observer.eventTooLarge(sealed.length, MAX_EVENT_BYTES);
-    // Rather half an interval early than half an interval late.
+    // Events are sent only on ticks, so subtracting half a tick rounds to the nearest one.
     this.#eventAtMs = nowMs + eventMs - limits.measureIntervalMs / 2;
     this.#eventBytes = sealed.length;
     await this.#report("event", signal, async () => {
@@ -250,7 +250,7 @@ export class RecordWrites {
     });
   }
 
-  /** Never rejects. */
+  /** Runs a write and reports its outcome to the observer. Never rejects. */
   async #report(
     target: WriteTarget,
     signal: AbortSignal,

@@ -1,7 +1,8 @@
 /**
- * The node's service in its local agent, and the TTL check that says it lives. A check that was critical stays so when
- * it is registered again, so its TTL is passed right after. An agent that lost the check says so on the next pass, and
- * is given it again. The second check, "Network", has the host's diagnosis (network-check.ts).
+ * Registers the sidecar's service in the local Consul agent with two TTL checks. One shows that the sidecar runs. The
+ * other, "Network", shows the node's diagnosis (network-check.ts).
+ *
+ * A critical check stays critical when it is registered again, so each registration is followed by a TTL pass.
  */
 import {
   CHECK_ID,
@@ -19,19 +20,19 @@ import { type ConsulApi, ConsulError, type ServiceRegistration, type TtlCheck } 
 import type { OwnNetwork } from "../view/own-diagnosis.js";
 import { type NetworkCheck, networkCheck } from "./network-check.js";
 
-/** Consul's least is a minute; a node that is gone for a day is not coming back as it was. */
+/** Consul removes the service after its check has been critical for a day. */
 const DEREGISTER_AFTER_MS = 86_400_000;
 
 const NETWORK_CHECK: TtlCheck = {
   id: NETWORK_CHECK_ID,
   name: "Network",
   notes: "Warns while this host's network is bad. It is up to date only while the check of the sidecar passes.",
-  // A TTL that ends turns a check critical, which this one must never be.
+  // The TTL is ten years, because an expired check turns critical, and this one must never do so.
   ttlMs: 10 * 365 * 86_400_000,
 };
 
 export class Registration {
-  /** What was registered last. */
+  /** The last registration had this signed beacon in its metadata. */
   #sealed: string | undefined;
   #shown: NetworkCheck | undefined;
 
@@ -41,11 +42,13 @@ export class Registration {
       "registerService" | "deregisterService" | "passTtl" | "updateTtl" | "localService"
     >,
     private readonly measureIntervalMs: number,
-    /** Where peers reach gRPC over mTLS at this address; 0: nowhere. */
+    /** Returns the gRPC port if peers can reach it over mTLS at this address, and otherwise 0. */
     private readonly grpcPort: (address: string) => number = () => 0,
   ) {}
 
-  /** Whether the check "Network" is about something else than this diagnosis. Figures alone do not count. */
+  /**
+   * Returns true if the registered "Network" check reports another finding. A change of figures alone does not count.
+   */
   isBehind(network: OwnNetwork | undefined, beacon: Beacon): boolean {
     return networkCheck(network, beacon).subject !== this.#shown?.subject;
   }
@@ -71,14 +74,15 @@ export class Registration {
         id: CHECK_ID,
         name: "IBRL sidecar",
         notes: "The sidecar passes this check while it runs.",
-        ttlMs: 3 * this.measureIntervalMs, // one lost beat and one slow one do not flap the check
+        ttlMs: 3 * this.measureIntervalMs, // One missed pass and one slow pass must not make the check flap.
         deregisterAfterMs: DEREGISTER_AFTER_MS,
       },
       // The UI of Consul 1.7 shows the notes of a TTL check, and not its output.
       otherChecks: [shown.status === "warning" ? { ...NETWORK_CHECK, notes: shown.output } : NETWORK_CHECK],
     };
     const show = () => this.consul.updateTtl(NETWORK_CHECK_ID, shown, { signal });
-    // The agent holds back a new output for minutes if the status stays the same. A registration takes it along.
+    // The agent delays syncing a new output for minutes if the status is unchanged, but a registration syncs it. So the
+    // output is set first.
     if (isChanged) await unless("not-found", show());
     await this.consul.registerService(service, { signal });
     this.#sealed = service.meta[META_SEALED];
@@ -88,7 +92,7 @@ export class Registration {
     return isChanged;
   }
 
-  /** False when the agent does not know the check: it restarted empty, or somebody removed the service. */
+  /** Renews the TTL. Returns false if the agent has lost the check, through a restart or a deregistration. */
   async pass(signal: AbortSignal): Promise<boolean> {
     try {
       await this.consul.passTtl(CHECK_ID, { signal });
@@ -99,7 +103,7 @@ export class Registration {
     }
   }
 
-  /** False if somebody removed or changed the service. Rejects with ConsulError. */
+  /** Returns false if somebody removed or changed the service. Rejects with ConsulError. */
   async isAsRegistered(signal: AbortSignal): Promise<boolean> {
     return (await this.consul.localService(SERVICE_NAME, { signal }))?.[META_SEALED] === this.#sealed;
   }

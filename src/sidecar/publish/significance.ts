@@ -1,7 +1,7 @@
 /**
- * Whether a record changed enough to be written before the publish interval ends. A number must be beyond its change
- * threshold for a while, so that noise and flapping links cause no Raft writes. Other changes (capabilities, workloads,
- * the probe address) count at once.
+ * Decides whether a record has changed enough to be written before its publish interval ends. Numbers pass a deadband
+ * with hold-down, so that noise and flapping links cause no Raft writes. Other changes, such as capabilities, workloads
+ * or the probe address, count at once.
  */
 import { hasPresentMoved } from "../../beacon/quality/present.js";
 import type {
@@ -14,18 +14,18 @@ import type {
 } from "../../beacon/records/record.js";
 import { DEFAULT_PEER_COUNT } from "../probe/choose-peers.js";
 
-/** Called with what was written last, what is now, and the monotonic time. */
+/** Returns true if `now` differs significantly from `before`, the value that was written last. */
 export type Moved<R> = (before: R, now: R, monoMs: number) => boolean;
 
 const HOLD_MS = 10_000;
-/** A record that is older is written again if a link began. */
+/** A new link triggers a write only if the last state is this old, unless the node still has few links. */
 const LINKS_WAIT_MS = 60_000;
 
-/** How far a number may be from what was written last. */
+/** A change is ignored while it is within the larger of these two distances from the value that was written last. */
 interface Threshold {
-  /** In the unit of the value. */
+  /** This distance is in the unit of the value. */
   absolute: number;
-  /** Share of the written value, 0..1. */
+  /** This distance is a share of the written value, from 0 to 1. */
   relative: number;
 }
 
@@ -37,7 +37,7 @@ const NUMBERS: readonly (Threshold & { of: (beacon: Beacon) => number | undefine
   { of: ({ bandwidthUsedKbit }) => bandwidthUsedKbit, absolute: 10_000, relative: 0.2 },
 ];
 
-/** Remembers for how long each number has been beyond its threshold. */
+/** Creates a change detector for beacons. It keeps a hold-down timer for each number, so each writer needs its own. */
 export function beaconMovement(): Moved<Beacon> {
   const numbers = NUMBERS.map(({ of, ...threshold }) => ({ of, moved: numberMovement(threshold) }));
   return (before, now, monoMs) => {
@@ -47,11 +47,9 @@ export function beaconMovement(): Moved<Beacon> {
 }
 
 /**
- * Of one number: whether it was beyond the threshold, and on the same side of it, for 10 s without a break. So a
- * flapping link writes nothing until it settles. A value that becomes known or unknown is beyond the threshold too. A
- * change counts until it is written, also if the write has to wait for the write limit.
- *
- *   written ──▶ [ written ± max(absolute, relative × written) ] ──out, same side, 10 s──▶ write
+ * Creates a deadband with hold-down for one number. A change is significant once the number has stayed outside
+ * `written ± max(absolute, relative × written)`, on the same side, for 10 s, and it remains so until it is written. A
+ * value that becomes known or unknown is outside the band too.
  */
 export function numberMovement(threshold: Threshold): Moved<number | undefined> {
   let outside: { side: Side; before: number | undefined; sinceMs: number } | undefined;
@@ -73,7 +71,7 @@ function sideOf(before: number | undefined, now: number | undefined, threshold: 
   return now < before - width ? "below" : undefined;
 }
 
-/** These count at once. */
+/** Any change of these fields is significant at once. */
 const BEACON_FACTS: readonly (keyof Beacon)[] = [
   "priceMicroUsdPerGb",
   "bandwidthLimitKbit",
@@ -106,11 +104,12 @@ function differ<R>(before: R, now: R, facts: readonly (keyof R)[]): boolean {
 }
 
 /**
- * A link that turns bad, much worse, much better or good again counts. Otherwise links count only if one begins or gets its first measurement:
- * at once until the node has eight of them, so that a new node's links are published within its first minute, and then
- * a minute after the last record. So a host with a new address is measured by both ends within two minutes. A link that
- * ends causes no write. A test of bandwidth counts, because there are few in a day. The values of links and the coordinate
- * change all the time, and are written with the next record.
+ * Returns true if the state has changed enough to be written early.
+ *
+ * A link fault that begins, changes or ends counts, and so does a new bandwidth test. A link that begins or gets its
+ * first measurement counts at once while the node has fewer than eight, so that a new node publishes its links in its
+ * first minute. After that it counts a minute after the last write. A link that ends does not count. Link measurements
+ * and the coordinate change constantly, so they wait for the next write.
  */
 export const stateMoved: Moved<NodeState> = (before, now) =>
   wasClockSet(before, now) ||
@@ -122,18 +121,18 @@ export const stateMoved: Moved<NodeState> = (before, now) =>
   differ(before, now, STATE_FACTS) ||
   workloadsIn(before) !== workloadsIn(now);
 
-/** Readers refuse what was written: for them it is of a time to come, or over. */
+/** Returns true if the wall clock has stepped, so that peers reject the written record as future or expired. */
 function wasClockSet(before: RecordHeader, now: RecordHeader): boolean {
   const laterMs = now.issuedAtMs - before.issuedAtMs;
   return laterMs < 0 || laterMs > before.validityMs;
 }
 
-/** Proofs grow all the time. */
+/** Serializes the workloads for comparison, without their run records, which change constantly. */
 function workloadsIn({ workloads }: NodeState): string {
   return JSON.stringify(workloads?.map((workload) => ({ ...workload, proof: undefined })));
 }
 
-/** A link that is gone has not turned: its other end died, or others were drawn. */
+/** Returns true if a current link has other open faults than before. A link that was dropped does not count. */
 function hasTurnedLink({ links = [] }: NodeState, now: NodeState): boolean {
   const troublesOf = ({ faults = [], isUndecided }: SignedLinkHalf): string =>
     faults
@@ -145,7 +144,7 @@ function hasTurnedLink({ links = [] }: NodeState, now: NodeState): boolean {
   return (now.links ?? []).some((half) => troublesOf(half) !== (before.get(half.peerKey) ?? ""));
 }
 
-/** The silence of a dead peer has begun or ended, or a link was interrupted. Old faults that move or expire are no news. */
+/** Returns true if a peer became or stopped being unresponsive, or if a link has a new interruption. */
 function hasOtherNews({ otherFaults: before = [] }: NodeState, { otherFaults: now = [] }: NodeState): boolean {
   const keysOf = (faults: readonly PeerFault[], test: (fault: LinkFault) => boolean): string[] =>
     faults.filter(({ fault }) => test(fault)).map(({ peer, fault }) => `${peer} ${fault.sinceMs}`);
@@ -167,7 +166,7 @@ function hasNewLink(before: NodeState, now: NodeState): boolean {
   return linksBegun(now).some((each) => !begun.has(each));
 }
 
-/** Each link, and what is measured of it. It begins anew if one end has another address, or was restarted. */
+/** Returns one key for each link and each of its measurements. A restart or a new address gives a new session key. */
 function linksBegun({ links = [] }: NodeState): string[] {
   return links.flatMap(({ peerKey, rtt, scanned, outgoing, incoming }) =>
     [

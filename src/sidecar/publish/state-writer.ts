@@ -1,8 +1,8 @@
 /**
- * Puts this node's state into KV, with the batches of its workloads beside it. New batches go before the state that
- * names them, old ones after it, in as few transactions as Consul takes: whatever fails in between, and whoever reads,
- * there is a whole state. Nothing is remembered of what was written but that no batch is there: so what a crash left
- * behind goes with the next write, and what somebody changed or deleted is written again.
+ * Writes this node's state and its batches of workloads to KV. New batches are written before the state that names
+ * them, and old ones are deleted after it, so readers always find a complete state, even after a failure.
+ *
+ * Each write lists the stored batches first, so it also repairs what a crash left behind or someone changed.
  */
 import { batchDocuments, batchesPrefix, stateDocument, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
@@ -11,17 +11,17 @@ import { type CallOptions, type ConsulApi, ConsulError, type KvOperation } from 
 import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 
 export class StateWriter {
-  /** Whose batches are known not to be there. */
+  /** This node is known to have no batches in KV, which saves listing them before each write. */
   #bare: string | undefined;
 
   constructor(private readonly consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "kvList" | "kvTxn">) {}
 
-  /** Consul may be another one: what is there is looked at again. */
+  /** Makes the next write list the stored batches again. */
   forget(): void {
     this.#bare = undefined;
   }
 
-  /** `more` is written with it. Rejects with ConsulError. */
+  /** Writes the state, its batches and the operations in `more`. Rejects with ConsulError. */
   async write(state: Verified<NodeState>, options: CallOptions = {}, more: readonly KvOperation[] = []): Promise<void> {
     const { node } = state.record;
     const documents = batchDocuments(state);
@@ -42,7 +42,7 @@ export class StateWriter {
     if (documents.size === 0) this.#bare = node;
   }
 
-  /** The state first: who reads in between finds none, and not one without its batches. */
+  /** Deletes the state before its batches, so that no reader finds a state whose batches are missing. */
   async remove(node: string, options: CallOptions = {}): Promise<void> {
     const batches = this.#bare === node ? [] : [...(await this.#batchesOf(node, options)).keys()];
     await applyInOrder(
@@ -57,7 +57,7 @@ export class StateWriter {
       const { value } = await this.consul.kvList(batchesPrefix(node), options);
       return new Map(value.map((entry) => [entry.key, Buffer.from(entry.value).toString("utf8")]));
     } catch (error) {
-      // Who may not list may not write either, and the write's own error names what is missing.
+      // A token that may not list may not write either, and the write's error names the missing permission.
       if (error instanceof ConsulError && error.code === "permission") return new Map();
       throw error;
     }

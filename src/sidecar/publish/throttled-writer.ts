@@ -1,14 +1,14 @@
 /**
- * Decides when a record is written to Consul: at once if it changed enough and the write limit allows it, otherwise
- * after the publish interval, and after a failure not before its backoff ends. It keeps only the record that was
- * written last, so that an outage ends in one write, of the newest record.
+ * Decides when a record is written: early if it changed significantly and the write budget allows it, otherwise after
+ * the publish interval, and after a failure only when the backoff has ended. Nothing is queued, so an outage ends with
+ * a single write of the newest record.
  */
 import type { Backoff } from "../../runtime/backoff.js";
 import type { Moved } from "./significance.js";
 import type { TokenBucket } from "../../runtime/token-bucket.js";
 
 export type WriteOutcome = "written" | "not-due" | "deferred" | "failed";
-/** Why a record is written. `first`: Consul has none as far as is known. `hastened`: the other record was written. */
+/** `first` means that no record is known to be stored. `hastened` means that `hasten()` asked for the write. */
 export type WriteReason = "first" | "changed" | "hastened" | "interval";
 
 export class ThrottledWriter<R> {
@@ -19,49 +19,51 @@ export class ThrottledWriter<R> {
   constructor(
     private readonly deps: {
       moved: Moved<R>;
-      /** Shared by all that this node writes. */
+      /** Writers that write to the same Raft log share this token bucket. */
       budget: TokenBucket;
       backoff: Backoff;
       random: () => number;
-      /** Monotonic. */
       monoMs: () => number;
     },
   ) {}
 
-  /** What Consul has, as far as is known. */
+  /** Returns the record that was written last, or undefined if none is known to be stored. */
   get last(): R | undefined {
     return this.#last;
   }
 
-  /** Consul lost it, or may have: the next offer writes. */
+  /** Makes the next offer write. Call it if the stored record may have been lost. */
   forget(): void {
     this.#last = undefined;
   }
 
-  /** The next offer writes, within the write limit. */
+  /** Ends the publish interval early, so that the next offer writes if the budget allows it. */
   hasten(): void {
     this.#dueAtMs = 0;
   }
 
-  /** Rejects with what `write` rejects with, after taking note of the failure. */
+  /**
+   * Calls `write` if the record is due. If `write` rejects, this starts the backoff and rejects with the same error.
+   */
   async offer(record: R, publishIntervalMs: number, write: (why: WriteReason) => Promise<void>): Promise<WriteOutcome> {
     const nowMs = this.deps.monoMs();
     const moved = this.#last !== undefined && this.deps.moved(this.#last, record, nowMs);
     if (this.#last !== undefined && nowMs < this.#dueAtMs && !moved) return "not-due";
     if (nowMs < this.#notBeforeMs) return "failed";
     const why = this.#last === undefined ? "first" : moved ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
-    // What did not change leaves a write for what will.
+    // A routine rewrite leaves one token in the bucket for a real change.
     if (!this.deps.budget.tryTake(nowMs, why === "interval" ? 1 : 0)) return "deferred";
     try {
       await write(why);
     } catch (error) {
-      this.#notBeforeMs = this.deps.monoMs() + this.deps.backoff.next(); // from here: the try itself may have taken its deadline
+      // The backoff starts after the attempt, which may have been slow.
+      this.#notBeforeMs = this.deps.monoMs() + this.deps.backoff.next();
       throw error;
     }
     this.deps.backoff.reset();
     this.#last = record;
-    // Counted from the write's end, since Consul holds a write until there is a leader. Up to a tenth later, so that
-    // nodes that started together drift apart and the rate stays below its bound.
+    // The interval starts when the write ends, because Consul holds a write until it has a leader. Up to 10 % of jitter
+    // makes nodes that started together drift apart.
     this.#dueAtMs = this.deps.monoMs() + publishIntervalMs * (1 + 0.1 * this.deps.random());
     return "written";
   }

@@ -1,4 +1,4 @@
-/** The Consul and the Nomad agent beside this sidecar: one connection to each, and whether Consul answers. */
+/** Connects to the local Consul and Nomad agents, and sets up the tracking of Consul's health. */
 import { type ConsulConnection, connectConsul } from "../../agents/consul/connect.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.js";
@@ -17,10 +17,10 @@ export interface Agents {
   leftOut: LeftOut;
 }
 
-/** Throws SettingsError. Opens no connection yet. */
+/** Creates the clients without opening a connection. Throws SettingsError. */
 export function connectAgents(settings: CoreSettings, { clock, logger, metrics }: Runtime): Agents {
   const leftOut = new LeftOut(logger, clock, metrics.leftOut);
-  // A sidecar is in the datacenter of its agent. The variable is for commands that read another one.
+  // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for commands that read another one.
   const consul = connectConsul(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
     onSkipped: (operation, { item, reason }) => leftOut.add("consul", `${operation}: ${item}`, reason),
   });

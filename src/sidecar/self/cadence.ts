@@ -1,23 +1,23 @@
 /**
- * How often a node writes and reads, from the number of sidecars. Pure. docs/explain/load-on-consul.md says what Consul
- * can carry. The values in effect are metrics.
+ * Computes how often a node writes to Consul and reads from it, given the number of sidecars. The load that Consul can
+ * take is explained in docs/explain/load-on-consul.md.
  */
 
-/** Raft writes a second that all sidecars of a cluster may cause together: half of what Consul allows coordinates. */
+/** All sidecars together may cause this many Raft writes per second: half of Consul's limit for coordinate updates. */
 export const CLUSTER_WRITES_PER_S = 32;
-/** Writes a second of a node whose values do not change: its service and its state together. */
+/** A node whose values do not change writes at this rate, counting both its service and its state. */
 export const IDLE_WRITES_PER_S = 0.02;
-/** Of a signed beacon, before there is one. */
+/** This size of a signed beacon is assumed until the node has sent one. */
 export const TYPICAL_BEACON_BYTES = 180;
-/** Bytes that Consul and Serf add to a user event's payload: IDs, names, msgpack framing (measured on 1.20). */
+/** Consul and Serf add this much to a user event's payload for IDs, names and msgpack framing (measured on 1.20). */
 const EVENT_OVERHEAD_BYTES = 130;
 
 export interface CadenceLimits {
-  /** TTL pass and, in a small cluster, event period. */
+  /** The node measures and renews its TTL check at this interval. It is also the shortest interval between events. */
   measureIntervalMs: number;
-  /** Shortest interval between two writes of an unchanged record. */
+  /** An unchanged record is never rewritten more often than this. */
   publishIntervalMinMs: number;
-  /** Shortest signed validity. */
+  /** A signed record is valid for at least this long. */
   validityMinMs: number;
 }
 
@@ -28,24 +28,24 @@ export const DEFAULT_LIMITS: CadenceLimits = {
 };
 
 export interface Cadence {
-  /** Between two writes of an unchanged record, each for the service and for KV. */
+  /** An unchanged record is rewritten at this interval. The service and the KV state each have their own timer. */
   publishIntervalMs: number;
-  /** Signed validity, and the maximum age. */
+  /** A record is signed as valid for this long. */
   validityMs: number;
-  /** Null: events are stopped, because KV brings news sooner. */
+  /** The node sends a user event at this interval. It is null if events are off because KV would be faster. */
   eventMs: number | null;
-  /** This node's share of the cluster's write budget, and what it may save up. */
+  /** This rate is the node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
   writesPerS: number;
   writeBurst: number;
-  /** Periods of what it carried that this node keeps in KV: all nodes' together stay a few megabytes. */
+  /** The node keeps this many traffic reports in KV, which limits the total of all nodes to a few megabytes. */
   usagePeriods: number;
-  /** Least time between two reads of the whole catalog. The local agent has a copy, of 12 MB with 5,000 nodes. */
+  /** Two reads of the whole catalog are at least this far apart, because it has 12 MB with 5,000 nodes. */
   catalogReadMs: number;
 }
 
 /**
- * `members`: of the gossip pool, each of which repeats an event to some others. Whoever has the gossip key can invent
- * them, so they lengthen the events' period alone, and by no more than their logarithm.
+ * Returns the cadence for a cluster with this many sidecars. `members` is the size of the gossip pool. Anyone with the
+ * gossip key can invent members, so their number affects only the event interval, and only logarithmically.
  */
 export function cadenceFor(
   sidecars: number,
@@ -54,7 +54,7 @@ export function cadenceFor(
   members = sidecars,
 ): Cadence {
   const n = Math.max(1, sidecars);
-  // Unchanged records take half of the limit, so that a node has saved up a write when a value changes.
+  // Unchanged records use only half of the write budget, so that a token is left when a value changes.
   const publishIntervalMs = Math.max(limits.publishIntervalMinMs, (n / CLUSTER_WRITES_PER_S) * 4_000);
   const eventMs = Math.max(
     limits.measureIntervalMs,
@@ -72,8 +72,8 @@ export function cadenceFor(
 }
 
 /**
- * User events a second that the whole cluster can gossip: memberlist sends 1400-byte packets every 200 ms to 3 nodes
- * and repeats each broadcast 4·ceil(log10(N+1)) times.
+ * Returns how many user events per second the whole cluster can gossip. Memberlist sends 1400-byte packets every 200 ms
+ * to 3 nodes, and repeats each broadcast 4·ceil(log10(N+1)) times.
  */
 function gossipCapacityPerS(members: number, sealedBytes: number): number {
   const eventsPerPacket = Math.max(1, Math.floor(1398 / (sealedBytes + EVENT_OVERHEAD_BYTES + 3)));

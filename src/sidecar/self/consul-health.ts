@@ -1,9 +1,8 @@
 /**
- * What this sidecar hears of its cluster from, and whether it still does: the Consul agent beside it, Consul's servers
- * behind that agent, and the catalog, which an ACL token may not be allowed to read. The listing, /readyz, the metrics
- * and the log all say what stands here, and nothing else asks whether Consul is there.
+ * Tracks the health of three dependencies: the local Consul agent, the Consul servers behind it, and the catalog, which
+ * the ACL token may not be allowed to read. Listings, /readyz, metrics and the log all take Consul's health from here.
  *
- * Each hangs on the one before it, so that one outage has one name and one log line.
+ * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
 import type { SilenceReason, DependencyOutage, SourceName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -13,27 +12,25 @@ import type { OwnProblems } from "./own-problems.js";
 import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
 
 /**
- * No service has this name. An answer about it is the smallest one in which a server says whether it knows a leader; it
- * is read as every other read is, so that a refused token shows too.
+ * No service has this name, so a query for it is the cheapest way to learn whether a server knows a leader. It is an
+ * ordinary read, so it also reveals a refused token.
  */
 const NO_SERVICE = "ibrl-is-there-a-leader";
-/**
- * Both questions are answered from memory. A busy machine may take seconds; an agent that stands still never answers.
- */
+/** Consul serves both health requests from memory, but a busy machine can still take seconds. */
 const ANSWER_MS = 4_000;
-/** A question that waits this long counts as unanswered for whoever asks meanwhile. */
+/** A request that is pending for this long is reported as an outage, even before it times out. */
 const OVERDUE_MS = 1_500;
-/** While something is silent, so that its return is seen at once. */
+/** During an outage Consul is polled at this interval, so that its recovery is noticed quickly. */
 const RETRY_MS = 1_000;
-/** A server that heard its leader longer ago has old news, even if it has not noticed yet. */
+/** A server whose last contact with the leader is older than this counts as having no leader. */
 const MAX_BEHIND_MS = 10_000;
 
-/** What the other loops read of Consul. `list`: nodes and their states, when somebody asks for them. */
+/** Other loops make these reads and report their results. `list` is the read of nodes and states for a listing. */
 export type WatchedRead = "catalog" | "pins" | "events" | "list";
 
 interface Source {
   health: HealthLog;
-  /** When it answered last, or when this process began. */
+  /** The dependency last responded at this time. The initial value is the start of this process. */
   heard: { monoMs: number; atMs: number };
   askedMs: number | undefined;
   error: unknown;
@@ -45,9 +42,9 @@ export interface ConsulHealthDeps {
   logger: HealthLogger;
   measureIntervalMs: number;
   problems?: Pick<OwnProblems, "list">;
-  /** After each look. `staleMs`: how old the newest word of Consul's servers is. */
+  /** This callback runs after each poll. `staleMs` is the age of the newest data from Consul's servers. */
   onLook: (consulAnswers: boolean, staleMs: number) => void;
-  /** Each failed request; undefined is a success. */
+  /** This callback gets the error of each failed request, and undefined for a successful read. */
   onError: (error: unknown) => void;
 }
 
@@ -59,7 +56,7 @@ export class ConsulHealth {
   #looking: Promise<void> | undefined;
   #lookedAtMs = Number.NEGATIVE_INFINITY;
   #behindMs = 0;
-  /** Its latest answer of any kind, a refusal too. */
+  /** The agent last sent any response, even an error, at this monotonic time. */
   #agentSpokeMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: ConsulHealthDeps) {
@@ -81,29 +78,31 @@ export class ConsulHealth {
     };
   }
 
-  /** The log of something else that is reached by way of Consul: it says nothing of what a silent source explains. */
+  /**
+   * Creates the health log of a dependency that is reached through Consul. It omits errors caused by a Consul outage.
+   */
   readonly health = (dependency: string): HealthLog => {
     const { logger, clock } = this.deps;
     return new HealthLog({ dependency, logger, clock, explained: (error) => this.#explains(error) });
   };
 
-  /** Whether the agent was asked and has answered, in whatever way. */
+  /** The agent counts as connected if it responds at all, even with an error. */
   get state(): "connecting" | "connected" | "unreachable" {
     if (this.#agent.health.state === "unknown") return "connecting";
     return this.#silence("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
   }
 
-  /** Of Consul's own DNS names. */
+  /** Returns the domain under which Consul serves DNS names. */
   get dnsDomain(): string {
     return this.#self?.dnsDomain ?? "consul";
   }
 
-  /** The agent is there, and the token may not ask it who it is. */
+  /** Returns true if the agent responds but does not let the token read /v1/agent/self. */
   get refused(): boolean {
     return this.#agent.health.state === "refused";
   }
 
-  /** What is silent at this moment, the cause first; empty while Consul can be believed, and others see this host. */
+  /** Returns this node's own problems and the current Consul outages, root cause first. It is empty if all is well. */
   silent(): DependencyOutage[] {
     return [...(this.deps.problems?.list() ?? []), ...this.#silentOfConsul()];
   }
@@ -111,7 +110,7 @@ export class ConsulHealth {
   #silentOfConsul(): DependencyOutage[] {
     const agent = this.#silence("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
-    // The agent last: of two refusals the one that takes knowledge away has to stay.
+    // Only the first outage of each reason is kept. The agent comes last, because a refused read matters more.
     const all = [
       this.#silence("consul-servers", this.#servers),
       this.#silence("consul-catalog", this.#reads.catalog),
@@ -123,10 +122,7 @@ export class ConsulHealth {
       .filter((one, i, rest) => rest.findIndex(({ reason }) => reason === one.reason) === i);
   }
 
-  /**
-   * Whether what the catalog says of nodes holds now. An agent that only refuses to say who it is changes nothing in
-   * it.
-   */
+  /** Returns true if the catalog's data on nodes is current. A refusal of /v1/agent/self alone does not affect it. */
   get knowsNodes(): boolean {
     return (
       this.state === "connected" &&
@@ -135,14 +131,13 @@ export class ConsulHealth {
     );
   }
 
-  /** Between two looks. */
   get pauseMs(): number {
     return Math.min(this.deps.measureIntervalMs, this.#silentOfConsul().length > 0 ? RETRY_MS : Infinity);
   }
 
   /**
-   * Who the agent says we are; undefined while it does not. While all is well, one look for all who ask within half a
-   * beat. Never rejects.
+   * Checks Consul's health and returns the agent's description of itself, or undefined if that request failed. While
+   * Consul is healthy, the result is cached for half a measure interval. Never rejects.
    */
   async look(signal: AbortSignal): Promise<AgentSelf | undefined> {
     const { clock, measureIntervalMs } = this.deps;
@@ -153,7 +148,7 @@ export class ConsulHealth {
     return this.#self;
   }
 
-  /** The outcome of a read that another loop made: undefined, or why it failed. */
+  /** Records the result of a read that another loop made. `error` is undefined if the read succeeded. */
   read(what: WatchedRead, error: unknown): void {
     this.deps.onError(error);
     const source = this.#reads[what];
@@ -161,7 +156,7 @@ export class ConsulHealth {
     else if (!this.#explains(error)) this.#failed(source, error);
   }
 
-  /** Whether a failed call to Consul has its cause in a source that is silent, and that has its line already. */
+  /** Returns true if the error is the result of an agent or server outage, which is logged separately. */
   #explains(error: unknown): boolean {
     if (!(error instanceof ConsulError)) return false;
     if (error.code === "unreachable" || error.code === "no-leader") return true;
@@ -169,9 +164,8 @@ export class ConsulHealth {
   }
 
   /**
-   * An agent without a leader may hold back the answer about itself for a minute and more (seen once on 1.16.1, on a
-   * busy machine; the cause was not found, consul #3700 and #6184 have the same). Any other answer shows that it is
-   * there.
+   * An agent without a leader can delay its response to /v1/agent/self for over a minute (seen on 1.16.1 under load;
+   * see consul #3700 and #6184). A response to the leader query therefore also counts as proof that the agent is up.
    */
   async #look(signal: AbortSignal): Promise<void> {
     const { consul, clock, onLook, onError } = this.deps;
@@ -257,7 +251,7 @@ function adviceOn(error: unknown): ConnectionAdvice | undefined {
   return error instanceof ConsulError ? connectionAdvice(error) : undefined;
 }
 
-/** Also an error may be an answer: that there is no leader, or no right to know. */
+/** Returns true if the error is a response from the agent, such as "no leader" or "permission denied". */
 function isAnswer(error: unknown): boolean {
   return error instanceof ConsulError && !["unreachable", "timeout", "aborted"].includes(error.code);
 }

@@ -1,5 +1,5 @@
 /**
- * Items that a loop skipped, so that it could continue with the others: an allocation, a job, a row of a report. Each is
+ * Tracks items that a loop skipped after an error, such as an allocation, a job or a row of a report. Each item is
  * logged once, counted once, and listed by /readyz.
  */
 import { excerpt } from "../../agents/json.js";
@@ -10,12 +10,12 @@ export interface LeftOutItem {
   part: LeftOutPart;
   item: string;
   reason: string;
-  /** Unix milliseconds of the first and of the latest failure. */
+  /** `sinceMs` and `lastMs` are the Unix times of the first and the latest failure. */
   sinceMs: number;
   lastMs: number;
 }
 
-/** An item that has not failed for this long is forgotten. The slowest loop, at its longest interval, takes 10 minutes. */
+/** An item expires if it has not failed for this long. The TTL exceeds the slowest loop's interval of 10 minutes. */
 const FORGET_MS = 900_000;
 /** Further items are neither logged nor counted, so that a flood of them cannot fill the memory or the log. */
 const MAX_ITEMS = 200;
@@ -29,7 +29,7 @@ export class LeftOut {
     private readonly count: (part: LeftOutPart) => void,
   ) {}
 
-  /** Call it at each failure. `isLogged`: the caller writes a log line of its own. */
+  /** Records a failure of the item. Set `isLogged` if the caller writes its own log line. */
   add(part: LeftOutPart, item: string, error: unknown, { isLogged = false } = {}): void {
     this.#expire();
     const key = keyOf(part, item);
@@ -45,12 +45,12 @@ export class LeftOut {
     if (!isLogged) this.logger.warn(facts, "an item is left out");
   }
 
-  /** The item works again. */
+  /** Removes an item that has succeeded again. */
   remove(part: LeftOutPart, item: string): void {
     if (this.#items.size > 0) this.#items.delete(keyOf(part, item));
   }
 
-  /** Oldest first. */
+  /** Returns the items, oldest first. */
   list(): LeftOutItem[] {
     this.#expire();
     return [...this.#items.values()].map(({ shown }) => shown);

@@ -1,6 +1,6 @@
 /**
- * Why this host is not in its cluster, or is not measured, each with what mends it. The log, /readyz and the first line
- * of the listings all say what is here.
+ * Tracks the problems that keep this node out of its cluster or stop it from working, each with its remedy. The log,
+ * /readyz and the status line of listings all show them.
  */
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
@@ -9,7 +9,7 @@ const OUT = "This host is not in the cluster:";
 const UNMEASURED = "This host is not measured:";
 const IDLE = "This host places no workloads until you correct its cluster policy and restart the sidecar:";
 
-/** By name, from what is known of the problem. Each text ends with what to do. */
+/** Each function builds the message for one problem. Every message ends with what the operator should do. */
 const PROBLEMS = {
   "other-process": () => `${OUT} another sidecar uses its key. Stop that one, then restart this one.`,
   "other-key": (howToAccept: string) =>
@@ -48,7 +48,10 @@ export class OwnProblems {
     private readonly clock: Pick<Clock, "nowMs" | "monoMs"> = systemClock,
   ) {}
 
-  /** `detail`: what the text needs; undefined: the problem is over. Each change is logged once, with `facts`. */
+  /**
+   * Raises a problem, or clears it if `detail` is undefined. `detail` is inserted into the message. Each change is
+   * logged once, with `facts` as log fields.
+   */
   set(name: ProblemName, detail: string | undefined, facts: object = {}): void {
     const known = this.#found.get(name);
     if (detail === undefined) {

@@ -1,4 +1,4 @@
-/** Who this node is now. The publisher keeps it up to date, and every other part reads it here. */
+/** Holds this node's identity, membership and newest records. The publisher updates them, and other parts read them. */
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import type { Rotation } from "../../beacon/records/rotation.js";
@@ -13,50 +13,49 @@ import { readOwnRotations } from "../disk/rotation-files.js";
 import { OwnProblems } from "./own-problems.js";
 import { type Cadence, cadenceFor, type CadenceLimits, TYPICAL_BEACON_BYTES } from "./cadence.js";
 
-/** A node's name in its cluster. */
+/** A NodeRef identifies a node by its Consul name and datacenter. */
 export interface NodeRef {
   node: string;
   datacenter: string;
 }
 
-/** What it takes to sign for the node. */
+/** A SigningContext has everything that is needed to sign a record as this node. */
 export interface SigningContext extends NodeRef {
   epoch: number;
   identity: Identity;
 }
 
-/** One measurement of this node, signed. */
+/** The beacon and the state are signed from the same measurement. */
 export interface SignedRecords {
   beacon: Verified<Beacon>;
   state: Verified<NodeState>;
 }
 
 export class Self {
-  /** As Consul lists it. While no agent answers, as the settings name it. Undefined before the first measurement. */
+  /** The node comes from the Consul agent, or from the settings until an agent responds. It starts as undefined. */
   node: CatalogNode | undefined;
-  /** Whether an agent named it: it is in a cluster then. */
+  /** The field is true once a Consul agent has told the sidecar its node name. */
   joined = false;
-  /** Its former key is probably on this machine, out of its sight: it publishes nothing with a new one. */
+  /** The field is true while the sidecar waits for `identity adopt` to hand over this host's former key. */
   awaitsKey = false;
-  /** The agent's address in its gossip pool. */
+  /** The local Consul agent has this address in the gossip pool. */
   memberAddress: string | undefined;
-  /** Its newest records; `records` has them if others may have them. */
+  /** These records were signed last. Use `records` for anything that leaves this process. */
   newest: SignedRecords | undefined;
-  /** The state that peers read in KV, as far as this process knows. */
+  /** This process last wrote this state to KV, so it is the one that peers read. */
   published: NodeState | undefined;
-  /** From the node's first key to its present one. */
+  /** This chain of rotations leads from the node's first key to its current one. */
   rotations: readonly Rotation[];
-  /** Raft writes that this node may make now. */
+  /** This token bucket limits the Raft writes that the node causes in Consul. */
   readonly writes: TokenBucket;
   #cadence: Cadence;
 
   constructor(
-    /** A key rotation replaces it between two records. */
+    /** A key rotation replaces the identity between two records. */
     public identity: Identity,
     readonly epoch: EpochCounter,
     rotations: readonly Rotation[],
     limits: CadenceLimits,
-    /** Why others do not see it, if so. */
     readonly problems = new OwnProblems(),
   ) {
     this.rotations = rotations;
@@ -64,7 +63,7 @@ export class Self {
     this.writes = new TokenBucket(this.#cadence.writesPerS, this.#cadence.writeBurst);
   }
 
-  /** How often it publishes and reads, by the size of its cluster. */
+  /** The cadence follows the size of the cluster. Setting it also changes the rate of the write budget. */
   get cadence(): Cadence {
     return this.#cadence;
   }
@@ -74,8 +73,8 @@ export class Self {
   }
 
   /**
-   * It signs and publishes nothing: while it awaits its key or its Consul agent is on another host, or until a restart
-   * if another process uses its key.
+   * Returns true if this process must not sign or publish. That holds while it awaits its key or its Consul agent is on
+   * another host, and until a restart if another process uses its key.
    */
   get steppedDown(): boolean {
     const { problems } = this;
@@ -85,42 +84,42 @@ export class Self {
     this.problems.set("other-process", isSo ? "" : undefined);
   }
 
-  /** The whole public key, in lower-case hex. */
+  /** Returns the public key in lower-case hex. */
   get key(): string {
     return Buffer.from(this.identity.publicKey).toString("hex");
   }
 
-  /** Whether a key is this node's, now or before it was rotated. */
+  /** Returns true for the node's current key and for any key that it has rotated away from. */
   isOwnKey(publicKeyHex: string): boolean {
     return publicKeyHex === this.key || this.rotations.some(({ oldKey }) => oldKey === publicKeyHex);
   }
 
-  /** ID of the Nomad client on this host, as it was measured last; undefined if none answered. */
+  /** Returns the ID of the local Nomad client, or undefined if none responded at the last measurement. */
   get nomadNode(): string | undefined {
     return this.newest?.state.record.nomadNodeId;
   }
 
-  /** Undefined before the node joined a cluster. */
+  /** Returns undefined until the node has joined a cluster. */
   get nodeRef(): NodeRef | undefined {
     return this.joined && this.node !== undefined
       ? { node: this.node.node, datacenter: this.node.datacenter }
       : undefined;
   }
 
-  /** Undefined while this process may not sign for the node: it is in no cluster, or another process uses its key. */
+  /** Returns undefined if this process must not sign, because it has not joined a cluster or has stepped down. */
   get signing(): SigningContext | undefined {
     return this.nodeRef === undefined || this.steppedDown
       ? undefined
       : { ...this.nodeRef, epoch: this.epoch.epoch, identity: this.identity };
   }
 
-  /** Its newest records, under the same condition. */
+  /** Returns the newest signed records, or undefined while this process must not sign. */
   get records(): SignedRecords | undefined {
     return this.signing === undefined ? undefined : this.newest;
   }
 }
 
-/** Reads the state folder, or makes it. Throws StateError. */
+/** Loads the key, epoch and rotations from the state directory, and creates what is missing. Throws StateError. */
 export function loadSelf(
   settings: Pick<CoreSettings, "stateDir"> & CadenceLimits,
   { logger }: Pick<Runtime, "logger">,

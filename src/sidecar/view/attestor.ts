@@ -13,17 +13,17 @@ import type { NodeState } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 
-/** Long enough to reach the caller. */
+/** An attestation only needs to stay valid until it reaches the caller. */
 const VALIDITY_MS = 60_000;
 
 export interface AttestationQuestion {
-  /** Consul node ID; empty: of this node, whatever its ID is. */
+  /** The caller expects this Consul node ID. An empty string accepts any. */
   nodeId: string;
   type: string;
   nonce: Uint8Array;
-  /** For a WORKLOAD: its allocation, or its job. */
+  /** This field names an allocation or a job if the type is WORKLOAD, and is empty otherwise. */
   workload: string;
-  /** SHA-256 of the caller's certificate, in lower-case hex. */
+  /** The audience is the SHA-256 hash of the caller's certificate, in lower-case hex. */
   audience?: string | undefined;
 }
 
@@ -46,7 +46,7 @@ export class Attestor {
     },
   ) {}
 
-  /** Throws AttestError. */
+  /** Signs an attestation with the caller's nonce. Throws AttestError. */
   attest(question: AttestationQuestion): { nodeId: string; type: AttestationType; sealed: Uint8Array } {
     const { self, clock, onSigned } = this.deps;
     const startedMs = clock.monoMs();
@@ -100,7 +100,7 @@ export class Attestor {
   }
 }
 
-/** The newest allocation of a job, a running one if there is one. */
+/** Finds a workload by allocation ID or job. Among a job's allocations, it prefers a running one, then the newest. */
 function workloadIn({ node, workloads = [] }: NodeState, asked: string): AttestedWorkload {
   const found = workloads
     .filter(({ id, job }) => id === asked || job === asked)

@@ -1,8 +1,9 @@
 /**
- * The cluster as this sidecar shows it. The first question makes the watcher read it (watch/audience.ts), and waits for
- * that. Beacons come from the registry, which the watcher fills. States come from their store, which is fed here: all at
- * first, then those of the nodes that wrote something. If Consul does not answer, the last answer is shown; without any,
- * this node and its peers are. `sources` names what does not answer.
+ * Builds the list of nodes that this sidecar serves. The first request starts the cluster watch
+ * (watch/on-demand-watch.ts) and waits for it. Beacons come from the registry. States are read here: all at first, and
+ * then only those of nodes that have published something.
+ *
+ * If Consul does not respond, the last snapshot is served, or else this node and its probe peers.
  */
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
@@ -27,17 +28,17 @@ import { FormerStates } from "./former-states.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
-  /** Those of `nodes` that Consul no longer lists. */
+  /** The map has those of `nodes` that have left Consul's catalog, each with the reason. */
   removed: ReadonlyMap<string, NodeFault>;
-  /** What was wrong with them then. */
+  /** The sidecars had these faults when the snapshot was taken. */
   sidecars: SidecarNodes;
   atMs: number;
 }
 
-/** How long a listing waits for Consul if there is an earlier answer, and if there is none. Clients wait 10 s. */
+/** A listing waits this long for Consul if it has a snapshot to fall back on. Clients time out after 10 s. */
 const WAIT_MS = 2_000;
 const FIRST_WAIT_MS = 8_000;
-/** A host that left can still be found by name. */
+/** A node that has left stays listed for this long, so that it can still be looked up by name. */
 const REMOVED_SHOWN_MS = 600_000;
 
 const NOTHING: Snapshot = {
@@ -46,13 +47,13 @@ const NOTHING: Snapshot = {
   sidecars: new Map(),
   atMs: Number.NEGATIVE_INFINITY,
 };
-/** If more of the nodes wrote something, all states are read at once. An eighth write between two states of a page. */
+/** If a larger share of the nodes has changed, one read of all states is cheaper than a read for each node. */
 const MANY = 1 / 3;
-/** They are also read again after this time, because anybody may have changed one in KV. */
+/** All states are also reread periodically, because a change made directly in KV does not show in the catalog. */
 const ALL_MIN_MS = 5_000;
 const ALL_PER_NODE_MS = 1_000;
 const READS_AT_ONCE = 8;
-/** For how long Consul alone is not believed that a sidecar is down. */
+/** For this long, the peers' probes can overrule Consul's report that a sidecar is down. */
 const BELIEVED_MS = 60_000;
 
 export class ClusterView {
@@ -61,7 +62,7 @@ export class ClusterView {
   #snapshot = NOTHING;
   readonly #former = new FormerStates();
   #reading: Promise<void> | undefined;
-  /** When all states were read last. */
+  /** All states were last read at this monotonic time. */
   #allReadMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -76,26 +77,26 @@ export class ClusterView {
       self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
       sources: Pick<ConsulHealth, "knowsNodes" | "look" | "silent">;
       reach: () => ReadonlyMap<string, PeerReach>;
-      /** Ends the reads that are under way. */
+      /** The signal aborts when the sidecar stops. */
       signal: AbortSignal;
-      /** Called after each read: undefined, or why it failed. */
+      /** This callback gets the error of each failed read, and undefined for each successful one. */
       onRead: (error: unknown) => void;
-      /** Nodes that Consul's catalog had at the read before. */
+      /** This callback gets the nodes that have left Consul's catalog since the previous read. */
       onRemoved: (nodes: readonly string[]) => void;
-      /** Nodes of other clusters, shown after the local ones. */
+      /** Returns the nodes of other clusters, which are listed after the local ones. */
       federated?: (local: readonly NodeView[]) => NodeView[];
-      /** The same views with the score of each node. */
+      /** Returns the views with each node's reputation added. */
       score: (views: NodeView[]) => NodeView[];
     },
   ) {}
 
-  /** Does not reject if Consul fails. */
+  /** Lists all nodes, and starts the cluster watch if it is not running. Does not reject if Consul fails. */
   list(): Promise<NodeView[]> {
     this.deps.audience.ask();
     return this.#list();
   }
 
-  /** The same, if the cluster is read already because others ask for it. */
+  /** Lists all nodes if the cluster watch is already running, without keeping it alive. Otherwise returns undefined. */
   async peek(): Promise<NodeView[] | undefined> {
     return this.#snapshot === NOTHING ? undefined : this.#list();
   }
@@ -128,7 +129,7 @@ export class ClusterView {
     return federated.length === 0 ? local : [...local, ...federated];
   }
 
-  /** Nobody asks any more. */
+  /** Drops the snapshot. Call it when the cluster watch stops. */
   forget(): void {
     this.#snapshot = NOTHING;
     this.#allReadMs = Number.NEGATIVE_INFINITY;
@@ -147,13 +148,13 @@ export class ClusterView {
     const over = new AbortController();
     const { sources, signal } = this.deps;
     const waitMs = this.#snapshot.atMs === Number.NEGATIVE_INFINITY ? FIRST_WAIT_MS : sources.knowsNodes ? WAIT_MS : 0;
-    // So that a listing without an answer can name what does not answer.
+    // The health check runs in parallel, so that a listing that times out can name the dependency that is down.
     void sources.look(signal);
     await Promise.race([this.#reading, clock.sleep(waitMs, over.signal)]);
     over.abort();
   }
 
-  /** This node's own is newer than the one in KV, and the only one without Consul. */
+  /** Returns a node's state. For this node it prefers the one in memory, which is newer and does not need Consul. */
   #stateOf(node: string): StateResult | undefined {
     const { states, self } = this.deps;
     const stored = states.get(node);
@@ -172,7 +173,7 @@ export class ClusterView {
     const justGone = gone.filter((server) => hasState(server) && !before.removed.has(server.node));
     const changed = new Set([...watcher.takeChanged(), ...justGone.map(({ node }) => node)]);
     const allReadMs = this.#allReadMs;
-    // If this read fails, the next one is of all.
+    // If this read fails, the next one reads all states.
     this.#allReadMs = Number.NEGATIVE_INFINITY;
     const options = { consistency: "stale" } as const;
     const isFresh =
@@ -180,7 +181,7 @@ export class ClusterView {
       changed.size <= Math.max(1, nodes.length * MANY);
     if (isFresh) await forEachOf(changed, READS_AT_ONCE, (node) => states.readNode(node, datacenter, options));
     else await states.read(datacenter, { ...options, only: new Set(nodes.map(({ node }) => node)) });
-    if (this.#snapshot !== before) return; // forgotten meanwhile
+    if (this.#snapshot !== before) return; // `forget` was called during the read.
     this.#allReadMs = isFresh ? allReadMs : clock.monoMs();
     this.#snapshot = {
       ...this.#withRemoved(listed, gone.filter(hasState)),
@@ -190,8 +191,8 @@ export class ClusterView {
   }
 
   /**
-   * Consul removes a dead server from its catalog after about 10 s, and one that leaves at once. Only the sidecar of one
-   * that leaves has deleted its record. A host that is back with another name has its node ID or address.
+   * Returns the Consul servers that are in the gossip pool but not in the catalog, which drops a dead server after
+   * about 10 s. A renamed server is recognized by its node ID or address.
    */
   #goneServers(listed: readonly CatalogNode[], datacenter: string): CatalogNode[] {
     const isListed = ({ node, nodeId, address }: CatalogNode): boolean =>
@@ -204,7 +205,10 @@ export class ClusterView {
       .filter((server) => !isListed(server));
   }
 
-  /** `dead`: those that Consul removed as dead. All others left. */
+  /**
+   * Adds the nodes that have left the catalog to those in it. `dead` are the failed servers; all others left on
+   * purpose.
+   */
   #withRemoved(listed: readonly CatalogNode[], dead: readonly CatalogNode[]): Pick<Snapshot, "nodes" | "removed"> {
     const { nodes, removed: before, sidecars } = this.#snapshot;
     const nowMs = this.deps.clock.nowMs();
@@ -228,16 +232,16 @@ export class ClusterView {
   }
 }
 
-/** What a reader shows of each node is made from these. */
+/** `viewsOf` builds the views of the nodes from these inputs. Both the sidecar and the CLI supply them. */
 export interface ViewSources {
-  /** The reader's node, if it has one. */
+  /** This is the name of the local node. It is absent in the CLI. */
   own?: string;
   nodes: readonly CatalogNode[];
-  /** Those of `nodes` that Consul's catalog no longer has. */
+  /** The map has those of `nodes` that have left Consul's catalog, each with the reason. */
   removed?: ReadonlyMap<string, NodeFault>;
-  /** Whether Consul's health of the nodes is current. */
+  /** The field is true if Consul's health data on the nodes is current. */
   knowsNodes: boolean;
-  /** From the reader's own probes, by the node's key. */
+  /** The map has the results of the local node's probes, keyed by the peer's public key. */
   reach?: ReadonlyMap<string, PeerReach>;
   registry: Registry;
   pins: Pick<PinStore, "rotationsOf">;
@@ -245,7 +249,7 @@ export interface ViewSources {
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
-/** One view for each Consul node, in the order of their names. */
+/** Returns one view for each Consul node, sorted by name. */
 export function viewsOf(sources: ViewSources): NodeView[] {
   const views = [...sources.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => viewOfNode(node, sources));
   believeAnswers(views, sources.clock.nowMs());
@@ -273,7 +277,7 @@ function viewOfNode(node: CatalogNode, sources: ViewSources): NodeView {
   return view;
 }
 
-/** Consul's health counts while it is current, the reader's own probes always. */
+/** Decides whether a node is alive, from the local probes and from Consul's health data if that is current. */
 function presenceOf(
   node: string,
   key: string | undefined,
@@ -281,7 +285,7 @@ function presenceOf(
 ): Pick<NodeView, "alive" | "fault"> {
   const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
   const found = sidecars?.get(node);
-  // The reader's own sidecar is up, whatever Consul says.
+  // The local sidecar is evidently running, whatever Consul reports.
   const fault = node === own && found?.what !== "unhealthy" ? undefined : found;
   const gone = removed?.get(node);
   const now = gone ?? (knowsNodes ? fault : undefined);
@@ -293,14 +297,14 @@ function presenceOf(
   if (knowsNodes && node !== own && sidecars?.has(node) !== true) return {};
   if (silentSinceMs !== undefined)
     return { ...(knowsNodes && { alive: true }), fault: { what: "no-answer", sinceMs: silentSinceMs } };
-  // If nobody asked before Consul fell silent, the probes alone know anything.
+  // A reply to a probe shows that the node is alive even while Consul is down.
   if (knowsNodes || answeredAtMs !== undefined) return { alive: true, ...(fault?.what === "unhealthy" && { fault }) };
   return fault === undefined ? {} : { fault };
 }
 
 /**
- * An agent that stood still takes a moment to hear of its sidecar again. In the first minute, the sidecar's answers to
- * the probes of all others count more.
+ * Downgrades "sidecar-down" to "unhealthy" in its first minute if the sidecar still replies to all peers' probes. A
+ * Consul agent that has stalled needs a moment to see its sidecar's TTL pass again.
  */
 export function believeAnswers(views: readonly NodeView[], nowMs: number): void {
   let links: readonly LinkView[] | undefined;

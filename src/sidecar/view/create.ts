@@ -1,4 +1,4 @@
-/** The cluster as this sidecar answers it, and what this node signs on request. */
+/** Builds the parts that show the cluster: the list of nodes, the web page's state, and this node's diagnosis. */
 import { judged } from "../../beacon/quality/judged.js";
 import { type Verdict, verdictOf } from "../../beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
@@ -12,23 +12,23 @@ import { type HistoryKeeperDeps, keepHistory } from "../probe/links/link-history
 import { LiveView } from "./live-state.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 
-/** How long the metrics keep their counts. A scrape each 15 s would be too much for a large cluster. */
+/** The metrics cache the cluster's health for this long per node, because computing it is costly in a large cluster. */
 const COUNTED_PER_NODE_MS = 30;
 
 export interface ViewDeps {
   watch: Watch;
   probe: Probe;
-  /** Nodes of other clusters, without those whose names are in `local`. */
+  /** Returns the nodes of other clusters, except those whose names are in `local`. */
   remoteNodes: (local: readonly NodeView[]) => NodeView[];
-  /** Tells whether the history has all links of the cluster, and not only those of this node. */
+  /** Returns true if the history must cover all links of the cluster, and not only those of this node. */
   keepsAllLinks: () => boolean;
-  /** Ends what is under way. */
+  /** The signal aborts when the sidecar stops. */
   signal: AbortSignal;
 }
 
 export interface View {
   view: ClusterView;
-  /** For the page. */
+  /** The web page reads its state from here. */
   live: LiveView;
   diagnosis: OwnDiagnosis;
   loops: Loops;
@@ -85,7 +85,7 @@ export function createView(
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords });
   const ownFindings = () => (diagnosis.current?.isKnown === false ? diagnosis.current.findings : []);
   let scraped: { untilMs: number; verdict: Verdict } | undefined;
-  /** Undefined while this sidecar does not read the whole cluster. */
+  /** Returns undefined while the cluster watch is not running. */
   const verdictForMetrics = async (): Promise<Verdict | undefined> => {
     if (scraped !== undefined && clock.monoMs() < scraped.untilMs) return scraped.verdict;
     const nodes = await view.peek();

@@ -1,6 +1,6 @@
 /**
- * Keeps the faults that a host signed after its state has expired or was deleted. Past faults get their place, times and
- * figures from all witnesses, so without these a fault that was shown would change when one of them dies.
+ * Remembers the faults that a node reported, after its state has expired or was deleted. A past fault is diagnosed from
+ * the reports of all nodes, so its diagnosis would otherwise change when one of them dies.
  */
 import { faultsByPeer } from "../../beacon/diagnosis/signed-faults.js";
 import type { NodeState, SignedLinkHalf } from "../../beacon/records/record.js";
@@ -8,14 +8,14 @@ import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-vi
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 
 const DAY_MS = 86_400_000;
-/** The states of at most so many hosts are passed on, the newest ones. Each has a few kB. */
+/** Only the newest states are kept, because each adds a few kB to a listing. */
 const MAX_FORMER_STATES = 32;
 
 export class FormerStates {
-  /** By node name. Only hosts that sign a fault are here. */
+  /** The map is keyed by node name, and has only nodes that report a fault. */
   readonly #last = new Map<string, NodeState>();
 
-  /** Notes the states of these views. Returns the last ones of the hosts that have none now. */
+  /** Remembers the current states, and returns the last remembered state of each node that has none any more. */
   update(views: readonly NodeView[], nowMs: number): NodeState[] {
     const current = new Set<string>();
     for (const { name, trust, state } of views) {

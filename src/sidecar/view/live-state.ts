@@ -1,6 +1,6 @@
 /**
- * The cluster for the page: the verdict, every node and every measured link. It is made when a page asks, and shared by
- * all that are open.
+ * Builds the state that the web page shows: the cluster's health, every node and every measured link. It is built on
+ * request, and cached for all open pages.
  */
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, plainState } from "../../beacon/quality/links.js";
@@ -25,7 +25,9 @@ import type { Clock } from "../../runtime/clock.js";
 import type { LinkHistory } from "../probe/links/link-history.js";
 import { momentOf } from "../probe/links/link-history.js";
 
-/** Unknown is absent. Units as in the signed records. */
+/**
+ * The web page gets these values for one node. Unknown values are absent, and units are those of the signed records.
+ */
 export interface LiveNode {
   name: string;
   datacenter: string;
@@ -35,9 +37,9 @@ export interface LiveNode {
   detail?: string;
   alive?: boolean;
   fault?: NodeFault;
-  /** The value of its `known` key is not a date. */
+  /** The field is set if the KV key that marks the node's fault as known does not hold a date. */
   hasUndatedKey?: true;
-  /** Otherwise its values are its last. */
+  /** If this is false, the other fields hold the node's last known values. */
   isCurrent: boolean;
   publicKey?: string;
   ageMs?: number;
@@ -50,24 +52,24 @@ export interface LiveNode {
   reputation?: { score: number; observers: number };
   bandwidth: { limitKbit?: number; freeKbit?: number; usedKbit?: number; isMeasured: boolean; isAtLeast: boolean };
   capabilities?: readonly string[];
-  /** `name`: what lists call it. */
+  /** `name` is the workload's display name. */
   workloads?: readonly { id: string; job: string; name: string; status: string; decisionId?: string }[];
   coordinate?: Coordinate;
-  /** Records of it that contradict each other. */
+  /** Each entry is one case of the node's signed records contradicting each other. */
   evidence?: { kind: ContradictionKind; seenAtMs: number }[];
 }
 
-/** `a` and `b` are places in the list of nodes. */
+/** `a` and `b` are the indexes of the link's two ends in `LiveState.nodes`. */
 export interface LiveLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" | "estimateUs" | "fiveMinutes"> {
   a: number;
   b: number;
-  /** What each end counted in five minutes. */
+  /** Each end of the link reported these figures for the last five minutes. */
   ends: { sent: number; received: number; p50Us?: number; ageMs?: number }[];
 }
 
 export interface LiveState {
   atMs: number;
-  /** The node of this sidecar. */
+  /** This is the name of the node that serves the page. */
   self: string;
   verdict: Verdict;
   silent: DependencyOutage[];
@@ -83,7 +85,7 @@ export interface LiveViewDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
   evidence: () => readonly Evidence[];
-  /** Then the last state stays: what the others would be made of is closed. */
+  /** After this signal aborts, the cached state is served, because its sources are closed. */
   signal?: AbortSignal;
 }
 
@@ -96,7 +98,7 @@ export class LiveView {
 
   constructor(private readonly deps: LiveViewDeps) {}
 
-  /** How long a state is good for: large clusters cost more. */
+  /** Returns how long a state is cached. The time grows with the cluster, as does the cost of building one. */
   get everyMs(): number {
     return Math.max(LEAST_MS, this.#size * PER_NODE_MS);
   }
@@ -118,7 +120,8 @@ export class LiveView {
     const nowMs = clock.nowMs();
     const places = new Map(views.map(({ name }, place) => [name, place]));
     const [silent, contradictions, measured] = [this.deps.silent(), evidence(), cache.links(views, nowMs)];
-    // On a sidecar that places no work, the history of others' links begins here.
+    // Unless a feature reads the whole cluster, the history of other nodes' links is recorded only while a page is
+    // open.
     history.add(
       nowMs,
       measured.map((link) => [link.a.name, link.b.name, momentOf(link)]),

@@ -1,8 +1,6 @@
 /**
- * Keeps the diagnosis of this host up to date (beacon/diagnosis/own-host.ts). At rest it uses the host's own record and
- * reads nothing. While one of the host's links has a fault, it reads the records of the hosts at their other ends.
- *
- *   at rest ──this host signs a fault, or a peer's digest names this host──▶ reading ──no link has a fault──▶ at rest
+ * Keeps the diagnosis of this node's network up to date (beacon/diagnosis/own-host.ts). It normally needs only the
+ * node's own state. While this node or a peer reports a fault on a link between them, it also reads the peers' states.
  */
 import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { diagnoseHost, type HostDiagnosis, isWide } from "../../beacon/diagnosis/own-host.js";
@@ -17,9 +15,9 @@ import type { PeerRecords } from "../watch/peer-records.js";
 
 export interface OwnNetwork extends HostDiagnosis {
   node: string;
-  /** Unix milliseconds of the diagnosis. */
+  /** The diagnosis was made at this Unix time. */
   atMs: number;
-  /** An operator has marked the host's trouble as known. */
+  /** The field is true if an operator has marked the node's fault as known. */
   isKnown: boolean;
 }
 
@@ -29,28 +27,28 @@ export interface OwnDiagnosisDeps {
   peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "accusers" | "readAgain">;
 }
 
-/** Between two reads while a finding could name this host. It is a little less than a beat of 5 s. */
+/** Peers are read on every tick of 5 s while this node may be the cause of a fault. */
 const SUSPECT_READ_MS = 4_500;
-/** Otherwise the pause grows with the cluster, because a fault of the whole network makes all hosts read. */
+/** Otherwise the read interval grows with the cluster, because a network-wide fault makes all nodes read. */
 const READ_MIN_MS = 9_500;
 const READ_PER_NODE_MS = 250;
-/** For so long after a restart or a stall, the peers' records can still say that this host does not answer. */
+/** For this long after a restart or a stall, peers may still report this node as unresponsive. */
 const RETURN_MS = 30_000;
-/** After a fault of many hosts, the links recover one by one. The last ones can have one host in common by chance. */
+/** For this long after a widespread fault, no single node is blamed: the last bad links can share one by chance. */
 const RECOVERY_MS = 60_000;
 
 export class OwnDiagnosis {
-  /** Undefined while this sidecar publishes nothing. */
+  /** The diagnosis is undefined while this sidecar publishes nothing. */
   current: OwnNetwork | undefined;
   #read: Awaited<ReturnType<PeerRecords["readAgain"]>> | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
   #startedMs: number | undefined;
-  /** When a finding about many hosts last had each kind, on the monotonic clock. */
+  /** The map has the monotonic time at which each kind of finding last affected many nodes. */
   readonly #wideAtMs = new Map<FindingKind, number>();
 
   constructor(private readonly deps: OwnDiagnosisDeps) {}
 
-  /** Rejects with ConsulError, after a diagnosis by the records that were read before. */
+  /** Updates `current`. If Consul fails, it uses the records that it has, and then rejects with ConsulError. */
   async update(signal: AbortSignal): Promise<void> {
     const own = this.deps.self.records?.state.record;
     try {
@@ -102,7 +100,7 @@ export class OwnDiagnosis {
   }
 }
 
-/** The record is this host's own, or one that peer-records.ts trusts. */
+/** Wraps a state as a trusted view. The state must be this node's own, or one that PeerRecords trusts. */
 function viewOf(state: Verified<NodeState>): NodeView {
   const { node: name, nodeId: id, address, datacenter } = state.record;
   return { name, id, address, datacenter, trust: "pinned", alive: true, state };

@@ -1,6 +1,6 @@
 /**
- * Reads the allow-list from this sidecar's disk, from the file of --allow-list, and from KV with a blocking query.
- * beacon/trust/allow-list.ts decides which one counts.
+ * Reads the allow-list from the state directory, from the file of --allow-list, and from KV with a blocking query.
+ * AllowListStore (beacon/trust/allow-list.ts) decides which list applies.
  */
 import { allowListDocument, type AllowListStore } from "../../beacon/trust/allow-list.js";
 import { allowListKey } from "../../beacon/records/consul-documents.js";
@@ -13,13 +13,13 @@ import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 
-/** The newest list that this sidecar has seen. An older one in KV is rejected. */
+/** This file in the state directory holds the newest allow-list that the sidecar has accepted. */
 export const ALLOW_LIST_FILE = "allow-list.json";
 
 type ListSource = "disk" | "file" | "kv";
 
 export class AllowListWatch {
-  /** The rejection that was logged last for each source. */
+  /** The map holds the last logged rejection of each source, so that it is not logged again. */
   readonly #refused = new Map<ListSource, string>();
 
   constructor(
@@ -28,19 +28,19 @@ export class AllowListWatch {
       clock: Clock;
       backoff: Backoff;
       lists: AllowListStore;
-      /** Keeps the newest list, so that after a restart an older one is still refused. */
+      /** The newest list is saved here, so that an older one is still rejected after a restart. */
       disk: { read(): string | null; write(document: string): void };
-      /** Null if there is none. */
+      /** Reads the file of --allow-list. Returns null if the flag is not set. */
       file: () => Uint8Array | null;
       metrics: Pick<Metrics, "allowListSerial" | "allowListExpiry">;
       logger: HealthLogger;
-      /** Of reading KV. */
+      /** This log gets the result of each KV read. */
       health: Pick<HealthLog, "onResult">;
       self: { nodeRef: Self["nodeRef"]; cadence: Pick<Cadence, "catalogReadMs"> };
     },
   ) {}
 
-  /** Reads until the signal aborts. Never rejects. The file is read as often as KV. */
+  /** Watches KV until the signal aborts, and rereads the file before each query. Never rejects. */
   run(signal: AbortSignal): Promise<void> {
     const { consul, clock, backoff, disk, file, health, self } = this.deps;
     let datacenter = "";

@@ -1,6 +1,5 @@
 /**
- * Reads the sidecars in Consul's catalog and the pins in KV, for the sidecar's watch loop and for commands that read
- * Consul themselves.
+ * Reads the sidecars from Consul's catalog and their pins from KV. Both the sidecar and the CLI use these functions.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { CHECK_ID, META_SEALED, pinKey, pinsPrefix, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
@@ -25,8 +24,8 @@ import type { RotationReader } from "./rotation-reader.js";
 const MAX_PIN_BYTES = 4_096;
 
 /**
- * One instance for each node, by the ID that sidecars register: a writer of the service can add any number of others.
- * Rejects with ConsulError.
+ * Reads the sidecars' service instances. It filters by service ID, because anyone who may write the service can
+ * register any number of other instances. Rejects with ConsulError.
  */
 export function readInstances(
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
@@ -38,7 +37,9 @@ export function readInstances(
   });
 }
 
-/** `before` is the result of the last read, which shows since when a fault is there. `nowMs` is Unix time. */
+/**
+ * Maps each node to its health fault. `before` is the previous result, which dates the faults. `nowMs` is Unix time.
+ */
 export function sidecarNodes(
   instances: readonly ServiceInstance[],
   before: SidecarNodes = new Map(),
@@ -46,7 +47,7 @@ export function sidecarNodes(
 ): SidecarNodes {
   const nodes = new Map<string, NodeFault | undefined>();
   for (const { node, checks } of instances) {
-    if (nodes.has(node) && nodes.get(node) === undefined) continue; // one healthy instance is enough
+    if (nodes.has(node) && nodes.get(node) === undefined) continue; // One healthy instance is enough.
     const what = faultIn(checks);
     const known = before.get(node);
     const sinceMs = known?.what === what ? known?.sinceMs : before.has(node) ? nowMs : undefined;
@@ -66,17 +67,17 @@ function faultIn(checks: ServiceInstance["checks"]): NodeFault["what"] | undefin
 
 const MAINTENANCE = { isMaintenance: true } as const;
 
-/** `consul maint -enable`, of the whole node or of the sidecar's service. */
+/** Returns true for the check that `consul maint -enable` adds to the node or to the sidecar's service. */
 function isMaintenance({ id }: ServiceInstance["checks"][number]): boolean {
   return id === "_node_maintenance" || id === `_service_maintenance:${SERVICE_NAME}`;
 }
 
-/** Verified between two turns of the event loop. */
+/** The event loop gets a turn after this many signature checks. */
 const BATCH = 32;
 
 /**
- * Gives Consul's health to the registry and the records to the intake. Wrong metadata affects its own node only.
- * `nowMs` is Unix time.
+ * Passes the instances' health to the registry and their beacons to the intake. Invalid metadata affects only its own
+ * node. `nowMs` is Unix time.
  */
 export async function takeIn(
   instances: readonly ServiceInstance[],
@@ -97,8 +98,8 @@ export async function takeIn(
 }
 
 /**
- * Compares this reader's pins with those in KV, and moves them along the key rotations. `lacks` names the right that
- * the token lacks to read all pins. Only without that right is a node's first key trusted. Rejects with ConsulError.
+ * Updates the local pins from KV and applies key rotations. `lacks` is set if the token may not read all pins, which is
+ * the only case in which a node's key is trusted on first use. Rejects with ConsulError.
  */
 export async function learnPins(
   consul: Pick<ConsulApi, "kvList" | "kvKeys">,
@@ -108,19 +109,19 @@ export async function learnPins(
 ): Promise<{ followed: Followed; lacks?: ConsulError }> {
   let read = await unlessForbidden(readPins(consul, datacenter, options), (lacks) => ({ pins: [], lacks }));
   if (read.lacks === undefined && pins.gone(datacenter, read.pins).length > 0) {
-    // A server that is behind may lack a new pin. The leader has all.
+    // A stale server may lack a new pin, so only the leader can confirm that a pin is gone.
     read = await readPins(consul, datacenter, { ...options, consistency: "consistent" });
   }
-  // After the pins: a node writes its rotation before its new pin.
+  // Rotations are read after the pins, because a node writes its rotation before its new pin.
   const steps = await unlessForbidden(rotations.read(consul, datacenter, options), () => []);
-  // A pin that the token may not read is not gone.
+  // A pin that the token may not read must not count as deleted.
   if (read.lacks === undefined) pins.compare(datacenter, read.pins);
   else pins.compareVisible(datacenter, read.pins);
   return { followed: pins.follow(steps), ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
 }
 
 /**
- * The same for one node. Its rotations are read only if its pin is not the one that this reader holds. Rejects with
+ * Updates the local pin of one node from KV. It reads the node's rotations only if the two pins differ. Rejects with
  * ConsulError.
  */
 export async function learnPinOf(
@@ -135,7 +136,7 @@ export async function learnPinOf(
     return pin === null ? null : { origin: "cluster", ...pin };
   };
   try {
-    // A server that is behind may lack a new pin. The leader has all.
+    // A stale server may lack a new pin, so only the leader can confirm that there is none.
     pins.compareOne(node, datacenter, (await read("stale")) ?? (await read("consistent")));
   } catch (error) {
     if (!(error instanceof ConsulError) || error.fields.permission === undefined) throw error;
@@ -145,7 +146,7 @@ export async function learnPinOf(
   return pins.follow(await unlessForbidden(rotations.read(consul, datacenter, options, node), () => []));
 }
 
-/** `otherwise`, if Consul names a right that the token lacks. A token that Consul does not know is a failure. */
+/** Returns the result of `otherwise` if the token lacks a permission. It still rejects if the token is unknown. */
 async function unlessForbidden<T>(reading: Promise<T>, otherwise: (lacks: ConsulError) => T): Promise<T> {
   try {
     return await reading;
@@ -156,7 +157,7 @@ async function unlessForbidden<T>(reading: Promise<T>, otherwise: (lacks: Consul
   }
 }
 
-/** `lacks`: the right that the token would need to read all of them. Rejects with ConsulError. */
+/** Reads the pins of a datacenter. `lacks` is set if ACLs hid some of them. Rejects with ConsulError. */
 export async function readPins(
   consul: Pick<ConsulApi, "kvList">,
   datacenter: string,

@@ -1,11 +1,11 @@
-/** Metrics about the clocks of the cluster, and one log line for each change. */
+/** Reports wrong clocks in the cluster as metrics, and logs each change. */
 import type { Logger } from "pino";
 import type { OwnProblems } from "../self/own-problems.js";
 import type { ClockFaults, ClockWatch } from "./clock-watch.js";
 import type { Metrics } from "../../runtime/metrics.js";
 
 export class ClockTelemetry {
-  /** Two results must agree, because the first one after a pause of this process can be wrong. */
+  /** A result is reported only if it repeats, because the first one after a stall of this process can be wrong. */
   #before = "";
   #told = "";
 

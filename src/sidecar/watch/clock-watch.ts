@@ -1,28 +1,27 @@
 /**
- * Finds wrong clocks: how far each peer's clock is from this node's, from the time in the records that it signs, also
- * in those that are rejected for their time alone. A record is signed before it arrives, so a peer's freshest record
- * tells most. Records that arrive together after a pause (the ring of events at the start, a stall) are old and are not
- * used.
+ * Detects wrong clocks. It estimates each peer's clock offset from the issue times of its beacons, including those that
+ * were rejected only for their time. Beacons that arrive in a burst, such as at startup or after a stall, are old and
+ * are ignored.
  */
 import type { Signed } from "../../beacon/records/envelope.js";
 import { type Beacon, compareOrder, type RecordHeader } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 
-/** If two records of a peer are this far apart, they did not arrive together. */
+/** A beacon that arrives sooner than this after the peer's previous one is part of a burst. */
 const APART_MS = 150;
-/** A peer's offset is the highest of this many records. */
+/** A peer's offset is the maximum of this many samples, because a delay in transit can only lower a sample. */
 const KEPT = 3;
-/** A peer without a record for this long is not counted. */
+/** A peer is dropped if no beacon has arrived from it for this long. */
 const SILENT_MS = 600_000;
-/** Limits the memory that a flood of names can take. */
+/** This limit bounds the memory that a flood of node names can take. */
 const MAX_PEERS = 20_000;
 
-/** Readers refuse a record that is this far in the future. */
+/** A clock that is further ahead is wrong, because peers reject its records. */
 const AHEAD_MS = 10_000;
-/** A record from the past may have been delayed. */
+/** The limit for a slow clock is wider, because a record that seems old may only have been delayed. */
 const BEHIND_MS = 60_000;
-/** Between two comparisons that agree, a clock that is only adjusted moves less than this against the monotonic one. */
+/** This node's wall clock has stepped if it moved by more than this against the monotonic clock. */
 const STEP_MS = 5_000;
 /** With a single peer, nobody can tell which of the two clocks is wrong. */
 const MIN_PEERS = 2;
@@ -31,31 +30,26 @@ interface Peer {
   key: string;
   last: RecordHeader;
   atMs: number;
-  /**
-   * Time of issue by the peer's clock less time of receipt by this node's monotonic one, which never steps; the newest
-   * last.
-   */
+  /** Each sample is a beacon's issue time minus its arrival time on the local monotonic clock. The newest is last. */
   aheadMs: readonly number[];
 }
 
-/** Milliseconds, positive if a clock is ahead. */
+/** All offsets are in milliseconds, and are positive if the other clock is ahead. */
 export interface ClockFaults {
   /**
    * How far the median of all clocks, this node's included, is ahead of this node's; undefined with fewer than two
    * peers.
    */
   medianMs?: number;
-  /**
-   * Whose clock is wrong if most peers differ from this node: its own or, if it did not move and they did, the fleet's.
-   */
+  /** This is the median offset of all clocks, including this node's. It is absent with fewer than two peers. */
   whose?: "own" | "fleet";
-  /** Peers whose clocks differ from the median, and by how much. */
+  /** The map has the offset from the median of each peer whose clock is wrong, by node name. */
   peers: ReadonlyMap<string, number>;
 }
 
 export class ClockWatch {
   readonly #peers = new Map<string, Peer>();
-  /** Wall clock less monotonic clock when most peers agreed with this node. */
+  /** The wall clock minus the monotonic clock had this value when most peers last agreed with this node. */
   #agreedMs: number | undefined;
 
   constructor(
@@ -63,7 +57,7 @@ export class ClockWatch {
     private readonly self: Pick<Self, "key">,
   ) {}
 
-  /** Takes a well signed record, whatever its time. `isTrusted` says whether its key is the node's. */
+  /** Takes a sample from a beacon with a valid signature. It is ignored unless its key is trusted for its node. */
   observe({ record, key }: Signed<Beacon>, isTrusted: boolean): void {
     if (!isTrusted || key.hex === this.self.key) return;
     const atMs = this.clock.monoMs();
@@ -91,9 +85,9 @@ export class ClockWatch {
 }
 
 /**
- * Nobody knows the true time. These can be told apart: one peer that differs from the others, this node that differs
- * from most of them, and most of them that moved together while this node's clock did not. `movedMs` is how far this
- * node's wall clock has moved against its monotonic one since it last agreed with its peers; undefined if it never did.
+ * Decides by majority which clocks are wrong: those of single peers, this node's own, or those of most peers, if they
+ * moved together while this node's did not. `movedMs` is how far the local wall clock has moved against the monotonic
+ * clock since it last agreed with the peers, or undefined if it never agreed.
  */
 export function clockFaults(offsets: ReadonlyMap<string, number>, movedMs: number | undefined): ClockFaults {
   if (offsets.size < MIN_PEERS) return { peers: new Map() };
@@ -104,7 +98,7 @@ export function clockFaults(offsets: ReadonlyMap<string, number>, movedMs: numbe
       .filter(([, fromMedianMs]) => isOff(fromMedianMs)),
   );
   if (!isOff(medianMs)) return { medianMs, peers };
-  // If most peers do not agree on the median, it says nothing.
+  // The median means nothing unless most peers are close to it.
   if (peers.size * 2 >= offsets.size) return { medianMs, peers };
   return { medianMs, whose: movedMs === undefined || Math.abs(movedMs) > STEP_MS ? "own" : "fleet", peers };
 }
@@ -113,7 +107,7 @@ function isOff(offsetMs: number): boolean {
   return offsetMs > AHEAD_MS || offsetMs < -BEHIND_MS;
 }
 
-/** With an even number of clocks, the one of the middle two that is nearer to this node's. */
+/** Returns the median. With an even count, it returns the middle value that is closer to zero, this node's clock. */
 function median(clocks: readonly number[]): number {
   const sorted = [...clocks].sort((a, b) => a - b);
   const [low, high] = [sorted[Math.floor((sorted.length - 1) / 2)] ?? 0, sorted[Math.floor(sorted.length / 2)] ?? 0];

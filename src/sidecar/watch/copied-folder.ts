@@ -1,6 +1,6 @@
 /**
- * Finds out if this state folder is a copy of one that another host uses, as in a machine image. The copy must publish
- * nothing: readers drop the links of a key that signs for two nodes, also those of the host whose key it is.
+ * Detects a state directory that was copied from another running node, such as through a machine image. The copy must
+ * publish nothing, because peers drop all links of a key that signs for two nodes, including the original's.
  */
 import { type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import { pinKey, stateKey } from "../../beacon/records/consul-documents.js";
@@ -13,7 +13,7 @@ import { readStored } from "./received-records.js";
 import { RotationReader } from "./rotation-reader.js";
 
 export class CopiedFolder {
-  /** The node as which this host was found to be the only one with its key. */
+  /** The check has passed under this node name, and is repeated only if the name changes. */
   #clearedAs: string | undefined;
 
   constructor(
@@ -26,8 +26,8 @@ export class CopiedFolder {
   ) {}
 
   /**
-   * The record of another host that is alive and has this key, or had it. Then this process has stepped down. Looks
-   * once for each name that this node has. Never rejects.
+   * Returns the state of another live node that has or had this key, and makes this process step down. Returns
+   * undefined if there is none. Never rejects.
    */
   async original(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { self, peerRecords } = this.deps;
@@ -47,15 +47,15 @@ export class CopiedFolder {
       }
       this.#clearedAs = place.node;
     } catch (error) {
-      // With a token that may not read this, the two processes find each other by what they publish.
+      // If the token may not read these keys, DuplicateKeyGuard still detects the copy once both publish.
       if (error instanceof ConsulError && !error.transient) this.#clearedAs = place.node;
     }
     return undefined;
   }
 
   /**
-   * Nodes that rotated this key away, such as after the image was made: readers still take it for theirs. Only a node
-   * without a pin asks.
+   * Returns the nodes that have rotated away from this key, which peers still attribute to them. Returns none if this
+   * node has a pin.
    */
   async #rotatedBy({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
     const { consul, self } = this.deps;
@@ -65,7 +65,10 @@ export class CopiedFolder {
     return rotations.flatMap((rotation) => (rotation.oldKey === key ? rotation.node : []));
   }
 
-  /** The node's record, if it has not expired, and is by this key or may be by any. */
+  /**
+   * Returns the node's state if it has not expired and is signed with this sidecar's key, or with any if `byAny` is
+   * set.
+   */
   async #current(place: NodeRef, byAny: boolean, signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { consul, clock, self } = this.deps;
     const { value } = await consul.kvGet(stateKey(place.node), { signal });

@@ -1,7 +1,6 @@
 /**
- * What this sidecar knows of the other nodes: whom it trusts, their verified records, and the loops that read them. It
- * always has the records of its peers (peer-records.ts), and those of the whole cluster while somebody asks for them
- * (audience.ts).
+ * Builds the parts that read and verify the records of other nodes. The sidecar always reads the records of its probe
+ * peers (peer-records.ts). It reads the whole cluster only on demand (on-demand-watch.ts).
  */
 import { join } from "node:path";
 import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
@@ -53,7 +52,7 @@ export interface Watch {
 
 export interface WatchDeps {
   onDuplicateKey: DuplicateKeyListener;
-  /** Ends what is under way. */
+  /** The signal aborts when the sidecar stops, and cancels reads that run outside the loops. */
   signal: AbortSignal;
 }
 
@@ -157,7 +156,7 @@ export function createWatch(
       },
       onEvent: ({ payload }) => {
         sources.read("events", undefined);
-        // Anybody in the gossip pool can send events, and they belong to no node.
+        // An event has no owning node to check against, because any member of the gossip pool can send one.
         if (self.nodeRef !== undefined)
           intake.accept(payload, { carrier: "event", datacenter: self.nodeRef.datacenter });
       },
@@ -166,8 +165,8 @@ export function createWatch(
         if (hasAudience) resync();
       },
       onError: (error) => sources.read("events", error),
-      // The ring of events has 100 kB. Without an audience they only show a wrong clock, or another process with this
-      // node's key.
+      // Each read fetches the whole event buffer of 100 kB. Without the cluster watch, events serve only to detect
+      // wrong clocks and duplicate keys, so they are read less often.
       intervalMs: () => (hasAudience ? EVENTS_MS : EVENTS_UNWATCHED_MS),
     },
     EVENT_NAME,
@@ -198,7 +197,7 @@ export function createWatch(
     clockTelemetry.check();
     telemetry.swept(registry.sweep(clock.monoMs()));
     if (!hasAudience) states.keepOnly(peerRecords);
-    // Without an audience the registry lists this node alone.
+    // Without the cluster watch, the registry has only this node, so the peers are added.
     metrics.setNodes(
       countByTrust([
         ...registry.nodes().map((node) => registry.trustOf(node, clock.monoMs()).trust),
@@ -207,7 +206,7 @@ export function createWatch(
     );
     telemetry.flush();
   };
-  /** Until the agent has answered once: before, nobody knows the datacenter. */
+  /** Waits until the node has joined, because the datacenter is unknown before that. */
   const joined = async (until: AbortSignal): Promise<void> => {
     while (self.nodeRef === undefined && !until.aborted) await clock.sleep(200, until);
   };

@@ -1,6 +1,6 @@
 /**
- * Deletes from KV the records of hosts that are gone. Their pinned keys and key rotations stay, so that nobody can take
- * their names. Also not deleted: traffic reports, decisions and policies.
+ * Deletes the KV records of nodes that left the cluster long ago. Their pins and key rotations stay, so that nobody can
+ * take over their names. Traffic reports, decisions and policies also stay.
  */
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import { folderNames, requireComplete } from "../../agents/consul/complete-read.js";
@@ -11,22 +11,21 @@ import type { Self } from "../self/self.js";
 import { readStored } from "./received-records.js";
 
 export const GONE_DAYS = 7;
-/** Of one call. */
+/** One call deletes the records of at most this many nodes. */
 export const MOST_HOSTS = 100;
 
 type Kv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
 
 export interface DeadRecordsOptions extends ReadOptions {
   datacenter: string;
-  /** Unix time. */
   nowMs: number;
-  /** Deletes nothing. */
+  /** If this is true, the nodes are only listed and nothing is deleted. */
   dryRun?: boolean;
 }
 
 /**
- * Of hosts that Consul's catalog does not have, and whose signed record expired long ago. Returns their names. Rejects
- * with ConsulError.
+ * Deletes the records of nodes that are not in Consul's catalog and whose state expired over a week ago. Returns their
+ * names. Rejects with ConsulError.
  */
 export async function removeDeadRecords(
   consul: Kv,
@@ -46,7 +45,7 @@ export async function removeDeadRecords(
     if (nowMs - issuedAtMs - validityMs <= GONE_DAYS * 86_400_000) continue;
     if (!dryRun) {
       const { value: stored } = await consul.kvKeys(`${NODES_PREFIX}${node}/`, options);
-      // The signed record last: what a failure leaves is deleted by the next call.
+      // The state is deleted last, so that the next call finishes the job after a failure.
       const others = stored.filter((key) => key !== stateKey(node));
       await applyInOrder(
         consul,
@@ -60,8 +59,8 @@ export async function removeDeadRecords(
 }
 
 /**
- * For the sidecars that place: the leader of them does it, if Consul has no ACLs. With ACLs, only an operator's token
- * can. A clock that is ahead makes every record old. Never rejects.
+ * Deletes dead records if this sidecar is the placement leader. It does nothing if Consul has ACLs, because only an
+ * operator's token may delete them, or if the local clock is wrong, because all records could seem old. Never rejects.
  */
 export async function removeAsLeader(
   deps: {

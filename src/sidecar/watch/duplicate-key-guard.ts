@@ -1,14 +1,13 @@
 /**
- * Detects a second process with this node's key: a copied state folder, or a sidecar that was started twice. This
- * process knows each beacon that it signed, so any other new one by its key is from another process. One of the two
- * steps down:
+ * Detects a second process with this node's key, such as a sidecar that was started twice. This process knows each
+ * beacon that it has signed, so any other new beacon with its key comes from another process. One of them steps down:
  *
- *   same node        the one with the lower epoch (the earlier start); equal epochs are raised by a random step first
- *   two nodes        the one whose key was pinned later
+ *   on the same node    the one with the lower epoch (the earlier start); a random step breaks a tie
+ *   on two nodes        the one whose node pinned the key later
  *
- * The process that steps down publishes one last record, so that the other notices it too. Then it signs and publishes
- * nothing until it is restarted. It does not deregister, since the service may be the other's.
- * If the state folder is a copy of one that is in use (copied-folder.ts), not even that is published.
+ * That process publishes one last record, so that the other notices it too, and then nothing until it is restarted. It
+ * does not deregister, because the service may be the other's. A copied state directory (copied-state-dir.ts) does not
+ * even publish the last record.
  */
 import { compareOrder, type Beacon, type RecordHeader } from "../../beacon/records/record.js";
 import { type Contradiction, duplicateProcess, isInverted } from "../../beacon/trust/evidence.js";
@@ -20,18 +19,18 @@ import type { EpochCounter } from "../disk/epoch.js";
 import type { Self } from "../self/self.js";
 import type { CopiedFolder } from "./copied-folder.js";
 
-/** Is told whether this process keeps publishing, and gets a record of the other process that uses its key. */
+/** The listener learns whether this process keeps publishing, and gets a record of the other process with its key. */
 export type DuplicateKeyListener = (outcome: "stays" | "steps-down", other: { record: RecordHeader }) => void;
 
-/** Equal epochs differ after one or two beacons. */
+/** Equal epochs are raised by a random step below this bound, so they almost always differ after one or two beacons. */
 const MAX_STEP = 16;
-/** More than an hour at 5 s each. By number and not by age, since clocks step. */
+/** This many beacons cover over an hour at 5 s each. The limit is a count and not an age, because clocks can step. */
 const MAX_SIGNED = 1_000;
 
 export class DuplicateKeyGuard {
-  /** What this process signed last, by hash, oldest first. */
+  /** The map holds the beacons that this process signed last, by hash, oldest first. */
   readonly #signed = new Map<string, Verified<Beacon>>();
-  /** On the monotonic clock: the wall clock can be wrong at the start. */
+  /** The start time is monotonic, because the wall clock can be wrong at startup. */
   readonly #startedMs: number;
   #other: Verified<Beacon> | undefined;
   #reported: "stays" | "steps-down" | undefined;
@@ -50,18 +49,18 @@ export class DuplicateKeyGuard {
     this.#startedMs = clock.monoMs();
   }
 
-  /** Takes each beacon whose signature is valid, wherever it was read. */
+  /** Checks whether another process signed this beacon with this node's key. Call it for each verified beacon. */
   observe(verified: Verified<Beacon>): void {
     const { key, record, hash } = verified;
     const startedAtMs = this.clock.nowMs() - (this.clock.monoMs() - this.#startedMs);
-    // What was issued before may be this node's own, from before a restart.
+    // A beacon from before the start may come from this sidecar's previous run.
     if (key.hex !== this.deps.self.key || this.#signed.has(hash) || record.issuedAtMs <= startedAtMs) return;
     if (this.#other === undefined || compareOrder(record, this.#other.record) > 0) this.#other = verified;
   }
 
   /**
-   * Call it with each new beacon before it is published. Returns true if another process uses this key: all is to be
-   * published again then.
+   * Records a beacon that this process has signed, and resolves any conflict. Call it before the beacon is published.
+   * Returns true if another process uses this key, in which case the caller must republish.
    */
   async signed(beacon: Verified<Beacon>, signal: AbortSignal): Promise<boolean> {
     const original = await this.deps.copied.original(signal);
@@ -78,7 +77,7 @@ export class DuplicateKeyGuard {
     try {
       stepsDown = atOneNode ? this.#isEarlier(other, beacon) : await this.#isPinnedLater(other, beacon, signal);
     } catch {
-      return false; // the pins cannot be read now: tried again with the next beacon
+      return false; // The pins cannot be read, so the next beacon tries again.
     }
     this.#other = undefined;
     const proof = atOneNode
@@ -111,7 +110,8 @@ export class DuplicateKeyGuard {
           (await this.deps.consul.kvGet(pinKey(datacenter, node), { signal })).value,
       ),
     );
-    if (theirs == null || !Buffer.from(theirs.value).toString("utf8").includes(other.key.hex)) return false; // this key is not that node's
+    // The key is not pinned for the other node.
+    if (theirs == null || !Buffer.from(theirs.value).toString("utf8").includes(other.key.hex)) return false;
     return ours == null || BigInt(theirs.modifyIndex) < BigInt(ours.modifyIndex);
   }
 }

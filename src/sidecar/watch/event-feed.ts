@@ -1,7 +1,8 @@
 /**
- * Follows the Consul agent's user events: each event once, and a gap if some may have been missed. Events can be lost,
- * repeated and out of order, so after a gap the caller reads the catalog and KV again. The `consul` package's watch()
- * does not fit: it takes the index for a number that grows, but here it is a hash above 2^53.
+ * Watches the Consul agent's user events. It delivers each event once, and reports a gap if some may have been missed,
+ * so that the caller can reread the catalog and KV.
+ *
+ * The `consul` package's watch() cannot be used: it expects a growing index, but this one is a hash above 2^53.
  */
 import type { ConsulApi, UserEvent } from "../../agents/consul/api.js";
 import { BEACON, keyIn } from "../../beacon/records/envelope.js";
@@ -9,29 +10,31 @@ import type { Backoff } from "../../runtime/backoff.js";
 import type { Clock } from "../../runtime/clock.js";
 import { watchBlocking, type Loop } from "../../runtime/loops.js";
 
-/** The last events of all names that a Consul agent keeps (agent/agent.go, eventBuf). */
+/** A Consul agent keeps this many events of all names in a ring buffer (agent/agent.go, eventBuf). */
 export const RING_SIZE = 256;
-/** IDs that are remembered: about 200 KB. */
+/** The feed remembers this many event IDs to detect repeats, which takes about 200 kB. */
 const WINDOW = 8 * RING_SIZE;
 
 export interface EventFeedDeps {
   consul: Pick<ConsulApi, "events">;
   clock: Pick<Clock, "monoMs" | "sleep">;
-  /** Between failed requests. */
+  /** The backoff delays the retry of a failed request. */
   backoff: Backoff;
-  /** Called once for each event of the name, oldest first, also for those from before the start. */
+  /** This handler gets each event once, oldest first, including those that the agent buffered before the start. */
   onEvent: (event: UserEvent) => void;
-  /** Of events of the name that were read together, those that `onEvent` gets. Default: all. */
+  /** Selects which new events of one read are passed to `onEvent`. By default all are. */
   choose?: (events: readonly UserEvent[]) => readonly UserEvent[];
-  /** Events may have been missed. Called before the events of that read. */
+  /** This handler runs if events may have been missed, before the events of that read are delivered. */
   onGap: () => void;
-  /** Of a request, or of a handler: its event is not repeated. */
+  /** This handler gets the errors of requests and of the other handlers. A failed event is not delivered again. */
   onError: (error: unknown) => void;
-  /** Least time between the starts of two requests. */
+  /** Returns the minimum time between the starts of two requests. */
   intervalMs: () => number;
 }
 
-/** Only events of this name are passed on. All are read, because only the whole ring shows a gap. */
+/**
+ * Returns a loop that delivers the events of this name. It reads all names, because only the whole ring shows a gap.
+ */
 export function eventFeed(
   { consul, clock, backoff, onEvent, choose = (events) => events, onGap, onError, intervalMs }: EventFeedDeps,
   name: string,
@@ -58,9 +61,9 @@ export function eventFeed(
 }
 
 /**
- * What a sidecar without an audience needs of the events that it read together: all by its own key (in lower-case hex),
- * because another process may have it, and the newest of each other node, which says most of its clock. To verify the
- * rest would be a tenth of all that it does.
+ * Selects the events that matter without the cluster watch: all with this node's key (`own`, in lower-case hex), to
+ * detect a duplicate process, and the newest of each other key, to check its clock. Verifying the rest would be a tenth
+ * of the sidecar's work.
  */
 export function tellingEvents(events: readonly UserEvent[], own: string): UserEvent[] {
   const keys = events.map(({ payload }) => Buffer.from(keyIn(BEACON, payload) ?? "").toString("hex"));
@@ -68,20 +71,22 @@ export function tellingEvents(events: readonly UserEvent[], own: string): UserEv
 }
 
 /**
- * Finds what is new in the agent's ring of events, which is always read whole. Events are told apart by ID: their index
- * is a hash, and several can have the same Lamport time.
+ * Finds the new events in the agent's ring buffer, which is always read whole. Events are identified by ID, because
+ * their index is a hash and several can have the same Lamport time.
  *
- *   read n     [ a b c d ]          d is still there in read n+1: nothing was missed
+ *   read n     [ a b c d ]          read n+1 overlaps this one, so nothing was missed
  *   read n+1       [ c d e f ]
- *   read n+2             [ … ]      none of c d e f is there: more than a ring came, or the agent restarted
+ *   read n+2             [ … ]      no overlap is a gap: the ring overflowed, or the agent restarted
  */
 export class EventWindow {
-  /** In the order in which they were last in the ring. */
+  /** The set holds event IDs, with the most recently seen one last. */
   readonly #seen = new Set<string>();
-  /** IDs of the last read; null before the first. */
+  /** The set holds the IDs of the last read. It is null before the first read. */
   #ring: ReadonlySet<string> | null = null;
 
-  /** `fresh` has the events not seen before, oldest first. The first read has no gap. */
+  /**
+   * Returns the events that were not seen before, oldest first, and whether there is a gap. The first read has none.
+   */
   take(events: readonly UserEvent[]): { fresh: UserEvent[]; gap: boolean } {
     const ring = events.slice(-WINDOW);
     const ids = new Set(ring.map(({ id }) => id));
@@ -89,7 +94,7 @@ export class EventWindow {
     this.#ring = ids;
     const fresh: UserEvent[] = [];
     for (const event of ring) {
-      // Put back at the end, so that IDs that are still in the ring are forgotten last.
+      // The ID moves to the end, so that IDs that are still in the ring are evicted last.
       if (!this.#seen.delete(event.id)) fresh.push(event);
       this.#seen.add(event.id);
     }

@@ -1,6 +1,6 @@
 /**
- * Keeps conflicting records: the first of each kind for each node and key. Nobody can push them out by making more: at
- * the limit, new ones are only logged until an operator moves the file away.
+ * Stores signed records that contradict each other, one case for each kind, node and key. A full store only logs new
+ * cases until an operator moves the file away, so that an attacker cannot push old evidence out.
  */
 import type { Contradiction, Evidence } from "../../beacon/trust/evidence.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -8,7 +8,7 @@ import type { HealthLogger } from "../../runtime/health-log.js";
 import type { Metrics } from "../../runtime/metrics.js";
 
 const MAX_KEPT = 256;
-/** Of all records. A state can have 320 KiB. */
+/** This limit applies to all stored records together. A single state can have 320 KiB. */
 const MAX_BYTES = 4 * 1024 * 1024;
 
 export class EvidenceStore {
@@ -18,7 +18,7 @@ export class EvidenceStore {
 
   constructor(
     private readonly deps: {
-      /** From before this start. */
+      /** This evidence was loaded from disk at startup. */
       kept: readonly Evidence[];
       /** Throws if the disk fails. */
       write: (all: readonly Evidence[]) => void;
@@ -46,7 +46,8 @@ export class EvidenceStore {
       logger.error({ kind, node, reason }, "found signed records that contradict each other, but could not store them");
     if (this.#kept.length >= MAX_KEPT || this.#sizeBytes + sizeOf(found) > MAX_BYTES) {
       notKept("the limit is reached: move evidence.json away");
-      if (this.#known.size > 4 * MAX_KEPT) this.#known.delete(id); // this memory is limited too: it is logged again then
+      // The set is bounded, at the cost of repeated log lines.
+      if (this.#known.size > 4 * MAX_KEPT) this.#known.delete(id);
       return;
     }
     this.#kept.push({ ...found, seenAtMs: clock.nowMs() });
@@ -64,7 +65,7 @@ export class EvidenceStore {
   }
 }
 
-/** One for each kind, node and key: every new conflict has other bytes. */
+/** Identifies a case by kind, node and key rather than by content, because each repeat has different bytes. */
 function idOf({ kind, node, records, pinnedKey }: Contradiction): string {
   const last = records.at(-1);
   // The envelope begins with its key: 2 bytes of framing and 32 of key.

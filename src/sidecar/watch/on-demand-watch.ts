@@ -1,6 +1,6 @@
 /**
- * Whether somebody asks this sidecar for the whole cluster: a listing, a page, a decision. Only then it is read from
- * Consul, and for some minutes after. All sidecars together would otherwise read the square of the cluster's size.
+ * Runs the watch of the whole cluster only while a listing, the web page or a placement needs it, and stops it after an
+ * idle timeout. If all sidecars watched all the time, Consul's load would grow with the square of the cluster's size.
  */
 import { childController } from "../../runtime/child-signal.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -13,14 +13,15 @@ export class OnDemandWatch {
 
   constructor(private readonly clock: Pick<Clock, "monoMs" | "sleep">) {}
 
+  /** Starts the watch if it is not running, and restarts the idle timeout. */
   ask(): void {
     this.#askedMs = this.clock.monoMs();
     for (const begin of this.#waiting.splice(0)) begin();
   }
 
   /**
-   * Runs `attend` from when somebody asks until nobody has for some minutes, and again, until the signal aborts.
-   * Rejects as `attend` does.
+   * Runs `watch` on each demand, and aborts it after the idle timeout. Resolves when the signal aborts, and rejects if
+   * `watch` rejects.
    */
   async serve(attend: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
     signal.addEventListener("abort", () => this.ask(), { once: true });

@@ -1,10 +1,8 @@
 /**
- * Feeds state-store.ts with the nodes that this sidecar has to do with: those that it probes, and those that probe it.
- * Each is read once, and again only if the node's digest key says that something changed
- * (beacon/records/record-digest.ts). So a sidecar costs Consul's servers the same in a cluster of any size. Not the whole
- * cluster: that is read while somebody asks for it (audience.ts).
+ * Reads the states of this node's probe peers into the StateStore. A state is read once, and again only if the peer's
+ * digest key changes (beacon/records/record-digest.ts), so the number of reads does not grow with the cluster.
  *
- *   digest keys, and the local agent's members ─▶ who is there ─▶ whose record is new ─▶ record and pinned key of each ─▶ trusted?
+ *   list digest keys and gossip members ─▶ find the changed peers ─▶ read their states and pins ─▶ check trust
  */
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
@@ -20,11 +18,15 @@ import type { Self } from "../self/self.js";
 import type { StateStore } from "./state-store.js";
 
 interface Held {
-  /** As it was when the record was read. */
+  /** The node had this digest when its record was read. */
   digest: RecordDigest;
-  /** Why that read found no record to use. */
+  /**
+   * The field is undefined if the read found a valid record. Otherwise it is the trust state that the failure implies.
+   */
   refused: TrustState | undefined;
-  /** When it is read again if nothing changes, on the monotonic clock; doubled each time. */
+  /**
+   * An unusable record or an unresponsive peer is reread at this monotonic time. `backoffMs` doubles with each read.
+   */
   againMs: number;
   waitMs: number;
 }
@@ -40,55 +42,55 @@ export interface PeerRecordsDeps {
 }
 
 const READS_AT_ONCE = 4;
-/** A node's keys have about 200 bytes. */
+/** The list of keys may have this many bytes per node. A node's keys normally have about 200. */
 const MAX_NODE_BYTES = 1_024;
 const MIN_ANSWER_BYTES = 64 * 1_024;
 const MANY_NODES = 10_000;
 const MEMBERS_MIN_MS = 5_000;
-/** The list of 5,000 members has 2 MB. */
+/** The member list is read less often in a large cluster, because it has 2 MB with 5,000 members. */
 const MEMBERS_PER_NODE_MS = 10;
-/** After the first time that a record could not be used: its node may be about to write it. */
+/** The first retry comes soon, because the node may be about to write a usable record. */
 const FIRST_WAIT_MS = 1_000;
 const MAX_WAIT_MS = 900_000;
 const AT_ONCE = { againMs: 0, waitMs: FIRST_WAIT_MS };
 
 export class PeerRecords {
   #digests: ReadonlyMap<string, RecordDigest> | undefined;
-  /** By name. Undefined if the token may not read members. */
+  /** The map is keyed by node name. It is undefined if the token may not read the members. */
   #members: ReadonlyMap<string, Member> | undefined;
   #membersAtMs = Number.NEGATIVE_INFINITY;
   readonly #held = new Map<string, Held>();
 
   constructor(private readonly deps: PeerRecordsDeps) {}
 
-  /** Every node that runs a sidecar, by name; undefined before the first list. */
+  /** Returns the digest of every node that runs a sidecar, by name, or undefined before the first `list`. */
   get nodes(): ReadonlyMap<string, RecordDigest> | undefined {
     return this.#digests;
   }
 
-  /** False if the gossip pool has lost the node, or it left. A node that is not known counts as alive. */
+  /** Returns false if the node has failed or left the gossip pool. An unknown node counts as alive. */
   isAlive(node: string): boolean {
     const member = this.#members?.get(node);
     return member === undefined || member.status === "alive";
   }
 
-  /** Consul's servers, also those that are gone: they stay in the gossip pool for a day. Empty if it is not known. */
+  /** Returns the known Consul servers. That includes departed ones, which stay in the gossip pool for a day. */
   get servers(): readonly Member[] {
     return [...(this.#members?.values() ?? [])].filter(({ serverId }) => serverId !== undefined);
   }
 
-  /** In the gossip pool, from which Consul's catalog has it. Undefined if it is not known. */
+  /** Returns the node's address in the gossip pool, or undefined if it is unknown. */
   addressOf(node: string): string | undefined {
     return this.#members?.get(node)?.address;
   }
 
-  /** Where the node's agent gossips. Undefined if it is not known. */
+  /** Returns the address and port on which the node's Consul agent gossips, or undefined if they are unknown. */
   gossipEndpointOf(node: string): { address: string; port: number } | undefined {
     const { address, port } = this.#members?.get(node) ?? {};
     return address === undefined || port === undefined ? undefined : { address, port };
   }
 
-  /** Rejects with ConsulError. */
+  /** Refreshes the gossip members and the digests of all nodes. Rejects with ConsulError. */
   async list(signal: AbortSignal): Promise<void> {
     await this.#readMembers(signal);
     const options = {
@@ -99,7 +101,7 @@ export class PeerRecords {
     const { value: keys } = await this.deps.consul
       .kvKeys(NODES_PREFIX, { ...options, separator: "/workloads/" })
       .catch((error: unknown) => {
-        // A node has filled its folder with keys. Then only the folders are listed.
+        // A node has flooded its prefix with keys, so the digest keys are left out of the list.
         if (error instanceof ConsulError && error.code === "too-large")
           return this.deps.consul.kvKeys(NODES_PREFIX, { ...options, separator: DIGEST_FOLDER });
         throw error;
@@ -109,8 +111,8 @@ export class PeerRecords {
   }
 
   /**
-   * Reads the records of `nodes` that are new, and forgets all others. `linked`: nodes whose host ports count too.
-   * `silent`: nodes that may have stopped for good. Returns whether anything may have changed. Rejects with
+   * Reads the changed records of `nodes`, and forgets all other nodes. For a `linked` node, a change of its host ports
+   * also counts. An `unresponsive` node is reread with backoff. Returns true if anything may have changed. Rejects with
    * ConsulError.
    */
   async read(
@@ -140,7 +142,7 @@ export class PeerRecords {
     return hasNews || due.length > 0;
   }
 
-  /** The living peers that sign a fault of their link with this node, by the last list. */
+  /** Returns the live peers whose digests report a fault on their link to this node. */
   accusers(): string[] {
     const own = peerId(this.deps.self.nodeRef?.node ?? "");
     return [...this.#held.keys()].filter(
@@ -149,8 +151,8 @@ export class PeerRecords {
   }
 
   /**
-   * Reads the records of these peers whatever their digests say, and returns the trusted ones. `knownUntilMs` is the
-   * operator's note on this node. Rejects with ConsulError.
+   * Rereads the records of these peers even if their digests are unchanged, and returns the trusted ones.
+   * `knownUntilMs` is the date until which an operator has marked this node's fault as known. Rejects with ConsulError.
    */
   async readAgain(
     nodes: Iterable<string>,
@@ -169,22 +171,22 @@ export class PeerRecords {
     };
   }
 
-  /** A record that could not be used before may be good now. */
+  /** Resets the backoff of all unusable records, so that the next `read` tries them again. */
   retry(): void {
     for (const [node, held] of this.#held) if (this.#usable(node) === undefined) Object.assign(held, AT_ONCE);
   }
 
-  /** Whether the node's record was read, and is still wanted. */
+  /** Returns true if the node's record has been read and is still needed. */
   has(node: string): boolean {
     return this.#held.has(node);
   }
 
-  /** The trusted ones, as read last. */
+  /** Returns the last valid state of each trusted peer. */
   records(): Verified<NodeState>[] {
     return [...this.#held.keys()].flatMap((node) => this.#usable(node) ?? []);
   }
 
-  /** Of each node whose record was read. */
+  /** Returns the trust state of each peer whose record has been read. */
   trust(): TrustState[] {
     return [...this.#held].map(([node, { refused }]) => {
       const state = this.deps.states.lastGood(node);
@@ -192,18 +194,18 @@ export class PeerRecords {
     });
   }
 
-  /** After an operator edited this reader's pins. */
+  /** Makes the next `read` fetch all records again. Call it after an operator has edited the local pins. */
   forget(): void {
     this.#held.clear();
   }
 
-  /** From the local agent, which costs the servers nothing. */
+  /** Reads the gossip members from the local agent, which puts no load on the servers. */
   async #readMembers(signal: AbortSignal): Promise<void> {
     const { clock, consul } = this.deps;
     this.#membersAtMs = clock.monoMs();
     try {
       const members = new Map((await consul.members({ signal })).map((member) => [member.name, member]));
-      // A host that is back, or that moved, is about to write where its probes are answered now.
+      // A node that has come back or changed its address is about to publish a new probe address.
       for (const [node, held] of this.#held) {
         const [before, now] = [this.#members?.get(node), members.get(node)];
         const isSame = before?.status === "alive" && before.address === now?.address;

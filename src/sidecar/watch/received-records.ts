@@ -1,11 +1,7 @@
 /**
- * Remembers what came of verifying other nodes' records, so that each is verified once. Beacons (record-intake.ts),
- * states (state-store.ts) and key rotations (rotation-reader.ts) go the same way:
- *
- *   1. The same contents at the same place keep their result, until time or trust can change it.
- *   2. verifyRecord() checks size, key, signature, payload, place and age (beacon/records/envelope.ts). Rotations have
- *      no age: verifyRotation().
- *   3. The reader checks what else must agree: readable copies, order, trust.
+ * Caches the results of verifying other nodes' records, so that each is verified once. The same contents from the same
+ * location keep their result, unless the time or a change of trust could alter it. Beacons (record-intake.ts), states
+ * (state-store.ts) and key rotations (rotation-reader.ts) each have such a cache.
  */
 import { hash } from "node:crypto";
 import { parseSignedDocument } from "../../beacon/records/consul-documents.js";
@@ -15,9 +11,9 @@ import type { Rejection, RejectReason } from "../../beacon/records/rejection.js"
 
 type Contents = readonly (string | Uint8Array)[];
 
-/** This host's clock may have been wrong. */
+/** These rejections depend on the local clock, so they are never cached. */
 const BY_TIME: ReadonlySet<RejectReason> = new Set(["issued-in-future", "expired"]);
-/** Another pin or another allow-list can change these; the last one, that the newer record was forgotten. */
+/** These rejections are cached only until the pins or the allow-list change. */
 const BY_TRUST: ReadonlySet<RejectReason> = new Set([
   "unpinned",
   "pin-conflict",
@@ -26,21 +22,24 @@ const BY_TRUST: ReadonlySet<RejectReason> = new Set([
   "superseded",
 ]);
 
-/** Step 1, for one kind of record. */
+/** Caches the verification results of one kind of record, by the location from which each was read. */
 export class ReceivedRecords<T extends { ok: true }> {
-  /** By place; what was read last is at the end. */
+  /** The map is keyed by location, with the most recently read one last. */
   readonly #results = new Map<string, { contents: string; trust: string; result: T | Rejection }>();
 
   constructor(
-    /** For a reader that never calls `keepOnly`: how many places are remembered. */
+    /** The cache evicts its least recently read entry above this size. A caller that uses `keepOnly` needs no limit. */
     private readonly maxPlaces = Infinity,
-    /** Another text after each change of pins or lists. */
+    /** Returns a string that changes whenever the pins or the allow-list change. */
     private readonly trustVersion: () => string = () => "",
-    /** Whether an accepted record is still held by who accepted it. If not, it is verified anew. */
+    /** Returns false if the caller has dropped an accepted record, which must then be verified again. */
     private readonly isHeld: (result: T) => boolean = () => true,
   ) {}
 
-  /** `contents` is all that the result depends on. `isNew` is false if the same contents had the same result before. */
+  /**
+   * Returns the cached result, or calls `verify`. `contents` must include all that the result depends on. `isNew` is
+   * false if the same contents had the same result before.
+   */
   read(place: string, contents: Contents, verify: () => T | Rejection): { result: T | Rejection; isNew: boolean } {
     const now = { contents: contents.map((part) => hash("sha256", part, "base64")).join(), trust: this.trustVersion() };
     const before = this.#results.get(place);
@@ -52,7 +51,7 @@ export class ReceivedRecords<T extends { ok: true }> {
     return { result, isNew: !isSame || reasonOf(before.result) !== reasonOf(result) };
   }
 
-  /** Forgets what was read at other places. */
+  /** Evicts the entries of all other locations. */
   keepOnly(places: { has(place: string): boolean }): void {
     for (const place of this.#results.keys()) if (!places.has(place)) this.#results.delete(place);
   }
@@ -63,7 +62,7 @@ export class ReceivedRecords<T extends { ok: true }> {
   }
 }
 
-/** The state at one node's place in KV, for what only asks who signed it, and when. Without `nowMs` its age is no fault. */
+/** Verifies the signature of a state from KV, without checking trust. Its age is checked only if `nowMs` is given. */
 export function readStored(
   entry: { value: Uint8Array } | null,
   { node, datacenter }: { node: string; datacenter: string },

@@ -17,28 +17,28 @@ import { ReceivedRecords } from "./received-records.js";
 export interface RecordIntakeObserver {
   accepted(carrier: Carrier, node: string, change: "new" | "newer"): void;
   rejected(carrier: Carrier, node: string | undefined, rejection: Rejection): void;
-  /** Verified, and not compared with pins and order yet. */
+  /** This callback gets each verified beacon before its pin and its order are checked. */
   verified?(verified: Verified<Beacon>): void;
-  /** Well signed, and rejected for its time alone. */
+  /** This callback gets each beacon that has a valid signature but is expired or issued in the future. */
   untimely?(signed: Signed<Beacon>): void;
 }
 
 export interface RecordOrigin {
   carrier: Carrier;
   datacenter: string;
-  /** Whose place it is; events have none. */
+  /** The beacon was found in this node's catalog entry. The field is absent for an event. */
   node?: string;
-  /** The service's metadata: its readable copies are compared with the record. */
+  /** The beacon came with this service metadata, whose readable values must match the signed ones. */
   meta?: Readonly<Record<string, string>>;
 }
 
 type Accepted = Extract<Admission, { ok: true }>;
 
-/** One for each node of the largest cluster. */
+/** The cache has room for each node of the largest supported cluster. */
 const MAX_PLACES = 10_000;
 
 export class RecordIntake {
-  /** Apart, because anybody in the gossip pool can send events with invented keys. */
+  /** Events have their own cache, so that a flood of invented keys cannot evict the catalog's results. */
   readonly #records: Record<"catalog" | "events", ReceivedRecords<Accepted>>;
 
   constructor(
@@ -51,7 +51,7 @@ export class RecordIntake {
     this.#records = { catalog: records(), events: records() };
   }
 
-  /** Undefined if the record at this place is the one that was accepted there before. */
+  /** Verifies a beacon and offers it to the registry. Returns undefined if it was already accepted from this origin. */
   accept(bytes: Uint8Array, place: RecordOrigin): Admission | undefined {
     const { carrier, node, meta } = place;
     const [records, at] =

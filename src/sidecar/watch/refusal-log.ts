@@ -1,17 +1,17 @@
 /**
- * Limits log lines about messages of others: the first of a kind is logged at once, then at most one per minute with
- * their number. Metrics count all.
+ * Rate-limits warnings about rejected messages. The first warning of a kind is logged at once. Repeats are logged at
+ * most once a minute, with their count.
  */
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 
 const QUIET_MS = 60_000;
-/** How many kinds to distinguish. All others count as one. */
+/** Further kinds share a single entry, which bounds the memory. */
 const MAX_KINDS = 1_000;
 
 interface Kind {
   saidAtMs: number;
-  /** Since then, and the last of them. */
+  /** `count` is the number of warnings that were suppressed since the last log line, and `last` is the newest one. */
   count: number;
   last: { fields: object; message: string };
 }
@@ -33,7 +33,7 @@ export class RefusalLog {
     }
   }
 
-  /** Call it at each measurement. Logs what has gathered, and forgets kinds that have stopped. */
+  /** Logs the suppressed warnings that are due, and forgets the kinds that have stopped. Call it periodically. */
   flush(): void {
     const nowMs = this.deps.clock.monoMs();
     for (const [name, kind] of this.#kinds) {

@@ -1,7 +1,6 @@
 /**
- * Reads and verifies the key rotations in KV. A document that is not a rotation of the node below whose path it is
- * stored is ignored, since it moves no pin. If a key was rotated twice, both documents are well signed; pins.ts finds
- * that.
+ * Reads and verifies the key rotations in KV. It ignores a document that is not a valid rotation of the node under
+ * whose prefix it is stored. PinStore detects a key that was rotated twice.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
@@ -13,15 +12,15 @@ import { ReceivedRecords } from "./received-records.js";
 
 /** A rotation has about 1,200 bytes; a larger value is not one. */
 const MAX_DOCUMENT_BYTES = 4_096;
-/** For each node: a rotation a week for five years. */
+/** This limit allows one rotation a week for five years. */
 const MAX_PER_NODE = 256;
-/** Verified between two turns of the event loop. */
+/** The event loop gets a turn after this many documents. */
 const BATCH = 16;
 
 export class RotationReader {
   readonly #records = new ReceivedRecords<{ ok: true; rotation: Rotation }>();
 
-  /** Those of all nodes, or of one. Rejects with ConsulError. */
+  /** Returns the valid rotations of all nodes, or only those of `onlyNode`. Rejects with ConsulError. */
   async read(
     consul: Pick<ConsulApi, "kvList" | "kvKeys">,
     datacenter: string,
@@ -30,7 +29,7 @@ export class RotationReader {
   ): Promise<Rotation[]> {
     const prefix = rotationsPrefix(datacenter);
     const limited = { ...options, maxValueBytes: MAX_DOCUMENT_BYTES };
-    /** By KV key; null for what is not a rotation. */
+    /** The map is keyed by KV key. The value is null if the document is not a valid rotation. */
     const read = new Map<string, Rotation | null>();
     const ofNode = new Map<string, number>();
     for await (const { value: entries } of of === undefined

@@ -1,6 +1,6 @@
 /**
- * Looks whether what Consul has of this node is what this process wrote. Another process with the node's key may have
- * registered its own record, here or at another node, and an operator may have deleted the node's pinned key.
+ * Reads back what Consul holds about this node. That reveals another process that has registered a beacon with this
+ * node's key, under any node name, and a pin that an operator has deleted.
  */
 import { META_SEALED, SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
@@ -24,7 +24,7 @@ export class SelfCheck {
 
   constructor(private readonly deps: OwnPlaceDeps) {}
 
-  /** Rejects with ConsulError. */
+  /** Reads the local agent at each call, and the servers once per publish interval. Rejects with ConsulError. */
   async look(signal: AbortSignal): Promise<void> {
     const {
       consul,

@@ -1,12 +1,12 @@
 /**
- * The states of other nodes, as they were read from KV last. It is the only place that has them. Two feeders say when
- * one is read, because states are too large to be watched:
+ * Reads, verifies and holds the states of other nodes. States are too large to watch, so two callers decide when to
+ * read them:
  *
- *   peer-records.ts: of the peers, when a digest key changes ──┐             ┌─▶ lastGood(): for probes
- *                                                              ├─▶ the store ┤
- *   view/cluster-view.ts: of all, while somebody asks ─────────┘             └─▶ get(): for listings
+ *   peer-records.ts: a peer, when its digest changes ──┐               ┌─▶ lastGood(): for probes
+ *                                                      ├─▶ StateStore ─┤
+ *   view/cluster-view.ts: all nodes, on demand ────────┘               └─▶ get(): for listings
  *
- * A node's state and the batches of its workloads are read at one moment, so that they belong together.
+ * A state and its batches of workloads are read in one request, so that they are consistent.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
@@ -29,28 +29,27 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { ReceivedRecords } from "./received-records.js";
 
-/** Consul's own limit for a value; a larger one under our prefix is not ours. */
+/** The limit is Consul's default for a KV value, so no sidecar writes a larger one. */
 const LIMIT = { maxValueBytes: 512 * 1024 };
-/** Verified between two turns of the event loop. */
+/** The event loop gets a turn after this many signature checks. */
 const BATCH = 32;
 
 interface AcceptedState {
   ok: true;
   verified: Verified<NodeState>;
-  /** What is wrong with the state in KV, if this is a newer one that was read before. */
+  /** The field is set if KV holds an outdated state. `verified` is then the newer one from an earlier read. */
   fault?: Rejection;
 }
-/** `knownUntilMs`: the operator's note beside it (knownKey). */
+/** `knownUntilMs` is the date until which an operator has marked the node's fault as known (see `knownKey`). */
 export type StateResult = (AcceptedState | Rejection) & { knownUntilMs?: number };
 
 export class StateStore {
-  /** By node. `result` is undefined if KV had no state at the last read. */
+  /** The map is keyed by node name. `result` is undefined if KV had no state at the last read. */
   readonly #held = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
-  /** By node. */
   readonly #records = new ReceivedRecords<AcceptedState>();
   /**
-   * By node and key: the newest state that was accepted, until it expires, and the same with its workloads if they were
-   * there.
+   * The map holds the newest accepted state of each node and key until it expires, to detect replays. `whole` is that
+   * state with its workloads, or undefined if its batches were missing.
    */
   readonly #newest = new Map<string, { signed: Verified<NodeState>; whole: Verified<NodeState> | undefined }>();
 
@@ -59,11 +58,14 @@ export class StateStore {
     private readonly clock: Clock,
     private readonly onRejected: (node: string, rejection: Rejection) => void = () => {},
     private readonly onEquivocation: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void = () => {},
-    /** Called once when the key for a node's known trouble gets a value that is not a date. */
+    /** This callback runs once when the KV key that marks a fault as known gets a value that is not a date. */
     private readonly onUndated: (key: string) => void = () => {},
   ) {}
 
-  /** What the last read found, as it counts now. Undefined if the node has no state, or none was read. */
+  /**
+   * Returns the result of the last read, or a rejection if the state has expired since. It is undefined without a
+   * state.
+   */
   get(node: string): StateResult | undefined {
     const result = this.#held.get(node)?.result;
     const over = result?.ok === true ? expiry(result.verified.record, this.clock.nowMs()) : undefined;
@@ -71,12 +73,14 @@ export class StateStore {
     return omitUndefined({ ...(result.fault ?? over), knownUntilMs: result.knownUntilMs });
   }
 
-  /** Also if it has expired since, or KV has lost it: a peer that answers is probed while Consul is away. */
+  /**
+   * Returns the last valid state even if it has expired or left KV, so that probing continues during a Consul outage.
+   */
   lastGood(node: string): Verified<NodeState> | undefined {
     return this.#held.get(node)?.good;
   }
 
-  /** Reads all. `only`: of these nodes, which Consul's catalog has. Rejects with ConsulError. */
+  /** Reads the states of all nodes, or of those in `only`. Rejects with ConsulError. */
   async read(datacenter: string, options: ReadOptions & { only?: ReadonlySet<string> } = {}): Promise<void> {
     const found = new Set<string>();
     for await (const folders of nodeFolders(this.consul, NODES_PREFIX, { ...options, ...LIMIT }))
@@ -89,7 +93,10 @@ export class StateStore {
     this.keepOnly(found);
   }
 
-  /** Reads one. Only this takes a state by another key as the last good one. Rejects with ConsulError. */
+  /**
+   * Reads one node's state. Unlike `read`, it lets a state with a new key become the last good one. Rejects with
+   * ConsulError.
+   */
   async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<void> {
     const folder = await readFolder(this.consul, NODES_PREFIX, node, { ...options, ...LIMIT });
     const isThere = (await this.#take(folder, datacenter)).includes(node);
@@ -97,7 +104,7 @@ export class StateStore {
     this.#held.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
   }
 
-  /** Forgets all others; which state was their newest, only once that has expired. */
+  /** Forgets all other nodes. Their newest states are kept until they expire, so that replays are still detected. */
   keepOnly(nodes: { has(node: string): boolean }): void {
     this.#records.keepOnly(nodes);
     for (const node of this.#held.keys()) if (!nodes.has(node)) this.#held.delete(node);
@@ -110,7 +117,7 @@ export class StateStore {
     this.#held.set(node, { result, good: good === undefined || read?.key.hex === good.key.hex ? read : good });
   }
 
-  /** Returns the nodes that have a state there. */
+  /** Verifies and stores the states in one KV response, and returns the names of their nodes. */
   async #take(folders: NodeFolders, datacenter: string): Promise<string[]> {
     const { excessive } = folders;
     if (excessive !== undefined) {
@@ -137,7 +144,7 @@ export class StateStore {
     return stored.map(([node]) => node);
   }
 
-  /** `stored` is what is in KV below the node's path. */
+  /** Verifies a node's state, or returns the cached result. `stored` has the KV entries under the node's prefix. */
   #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, Stored>): StateResult {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
@@ -173,7 +180,7 @@ export class StateStore {
       return whole;
     }
     if (fault.reason === "equivocation") this.onEquivocation(newest.signed, verified);
-    // One of Consul's servers is behind, or somebody put an older state back.
+    // An older state means that a Consul server is stale, or that somebody has replayed it.
     return fault.reason === "superseded" && newest.whole !== undefined
       ? { ok: true, verified: newest.whole, fault }
       : fault;
@@ -186,8 +193,8 @@ function withNote(result: StateResult, note: Stored | undefined): StateResult {
 }
 
 /**
- * Date.parse() guesses: it reads `05.01.2027` as 1 May, and `ticket 12` as a day in 2001. So a date must begin with its
- * year, or have a year and the name of its month.
+ * Parses a date that begins with its year, or has a year and a month name, and otherwise returns NO_DATE. Date.parse()
+ * alone would read `05.01.2027` as 1 May, and `ticket 12` as a day in 2001.
  */
 function dateIn(text: string): number {
   const hasMonthName = /\b(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)/i.test(text) && /\b\d{4}\b/.test(text);

@@ -1,4 +1,4 @@
-/** What the watch loops report of other nodes' records and keys, as metrics and log lines. */
+/** Turns events about other nodes' records and keys into metrics and log lines. */
 import type { Followed } from "../../beacon/trust/pins.js";
 import type { Carrier, Registry } from "../../beacon/trust/registry.js";
 import type { Rejection, RejectReason } from "../../beacon/records/rejection.js";
@@ -7,7 +7,7 @@ import type { RecordIntakeObserver } from "./record-intake.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import { RefusalLog } from "./refusal-log.js";
 
-/** Rejections that an operator has to look at. The others are normal in an open network. */
+/** These rejections are logged as warnings, because an operator must act. The others are normal in an open network. */
 const ALARMING: ReadonlySet<RejectReason> = new Set([
   "pin-conflict",
   "id-collision",
@@ -17,7 +17,7 @@ const ALARMING: ReadonlySet<RejectReason> = new Set([
 ]);
 
 export class WatchTelemetry {
-  /** Logged once each. */
+  /** The set holds the conflicting key rotations that have been logged, so that each is logged once. */
   readonly #forks = new Set<string>();
   readonly #refusals: RefusalLog;
 
@@ -29,7 +29,7 @@ export class WatchTelemetry {
     base.metrics.keysWaiting.set(0);
   }
 
-  /** Logs what gathered since the last call. */
+  /** Logs the rate-limited warnings that are due. */
   flush(): void {
     this.#refusals.flush();
   }
@@ -43,10 +43,10 @@ export class WatchTelemetry {
   }
 
   readonly watcher = {
-    /** Of each read: undefined, or why it failed. */
+    /** `error` is undefined if the read succeeded. */
     catalogRead: (error: unknown): void => this.sources.read("catalog", error),
     pinsRead: (error: unknown): void => this.sources.read("pins", error),
-    /** Pins moved to a new key, and keys that were rotated twice. */
+    /** Logs the pins that moved to a new key, and the keys that were rotated twice. */
     followed: ({ moved, forks }: Followed): void => {
       const { metrics, logger } = this.base;
       for (const { node, publicKey, formerKeys } of moved) {

@@ -1,6 +1,6 @@
 /**
- * Reads the whole cluster while somebody asks this sidecar for it (audience.ts): a blocking query on the catalog, and
- * the pins in KV. All records go to the intake.
+ * Watches the whole cluster while there is demand for it (on-demand-watch.ts). It runs a blocking query on the catalog,
+ * keeps the pins up to date, and passes all beacons to the intake.
  */
 import { META_SEALED } from "../../beacon/records/consul-documents.js";
 import { BEACON, keyIn } from "../../beacon/records/envelope.js";
@@ -25,22 +25,19 @@ import { type BlockingQuery, WatchedList } from "../../runtime/watched-list.js";
 import type { RecordIntake } from "./record-intake.js";
 import type { RotationReader } from "./rotation-reader.js";
 
-/**
- * If the catalog must be read node by node, each read costs Consul's servers a request for each node, so it is read
- * less often.
- */
+/** The read interval grows by this factor if the catalog must be read with one request per node. */
 const NODE_BY_NODE_RESTS = 30;
-/** A large cluster always has news. Its catalog is read again when somebody asks, and otherwise after this time. */
+/** A large catalog changes constantly, so the watch pauses this long per node. `current()` reads it sooner. */
 const REST_PER_NODE_MS = 30;
-/** Older than any. With it, the local agent answers at once from its own copy. Without one it asks the servers for all. */
+/** With this old index, the local agent responds at once from its cache. Without an index it asks the servers. */
 const ANY_INDEX = "1";
-/** Doubled up to the publish interval, so that a node that never writes its pin costs little. */
+/** The retry interval doubles up to the publish interval, so that a node that never writes its pin costs little. */
 const PINS_AGAIN_MS = 1_000;
 
 export class Watcher {
   #filled = false;
   #onFilled: (() => void)[] = [];
-  /** Nodes with another record in the catalog than at the last `takeChanged()`. */
+  /** These nodes have published a new beacon since the last `takeChanged()`. */
   #changed = new Set<string>();
   /** When the pins were read last, and after how long they are read again. */
   #pinsAtMs = Number.NEGATIVE_INFINITY;
@@ -51,7 +48,7 @@ export class Watcher {
   #askedMs: number | undefined;
   /** How much longer than usual two reads are apart. */
   #rests = 1;
-  /** By node: the beacon in its metadata whose key was compared with its pin. */
+  /** The map holds the last beacon seen in each node's service metadata, in base64. */
   readonly #looked = new Map<string, string>();
 
   readonly #nodes: WatchedList<readonly CatalogNode[]>;
@@ -75,29 +72,29 @@ export class Watcher {
     this.#nodes = new WatchedList(read, deps.clock, () => {});
   }
 
-  /** Every Consul node, followed while this runs. Rejects with ConsulError. */
+  /** Returns all Consul nodes, including those without a sidecar. Rejects with ConsulError. */
   nodes(): Promise<readonly CatalogNode[]> {
     return this.#nodes.read(this.#watching);
   }
 
-  /** Resolves when the catalog was read, and again if that was some time ago. Rejects only if nobody asks any more. */
+  /** Waits for the first read of the catalog, or rereads it if it is stale. Rejects only if the watch has stopped. */
   async current(): Promise<void> {
     if (!this.#filled) return new Promise((resolve) => this.#onFilled.push(resolve));
     const nowMs = this.deps.clock.monoMs();
     const askedMs = this.#askedMs ?? nowMs;
-    // After a rest, Consul's answer may be on its way. If it takes longer, there is no news.
+    // A query that has just started may be about to respond. One that blocks for longer shows that nothing changed.
     if (askedMs - this.#readMs >= this.#leastMs && nowMs - askedMs < this.#leastMs)
       await this.#reread({ signal: this.#watching, index: ANY_INDEX });
   }
 
-  /** Nodes that wrote a record since the last call. */
+  /** Returns the nodes that have published a new beacon since the last call. */
   takeChanged(): ReadonlySet<string> {
     const changed = this.#changed;
     this.#changed = new Set();
     return changed;
   }
 
-  /** Nobody asks any more. Pins stay. */
+  /** Drops all that the watch has read, except for the pins. Call it after the watch has stopped. */
   forget(): void {
     this.#nodes.forget();
     this.deps.registry.forget();
@@ -124,19 +121,20 @@ export class Watcher {
       this.#filled = true;
       for (const resolve of this.#onFilled.splice(0)) resolve();
     };
-    // After a failure there is no rest.
+    // A failed query is retried without this pause.
     const restMs = () => (this.#askedMs === undefined ? (registry.sidecars?.size ?? 0) * REST_PER_NODE_MS : 0);
     const apartMs = () => Math.max(this.#leastMs, restMs());
     return watchBlocking(clock, apartMs, read, take, { backoff, onResult: observer.catalogRead })(signal);
   }
 
-  /** Reads everything again, after a gap in the events or an edit of this reader's pins. Rejects only if aborted. */
+  /**
+   * Rereads the catalog and the pins, after a gap in the events or an edit of the local pins. Rejects only if aborted.
+   */
   resync(signal: AbortSignal): Promise<void> {
     this.#pinsForMs = 0;
     return this.#reread({ signal });
   }
 
-  /** Between two reads. */
   get #leastMs(): number {
     return this.deps.self.cadence.catalogReadMs * this.#rests;
   }
@@ -172,14 +170,15 @@ export class Watcher {
       waitMs: Math.min(waitMs, this.#pinsForMs),
     });
     const present = new Set(read.value.map(({ node }) => node));
-    // Blocking queries use Consul's streaming, which leaves out what the token may not read without saying so.
+    // Blocking queries use Consul's streaming, which silently omits what the token may not read. A plain read tells
+    // whether a missing node is really gone.
     const hasLost = [...(this.deps.registry.sidecars?.keys() ?? [])].some((node) => !present.has(node));
     return hasLost ? readInstances(this.deps.consul, plain) : read;
   }
 
   /**
-   * Pins are read if a node or its key is new, and once each publish interval to notice a changed one. They are read
-   * again sooner if that failed, or if a node has no pin yet: until then its records are not trusted.
+   * Reads the pins if a node or its key is new, and otherwise once per publish interval. It retries sooner after a
+   * failure, or while a node has no pin, because that node's records are not trusted until then.
    */
   async #learnPins(datacenter: string, instances: readonly ServiceInstance[], signal: AbortSignal): Promise<void> {
     const { consul, clock, pins, rotations, observer, self } = this.deps;
@@ -209,7 +208,10 @@ export class Watcher {
     this.#pinsAtMs = clock.monoMs();
   }
 
-  /** By the metadata, which is not verified: it decides what is read, never what is trusted. */
+  /**
+   * Notes the instance's beacon, and returns true if its node is new or its key conflicts with the pin. The beacon is
+   * not verified here, because it only decides what is read.
+   */
   #showsNewKey({ node, meta }: ServiceInstance, datacenter: string): boolean {
     const text = meta[META_SEALED] ?? "";
     if (this.#looked.get(node) === text) return false;

@@ -1,7 +1,7 @@
 /**
- * Changes to the key that `hypercore identity rotate` prepared, while the sidecar runs or at its next start: signs the
- * rotation once, writes it to KV, and only then uses the new key. Each step is on disk before the next one begins
- * (disk/rotation-files.ts), so that after a crash the next start continues there.
+ * Switches to the key that `hypercore identity rotate` has prepared. It signs the rotation once, writes it to KV, and
+ * only then uses the new key. Each step is saved before the next one begins (disk/rotation-files.ts), so that the
+ * rotation resumes after a crash.
  */
 import type { PinStore } from "../../../beacon/trust/pins.js";
 import { verifyRotation, type Rotation, signRotation } from "../../../beacon/records/rotation.js";
@@ -20,14 +20,14 @@ export class KeyRotator {
       self: Self;
       pins: PinStore;
       pin: OwnPin;
-      /** Calls `change` between two records. */
+      /** Calls `change` when no write with the old key is in flight. */
       rekey: (change: () => void) => Promise<void>;
     },
   ) {
     deps.pins.follow(deps.self.rotations);
   }
 
-  /** Looks for a prepared key. Never rejects. */
+  /** Rotates the key if a new one has been prepared. Never rejects. */
   async look(signal: AbortSignal): Promise<void> {
     const { signing } = this.deps.self;
     try {
@@ -59,7 +59,9 @@ export class KeyRotator {
     logger.info({ from, to: next.beaconId, epoch: epoch.epoch, node: place.node }, "the node's key was rotated");
   }
 
-  /** The new key replaced the old one on disk, but then the disk failed, and the old one is still in use. */
+  /**
+   * Returns the new key if a failed attempt has already moved it into place on disk, while the old one is still in use.
+   */
   #renamed(): Identity | null {
     const { self, stateDir } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
@@ -67,7 +69,7 @@ export class KeyRotator {
     return stored !== null && hex(stored) === signed?.newKey ? stored : null;
   }
 
-  /** The rotation that was signed before a crash. It is never signed again: two rotations of one key are a conflict. */
+  /** Returns the rotation that an earlier attempt signed. It is reused, because two rotations of one key conflict. */
   #signedFor(next: Identity): Rotation | undefined {
     const { self } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);

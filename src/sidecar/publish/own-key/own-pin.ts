@@ -1,8 +1,7 @@
 /**
- * Compares this node's public key (its pin) and its key rotations in KV with what they should be, and writes what
- * differs. The pin is changed only along the node's own rotations, or if an operator names this node's key. The
- * rotations are written first, so that readers of the new pin find the reason. If the pin is another key, that is
- * reported and the sidecar continues: peers decide whom they trust.
+ * Keeps this node's pin (its public key) and its key rotations in KV up to date. The pin is replaced only after the
+ * node's own rotation, or if an operator has approved the node's key. Rotations are written first, so that a reader of
+ * the new pin can verify it. If KV pins another key, the sidecar reports that and continues.
  */
 import { pinKey, rotationKey } from "../../../beacon/records/consul-documents.js";
 import { formatPin, type KeyStanding, parsePin, type Pin } from "../../../beacon/trust/pins.js";
@@ -16,27 +15,27 @@ export interface OwnPinDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   self: Pick<Self, "key" | "rotations" | "problems" | "isOwnKey">;
   trust: Pick<TrustPolicy, "trustOf" | "howToAccept">;
-  /** Continues with this key (lower-case hex) if another state directory of this host has it. */
+  /** Switches to this key (lower-case hex) if another state directory on this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
-  /** Only in a Nomad job, which sees no other state directory. */
+  /** The field is set only in a Nomad job, which cannot see other state directories. */
   job?: {
-    /** Lets `identity adopt` hand this key over; undefined: none. */
+    /** Tells `identity adopt` which key to hand over. Undefined withdraws the request. */
     awaitKey: (publicKeyHex: string | undefined) => void;
-    /** Whether this machine had the name already at that index of Consul. */
+    /** Returns true if the node's catalog entry has not changed since this Consul index. */
     isSameSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
   };
 }
 
 export class OwnPin {
-  /** The key whose rotations were announced. */
+  /** The rotations were last written for this KV key and public key, which are concatenated here. */
   #announced = "";
 
   constructor(private readonly deps: OwnPinDeps) {}
 
   /**
-   * To be called before the first record: if the others never had this key, and expect one that this host had before,
-   * that is the one to sign with. Returns whether to wait for it; `waits` is the last answer. Rejects with ConsulError
-   * or StateError.
+   * Tries to recover the host's former key if KV pins that one. Call it before the first record is signed. Returns true
+   * if the sidecar must wait for `identity adopt`; `waits` is the previous result. Rejects with ConsulError or
+   * StateError.
    */
   async recover(node: CatalogNode, waits: boolean, signal: AbortSignal): Promise<boolean> {
     const { self, recoverKey, job } = this.deps;
@@ -52,7 +51,7 @@ export class OwnPin {
     return waits || job.isSameSince(node, value.modifyIndex, signal);
   }
 
-  /** Whether this sidecar's key is the node's already: in its stored pins, or in KV. Rejects with ConsulError. */
+  /** Returns true if this sidecar's key is already pinned for the node, locally or in KV. Rejects with ConsulError. */
   async isOwn(node: NodeRef, signal: AbortSignal): Promise<boolean> {
     if (this.#confirmed(node) !== undefined) return true;
     const pinned = (await unless("permission", this.#read(node, signal)))?.found?.publicKey;
@@ -60,7 +59,7 @@ export class OwnPin {
   }
 
   /**
-   * One read if nothing differs. The pin, if it was written; undefined if it was there already or has another key.
+   * Writes the pin if it is missing or may be replaced, and returns it. Returns undefined if nothing was written.
    * Rejects with ConsulError.
    */
   async publish({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<Pin | undefined> {
@@ -79,7 +78,7 @@ export class OwnPin {
     return (await consul.kvPut(key, formatPin(pin), { cas: value?.modifyIndex ?? "0", signal })) ? pin : undefined;
   }
 
-  /** `other`: what KV has in place of this node's key; undefined if the problem is over. */
+  /** Raises the problem that KV pins another key for this node, or clears it if `other` is undefined. */
   #report(node: string, other: { key: string; pinned: string | undefined } | undefined): void {
     const { self, trust, job } = this.deps;
     const facts = { ...other, pinned: other?.pinned ?? "not a pin" };
@@ -87,7 +86,9 @@ export class OwnPin {
     job?.awaitKey(other?.pinned);
   }
 
-  /** Who says that this key is the node's. */
+  /**
+   * Returns what confirms this sidecar's key for the node, such as a pin or the operator, or undefined if nothing does.
+   */
   #confirmed(record: NodeRef): KeyStanding["by"] {
     const { self, trust } = this.deps;
     return trust.trustOf({ record, key: { hex: self.key } }).by;
@@ -99,10 +100,7 @@ export class OwnPin {
     return { key, value, found: value && parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter }) };
   }
 
-  /**
-   * Never overwrites: what is there is this rotation, or was written by somebody who can write here anyway. Rejects
-   * with ConsulError.
-   */
+  /** Writes a rotation to KV unless its key already exists there. Rejects with ConsulError. */
   async announce(rotation: Rotation, signal: AbortSignal): Promise<void> {
     await this.deps.consul.kvPut(rotationKey(rotation), JSON.stringify(rotationDocument(rotation), null, 1), {
       cas: "0",
