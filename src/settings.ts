@@ -1,6 +1,6 @@
 /**
- * All settings of the sidecar: those of the core and those of each feature. The flags of `hypercore sidecar` and
- * docs/reference/settings.md are generated from this table.
+ * Joins the settings of the core and of all features. The flags of `hypercore sidecar` and docs/reference/settings.md
+ * are generated from this table.
  */
 import { nearest } from "./beacon/nearest-name.js";
 import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
@@ -34,7 +34,7 @@ export function resolveSettings(sources: SettingSources) {
   };
 }
 
-/** Returns the variables that have no effect because of a typing mistake, each with the variable that was meant. */
+/** Returns the unknown IBRL_* variables that resemble a known one, each with the variable that was probably meant. */
 export function mistypedVariables(env: SettingSources["env"]): { variable: string; meant: string }[] {
   const ours = (names: readonly string[]) =>
     names.filter((name) => name.startsWith("IBRL_")).map((name) => name.slice("IBRL_".length));

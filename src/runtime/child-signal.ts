@@ -1,16 +1,16 @@
 /**
- * Replaces `AbortSignal.any`, which lint forbids: on Node 20 the parent signal keeps an entry for each child, which are
- * megabytes per day in a loop.
+ * Replaces `AbortSignal.any`, which the linter forbids. On Node 20 that function leaves an entry on the parent signal
+ * for each child, which leaks megabytes per day in a loop.
  */
 
 import { setMaxListeners } from "node:events";
 
-/** The maximum of setTimeout. A longer time would fire at once. */
+/** This is the longest delay that setTimeout accepts. A timer with a longer delay would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
- * Aborts when `parent` does, and after `withinMs`. Abort it also when its work is done, to remove its timer and its
- * listener.
+ * Returns a controller that aborts when `parent` aborts or after `timeoutMs`. The caller must also abort it when the
+ * work is done, which removes its timer and its listener on `parent`.
  */
 export function childController(parent: AbortSignal | undefined, withinMs?: number): AbortController {
   const child = new AbortController();

@@ -2,11 +2,14 @@
 import { DEFAULT_SKEW_MS } from "../beacon/records/record.js";
 
 export interface Clock {
-  /** Unix milliseconds. Only for the age of records. */
+  /**
+   * Returns the wall-clock time in Unix milliseconds. It can jump, so use it only for timestamps and the age of
+   * records.
+   */
   nowMs(): number;
-  /** Milliseconds that only go forward. */
+  /** Returns monotonic time in milliseconds, for measuring durations. */
   monoMs(): number;
-  /** Resolves after `ms`, or at once when the signal aborts; never rejects. */
+  /** Resolves after `ms`, or as soon as the signal aborts. Never rejects. */
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
 }
 
@@ -26,17 +29,17 @@ export const systemClock: Clock = {
     }),
 };
 
-/** A timer can fire a little before its time, and must not meet the same beat again. */
+/** A timer can fire slightly early. Without this tolerance, its loop would run twice for the same tick. */
 const EARLY_MS = 5;
 
-/** From `monoMs` to the next multiple of `periodMs`. */
+/** Returns the time from `monoMs` to the next multiple of `periodMs`. */
 export function msUntilTick(monoMs: number, periodMs: number): number {
   return periodMs + EARLY_MS - ((monoMs + EARLY_MS) % periodMs);
 }
 
 /**
- * Tells whether the wall clock was set since it was asked last, or the host was suspended: what was signed or judged by
- * the time before says nothing now.
+ * Returns a function that reports whether the wall clock has jumped since its previous call, because it was set or the
+ * host was suspended. After a jump, the timestamps and expiry checks from before it are unreliable.
  */
 export function clockStepDetector(clock: Pick<Clock, "nowMs" | "monoMs">): () => boolean {
   let offsetMs = clock.nowMs() - clock.monoMs();

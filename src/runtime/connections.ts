@@ -1,7 +1,7 @@
 /**
- * Limits the connections to a port, in total and from one client address. If the port is full, a new client is not
- * locked out: the connection that has been idle longest is closed, one from the same address first. A new connection is
- * refused only if this process is working on a request of every other one.
+ * Limits the connections to a port, in total and per client. At a limit, the longest-idle connection of one client is
+ * closed to admit the new one: the same client at its own limit, otherwise the client with the most connections. The
+ * new connection is refused only if all of that client's connections have a request in progress.
  */
 import { isIPv6, type Socket } from "node:net";
 import { isLoopback } from "./loopback.js";
@@ -16,12 +16,12 @@ export const CONNECTION_LIMITS: ConnectionLimits = { total: 256, perClient: 64 }
 interface Connection {
   socket: Socket;
   client: string;
-  /** Requests that this process works on. With none, the connection is idle. */
+  /** The connection is idle while this count is 0. */
   working: number;
 }
 
 export class Connections {
-  /** By peer, idle longest first. */
+  /** The map is keyed by the remote `address:port`. The connection that has been idle longest comes first. */
   readonly #open = new Map<string, Connection>();
   readonly #counts = new Map<string, number>();
 
@@ -30,10 +30,13 @@ export class Connections {
     private readonly onDropped: () => void = () => {},
   ) {}
 
-  /** False: refused and closed. */
+  /**
+   * Tracks a new connection. Returns false, and resets the connection, if it exceeds a limit and no other can be
+   * evicted.
+   */
   admit(socket: Socket): boolean {
     const { remoteAddress, remotePort } = socket;
-    socket.on("error", () => {}); // a client that resets its connection is no error
+    socket.on("error", () => {}); // A reset by the client must not crash the process.
     if (remoteAddress === undefined || remotePort === undefined || !this.#makeRoom(clientOf(remoteAddress))) {
       socket.resetAndDestroy();
       return false;
@@ -46,7 +49,7 @@ export class Connections {
     return true;
   }
 
-  /** Work for a peer begins. Call the returned function when it ends. */
+  /** Protects the connection from `peer` (`address:port`) against eviction until the returned function is called. */
   working(peer: string): () => void {
     const connection = this.#open.get(peer);
     if (connection === undefined) return () => {};
@@ -55,7 +58,7 @@ export class Connections {
       connection.working -= 1;
       if (this.#open.get(peer) !== connection) return;
       this.#open.delete(peer);
-      this.#open.set(peer, connection); // last again
+      this.#open.set(peer, connection); // Inserting it again moves it to the end of the eviction order.
     };
   }
 
@@ -99,7 +102,10 @@ export class Connections {
   }
 }
 
-/** An address, or a range that one client can own: loopback, or an IPv6 /64. */
+/**
+ * Returns the key under which limits count an address. All of loopback is one key, and so is each IPv6 /64, because a
+ * single client can use every address in such a range.
+ */
 export function clientOf(address: string): string {
   if (isLoopback(address)) return "loopback";
   if (!isIPv6(address) || address.startsWith("::ffff:")) return address.replace(/^::ffff:/, "");

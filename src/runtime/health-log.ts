@@ -1,15 +1,19 @@
 /**
- * Logs each change of state of a dependency once. One that was never down does not come up: that is not logged.
+ * Logs each change in a dependency's health once, however often requests fail. The first success is not logged.
  *
- *   (unknown) ──► up ◄──► down        down: can come back by itself (warn)
- *                  ▲        ▲
- *                  └► refused ◄┘      refused: an operator must act (error); another reason is another state
+ *   unknown ──► up ◄──────► down
+ *                ▲           ▲
+ *                └► refused ◄┘
  */
 import type { Clock } from "./clock.js";
 
+/**
+ * A dependency that is `down` can recover by itself, and is logged as a warning. One that has `refused` a request needs
+ * an operator, and is logged as an error, once for each different reason.
+ */
 export type HealthState = "unknown" | "up" | "down" | "refused";
 
-/** As pino has it. */
+/** This is the part of pino's logger that HealthLog needs. */
 export interface HealthLogger {
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
@@ -17,13 +21,16 @@ export interface HealthLogger {
 }
 
 export interface HealthLogDeps {
-  /** In the log: "consul events". */
+  /** Log lines identify the dependency by this name, such as "consul events". */
   dependency: string;
   logger: HealthLogger;
   clock: Pick<Clock, "monoMs">;
-  /** True if another dependency caused the failure and logs it. It is then ignored here. */
+  /** Returns true if another dependency caused the failure and logs it. This log then ignores the failure. */
   explained?: (error: unknown) => boolean;
-  /** What to do about an error. A misconfiguration is logged also if the dependency is down already. */
+  /**
+   * Returns advice for the operator about an error. A misconfiguration is logged even if the dependency is already
+   * down.
+   */
   advice?: (error: unknown) => { text: string; isMisconfigured: boolean } | undefined;
 }
 
@@ -49,10 +56,13 @@ export class HealthLog {
       logger.info({ dependency, downForMs: Math.round(clock.monoMs() - this.#sinceMs), failures }, "Dependency is up");
   }
 
-  /** After each try: undefined, or why it failed. */
+  /** Records the result of one attempt: its error, or undefined for a success. */
   readonly onResult = (error: unknown): void => (error === undefined ? this.up() : this.down(error));
 
-  /** Errors with `transient: false` (as in ConsulError) are refusals. Errors with the code `aborted` are ignored. */
+  /**
+   * Records a failure. An error with `transient: false` (see ConsulError) counts as a refusal. An aborted request is
+   * ignored.
+   */
   down(error: unknown): void {
     const { dependency, logger, clock } = this.deps;
     const { code, permission, message, transient } = factsOf(error);

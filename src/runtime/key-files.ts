@@ -1,7 +1,7 @@
 /**
- * Keys that flags name: public keys, and the shared key of probes. Public keys are hex digits or files. A file has one
- * key on each line, as 64 hex digits with or without a name beside them, or in PEM (`identity export`). `#` begins a
- * comment.
+ * Reads the keys that flags refer to: public keys, and the shared secret for probes. A public key is given as hex
+ * digits or as a file. Such a file contains PEM keys (`identity export`), or lines of 64 hex digits with an optional
+ * name. `#` begins a comment.
  */
 import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
@@ -13,14 +13,17 @@ import { SettingsError } from "./setting-values.js";
 const HEX_KEY = /^[0-9a-fA-F]{64}$/;
 const PEM = /-----BEGIN PUBLIC KEY-----[\s\S]*?-----END PUBLIC KEY-----/g;
 
-/** The operators whose allow-list counts. Lower-case hex of whole keys. Throws SettingsError. */
+/**
+ * Returns the public keys, in lower-case hex, of the operators whose allow-lists are accepted. Throws SettingsError.
+ */
 export function readOperatorKeys(given: readonly string[]): ReadonlySet<string> {
   return readPublicKeys("--operator-key", given);
 }
 
 /**
- * Lower-case hex of whole keys: at least one for each text. A key that would pass any signature is refused. Throws
- * SettingsError that names the flag.
+ * Returns public keys in lower-case hex. Each of the `given` values is a list of hex keys or the path of a key file.
+ * Throws a SettingsError that names the flag if a value has no key, or has a weak key for which any signature would
+ * verify.
  */
 export function readPublicKeys(flag: string, given: readonly string[]): ReadonlySet<string> {
   const keys = given.flatMap((text) => {
@@ -34,13 +37,13 @@ export function readPublicKeys(flag: string, given: readonly string[]): Readonly
   return new Set(keys.map((key) => key.toLowerCase()));
 }
 
-/** No message contains a line of the file, which could be a private key. */
+/** Error messages never quote the file, because it could contain a private key. */
 function keysIn(flag: string, path: string): string[] {
   if (!existsSync(path)) throw new SettingsError(flag, `${path} is neither 64 hex digits nor a file with keys`);
   const text = readTextFile(path, flag);
   const refuse = (what: string) =>
     new SettingsError(flag, `${what} is not an ed25519 public key. Write its 64 hex digits, or the key in PEM`);
-  // On one line, and as many lines as before, so that the others keep their numbers.
+  // Replace each PEM block by its hex key and keep its line breaks, so that errors report the right line numbers.
   const lines = text.replace(PEM, (pem) => {
     const key = hexOf(pem);
     if (key === undefined) throw refuse(`a PEM key in ${path}`);
@@ -52,7 +55,7 @@ function keysIn(flag: string, path: string): string[] {
       .split(/[\s,;:="']+/)
       .filter((word) => word !== "");
     const found = words.filter((word) => HEX_KEY.test(word));
-    // Beside keys in PEM, a line without digits of a key is a name or another note.
+    // In a file with PEM keys, a line without a long hex string is a name or a note.
     const isNote = lines !== text && !words.some((word) => /^[\da-f]{16,}$/i.test(word));
     if (found.length === 0 && words.length > 0 && !isNote) throw refuse(`line ${i + 1} of ${path}`);
     return found;
@@ -61,39 +64,41 @@ function keysIn(flag: string, path: string): string[] {
   return keys;
 }
 
-/** Undefined for a key of another kind. */
+/** Returns undefined if the PEM block is not a valid Ed25519 public key. */
 function hexOf(pem: string): string | undefined {
   try {
     const key = createPublicKey(pem);
     if (key.asymmetricKeyType === "ed25519")
       return Buffer.from(key.export({ format: "jwk" }).x ?? "", "base64url").toString("hex");
   } catch {
-    // as another kind
+    // A malformed key is treated like a key of another type.
   }
   return undefined;
 }
 
 /**
- * The shared key for authenticated probes: raw bytes without a final newline, or `hex:` and hex digits. HMAC-SHA-256
- * allows any length (RFC 2104).
+ * This limits the shared secret that authenticates probes. HMAC-SHA-256 itself accepts a key of any length (RFC 2104).
  */
 const MAX_KEY_BYTES = 1_024;
-/** A key in hex, with its prefix and line ends. */
+/** A file of this size can hold the longest key in hex, with its prefix and line endings. */
 const MAX_FILE_BYTES = 2 * MAX_KEY_BYTES + 16;
 const OTHERS = 0o077;
 
 export interface KeyFile {
   key: Uint8Array;
-  /** Other users of the host can read or write it. */
+  /** It is true if other users of the host have any access to the file. */
   exposed: boolean;
   /**
-   * The text almost begins with `hex:`, such as after an invisible character. It is still the key itself, since it is
-   * so on hosts that have it already.
+   * It is true if the file looks like a hex key but does not begin exactly with `hex:`, for example after an invisible
+   * character. The raw bytes are still used as the key, because other nodes with the same file already use them.
    */
   isNearlyHex: boolean;
 }
 
-/** Throws the system's error, or a RangeError that says what is wrong with the content. */
+/**
+ * Reads the shared secret for probes: raw bytes, of which a final newline is dropped, or `hex:` followed by hex digits.
+ * Throws the file system's error, or a RangeError that says what is wrong with the content.
+ */
 export function readKeyFile(path: string): KeyFile {
   const { mode } = statSync(path);
   const content = readStart(path, MAX_FILE_BYTES + 1);
@@ -111,7 +116,7 @@ export function readKeyFile(path: string): KeyFile {
   };
 }
 
-/** A device or a pipe reports the size 0 and can be endless, so the read itself has the limit. */
+/** The read itself is limited, because a device or a pipe reports the size 0 and can be endless. */
 function readStart(path: string, maxBytes: number): Buffer {
   const buffer = Buffer.alloc(maxBytes);
   const file = openSync(path, "r");

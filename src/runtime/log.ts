@@ -1,12 +1,13 @@
-/** The logger: text on a terminal, otherwise JSON lines. Writes to stderr. */
+/** Creates the logger, which writes to stderr. By default it writes text on a terminal and JSON lines elsewhere. */
 import { type Logger, pino } from "pino";
 import pretty from "pino-pretty";
 import { escaped, UNSAFE_BUT_NEWLINE } from "./unsafe-text.js";
 import type { CoreSettings } from "./settings.js";
 
 /**
- * Escapes characters that could control a terminal, because names can come from other machines. Parsers read the same
- * value. For text, which is made from the parsed value, escapes stay (`\\u001b`), except for newlines and tabs.
+ * Escapes terminal control characters in a JSON log line, because names in it can come from other machines. A JSON
+ * parser still reads the same values. The text format parses the line again, so with `isText` the escapes are doubled
+ * to stay visible, except those of newlines and tabs.
  */
 export function safeLine(json: string, text: boolean): string {
   const raw = json.replace(UNSAFE_BUT_NEWLINE, escaped);
@@ -24,7 +25,7 @@ export function createLogger({ logLevel, logFormat }: Pick<CoreSettings, "logLev
     hooks: { streamWrite: (line: string) => safeLine(line, text) },
     formatters: { level: (label: string) => ({ level: label }) },
   };
-  // Synchronous, so that the last lines before an exit are not lost.
+  // Writes are synchronous, so that the last lines before an exit are not lost.
   if (!text) return pino(options, pino.destination({ fd: 2, sync: true }));
   const colorize = process.stderr.isTTY && process.env["NO_COLOR"] === undefined;
   return pino(

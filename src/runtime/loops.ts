@@ -1,20 +1,23 @@
-/** Loops: one that repeats a task, one that follows what an agent has, and all together: if one fails, all stop. */
+/** Builds the sidecar's background loops, which repeat a task or watch Consul or Nomad, and runs them as one group. */
 import type { Logger } from "pino";
 import type { Backoff } from "./backoff.js";
 import { childController } from "./child-signal.js";
 import { type Clock, msUntilTick } from "./clock.js";
 
-/** Until the signal aborts. */
+/** A loop runs until its signal aborts. */
 export type Loop = (signal: AbortSignal) => Promise<void>;
 
 export interface LoopOptions {
-  /** Called after each turn: undefined, or why it failed. Without it, the first failure ends the loop. */
+  /**
+   * Receives each iteration's error, or undefined after a success. Without this callback, the first error ends the
+   * loop.
+   */
   onResult?: (error: unknown) => void;
-  /** The least pause after a failure. */
+  /** After a failure, the loop pauses at least as long as this backoff says. */
   backoff?: Backoff;
 }
 
-/** Acts again and again, with a pause after each turn. */
+/** Returns a loop that runs `task` repeatedly and pauses for `pauseMs` after each run. */
 export function every(
   clock: Pick<Clock, "sleep">,
   pauseMs: number | (() => number),
@@ -40,8 +43,9 @@ export function every(
 }
 
 /**
- * Acts at once, and then at each multiple of the period on the monotonic clock; beats that pass during a turn are left
- * out. So all loops on a beat wake the process together, which at rest costs far less than one after the other.
+ * Returns a loop that runs `task` at once and then at each multiple of `periodMs` on the monotonic clock. Ticks that
+ * pass while the task runs are skipped. Loops with the same period thus share one wake-up, which saves much CPU in an
+ * idle process.
  */
 export function onTick(
   clock: Pick<Clock, "monoMs" | "sleep">,
@@ -53,21 +57,21 @@ export function onTick(
   return every(clock, pauseMs, act, options);
 }
 
-/** With `index`, the agent answers when it has something newer, or after `waitMs`. */
+/** If `index` is set, the agent holds its response until it has newer data or `waitMs` has passed. */
 export interface BlockingQueryOptions {
   signal: AbortSignal;
   index?: string;
   waitMs?: number;
 }
 
-/** Well under the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
+/** The wait is far below the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
 const WAIT_MS = 60_000;
 const STEP_MS = 5_000;
 
 /**
- * Reads from Consul or Nomad with blocking queries, and hands over each answer, also one without news. `apartMs`: the
- * least time between the starts of two reads. An index that went back, because the servers were restored, needs no rule:
- * it belongs to the answer that came with it.
+ * Returns a loop that repeats a blocking query to Consul or Nomad and passes every response to `onResponse`, even an
+ * unchanged one. Two queries start at least `minIntervalMs` apart. The next query always uses the last response's
+ * index, so an index that goes backwards after a restore needs no special handling.
  */
 export function watchBlocking<T extends { index: string }>(
   clock: Pick<Clock, "monoMs" | "sleep">,
@@ -78,12 +82,12 @@ export function watchBlocking<T extends { index: string }>(
 ): Loop {
   let [index, askedMs] = ["0", Number.NEGATIVE_INFINITY];
   const turn = async (signal: AbortSignal) => {
-    // In steps, since `apartMs` can become shorter meanwhile.
+    // Sleep in short steps, because `minIntervalMs` can shrink during the wait.
     for (let ms; (ms = askedMs + apartMs() - clock.monoMs()) > 0 && !signal.aborted;)
       await clock.sleep(Math.min(ms, STEP_MS), signal);
     if (signal.aborted) return;
     const after = index === "0" ? {} : { index, waitMs: WAIT_MS };
-    index = "0"; // after a failure another agent may answer, whose index is another
+    index = "0"; // If this query fails, the next one may reach another agent, which has another index.
     askedMs = clock.monoMs();
     const answer = await ask({ signal, ...after });
     await take(answer);
@@ -92,11 +96,12 @@ export function watchBlocking<T extends { index: string }>(
   return every(clock, 0, turn, options);
 }
 
-/** A loop has failed; `cause` is its error. */
+/** `runAll` rejects with this error if one of its loops fails. `cause` is the loop's own error. */
 export class LoopError extends Error {
   override readonly name = "LoopError";
 }
 
+/** The keys are the loops' names in the log. An undefined entry is skipped. */
 export type Loops = Readonly<Record<string, ((signal: AbortSignal) => Promise<unknown> | undefined) | undefined>>;
 
 /**

@@ -1,6 +1,7 @@
 /**
- * The metrics of the sidecar's core. An unknown gauge has no sample, never 0. Counters start at 0 with every label value, so
- * that a rate exists from the first scrape. scripts/tables.mjs lists them in docs/reference/metrics.md.
+ * Declares the Prometheus metrics of the sidecar's core. A gauge whose value is unknown has no sample, rather than 0.
+ * Counters start at 0 for every label value, so that a rate exists from the first scrape. scripts/tables.mjs copies the
+ * help texts into docs/reference/metrics.md.
  */
 import type { Finding } from "../beacon/diagnosis/findings.js";
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from "prom-client";
@@ -14,11 +15,16 @@ import { REJECT_REASONS, type RejectReason } from "../beacon/records/rejection.j
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
 import { ConsulError, type ConsulErrorCode } from "../agents/consul/api.js";
 
-/** What the sidecar writes to Consul: TTL check, service, node record in KV, pinned key in KV, user event. */
+/**
+ * The sidecar writes these to Consul: its TTL check, its service, its node record and pinned key in KV, and user
+ * events.
+ */
 export const WRITE_TARGETS = ["check", "service", "kv", "pin", "event"] as const;
 export type WriteTarget = (typeof WRITE_TARGETS)[number];
 
-/** What an item can be left out of: a response of Consul or Nomad, or the work of a loop. */
+/**
+ * These parts of the sidecar skip a faulty item, such as an entry in a Consul response, and continue with the others.
+ */
 const LEFT_OUT_PARTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
 export type LeftOutPart = (typeof LEFT_OUT_PARTS)[number];
 
@@ -40,16 +46,16 @@ const CONSUL_ERRORS = keysOf<ConsulErrorCode>({
 
 const CLOCK_OWNERS = ["own", "fleet", "peer"] as const;
 
-/** As probe/stamp/reflector.ts counts them; a test compares. */
+/** The reflector (stamp/reflector.ts) drops a probe for one of these reasons. A test keeps the two lists equal. */
 const REFLECTOR_DROPS = ["short", "long", "bad-hmac", "malformed", "unknown-peer", "replay", "rate"] as const;
 
-/** From 50 µs, within a rack, to 1 s, when a probe is lost. More steps for the usual latencies. */
+/** The buckets range from 50 µs (within a rack) to 1 s (the probe timeout), and are densest at common latencies. */
 const RTT_BUCKETS_S = [
   0.00005, 0.0001, 0.00015, 0.0002, 0.0003, 0.0005, 0.00075, 0.001, 0.0015, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.015,
   0.02, 0.03, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.5, 0.75, 1,
 ];
 
-/** The kernel's counters of one network interface, in bytes. */
+/** The kernel reports these byte counts for one network interface. */
 export interface InterfaceCounters {
   name: string;
   receiveBytes: number;
@@ -57,38 +63,37 @@ export interface InterfaceCounters {
 }
 
 export interface LinkSample {
-  /** Node name. */
+  /** The peer is identified by its node name. */
   peer: string;
   latencyS?: number;
-  /** 0..1. */
+  /** `lostTo` and `lostFrom` are the packet loss ratios, from 0 to 1, on the way to the peer and back. */
   lostTo: number;
   lostFrom: number;
 }
 
-/** What is wrong now. */
+/** Each scrape calls these functions to get the current faults and findings. */
 export interface Troubles {
-  /** This node's links, and the faults that it signs. */
+  /** Returns this node's links, each with the faults that this node currently reports for it. */
   links: () => { peer: string; found: readonly LinkFault["what"][] }[];
-  /** By the verdict. Undefined while this sidecar does not read the whole cluster. */
+  /** Returns the counts of the status line, or undefined while this sidecar does not read the whole cluster. */
   cluster: () => Promise<Record<"hosts-down" | "hosts-bad" | "links-bad", number> | undefined>;
-  /** The present findings that this sidecar knows. */
   findings: () => Promise<readonly Pick<Finding, "kind" | "scope" | "level" | "nodes">[]>;
 }
 
 export interface MetricsOptions {
-  /** Adds the metrics of Node.js, which stay active until the process ends. */
+  /** Unless this is false, the standard Node.js metrics are added. Their collectors run until the process ends. */
   defaults?: boolean;
-  /** Called at each scrape; undefined if unknown. */
+  /** Each scrape calls this function. It resolves with undefined if the counters cannot be read. */
   interfaces?: () => Promise<readonly InterfaceCounters[] | undefined>;
 }
 
-/** A gauge without labels whose sample exists only while its value is known. */
+/** Wraps a gauge without labels so that it has a sample only while its value is known. */
 export class KnownGauge {
   constructor(private readonly gauge: Gauge) {
-    gauge.remove(); // prom-client starts a gauge without labels at 0
+    gauge.remove(); // Otherwise prom-client would export 0 for a gauge that was never set.
   }
 
-  /** Undefined and NaN: no sample. A boolean is 1 or 0. */
+  /** Removes the sample if `value` is undefined or NaN. A boolean is exported as 1 or 0. */
   set(value: number | boolean | undefined): void {
     const number = Number(value);
     if (value === undefined || Number.isNaN(number)) this.gauge.remove();
@@ -97,8 +102,9 @@ export class KnownGauge {
 }
 
 /**
- * Without the distribution of the event loop's lag: Node samples it 100 times a second, which would cost more than all
- * else that an idle sidecar does. `nodejs_eventloop_lag_seconds` stays: it is measured at each scrape.
+ * Adds the standard Node.js metrics, except the statistics of event loop lag. Node samples that lag 100 times per
+ * second, which would cost more CPU than everything else in an idle sidecar. `nodejs_eventloop_lag_seconds` is kept,
+ * because it is measured only at a scrape.
  */
 function addNodeMetrics(registry: Registry): void {
   const neverMs = 2 ** 31 - 1;
@@ -107,7 +113,7 @@ function addNodeMetrics(registry: Registry): void {
     registry.removeSingleMetric(`nodejs_eventloop_lag_${value}_seconds`);
 }
 
-/** How each kind of metric is declared. What is declared is in the registry. */
+/** Returns functions that each create one kind of metric and register it in `registry`. */
 export function metricsIn(registry: Registry) {
   const registers = [registry];
   const counter = (name: string, help: string, ...labelNames: string[]) =>
@@ -115,14 +121,14 @@ export function metricsIn(registry: Registry) {
   return {
     counter,
     gauge: (name: string, help: string) => new KnownGauge(new Gauge({ name, help, registers })),
-    /** A counter for each value of a label. */
+    /** Creates a counter with one label, starts it at 0 for all `values`, and returns a function that increments it. */
     countBy: <V extends string>(name: string, help: string, label: string, values: readonly V[]) => {
       const counts = counter(name, help, label);
       for (const value of values) counts.inc({ [label]: value }, 0);
       return (value: V, count = 1) => counts.inc({ [label]: value }, count);
     },
     gaugeBy: (name: string, help: string, ...labelNames: string[]) => new Gauge({ name, help, labelNames, registers }),
-    /** A gauge that `collect` sets at each scrape. */
+    /** Creates a gauge whose samples `collect` sets at each scrape. */
     scraped: (name: string, help: string, labelNames: string[], collect: (this: Gauge) => void | Promise<void>) =>
       new Gauge({ name, help, labelNames, registers, collect }),
     histogram: (name: string, help: string) => new Histogram({ name, help, buckets: RTT_BUCKETS_S, registers }),
@@ -135,7 +141,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   const registry = new Registry();
   if (defaults) addNodeMetrics(registry);
   const { counter, countBy, gauge, gaugeBy, scraped, histogram } = metricsIn(registry);
-  /** Each scrape shows the kernel's present values. */
+  /** Creates a counter that is replaced by the kernel's current values at each scrape. */
   const interfaceBytes = (name: string, help: string, figure: "receiveBytes" | "transmitBytes") =>
     new Counter({
       name,
@@ -261,7 +267,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   return {
     registry,
 
-    // These four have the names that Vistara Hypercore gave them.
+    // These four metrics keep their names from Vistara Hypercore.
     serfQueueDepth: gauge("hypercore_serf_queue_depth", "Messages waiting in the local agent's Serf queues."),
     workloadCount: gauge("hypercore_workload_count", "Workloads on this node; no sample without Nomad."),
     broadcastSkipped: counter(
@@ -270,7 +276,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     ),
     stateChanges: counter("hypercore_state_changes_total", "Changes of this node's values that were published."),
 
-    // Records and nodes.
+    // These metrics describe the records and nodes that this sidecar reads.
     recordAccepted: countBy(
       "hypercore_ibrl_records_accepted_total",
       "Verified records that were newer than the known ones, by the source that they were read from.",
@@ -303,7 +309,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     setNodes: (counts: Partial<Record<TrustState, number>>) => {
       for (const trust of TRUST_STATES) if (trust !== "federated") nodes.set({ trust }, counts[trust] ?? 0);
     },
-    /** Of other clusters. */
+    /** Sets the number of nodes from other clusters of the federation. */
     setFederatedNodes: (count: number) => nodes.set({ trust: "federated" }, count),
     setTrustMode: (mode: TrustMode) => {
       for (const each of TRUST_MODES) trustMode.set({ mode: each }, each === mode ? 1 : 0);
@@ -316,7 +322,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_allow_list_expiry_timestamp_seconds",
       "Unix time at which the allow-list expires; no sample if it does not.",
     ),
-    /** The sidecar's own headline latency; undefined while unmeasured. */
+    /** Sets this node's overall latency. With undefined the sample is removed, because no latency is measured. */
     setLatency: (headline: { us: number; source: LatencySource } | undefined) => {
       for (const source of LATENCY_SOURCES) {
         if (headline?.source === source) latency.set({ source }, headline.us / 1_000_000);
@@ -336,12 +342,12 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Expired nodes that were deleted because Consul no longer lists them.",
     ),
 
-    // Consul.
+    // These metrics describe the sidecar's use of Consul.
     consulUp: gauge(
       "hypercore_ibrl_consul_up",
       "1 while the local Consul agent answers and its servers have a leader.",
     ),
-    /** Counts errors of Consul, and no others. */
+    /** Counts a ConsulError, unless the request was aborted. Other errors are ignored. */
     consulError: (error: unknown) => {
       if (error instanceof ConsulError && error.code !== "aborted") consulErrors(error.code);
     },
@@ -386,7 +392,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Times that events were lost, because the local agent keeps only 256.",
     ),
 
-    // Measuring.
+    // These metrics describe probes and their results.
     probeRtt: histogram(
       "hypercore_ibrl_probe_rtt_seconds",
       "Round trips of this node's probes, without the time that the other node needed for its reply.",
@@ -414,7 +420,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_reflector_answered_total",
       "Probes of other nodes that this node answered.",
     ),
-    /** A reason that is not known here is shown from its first drop on. */
+    /** A reason that REFLECTOR_DROPS does not list gets its sample at its first drop. */
     reflectorDropped: countBy<string>(
       "hypercore_ibrl_reflector_dropped_total",
       "Probes of other nodes that this node did not answer, by reason.",
@@ -433,7 +439,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_loss_ratio",
       "Packet loss of this node's own network, 0 to 1; no sample while unmeasured.",
     ),
-    /** Those that were there before have no samples any more. */
+    /** Replaces the latency and loss samples of all links, so that former peers disappear. */
     setLinks: (links: readonly LinkSample[]) => {
       linkLatency.reset();
       linkLoss.reset();
@@ -443,7 +449,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
         linkLoss.set({ peer, direction: "from" }, lostFrom);
       }
     },
-    /** Asked at each scrape. */
+    /** Sets the functions from which each scrape reads the current faults and findings. */
     showTroubles: (read: Troubles) => void (troubles = read),
     probePeers: gauge("hypercore_ibrl_probe_peers", "Nodes that this node probes, without dead ones."),
     probePeersAnswering: gauge("hypercore_ibrl_probe_peers_answering", "Of these, nodes that answer now."),

@@ -1,13 +1,13 @@
 /**
- * Compares once a minute what is there with what should be there, beside acting on changes: somebody restores Consul
- * from a backup, deletes a key or changes a service, and no event says so. Each comparison mends what differs, or names
- * it (own-problems.ts).
+ * Runs each reconciler once a minute. Watching for changes is not enough, because no event announces that Consul was
+ * restored from a backup, a key was deleted or a service was edited. A reconciler compares the actual state with the
+ * desired state, and repairs or reports (own-problems.ts) a difference.
  */
 import type { Clock } from "./clock.js";
 import type { HealthLog } from "./health-log.js";
 import { every, type Loop, type Loops } from "./loops.js";
 
-/** By what is compared. They reject if that could not be read. */
+/** Each key names what its reconciler checks. A reconciler rejects if it cannot read the actual state. */
 export type Reconcilers = Readonly<Record<string, Loop>>;
 
 const EVERY_MS = 60_000;

@@ -1,4 +1,6 @@
-/** What every part of the sidecar is given. */
+/**
+ * Every part of the sidecar gets its logger, clock, random numbers and metrics from a Runtime, which tests can replace.
+ */
 import type { Logger } from "pino";
 import { Backoff } from "./backoff.js";
 import { type Clock, systemClock } from "./clock.js";
@@ -10,7 +12,7 @@ export interface Runtime {
   random: () => number;
   backoff: () => Backoff;
   metrics: Metrics;
-  /** Of this program. */
+  /** The field is this program's package version. */
   version?: string | undefined;
 }
 

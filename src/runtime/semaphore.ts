@@ -1,4 +1,4 @@
-/** Runs so many tasks at once, in the order in which they came. */
+/** Limits how many tasks run at the same time. Waiting tasks start in the order in which they arrived. */
 export class Semaphore {
   readonly #waiting: (() => void)[] = [];
 

@@ -1,4 +1,7 @@
-/** Declares tables of settings, and reads their values from flags, the environment and the config file, in this order. */
+/**
+ * Declares tables of settings and reads their values. A flag overrides the environment, which overrides the config
+ * file.
+ */
 import {
   type Found,
   listOf,
@@ -10,7 +13,10 @@ import {
   textOf,
 } from "./setting-values.js";
 
-/** Returns a function that declares one setting of a group in `--help`. Its variable is the prefix and its name. */
+/**
+ * Returns a function that declares a setting under the heading `group` of `--help`. The setting's environment variable
+ * is `variablePrefix` followed by its name in upper case.
+ */
 export function settingGroup(group: string, variablePrefix = "IBRL_") {
   return <N extends string>(
     name: N,
@@ -27,7 +33,10 @@ export function settingGroup(group: string, variablePrefix = "IBRL_") {
   });
 }
 
-/** The values of a table's settings. The functions throw SettingsError if a value is not of its setting's kind. */
+/**
+ * Gives typed access to the settings of a table. The functions throw SettingsError if a value is invalid for its
+ * setting.
+ */
 export interface SettingValues<Name extends string> {
   get: (name: Name) => Found;
   /** Returns an empty string if the setting has no value. */
@@ -35,13 +44,13 @@ export interface SettingValues<Name extends string> {
   list: (name: Name) => readonly string[];
   number: (name: Name) => number;
   isOn: (name: Name) => boolean;
-  /** The set contains the names of the settings that nobody has set. */
+  /** The set contains the names of the settings that have their default because no source sets them. */
   defaults: ReadonlySet<string>;
-  /** Maps a flag or variable to the place where its value was really given, so that an error can name that place. */
+  /** Maps a setting's flag and variable to the source that actually set it, so that an error can name that source. */
   origins: ReadonlyMap<string, string>;
 }
 
-/** Throws SettingsError for an unknown key in the config file, and for a path that cannot be one. */
+/** Throws SettingsError for an unknown key in the config file, and for a path that looks mistyped. */
 export function readSettingValues<Name extends string>(
   table: readonly (SettingSpec & { name: Name })[],
   sources: SettingSources,

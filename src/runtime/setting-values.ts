@@ -1,6 +1,6 @@
 /**
- * What a setting is, and how its text becomes a value. An error names where the text came from. The settings are in
- * settings.ts.
+ * Looks up a setting's text and parses it into a value. Every error names the flag, variable or config key that
+ * supplied the text. The settings themselves are declared in settings.ts.
  */
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
@@ -10,11 +10,11 @@ import { booleanOf, hostPortIn, pathOf, SettingsError, typed } from "../agents/t
 
 export { SettingsError };
 
-/** `path`: an empty flag is refused, and `~/` is the home directory. */
+/** For the kind `path`, an empty flag is rejected and `~/` is expanded to the home directory. */
 type Kind = "text" | "path" | "list" | "number" | "duration" | "boolean" | "choice";
 
 export interface SettingSpec {
-  /** Flag without dashes, and key of the config file. */
+  /** The name is both the flag without its leading dashes and the key in the config file. */
   name: string;
   env: string;
   kind: Kind;
@@ -22,24 +22,25 @@ export interface SettingSpec {
   group: string;
   default?: string;
   /**
-   * Of a list whose items can contain a comma: only a variable is split there. `keys`: key-files.ts reads them.
+   * The field is set if a list's items can contain commas. Such a list is split at commas only if it is given as one
+   * string, as in an environment variable. Items of the type `keys` are parsed later, by key-files.ts.
    */
   items?: "keys" | "names";
-  /** The values of a choice. */
+  /** A setting of the kind `choice` must have one of these values. */
   choices?: readonly string[];
-  /** Inclusive bounds of a number, or of a duration in milliseconds. */
+  /** `min` and `max` are inclusive. For a duration they are in milliseconds. */
   min?: number;
   max?: number;
-  /** The unit of a number. With it, larger units can be written too, such as 1G. */
+  /** If a number has a unit, the user can also write it with a suffix, such as 1G. */
   unit?: QuantityUnit;
-  /** Environment and file only. */
+  /** A secret has no flag. It can be set only in the environment or the config file. */
   secret?: true;
 }
 
-/** Setting name to text, or texts for a list. */
+/** Maps setting names to their unparsed values. */
 export type RawSettings = Partial<Record<string, string | readonly string[] | boolean | number>>;
 
-/** Throws SettingsError. */
+/** Reads the JSON config file at `path`. Throws SettingsError. */
 export function settingsAt(path: string, flag?: string): RawSettings {
   const content = readJsonFile(path, undefined, flag);
   if (typeof content === "object" && content !== null && !Array.isArray(content)) return content as RawSettings;
@@ -59,15 +60,20 @@ export interface SettingSources {
   isRoot: boolean;
 }
 
+/** A setting's unparsed value, together with its source. */
 export interface Found {
   spec: SettingSpec;
+  /** Error messages name the source with this text: a flag, a variable, or a key in the config file. */
   where: string;
   value: string | readonly string[];
-  /** Nobody set it. */
+  /** The field is present if no source sets the value. */
   isDefault?: true;
 }
 
-/** The default, which can be empty, if nobody set it. Throws SettingsError for a path that cannot be one. */
+/**
+ * Returns the value from the flag, the variable or the config file, in that order, or else the default, which can be
+ * empty. Throws SettingsError for a path that looks mistyped.
+ */
 export function lookUp(spec: SettingSpec, { flags, env, file }: SettingSources): Found {
   const found = (where: string, given: NonNullable<RawSettings[string]>): Found => {
     const value = typeof given === "object" ? given : typeof given === "number" ? digitsOf(given) : String(given);
@@ -87,13 +93,13 @@ export function lookUp(spec: SettingSpec, { flags, env, file }: SettingSources):
   return { spec, where: `--${spec.name}`, value: spec.default ?? "", isDefault: true };
 }
 
-/** String() writes 0.0000005 as 5e-7, which is not what the file has. */
+/** Formats a number without an exponent. String() would turn 0.0000005 from the config file into 5e-7. */
 function digitsOf(number: number): string {
   const text = String(number);
   return text.includes("e-") ? number.toLocaleString("en-US", { maximumSignificantDigits: 17 }) : text;
 }
 
-/** What an environment file, a systemd unit or a template leaves in a value by mistake. */
+/** Each pattern matches text that an environment file, a systemd unit or a template can leave in a path by mistake. */
 const PATH_MISTAKES: readonly (readonly [RegExp, string])[] = [
   [/\s(#|;|\/\/)|#\s/, "a comment. Write comments on a line of their own"],
   [/[\p{Cc}\p{Cf}]|\\[rn]$/u, "a line break or an invisible character"],
@@ -104,8 +110,9 @@ const PATH_MISTAKES: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Refuses a path that only a mistake explains: a new state directory gives the host a new key. Only the part that does
- * not exist yet is checked, since an earlier start can have stored the key there. Throws SettingsError.
+ * Returns the path, or throws SettingsError if it looks mistyped. A mistyped state directory would give the node a new
+ * key. Only the part that does not exist yet is checked, because an earlier start may have stored the key under such a
+ * name.
  */
 function intendedPath(where: string, path: string): string {
   let existing = path;
@@ -113,7 +120,7 @@ function intendedPath(where: string, path: string): string {
   const missing = existing === "." ? path : path.slice(existing.length);
   const [, mistake] = PATH_MISTAKES.find(([pattern]) => pattern.test(missing)) ?? [];
   if (mistake === undefined) return path;
-  // What follows in the line can be a secret.
+  // The rest of the value is hidden, because it could contain a secret.
   const shown = path.slice(0, path.length - missing.length) + missing.replace(/([\s=]).*/s, "$1…");
   throw new SettingsError(
     where,
@@ -121,12 +128,12 @@ function intendedPath(where: string, path: string): string {
   );
 }
 
-/** Go's spellings, and those of systemd and YAML. Undefined for any other text. */
+/** Parses a boolean as Go, systemd or YAML spell it. Returns undefined for any other text. */
 export function booleanSetting(text: string): boolean | undefined {
   return /^(yes|on)$/i.test(text) || (/^(no|off)$/i.test(text) ? false : booleanOf(text));
 }
 
-/** Consul's and Nomad's log levels that have another name here. */
+/** Maps Consul's and Nomad's log levels to the sidecar's names for them. */
 const CHOICE_ALIASES = new Map([
   ["trace", "debug"],
   ["warning", "warn"],
@@ -165,7 +172,7 @@ export function numberOf(found: Found): number {
   throw new SettingsError(where, `${JSON.stringify(value)} is not a number from ${min} to ${max}${inUnit}`);
 }
 
-/** For each unit, the suffixes that can follow a number, and their factors. Nomad writes MB for MiB. */
+/** Lists for each unit the suffixes that can follow a number, with their factors. Nomad writes MB for MiB. */
 const QUANTITIES = {
   MB: [
     [/^mb?$/i, 1],
@@ -175,7 +182,7 @@ const QUANTITIES = {
     [/^mi?b?$/i, 1],
     [/^gi?b?$/i, 1_024],
   ],
-  // MB and MB/s are bytes, so they are not among these.
+  // MB and MB/s mean bytes, so they are not accepted here.
   "Mbit/s": [
     [/^[Mm]((b|[Bb]its?)(ps|\/s)?)?$/, 1],
     [/^[Gg]((b|[Bb]its?)(ps|\/s)?)?$/, 1_000],
@@ -183,7 +190,7 @@ const QUANTITIES = {
 } as const;
 export type QuantityUnit = keyof typeof QUANTITIES;
 
-/** The number of `256`, `256MB` or `1.5 G` in `unit`; NaN for any other text. */
+/** Parses a text such as `256`, `256MB` or `1.5 G` into a number of `unit`. Returns NaN if the text is invalid. */
 export function parseQuantity(text: string, unit?: QuantityUnit): number {
   const [, digits, suffix = ""] = /^(\d+(?:\.\d+)?) ?(\D*)$/.exec(text) ?? [];
   if (suffix === "") return Number(digits);
@@ -193,7 +200,7 @@ export function parseQuantity(text: string, unit?: QuantityUnit): number {
 
 const UNITS_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 type Unit = keyof typeof UNITS_MS;
-/** As people write them, and Go, in lower case. */
+/** Maps the lower-case spellings of time units, both Go's and the everyday ones, to milliseconds. */
 const UNIT_NAMES: readonly (readonly [RegExp, number])[] = [
   [/^ns$/, 1e-6],
   [/^[uµμ]s$/, 1e-3],
@@ -205,28 +212,28 @@ const UNIT_NAMES: readonly (readonly [RegExp, number])[] = [
 ];
 
 /**
- * Milliseconds of `500ms`, `5 s`, `2min`, or of a sum such as `1h30m`; NaN for any other text. `bare`: the unit of a
- * number that has none.
+ * Parses a duration such as `500ms`, `5 s`, `2min` or `1h30m` into milliseconds. Returns NaN if the text is invalid. A
+ * number without a unit is valid only if `defaultUnit` is given.
  */
 export function parseDuration(text: string, bare?: Unit): number {
   const given = /^[\d.]+$/.test(text) && bare !== undefined ? text + bare : text;
   if (!/^\s*((\d+(\.\d*)?|\.\d+)\s*[a-zµμ]+\s*)+$/iu.test(given)) return Number.NaN;
   let ms = 0;
   for (const [, number, name = ""] of given.matchAll(/([\d.]+)\s*([a-zµμ]+)/giu)) {
-    const unit = name === "M" ? "" : name.toLowerCase(); // M could be a month
+    const unit = name === "M" ? "" : name.toLowerCase(); // An upper-case M is rejected, because it could mean months.
     ms += Number(number) * (UNIT_NAMES.find(([names]) => names.test(unit))?.[1] ?? Number.NaN);
   }
-  return Math.round(ms * 1e6) / 1e6; // 1.15 * 3600000 is not a whole number
+  return Math.round(ms * 1e6) / 1e6; // Rounding removes floating-point error, as in 1.15 * 3600000.
 }
 
-/** Milliseconds within the bounds. Throws SettingsError. */
+/** Parses a duration into milliseconds. Throws SettingsError if it is invalid or outside `min` and `max`. */
 export function durationOf(
   where: string,
   text: string,
   { min = 0, max = Number.MAX_SAFE_INTEGER }: { min?: number; max?: number },
   bare?: Unit,
 ): number {
-  const ms = text === "0" ? 0 : parseDuration(text, bare); // as in Go
+  const ms = text === "0" ? 0 : parseDuration(text, bare); // As in Go, 0 needs no unit.
   if (ms >= min && ms <= max) return ms;
   throw new SettingsError(
     where,
@@ -245,14 +252,14 @@ export function listOf({ value, spec }: Found): readonly string[] {
   return items.map(typed).filter((item) => item !== "");
 }
 
-/** 0.0.0.0 and ::, in each spelling. */
+/** Returns true for any spelling of 0.0.0.0 or ::. */
 export function isWildcard(address: string): boolean {
   return isIP(address) > 0 && /^[0:.]+$/.test(address);
 }
 
 /**
- * An address that is published, so that others reach this host there. A name would be another host on each of them,
- * such as localhost.
+ * Parses the IP address at which other nodes reach this one, or returns undefined if it is not set. A host name is
+ * rejected, because a name such as localhost could resolve differently on each node.
  */
 export function publicAddressOf(found: Found): string | undefined {
   if (found.isDefault === true) return undefined;

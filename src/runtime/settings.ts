@@ -1,6 +1,6 @@
 /**
- * The settings of the sidecar's core. Each feature has a table of its own, and src/settings.ts joins them. Tokens have
- * no flag, because every user of the host can see a command line.
+ * Declares the settings of the sidecar's core. Each feature has its own table, and src/settings.ts joins them. Tokens
+ * have no flag, because every user of the host can see a command line.
  */
 import { isIP } from "node:net";
 import { homedir } from "node:os";
@@ -238,7 +238,7 @@ export const CORE_SETTINGS = [
   ),
 ] as const;
 
-/** Variables to hide from other programs. */
+/** These environment variables contain secrets, so they are not passed to child processes. */
 export const SECRET_VARIABLES: ReadonlySet<string> = new Set(
   CORE_SETTINGS.filter(({ secret }) => secret === true).map(({ env }) => env),
 );
@@ -254,7 +254,9 @@ export function defaultStateDir(isRoot: boolean): string {
 export function coreSettings(values: SettingValues<CoreSettingName>, sources: SettingSources) {
   const { get: at, text, list, number, isOn } = values;
   const advertiseAddr = publicAddressOf(at("advertise-addr"));
-  /** By the names of the variables CONSUL_* and NOMAD_*, also if they came from flags or the file. */
+  /**
+   * Returns a group's settings keyed by their CONSUL_* or NOMAD_* variable, even if a flag or the config file set them.
+   */
   const agentEnv = (group: string, more: readonly string[] = []): Record<string, string | undefined> =>
     Object.fromEntries([
       ...[...more, ...GENERAL_VARIABLES].map((name) => [name, sources.env[name]]),
@@ -268,33 +270,33 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     ...(advertiseAddr !== undefined && { advertiseAddr }),
     capabilities: list("capability"),
     trustMode: text("trust-mode") as TrustMode,
-    /** Hex, or paths of files. */
+    /** Each entry is a public key in hex, or the path of a file that contains keys. */
     operatorKeys: list("operator-key"),
     allowListFile: text("allow-list"),
     grpcBind: hostPortOf(at("grpc-bind-addr")),
     httpBind: hostPortOf(at("http-bind-addr")),
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
-    /** Which ports speak mTLS; absent: none. */
+    /** This adds the field `tls`, which is absent if no port uses mTLS. */
     ...tlsOf(at),
     tlsAllow: list("tls-allow"),
-    /** Null: off. Undefined: the member address and the default port. */
+    /** The value is null if probing is off, and undefined to use the Consul agent's address with the default port. */
     probeBind: probeBindOf(at("probe-bind-addr")),
     probeIntervalMs: number("probe-interval"),
     probeWindowMs: number("probe-window"),
     probePeers: wholeNumberOf(at("probe-peers")),
     probeScans: text("probe-scans") === "on",
-    /** Undefined: the kernel chooses. */
+    /** The range is undefined if the kernel chooses the ports. */
     probeSourcePorts: sourcePortsOf(at("probe-source-ports")),
     probeKeyFile: text("probe-key-file"),
     probeOpenRate: wholeNumberOf(at("probe-open-rate")),
     beaconPrice: text("beacon-price"),
     beaconPriceTo: text("beacon-price-to"),
-    /** At most one of this and the script is set. */
+    /** The schedule and the script are never both set. */
     beaconPriceSchedule: text("beacon-price-schedule"),
     beaconPriceScript: text("beacon-price-script"),
     beaconReputation: number("beacon-reputation"),
-    // agents/consul/settings.ts refuses these two
+    // These two variables are passed on only so that agents/consul/settings.ts can reject them.
     consulEnv: agentEnv("Consul", ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]),
     nomadEnv: agentEnv("Nomad"),
     nomadMetadata: isOn("nomad-metadata"),
@@ -335,7 +337,7 @@ function probeBindOf(found: Found): HostPort | null | undefined {
   );
 }
 
-/** A scan has 32 source ports. The steady probes and `hypercore probe` need some more. */
+/** A scan uses 32 source ports. The regular probes and `hypercore probe` need a few more. */
 const MIN_SOURCE_PORTS = 40;
 
 function sourcePortsOf(found: Found): { first: number; last: number } | undefined {
@@ -349,7 +351,7 @@ function sourcePortsOf(found: Found): { first: number; last: number } | undefine
   );
 }
 
-/** All three files or none. */
+/** Returns an empty object if no TLS file is set. Throws SettingsError if only some of the three files are set. */
 function tlsOf(at: (name: CoreSettingName) => Found) {
   const names = ["tls-cert-file", "tls-key-file", "tls-client-ca-file"] as const;
   const [certFile = "", keyFile = "", clientCaFile = ""] = names.map((name) => textOf(at(name)));

@@ -1,4 +1,4 @@
-/** A token bucket: `perS` on average, `burst` at once. */
+/** A token bucket that refills at `perS` tokens per second and holds at most `burst` tokens. */
 export class TokenBucket {
   #tokens: number;
   #filledMs: number | undefined;
@@ -16,12 +16,12 @@ export class TokenBucket {
     this.burst = burst;
   }
 
-  /** What is in the bucket can still be taken, but it is filled again only after so many tokens more. */
+  /** Adds a debt that is paid from future refills. The tokens that are already in the bucket remain available. */
   owe(tokens: number): void {
     this.#owed += tokens;
   }
 
-  /** Takes a token if there is one, beside those to keep. */
+  /** Takes one token and returns true, unless fewer than `reserve` tokens would remain. */
   tryTake(monoMs: number, keep = 0): boolean {
     const gained = (Math.max(0, monoMs - (this.#filledMs ?? monoMs)) / 1_000) * this.perS;
     const paid = Math.min(gained, this.#owed);

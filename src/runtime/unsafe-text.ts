@@ -1,10 +1,13 @@
-/** Characters that could control a terminal: move its cursor, overwrite text, reverse the reading direction. */
+/**
+ * Finds and escapes characters that could move a terminal's cursor, overwrite its text or reverse the reading
+ * direction.
+ */
 
-/** Controls (Cc), format characters (Cf: bidi, zero-width, tags), lone surrogates, line separators. */
+/** Matches control characters, format characters (bidi, zero-width, tags), lone surrogates and line separators. */
 export const UNSAFE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 export const UNSAFE_BUT_NEWLINE = /(?!\n)[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 
-/** As JSON has them: `\u001b`. */
+/** Returns the character as JSON escape sequences, such as `\u001b`. */
 export function escaped(character: string): string {
   return Array.from(
     { length: character.length },

@@ -1,24 +1,21 @@
 /**
- * A list of Nomad's or Consul's that is read once, and again only when it has changed: a blocking query always waits
- * for the next change. If a query fails, the list is forgotten. The next caller then reads it anew, and gets the error.
+ * Caches a list from Nomad or Consul and keeps it current with a blocking query. If that query fails, the cache is
+ * cleared, so the next caller queries the agent itself and gets the error.
  */
 import { childController } from "./child-signal.js";
 import type { Clock } from "./clock.js";
 import { every } from "./loops.js";
 
-/** With `index` it waits for a change, for `waitMs` at most. */
+/** If `index` is set, the query waits at most `waitMs` for a change. */
 export type BlockingQuery<T> = (options: {
   signal: AbortSignal;
   index?: string;
   waitMs?: number;
 }) => Promise<{ value: T; index: string }>;
 
-/**
- * After this time a query returns the list again. It is far below the 10 minutes that both allow, to notice half-open
- * connections.
- */
+/** The wait is far below the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
 const WAIT_MS = 60_000;
-/** Between two reads, however often the list changes. */
+/** This pause limits the query rate if the list changes often. */
 const APART_MS = 1_000;
 
 export class WatchedList<T> {
@@ -31,11 +28,14 @@ export class WatchedList<T> {
     private readonly onChange: () => void,
   ) {}
 
-  /** The list as it is now. It is followed until the signal aborts, or until it is forgotten. Rejects as `ask` does. */
+  /**
+   * Returns the cached list. If there is none, it queries the agent, rejects if that fails, and otherwise watches the
+   * list until the signal aborts or `forget` is called.
+   */
   async read(signal: AbortSignal): Promise<T> {
     if (this.#held !== undefined) return this.#held.value;
     const { value } = (this.#held = await this.ask({ signal }));
-    this.#following?.abort(); // that of another first read, which was under way at the same time
+    this.#following?.abort(); // A concurrent first read may already have started a watch.
     this.#following = childController(signal);
     void this.#follow(this.#following.signal);
     return value;

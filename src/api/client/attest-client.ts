@@ -1,4 +1,4 @@
-/** BEACON_ATTEST for the command line: bytes of a sidecar, which the caller checks. Rejects with ApiError. */
+/** Requests a signed attestation from a sidecar with the event BEACON_ATTEST. */
 import type { Asked } from "../../beacon/trust/attestation.js";
 import { cluster, ibrl } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
@@ -9,6 +9,7 @@ import { EventsDefinition } from "../messages/service-definition.js";
 const { BeaconAttestation, ClusterEvent } = cluster.services.api;
 const TYPE = "type.googleapis.com/cluster.services.api.BeaconAttestation";
 
+/** Resolves with the sealed attestation, which the caller must verify. Rejects with ApiError. */
 export async function askToAttest(
   { type, nonce, workload = "" }: Asked,
   options: CallOptions,

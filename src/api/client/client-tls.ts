@@ -1,23 +1,26 @@
 /**
- * TLS of a gRPC client: its certificate, and the expected name of the server. That is a DNS name, an address, or a
- * SPIFFE URI, which is the only name in certificates of Consul Connect.
+ * Sets up TLS for a gRPC client. The server's expected name can be a DNS name, an IP address, or a SPIFFE URI, which is
+ * the only name in a Consul Connect certificate.
  */
 import { isIP } from "node:net";
 import { checkServerIdentity, type PeerCertificate } from "node:tls";
 import { type ChannelCredentials, type ClientOptions, credentials } from "@grpc/grpc-js";
 import { identitiesOf } from "../guard/certificate-identity.js";
 
-/** PEM. */
+/** The certificates and the key are in PEM format. */
 export interface ClientTls {
-  /** Absent: the authorities of Node.js. */
+  /** If the field is absent, the CAs that are built into Node.js are trusted. */
   ca?: Buffer;
   cert?: Buffer;
   key?: Buffer;
-  /** Absent: the host of the address. */
+  /** The server's certificate must have this name. The default is the host part of the address. */
   serverName?: string;
 }
 
-/** Without TLS: plain text. Throws OpenSSL's error if certificate and key do not fit together. */
+/**
+ * Returns plain-text credentials if `tls` is undefined. Throws OpenSSL's error if the key does not match the
+ * certificate.
+ */
 export function credentialsFor(address: string, tls: ClientTls | undefined): ChannelCredentials {
   if (tls === undefined) return credentials.createInsecure();
   const expected = tls.serverName ?? hostOf(address);
@@ -28,7 +31,7 @@ export function credentialsFor(address: string, tls: ClientTls | undefined): Cha
 
 export function channelOptions(address: string, tls: ClientTls | undefined): ClientOptions {
   return {
-    // Ignore the web proxy of the environment.
+    // Ignore an HTTP proxy that the environment sets.
     "grpc.enable_http_proxy": 0,
     // Report errors at once. The caller can try again.
     "grpc.enable_retries": 0,
@@ -36,7 +39,10 @@ export function channelOptions(address: string, tls: ClientTls | undefined): Cli
   };
 }
 
-/** For SNI, which allows no addresses (RFC 6066) and no URIs. The check itself is in `differenceFrom`. */
+/**
+ * Returns the name to send in SNI, which allows neither IP addresses (RFC 6066) nor URIs. The certificate is checked
+ * against the real name in `checkServerName`.
+ */
 function serverNameFor(tls: ClientTls, address: string): string {
   const expected = tls.serverName ?? hostOf(address);
   return isIP(expected) !== 0 || expected.includes("/") ? "localhost" : expected;

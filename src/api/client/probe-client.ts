@@ -1,4 +1,7 @@
-/** Has a sidecar probe a host of its cluster. By the sidecar's word: only it has the keys. */
+/**
+ * Asks a sidecar to probe or scan a node of its cluster, because only the sidecar has the probe keys. The results are
+ * not signed.
+ */
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbeOrder } from "../../sidecar/probe/asked-probes.js";
@@ -8,13 +11,13 @@ import { PROBE_ORDER, PROBED_HOST, type ProbedHost, SCAN_FIGURES } from "../mess
 import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
-/** A refusal is as in proto/ibrl.proto. A sidecar of a later release can have more. */
+/** proto/ibrl.proto lists the values of `refusal`. A sidecar of a later release can send others. */
 type Refused = { refusal: string; host?: ProbedHost };
 export type Probed = Refused | { samples: ProbeSample[]; host: ProbedHost; end: Ended };
-/** `unreachable`: the system's error code, if nothing came back. */
+/** `unreachable` is the operating system's error code if no reply arrived. */
 type Ended = { refused: Readonly<Record<string, number>>; unreachable?: string };
 
-/** The sidecar may have to read the host's record first, which takes it up to 5 s. */
+/** Before its first response, the sidecar may need up to 5 s to read the target node's record. */
 const FIRST_MS = 10_000;
 const MAX_ANSWER_BYTES = 64 * 1_024;
 const OUTCOMES = [
@@ -25,7 +28,9 @@ const OUTCOMES = [
   "duplicate",
 ] as const satisfies readonly ProbeSample["outcome"][];
 
-/** Resolves when the run is over or the signal aborts. Rejects with ApiError, or with what `onHost` throws. */
+/**
+ * Resolves when all probes are done or the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
+ */
 export async function askToProbe(
   order: ProbeOrder,
   { onHost, onSample }: { onHost: (host: ProbedHost) => void; onSample: (sample: ProbeSample) => void },
@@ -54,7 +59,9 @@ export async function askToProbe(
   return probed === undefined ? { refusal: "" } : { host: probed, samples, end: ended };
 }
 
-/** If the signal aborts, it resolves with an empty refusal. Rejects with ApiError, or with what `onHost` throws. */
+/**
+ * Resolves with an empty refusal if the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
+ */
 export async function askToScan(
   order: { host: string; port: number },
   onHost: (host: ProbedHost) => void,

@@ -1,8 +1,8 @@
 /**
- * Converts a NodeStateResponse to a NodeView, for clients. All values come from signed records that are verified here.
- * If a plain field differs from them, the answer was changed. Node ID, address, `alive`, a worse trust state and the
- * former states cannot be verified, and are taken from the server, which knows earlier keys and records. client.ts
- * computes reputation itself.
+ * Converts a NodeStateResponse to a NodeView in a client. All measured values come from signed records, which are
+ * verified here. A plain field that differs from its signed record shows that the response was altered. The node ID,
+ * the address, `alive`, the former states and a worse trust state cannot be verified, and are taken from the server,
+ * which knows earlier keys and records. client.ts computes the reputation itself.
  */
 import {
   BEACON,
@@ -52,7 +52,9 @@ type Evidence =
   | { ok: true; beacon?: Verified<Beacon>; state?: Verified<NodeState>; rotations?: readonly Rotation[] }
   | Rejection;
 
-/** If the sidecar and this client disagree about a node, the one with the higher number counts. */
+/**
+ * If the sidecar and this client arrive at different trust states for a node, the state with the higher number wins.
+ */
 const SEVERITY: Readonly<Record<TrustState, number>> = {
   pinned: 0,
   "first-use": 1,
@@ -67,8 +69,8 @@ const SEVERITY: Readonly<Record<TrustState, number>> = {
 };
 
 /**
- * `nowMs` is Unix time by the client's clock. Never throws. An invalid answer becomes an `unverified` node with the
- * reason in `detail`.
+ * Verifies a node's records at `nowMs`, the client's Unix time. Never throws: an invalid response gives an `unverified`
+ * node with the reason in `detail`.
  */
 export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   const place = placeOf(message);
@@ -86,7 +88,8 @@ export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
   const detail = evidence.ok ? claim.detail : `${evidence.reason}: ${evidence.detail}`;
   if (detail !== undefined) view.detail = printable(detail);
   if (!isTrusted(trust)) {
-    if (!evidence.ok || !isShown(trust) || message.trust !== trust) return view; // an open sidecar shows it, so labelled
+    // An untrusted node keeps its records only if they verify and the sidecar itself shows them, as in trust mode open.
+    if (!evidence.ok || !isShown(trust) || message.trust !== trust) return view;
   }
   if (evidence.ok && evidence.beacon !== undefined) view.beacon = evidence.beacon;
   if (evidence.ok && evidence.state !== undefined) view.state = evidence.state;
@@ -100,11 +103,11 @@ function decodedOrNone(payload: Uint8Array): NodeState[] {
   try {
     return [decodeState(payload)];
   } catch {
-    return []; // the list of past faults does without it
+    return []; // An undecodable state is only missing from the history of faults.
   }
 }
 
-/** A fault or a source that is unknown here is one of a later release. */
+/** Ignores an unknown kind of fault, which a sidecar of a later release can send. */
 function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMessage): NodeFault | undefined {
   const what = NODE_FAULTS.find((name) => name === fault);
   if (what === undefined) return undefined;
@@ -112,7 +115,7 @@ function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMess
   return { what, ...(sinceMs > 0 ? { sinceMs } : {}), ...(in_maintenance === true ? { isMaintenance: true } : {}) };
 }
 
-/** The sources that do not answer the server. Never throws. */
+/** Returns the outages of Consul or Nomad that the server reports. Ignores unknown sources and never throws. */
 export function silentSourcesOf({ silent_sources: silent }: NodesStateMessage): DependencyOutage[] {
   return (silent ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
     const name = SOURCE_NAMES.find((known) => known === source);
@@ -133,14 +136,14 @@ export function silentSourcesOf({ silent_sources: silent }: NodesStateMessage): 
 function placeOf(message: NodeStateMessage): Place {
   const id = printable(message.node?.id ?? "");
   return {
-    name: printable(message.node?.name ?? "") || id, // a server of Vistara Hypercore sends only IDs
+    name: printable(message.node?.name ?? "") || id, // A Vistara Hypercore server sends only IDs.
     id,
     address: printable(message.node?.ip ?? ""),
     datacenter: printable(message.node?.datacenter ?? ""),
   };
 }
 
-/** The server's trust state for the node. */
+/** Returns the trust state that the server claims for the node. A missing or unknown state becomes `unverified`. */
 function claimOf(message: NodeStateMessage): { trust: TrustState; detail?: string } {
   const text = message.trust ?? "";
   const trust = TRUST_STATES.find((state) => state === text);
@@ -213,7 +216,10 @@ function verifyState(sealed: Uint8Array, batches: readonly Uint8Array[], at: Ver
   return state.ok ? withBatches(state.verified, batches) : state;
 }
 
-/** Rejected if a rotation fails verification, or if they do not lead to the beacon's key. */
+/**
+ * Returns a rejection if a key rotation fails verification, or if the chain of rotations does not end at the beacon's
+ * key.
+ */
 function rotationsIn(
   message: NodeStateMessage,
   { record, key }: Verified<Beacon>,
@@ -235,7 +241,7 @@ function rotationsIn(
     : reject("readable-mismatch", "the key rotations do not lead to the key of the beacon");
 }
 
-/** Rejects plain values without a signed record. */
+/** Returns a rejection if a message without a signed beacon has plain values, and otherwise undefined. */
 function unsealed(message: NodeStateMessage): Rejection | undefined {
   if (message.beacon !== null && message.beacon !== undefined) {
     return reject("readable-mismatch", "the beacon is not signed");
@@ -263,14 +269,14 @@ function differingField(received: BeaconMessage | null | undefined, expected: Be
   return fields.find((field) => comparable(received?.[field]) !== comparable(expected[field]));
 }
 
-/** As text, because 64-bit integers arrive as Long or number. */
+/** Values are compared as text, because a 64-bit integer can arrive as a Long or as a number. */
 function comparable(value: BeaconMessage[keyof BeaconMessage]): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("hex");
   if (Array.isArray(value)) return JSON.stringify(value);
   return String(typeof value === "object" ? (value?.toNumber() ?? "") : (value ?? ""));
 }
 
-/** The server's text is printed on terminals. */
+/** Sanitizes and truncates a text from the server, because it will be printed on a terminal. */
 function printable(text: string): string {
   return recordable(text, 512);
 }

@@ -1,6 +1,6 @@
 /**
- * Where the servers listen: on loopback with or without mTLS, on other addresses only with mTLS or with
- * --insecure-bind, which is logged.
+ * Checks and opens the addresses that the API servers listen on. An address other than loopback requires mTLS or
+ * --insecure-bind.
  */
 import { once } from "node:events";
 import { isIP, type Server } from "node:net";
@@ -27,8 +27,8 @@ export function formatHostPort({ host, port }: HostPort): string {
 }
 
 /**
- * Throws BindError `not-loopback` unless the address is loopback, mTLS guards it, or `insecureBind` allows it (logged
- * at warn).
+ * Throws BindError `not-loopback` unless the address is loopback, the server uses mTLS, or `insecureBind` is set. The
+ * last case is logged as a warning.
  */
 export function checkBind(
   server: "grpc" | "http",
@@ -49,7 +49,7 @@ export function checkBind(
   logger.warn({ server, address }, "listening without TLS on a network address, because of --insecure-bind");
 }
 
-/** Rejects with BindError. Later errors of the server are logged. */
+/** Starts listening, and rejects with BindError if that fails. Later errors of the server are logged. */
 export async function listen(kind: "grpc" | "http", server: Server, bind: HostPort, logger: Logger): Promise<void> {
   await once(server.listen(bind.port, bind.host), "listening").catch((error: Error) => {
     throw bindErrorOf(kind, bind, error);
@@ -57,7 +57,7 @@ export async function listen(kind: "grpc" | "http", server: Server, bind: HostPo
   server.on("error", (error) => logger.error({ err: error, server: kind }, "server failed"));
 }
 
-/** A failed listen as a BindError that says what to do. */
+/** Converts the error of a failed listen() into a BindError that tells the operator what to do. */
 export function bindErrorOf(server: "grpc" | "http", bind: HostPort, cause: NodeJS.ErrnoException): BindError {
   const address = formatHostPort(bind);
   const option = `--${server}-bind-addr`;

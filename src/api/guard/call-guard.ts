@@ -1,11 +1,11 @@
 /**
- * What a gRPC server does with every call, whatever its service: it counts it (call-limits.ts), limits what it costs,
- * and can end it. This is an interceptor, because the handlers for health and reflection are not ours.
+ * Applies the call limits (call-limits.ts), timeouts and backpressure to every call of a gRPC server. It is an
+ * interceptor so that it also covers the health and reflection handlers, which come from libraries.
  *
- *   a client has `callMs` to send a request, and to receive an answer; then its connection is closed
- *   a stream gets its next message and answer when the client has received the last one, and has a limit of messages
+ * A client has `callMs` to send a request, and again to read a response, before its connection is closed. A stream has
+ * a rate limit, and its next request reaches the handler only after the client has read the previous responses.
  *
- * Health checks are not counted, so that a node does not look dead if a client uses up the calls.
+ * Health checks are exempt from the call limits, so that a node does not look dead when a client exhausts them.
  */
 import { Metadata, ServerInterceptingCall, type ServerInterceptor, status } from "@grpc/grpc-js";
 import type { Clock } from "../../runtime/clock.js";
@@ -18,7 +18,7 @@ import { identitiesOf } from "./certificate-identity.js";
 type Call = Parameters<ServerInterceptor>[1];
 
 const HEALTH_CHECK = "/grpc.health.v1.Health/Check";
-/** Some clients accept only 8 KB in a trailer, where a space takes three bytes. */
+/** Some clients accept only 8 KB of trailers, in which a space is encoded as three bytes. */
 const MAX_DETAILS_BYTES = 4 * 1024;
 
 export class CallGuard {
@@ -30,12 +30,15 @@ export class CallGuard {
       streams: CallLimits;
       connections: Connections;
       clock: Pick<Clock, "monoMs">;
-      /** Method path and status code, once for each call. */
+      /** Receives the method path and the status code once for each call. */
       onAnswer?: ((path: string, code: number) => void) | undefined;
     },
   ) {}
 
-  /** All open calls, or only the streams. grpc-js itself waits for a health watcher for ever, or gives no status. */
+  /**
+   * Ends the open calls, or only the streams, with the given status. At shutdown, grpc-js would either wait forever for
+   * a health watch or drop the calls without a status.
+   */
   end(which: "streams" | "all", code: status, details: string): void {
     for (const { isStream, end } of this.#open.values()) if (isStream || which === "all") end(code, details);
   }
@@ -48,7 +51,7 @@ export class CallGuard {
     const settle = (code: number) => {
       if (this.#open.delete(call)) onAnswer?.(path, code);
     };
-    /** If the handler sends something later, the call is closed. */
+    /** Ends the call early. Anything that the handler sends afterwards goes to a closed call. */
     const end = (code: status, details: string, metadata: Metadata | null = null) => {
       settle(code);
       call.sendStatus({ code, details, metadata });
@@ -71,17 +74,20 @@ export class CallGuard {
     const peer = call.getPeer();
     const share = new TokenBucket(perS, burst);
     let isOver = false;
-    /** Answers that the client has not received. */
+    /** This counts the responses that were sent but are not yet written to the client. */
     let leaving = 0;
+    /** A received request waits here until all earlier responses are written. */
     let deliver: (() => void) | undefined;
-    /** Ends this process's work on a request, for which the client has to wait. */
+    /**
+     * The function is set while the handler works on a unary request. Calling it marks the connection as idle again.
+     */
     let worked: (() => void) | undefined;
     let timer: NodeJS.Timeout | undefined;
-    /** Restarts the time limit of the client. One that only receives does not have to send. */
+    /** The timeout runs only while the server waits for the client. A client that only reads a stream need not send. */
     const moved = () => {
       clearTimeout(timer);
       if (isOver || worked !== undefined) return;
-      // A status would wait behind unread answers, so the connection is closed instead.
+      // A status would queue behind the unread responses, so the connection is closed instead.
       if (leaving > 0 || !isStream) timer = setTimeout(() => connections.cut(peer), callMs);
       else if (requestStream)
         timer = setTimeout(() => end(status.DEADLINE_EXCEEDED, `no message for ${callMs / 1_000} s`), callMs);
@@ -112,7 +118,7 @@ export class CallGuard {
             moved();
             next();
           },
-          // grpc-js emits this at the end of each call, when its last byte was sent or the stream was closed.
+          // grpc-js emits this at the end of every call, after its last byte is sent or its stream is closed.
           onCancel: () => {
             isOver = true;
             answering();
@@ -134,7 +140,7 @@ export class CallGuard {
       send(message, () => {
         leaving -= 1;
         moved();
-        written(); // may write the next at once
+        written(); // This callback may send the next response synchronously.
         proceed();
       });
     };
@@ -142,9 +148,12 @@ export class CallGuard {
   };
 }
 
-/** Well-formed and short. grpc-js throws for half a surrogate pair, which can come from the client's own text. */
+/**
+ * Makes a status text well-formed and truncates it. grpc-js throws on a lone surrogate, which the client's own text can
+ * contain.
+ */
 function sendable(details: string): string {
-  const bytes = Buffer.from(details, "utf8"); // half a pair becomes U+FFFD
+  const bytes = Buffer.from(details, "utf8"); // A lone surrogate becomes U+FFFD.
   if (bytes.length <= MAX_DETAILS_BYTES) return bytes.toString("utf8");
   return `${bytes
     .subarray(0, MAX_DETAILS_BYTES)

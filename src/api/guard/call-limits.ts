@@ -1,20 +1,22 @@
 /**
- * Limits the open calls and the new calls per second, for each client (by certificate or address) and in total. A call
- * over the limit is refused before its message is read. Streams can stay open for ever, so the oldest one is closed to
- * make room for a call.
+ * Limits the open calls, in total and per client, and each client's rate of new calls. A client is identified by its
+ * certificate or its address. A call over a limit is refused before its message is read. Streams can stay open forever,
+ * so the oldest stream is closed if a unary call needs its slot.
  */
 import type { Clock } from "../../runtime/clock.js";
 import { clientOf } from "../../runtime/connections.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 
 export interface CallBudget {
+  /** At most `open` calls can be open in total, and at most `openPerClient` for one client. */
   open: number;
   openPerClient: number;
+  /** Each client can start `perS` calls per second on average, and `burst` calls at once. */
   perS: number;
   burst: number;
   /**
-   * Time for a client to send its request, and to receive its answer. Then its connection is closed. Work in between
-   * does not count.
+   * A client has this long to send its request, and again to read the response, before its connection is closed. The
+   * time that the server works on the request does not count.
    */
   callMs: number;
 }
@@ -22,19 +24,19 @@ export interface CallBudget {
 interface Client {
   bucket: TokenBucket;
   open: number;
-  /** Each ends one, the oldest first. */
+  /** Each function evicts one of the client's open streams. The oldest stream comes first. */
   streams: Set<() => void>;
 }
 
-/** A message can have 1 MB, a list of 10,000 nodes 25 MB: `open` limits the memory that slow clients use. */
+/** `open` bounds the memory that slow clients can hold: a request can be 1 MB, and a list of 10,000 nodes 25 MB. */
 export const CALL_BUDGET: CallBudget = { open: 32, openPerClient: 16, perS: 50, burst: 100, callMs: 60_000 };
 
-/** Whose calls are counted together. */
+/** Returns the name under which a client's calls are counted: its certificate's first identity, or else its address. */
 export function clientName([identity]: readonly string[], address = "unknown"): string {
   return identity === undefined ? clientOf(address) : `certificate ${identity}`;
 }
 
-/** How many clients to remember for their rate. The one without calls for longest is forgotten. */
+/** Rate limits are tracked for at most this many clients. The least recently seen idle client is dropped first. */
 const MAX_CLIENTS = 1_024;
 
 export class CallLimits {
@@ -46,7 +48,10 @@ export class CallLimits {
     private readonly clock: Pick<Clock, "monoMs">,
   ) {}
 
-  /** Call `end` once, when the call is over. Undefined: refused. `giveWay` closes a stream to make room. */
+  /**
+   * Admits a call of the client `name`, or returns undefined if it is over a limit. Call `end` when the call is over. A
+   * stream passes `onEvicted`, which must close it when a unary call needs its slot.
+   */
   begin(name: string, giveWay?: () => void): { end: () => void } | undefined {
     const client = this.#clients.get(name) ?? {
       bucket: new TokenBucket(this.budget.perS, this.budget.burst),
@@ -81,7 +86,10 @@ export class CallLimits {
     return this.#open >= this.budget.open || open >= this.budget.openPerClient;
   }
 
-  /** One of this client's streams; if it has few, one of the client that has most. */
+  /**
+   * Evicts this client's oldest stream. If it has none and is below its own limit, the client with the most streams
+   * loses one.
+   */
   #makeRoom(client: Client): void {
     const hasShare = client.open >= this.budget.openPerClient;
     const from =

@@ -1,8 +1,8 @@
 /**
- * Checks who calls, before a change (Spawn, Stop). A caller on this host is not trusted for that: every user and every
- * web page in a browser there reaches loopback. On every port a caller needs one of three: a client certificate that
- * --tls-allow names, the API token of the state directory, or a valid Nomad token. No message and no log contains a
- * token.
+ * Authenticates the callers of calls that change something, such as Spawn and Stop. Loopback is not trusted for these,
+ * because every local user and every web page in a local browser can reach it. A caller needs a client certificate that
+ * --tls-allow names, the API token from the state directory, or a valid Nomad token. Tokens never appear in messages or
+ * logs.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
 import { networkInterfaces } from "node:os";
@@ -12,26 +12,25 @@ import { isLoopback } from "../../runtime/loopback.js";
 
 export interface Caller {
   by: "certificate" | "bearer" | "nomad";
-  /** For logs and records, not secret: a name of the certificate, `bearer`, or the Nomad token's accessor ID. */
+  /** The name is safe to log and store. It is a certificate identity, `bearer`, or the Nomad token's accessor ID. */
   name: string;
-  /** The caller's own Nomad token, if there is one. Its workloads are started with it. */
+  /** If the caller sent a Nomad token, its workloads are started with that token. */
   nomadToken?: string;
 }
 
-/** What came with a call. */
 export interface Credentials {
-  /** Names of the verified client certificate; empty without one. */
+  /** The list has the names in the verified client certificate, and is empty if there is no certificate. */
   identities: readonly string[];
-  /** `Authorization: Bearer …` */
+  /** The field is the Authorization header, which should be `Bearer TOKEN`. */
   authorization?: string | undefined;
-  /** `X-Nomad-Token` */
+  /** The field is the X-Nomad-Token header. */
   nomadToken?: string | undefined;
 }
 
 export type CallerFault =
-  | "unauthenticated" // no credentials, or unknown ones
-  | "denied" // known, and not allowed
-  | "unavailable"; // Nomad cannot be asked now
+  | "unauthenticated" // The credentials are missing or not valid.
+  | "denied" // The caller is known but lacks the permission.
+  | "unavailable"; // Nomad cannot be reached to check the token.
 
 export class CallerError extends Error {
   override readonly name = "CallerError";
@@ -48,8 +47,8 @@ export interface CallerGuardOptions {
   apiToken: string;
   nomadToken: NomadTokenCheck;
   /**
-   * Names of certificates that are allowed to make changes. The client CA alone is not enough, because every node has
-   * such a certificate.
+   * Only certificates with one of these names may make changes. A signature of the client CA is not enough, because
+   * every node has such a certificate.
    */
   allowed: readonly string[];
   logger: Logger;
@@ -62,14 +61,18 @@ export class CallerGuard {
   constructor(private readonly options: CallerGuardOptions) {}
 
   /**
-   * For calls that change nothing, but have the sidecar send packets: every user of this host, and every node with a
-   * certificate of the CA. `address` is the caller's. All others as for a change. Rejects with CallerError.
+   * Authorizes a call that changes nothing but makes the sidecar send packets. It admits any client on this host and
+   * any client with a verified certificate. Other clients need the same credentials as for a change. `address` is the
+   * client's IP address. Rejects with CallerError.
    */
   async admitReader(shown: Credentials, address: string, signal?: AbortSignal): Promise<void> {
     if (shown.identities.length === 0 && !isOfThisHost(address)) await this.admit(shown, signal);
   }
 
-  /** Rejects with CallerError. A wrong token is refused even if the certificate would be enough. */
+  /**
+   * Authenticates the caller of a change, or rejects with CallerError. A wrong API token is refused even with a valid
+   * certificate.
+   */
   async admit(shown: Credentials, signal?: AbortSignal): Promise<Caller> {
     try {
       const caller = await this.#judge(shown, signal);
@@ -100,7 +103,7 @@ export class CallerGuard {
 
   #isBearer(authorization: string): boolean {
     const [, token = ""] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
-    // timingSafeEqual needs equal lengths, which digests have.
+    // The digests are compared because timingSafeEqual needs inputs of equal length.
     return timingSafeEqual(digest(token), digest(this.options.apiToken));
   }
 

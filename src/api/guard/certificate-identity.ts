@@ -1,21 +1,22 @@
-/**
- * The names in a client certificate, after TLS has verified it: URIs (SPIFFE, Consul Connect), then DNS names. If it
- * has neither, the common name.
- */
+/** Identifies a peer by its TLS certificate, which the TLS handshake has already verified. */
 import { createHash, X509Certificate } from "node:crypto";
 import type { PeerCertificate } from "node:tls";
 
 /**
- * Node quotes a value that could be taken for two (CVE-2021-44532), so entries are read one by one, never searched for.
+ * Matches one entry of `subjectaltname`. Node quotes a value that could be mistaken for two entries (CVE-2021-44532),
+ * so the entries must be parsed in sequence and never searched for.
  */
 const ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/gy;
 
-/** Empty without a certificate. */
+/**
+ * Returns the certificate's URIs (SPIFFE, Consul Connect) followed by its DNS names, or its common name if it has
+ * neither. Returns an empty list if there is no certificate.
+ */
 export function identitiesOf(certificate: Pick<PeerCertificate, "subject" | "subjectaltname"> | undefined): string[] {
   if (certificate === undefined) return [];
   const text = certificate.subjectaltname ?? "";
   const entries = [...text.matchAll(ENTRY)];
-  // None counts if the text is not as expected. A quoted one holds what no name of ours has.
+  // All entries are ignored unless the whole text parses. A quoted entry is skipped: no valid name needs quotes.
   const isUnderstood = entries.map(([entry]) => entry).join("") === text;
   const of = (wanted: string) =>
     entries.flatMap(([, kind, value = ""]) => (isUnderstood && kind === wanted && !value.startsWith('"') ? value : []));
@@ -24,7 +25,9 @@ export function identitiesOf(certificate: Pick<PeerCertificate, "subject" | "sub
   return found.length > 0 || typeof commonName !== "string" || commonName === "" ? found : [commonName];
 }
 
-/** Lower-case hex SHA-256 of a certificate, in DER or PEM (the first of a chain); undefined without one. */
+/**
+ * Returns the SHA-256 hash, in lower-case hex, of a DER or PEM certificate. For a PEM chain it hashes the first one.
+ */
 export function certificateHash(certificate: Buffer | undefined): string | undefined {
   return certificate === undefined
     ? undefined

@@ -1,13 +1,14 @@
 /**
- * Protects against DNS rebinding: a web page can make its own host name resolve to 127.0.0.1 and then read this server
- * as its own origin. It cannot choose the Host header, so only names are accepted that an attacker cannot own.
+ * Protects against DNS rebinding, in which a web page makes its own host name resolve to 127.0.0.1 and then reads this
+ * server as its own origin. The page cannot choose the Host header, so the server accepts only names that an attacker
+ * cannot own.
  */
 import { isIP } from "node:net";
 import { isLoopback } from "../../runtime/loopback.js";
 
 /**
- * `host` is the Host header, `names` are this host's own, without ports. An address always counts: a page has it only
- * if it came from there.
+ * Returns true if the Host header `host` is an IP address, localhost, or one of this host's `names` (without ports). An
+ * IP address is always safe, because a page has it as its origin only if it was loaded from that address.
  */
 export function isOwnHost(host: string | undefined, names: readonly string[]): boolean {
   const hostname = hostnameOf(host);
@@ -15,15 +16,15 @@ export function isOwnHost(host: string | undefined, names: readonly string[]): b
   return isIP(hostname) > 0 || isLoopback(hostname) || names.some((name) => canonical(name) === canonical(hostname));
 }
 
-/** Without port and brackets; undefined if it is not `host [":" port]` (RFC 9110). */
+/** Returns the Host header's name without port and brackets, or undefined if it is not `host [":" port]` (RFC 9110). */
 export function hostnameOf(header: string | undefined): string | undefined {
   const match = /^(?:\[([0-9a-f:.]+)\]|([a-z0-9._-]+))(?::\d{1,5})?$/i.exec(header ?? "");
   return match?.[1] ?? match?.[2];
 }
 
 /**
- * Names of a host that no web site can have: its own, and those that Consul's DNS gives to its node and to the
- * sidecars. `domain` is Consul's.
+ * Returns the names of this host that no web site can own: its host name, and the names of its node and of the
+ * sidecar's service in Consul DNS. `domain` is Consul's DNS domain.
  */
 export function ownNames(
   { hostname, node, datacenter }: { hostname: string; node: string; datacenter: string },
@@ -39,7 +40,7 @@ function canonical(host: string): string {
 }
 
 /**
- * If the request comes from a page of this server. `origin` and `host` are headers. Both ports must be the same too.
+ * Returns true if the Origin header has the same host and port as the Host header, so the page came from this server.
  */
 export function isOwnOrigin(origin: string, host: string | undefined): boolean {
   const { host: ofOrigin = "" } = URL.canParse(origin) ? new URL(origin) : {};

@@ -1,8 +1,7 @@
 /**
- * The certificate, the key and the client CA of the ports, from files that other programs write (openssl, consul, a
- * Vault agent). They are checked every few seconds and read again if they changed. Open connections keep their
- * certificate. The three files are not written at the same moment, so files that do not fit together are checked once
- * more before the error is logged. Until then, and after an error, the last valid ones are used.
+ * Loads the servers' certificate, key and client CA, and reloads them when another program (openssl, consul, a Vault
+ * agent) replaces the files. Open connections keep their certificate. The three files are not written atomically, so an
+ * invalid set is logged only if it is still there at the next check. The last valid set stays in use.
  */
 import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
@@ -20,7 +19,7 @@ export interface TlsPaths {
 }
 
 const LOOK_MS = 2_000;
-/** For a client that connects and starts no TLS handshake. */
+/** The timeout closes a client that connects but never completes the TLS handshake. */
 const HANDSHAKE_MS = 10_000;
 
 interface Pem {
@@ -33,9 +32,10 @@ export class TlsFiles {
   readonly #servers = new Set<Server>();
   #pem: Pem;
   #mark: string;
+  /** The field is set while the files on disk are invalid. */
   #failed: { mark: string; said: boolean } | undefined;
 
-  /** Throws SettingsError that names the file. */
+  /** Throws a SettingsError that names the invalid file. */
   constructor(
     private readonly paths: TlsPaths,
     private readonly logger: Logger,
@@ -45,7 +45,7 @@ export class TlsFiles {
     this.#tell("serving mTLS");
   }
 
-  /** To create a server. `keep` then updates it. */
+  /** Returns the options for creating a TLS server. Pass the server to `keepUpdated` so that it gets reloaded files. */
   get options(): TlsOptions {
     return {
       ...this.#pem,
@@ -56,7 +56,7 @@ export class TlsFiles {
     };
   }
 
-  /** For calls to other sidecars, which accept certificates of the same authority. */
+  /** Returns the credentials for calls to other sidecars, which accept certificates of the same CA. */
   get client(): { ca: Buffer; cert: Buffer; key: Buffer } {
     return this.#pem;
   }
@@ -69,7 +69,6 @@ export class TlsFiles {
     return every(clock, LOOK_MS, () => this.look())(signal);
   }
 
-  /** Checks the files once. */
   look(): void {
     const mark = markOf(this.paths);
     if (mark === this.#mark) {
@@ -105,7 +104,10 @@ export class TlsFiles {
   }
 }
 
-/** Changes if a file changes, or the target of a link. Never throws: reading the file reports the error. */
+/**
+ * Returns a string that changes whenever one of the files, or the target of a symlink, changes. Never throws, because
+ * reading the files reports the error.
+ */
 function markOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
   return [certFile, keyFile, clientCaFile]
     .map((path) => {
@@ -119,7 +121,7 @@ function markOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
     .join(" ");
 }
 
-/** Throws SettingsError. */
+/** Throws SettingsError if a file cannot be read or the key does not match the certificate. */
 function read({ certFile, keyFile, clientCaFile }: TlsPaths): Pem {
   const pem = {
     cert: pemAt("--tls-cert-file", certFile, "certificate"),

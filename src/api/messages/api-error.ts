@@ -1,32 +1,32 @@
 /**
- * Error codes of calls to a sidecar. Those of gRPC are converted in api/client/grpc-error.ts, so that gRPC is not
- * loaded for this.
+ * Defines the errors of calls to a sidecar. gRPC statuses are converted to them in api/client/grpc-error.ts, so that
+ * this file does not load gRPC.
  */
 
 /**
- * Trailer of a call that was refused by the limits. It distinguishes this from an answer that is too large for the
- * client.
+ * The server sets this trailer if its call limits refuse a call. A response that is too large for the client has the
+ * same gRPC status, but not the trailer.
  */
 export const OVER_LIMIT = "ibrl-over-limit";
 
-/** What went wrong, without the details. */
+/** Each error code has a message, to which the caller can add details. */
 const SENTENCES = {
-  /** Or it is shutting down. */
+  /** A sidecar that is shutting down also gives this code. */
   unreachable: "no sidecar answers at ADDRESS",
   /** Only one side uses TLS, or a certificate was rejected. */
   tls: "no TLS connection with ADDRESS",
-  /** Over the server's limits on calls. */
+  /** The call exceeded the server's call limits. */
   busy: "the sidecar at ADDRESS is too busy for this call",
   deadline: "the sidecar at ADDRESS did not answer in time",
-  /** By our own signal. */
+  /** The client's own abort signal cancelled the call. */
   cancelled: "the call to ADDRESS was cancelled",
   unimplemented: "the server at ADDRESS does not support this call",
-  /** For this client. */
+  /** The response exceeds the client's size limit. */
   "too-large": "the answer from ADDRESS is too large",
   denied: "the sidecar at ADDRESS does not allow this call",
-  /** The request is wrong. */
+  /** The server found the request invalid. */
   invalid: "the sidecar at ADDRESS rejected this call",
-  /** Or its answer is not valid. */
+  /** An invalid response also gives this code. */
   protocol: "ADDRESS is not a sidecar's gRPC port",
   server: "the sidecar at ADDRESS failed",
 };

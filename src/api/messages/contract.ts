@@ -1,7 +1,8 @@
 /**
- * Converts NodeViews to the NodesStateResponse of Vistara Hypercore. Its clients read the plain fields, which come from
- * the verified payload. Our clients verify the signed bytes next to them (view-of.ts). Unknown is absent, a known 0 is
- * written. Units are those of Vistara Hypercore: milliseconds, percent, dollars per GB, Unix seconds.
+ * Converts NodeViews to Vistara Hypercore's NodesStateResponse. Its clients read the plain fields, which are copied
+ * from the verified records. IBRL's clients verify the signed bytes that are sent along (view-of.ts). An unknown value
+ * is absent, and a known 0 is written. The units are Vistara Hypercore's: milliseconds, percent, dollars per GB and
+ * Unix seconds.
  */
 import type { Verified } from "../../beacon/records/envelope.js";
 import {
@@ -26,7 +27,9 @@ const { NodesStateResponse } = cluster.services.api;
 
 type SilentSourceMessage = cluster.services.api.SilentSource.$Properties;
 
-/** With the hash of the reputation scores, which clients can compare with their own. */
+/**
+ * Returns the response of List. It includes a hash of the reputation scores, which clients can compare with their own.
+ */
 export function listMessageOf(
   views: readonly NodeView[],
   silent: readonly DependencyOutage[] = [],
@@ -56,7 +59,7 @@ export function encodedListOf(
   silent: readonly DependencyOutage[] = [],
   cache?: ClusterCache,
 ): Buffer {
-  // Messages in a row are one message, with all their states.
+  // Protobuf decodes concatenated messages as one message whose repeated fields are joined.
   return Buffer.concat([...views.map(encodedNodeOf), NodesStateResponse.encode(restOf(views, silent, cache)).finish()]);
 }
 
@@ -70,7 +73,8 @@ function encodedNodeOf(view: NodeView): Uint8Array {
 }
 
 /**
- * In all members, and in those of its small objects. Records are never changed, so the same object is the same record.
+ * Compares two objects by their members, and compares nested objects one level deep. Records are immutable, so below
+ * that level identity is enough.
  */
 function isSame(a: object, b: object, isSmall = false): boolean {
   const keys = Object.keys(a) as (keyof typeof a)[];
@@ -96,8 +100,8 @@ function silentMessage({ source, reason, detail, sinceMs, forMs }: DependencyOut
 }
 
 /**
- * A node that is not trusted has no `beacon` and no workloads, because clients of Vistara Hypercore ignore `trust`. The
- * signed bytes are still included.
+ * Converts one node. An untrusted node gets no plain `beacon` and no workloads, because clients of Vistara Hypercore
+ * ignore the field `trust`. Its signed bytes are still included.
  */
 export function messageOf(view: NodeView): NodeStateMessage {
   const { trust, detail, alive, fault, knownUntilMs, beacon, state, rotations, reputation } = view;
@@ -135,7 +139,7 @@ function beaconMessage(beacon: Verified<Beacon>, reputation: Reputation | undefi
   });
 }
 
-/** Readable fields that must agree with the signed bytes. */
+/** Returns the plain fields that are copied from a signed beacon. A client checks that they match the signed bytes. */
 export function signedFigures({ record, beaconId, signature }: Verified<Beacon>) {
   const { issuedAtMs, capabilities, latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb: price } = record;
   return {
@@ -156,8 +160,8 @@ export function workloadMessages(state: NodeState): WorkloadMessage[] {
 }
 
 /**
- * The ID is the job for workloads that IBRL placed, because the job stays when allocations change. For others it is the
- * allocation.
+ * If IBRL placed the workload, its ID is the job's, which survives a change of allocation. Otherwise it is the
+ * allocation's.
  */
 function workloadMessage({ id, job, source, proof: reference }: Workload): WorkloadMessage {
   const proof = reference === undefined ? {} : { proof: proofMessage(reference) };
@@ -181,7 +185,7 @@ function workloadMessage({ id, job, source, proof: reference }: Workload): Workl
   };
 }
 
-/** Metrics are numbers as text. Unknown ones are absent. */
+/** Converts a reference to a run record. Its metrics are sent as decimal strings, and unknown ones are omitted. */
 function proofMessage({
   hash,
   signature,
@@ -212,7 +216,9 @@ function proofMessage({
   };
 }
 
-/** To compare what was sent with what was signed. */
+/**
+ * Returns a canonical string for a WorkloadProof, so that a client can compare the received one with the signed one.
+ */
 export function proofText(proof: cluster.services.api.WorkloadProof.$Properties | null | undefined): string {
   if (proof === null || proof === undefined) return "";
   const { proof_hash, proof_signature, metrics, proof_timestamp, hypervisor_type, bytes_in, bytes_out, metered_ms } =
@@ -232,7 +238,7 @@ export function signatureText(state: Verified<NodeState>): string {
   return Buffer.from(state.signature).toString("base64");
 }
 
-/** Rounded to ppm, as ratios are signed: 0.07 * 100 would be 7.000000000000001. */
+/** Rounds to parts per million, the precision of signed ratios. Without rounding, 0.07 * 100 is 7.000000000000001. */
 function percent(ratio: number): number {
   return Math.round(ratio * 1_000_000) / 10_000;
 }

@@ -1,12 +1,12 @@
 /**
- * JSON for HTTP clients of Vistara Hypercore: proto names, bytes in base64, int64 as numbers, without empty fields.
- * Numbers and booleans are also written if they are 0 or false, because absent means unknown.
+ * Writes messages as the JSON that HTTP clients of Vistara Hypercore expect: proto field names, bytes in base64, int64
+ * as numbers, and no empty fields. 0 and false are written, because an absent field means unknown.
  */
 import Long from "long";
 
 export type Json = string | number | boolean | Json[] | { [name: string]: Json };
 
-/** `value` is a $Properties object of src/proto. */
+/** `value` must be a message in the plain-object form of src/proto (a `$Properties` type). */
 export function legacyJson(value: object): { [name: string]: Json } {
   const json: { [name: string]: Json } = {};
   for (const name of Object.keys(value)) {
@@ -22,7 +22,7 @@ function jsonOf(value: unknown): Json | undefined {
   if (Long.isLong(value)) return value.toNumber();
   if (value instanceof Uint8Array) return value.length === 0 ? undefined : Buffer.from(value).toString("base64");
   if (Array.isArray(value)) {
-    // Empty elements of a list stay, as in Go's encoding/json.
+    // Empty elements of a list are kept, as in Go's encoding/json.
     return value.length === 0 ? undefined : value.map((element) => jsonOf(element) ?? "");
   }
   return typeof value === "object" ? legacyJson(value) : undefined;

@@ -1,16 +1,17 @@
 /**
- * Every call: its messages, as in proto/, and who may make it. Servers and clients are made from this table. It is
- * written by hand, because @grpc/proto-loader uses protobufjs 7, whose objects do not work with our protobufjs 8.
+ * Lists every gRPC method with its messages from proto/ and its access level. Servers and clients are both built from
+ * these tables. They are written by hand because @grpc/proto-loader uses protobufjs 7, whose objects do not work with
+ * protobufjs 8.
  */
 import type { MethodDefinition } from "@grpc/grpc-js";
 import { cluster, ibrl } from "../../proto/messages.js";
 
 /**
- * `all` who reach the port; `readers`: users of this host, and clients with a certificate; `callers`: only with a proof
+ * A `public` method is open to every client that reaches the port. A `local` method is open to clients on this host,
+ * clients with a verified certificate, and authenticated callers. An `authenticated` method always needs credentials
  * (caller.ts).
  */
 export type Who = "all" | "readers" | "callers";
-/** `Asks` and `Answers`: if there can be many requests, and many answers. */
 export type Method<Q, S, Asks = boolean, Answers = boolean> = MethodDefinition<Q, S> & {
   who: Who;
   requestStream: Asks;
@@ -19,7 +20,7 @@ export type Method<Q, S, Asks = boolean, Answers = boolean> = MethodDefinition<Q
 
 type Name<M> = keyof M & string;
 type Row<M> = readonly [request: Name<M> | `stream ${Name<M>}`, answer: Name<M> | `stream ${Name<M>}`, who: Who];
-/** What is encoded under this name. */
+/** Resolves a message name, with or without the prefix `stream `, to the type that its codec encodes. */
 type Message<M, T extends string> = T extends `stream ${infer N}`
   ? Message<M, N>
   : T extends keyof M
@@ -69,8 +70,8 @@ export const BeaconNetworkDefinition = service(NETWORK_NAME, ibrl.v1, {
   VerifyProof: ["NetworkProof", "NetworkProofVerdict", "all"],
 });
 
-/** Of a server that has the answer's bytes, because most of them are the same as in the last one. */
 const same = (bytes: Buffer) => bytes;
+/** A method with these serializers sends bytes that its handler has already encoded, so the handler can cache them. */
 export const AS_BYTES = { responseSerialize: same, responseDeserialize: same };
 
 function service<M, const T extends Readonly<Record<string, Row<M>>>>(
@@ -80,7 +81,7 @@ function service<M, const T extends Readonly<Record<string, Row<M>>>>(
 ): {
   [K in keyof T]: Method<Message<M, T[K][0]>, Message<M, T[K][1]>, IsStream<T[K][0]>, IsStream<T[K][1]>>;
 } {
-  /** Messages are made when they are used (scripts/proto.mjs), so they are not looked up before. */
+  /** Codecs are built on first access (scripts/proto.mjs), so they are looked up only when a call needs them. */
   const codec = (type: string) => messages[type.replace("stream ", "") as keyof M] as Codec<unknown>;
   const method = ([call, [request, answer, who]]: [string, Row<M>]): [string, Method<unknown, unknown>] => [
     call,
@@ -98,7 +99,7 @@ function service<M, const T extends Readonly<Record<string, Row<M>>>>(
   return Object.fromEntries(Object.entries(calls).map(method)) as ReturnType<typeof service<M, T>>;
 }
 
-/** Without a copy, because a list of 10,000 nodes has tens of megabytes. */
+/** Wraps the bytes without copying them, because a list of 10,000 nodes takes tens of megabytes. */
 function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

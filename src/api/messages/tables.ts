@@ -1,10 +1,13 @@
-/** Messages that both sides convert. Each is one table, which reads and writes it, and refuses nothing. */
+/**
+ * Converts the probe messages for both client and server. One table of fields reads and writes a message, without
+ * validating it.
+ */
 import { type Field, type Fields, flag, list, message, optional } from "../../beacon/records/fields.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { AskedHost, ProbeOrder } from "../../sidecar/probe/asked-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 
-/** A sidecar of a later release can know more states. */
+/** `consulStatus` is any string here, because a sidecar of a later release can send new values. */
 export type ProbedHost = Omit<AskedHost, "consulStatus"> & { consulStatus: string };
 
 export interface Table<M, T> {

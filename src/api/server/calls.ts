@@ -1,4 +1,4 @@
-/** The types of a call's handler, and the gRPC status of each way in which a call of the core can fail. */
+/** Defines the types of gRPC handlers, and maps the errors of the core to gRPC statuses. */
 import { type ServiceDefinition, status, type StatusObject } from "@grpc/grpc-js";
 import { AgentError } from "../../agents/agent-error.js";
 import { ConsulError } from "../../agents/consul/api.js";
@@ -6,12 +6,12 @@ import { AttestError } from "../../sidecar/view/attestor.js";
 import { type Caller, CallerError } from "../guard/caller.js";
 import type { Method, Who } from "../messages/service-definition.js";
 
-/** The fields of Caller are present if the method is only for authenticated callers. */
+/** A handler gets this context. The fields of Caller are present only if the method requires authentication. */
 export interface Call extends Partial<Caller> {
   signal: AbortSignal;
   /** The client's deadline is in Unix milliseconds. */
   deadlineMs?: number;
-  /** The client's certificate is in DER. */
+  /** The client's TLS certificate is DER-encoded. */
   certificate?: Buffer | undefined;
 }
 
@@ -28,7 +28,7 @@ export type Handlers<D> = { [K in keyof D]: Handler<D[K]> };
 
 export type Definition = Readonly<Record<string, ServiceDefinition[string] & { who: Who }>>;
 
-/** A gRPC service, or some of its methods, with a handler for each method. */
+/** Pairs the methods of a gRPC service, or some of them, with their handlers. */
 export interface GrpcService {
   definition: Definition;
   handlers: Readonly<Record<string, unknown>>;
@@ -42,7 +42,7 @@ export function grpcService<D extends Definition>(definition: D, handlers: Handl
 /** Returns the gRPC status of an error, or undefined if it does not know the error. */
 export type ErrorMapper = (error: unknown) => Partial<StatusObject> | undefined;
 
-/** A handler throws this error if a request is wrong and no other error says why. */
+/** A handler throws this error to end a call with a specific gRPC status, by default INVALID_ARGUMENT. */
 export class CallError extends Error {
   constructor(
     message: string,
@@ -60,7 +60,7 @@ const STATUS_BY_CODE = {
   "not-found": status.NOT_FOUND,
 } as const;
 
-/** Returns undefined for an internal error. */
+/** Returns the gRPC status for a known error, or undefined for an internal error. */
 export function statusOf(error: unknown): Partial<StatusObject> | undefined {
   if (error instanceof CallError) return { code: error.code, details: error.message };
   if (error instanceof CallerError || error instanceof AttestError)

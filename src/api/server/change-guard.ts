@@ -1,7 +1,7 @@
 /**
- * Checks HTTP requests that change something or read logs. They must be a POST with JSON (or a GET of logs), not from
- * another site's web page, and from a known caller. A web page in the operator's browser can send forms and plain text
- * to any address, but not JSON or our headers without permission (CORS), which this server never gives.
+ * Authorizes HTTP requests that change something or read logs. Such a request must come from an authenticated caller
+ * and not from another site's web page, and a POST must contain JSON. This prevents CSRF: a web page can send forms and
+ * plain text anywhere, but JSON and custom headers need a CORS permission, which this server never grants.
  */
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
@@ -13,7 +13,9 @@ import { type HttpResponse, errorResponse } from "./http-response.js";
 
 const STATUS = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 
-/** Reads only headers. Rejects only for internal errors. */
+/**
+ * Checks the headers only, and resolves with the caller or with an error response. Rejects only for internal errors.
+ */
 export async function admitChange(
   request: IncomingMessage,
   guard: CallerGuard,
@@ -47,7 +49,7 @@ export async function admitChange(
   }
 }
 
-/** Empty without TLS, or without a verified certificate. */
+/** Returns the names in the client's certificate, or an empty list if the connection has no verified certificate. */
 export function identitiesOfPeer(socket: Socket): string[] {
   return socket instanceof TLSSocket && socket.authorized ? identitiesOf(socket.getPeerCertificate()) : [];
 }

@@ -1,28 +1,33 @@
-/** What the servers need from the sidecar: its nodes, and if it is ready. */
+/** The API servers read the cluster's nodes and the sidecar's readiness through these interfaces. */
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import type { LeftOutItem } from "../../sidecar/self/left-out.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 
 export interface ClusterReader {
-  /** All nodes in Consul, with or without a sidecar. Unknown values are absent. */
+  /** Returns all nodes in Consul, with or without a sidecar. Unknown values are absent. */
   list(options?: { signal?: AbortSignal }): Promise<NodeView[]>;
-  /** Sources that do not answer now, so that the list may be out of date. */
+  /**
+   * Returns the dependencies, such as Consul, that currently do not respond. If there are any, the list may be stale.
+   */
   silent?(): DependencyOutage[];
   /** The cache saves computing the reputations of a list a second time. */
   readonly cache?: ClusterCache;
 }
 
+/** /readyz responds with this object as JSON. */
 export interface ReadyStatus {
-  /** The sidecar has read the cluster once. It stays ready while a source does not answer. */
+  /** It is true once the sidecar has read the cluster, and stays true during an outage of Consul. */
   ready: boolean;
   consul: "connecting" | "connected" | "unreachable";
-  /** No Consul agent yet: it only knows its own node. */
+  /** It is true while the sidecar has not found a Consul agent yet, and so knows only its own node. */
   standalone: boolean;
-  /** Absent while there is none. */
+  /** The field lists the dependencies that do not respond, and is absent if all of them do. */
   silent?: readonly DependencyOutage[];
-  /** What the sidecar skips because of an error. Absent while there is none. It does not affect `ready`. */
+  /**
+   * The field lists the items that the sidecar skips because of an error, if there are any. It does not affect `ready`.
+   */
   leftOut?: readonly LeftOutItem[];
-  /** Absent if no federation is configured. It does not affect `ready`. */
+  /** The field is the state of the connection to the federation, if one is configured. It does not affect `ready`. */
   beaconNetwork?: "connecting" | "connected" | "unreachable";
 }
 

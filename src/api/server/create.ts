@@ -21,7 +21,7 @@ import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcApi } from "./grpc-server.js";
 import { HttpApi } from "./http-server.js";
 
-/** How long to wait for open calls when the sidecar stops. */
+/** Open calls get this long to finish when the sidecar stops. */
 const DRAIN_MS = 2_000;
 
 export interface ServerDeps {
@@ -75,7 +75,7 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     onAnswer: (route, status) => metrics.apiRequest("http", route, status),
   });
   return {
-    /** Rejects with BindError. */
+    /** Starts both servers and logs that the sidecar is ready. Rejects with BindError. */
     open: async () => {
       const grpcAt = await grpc.start();
       grpcPort = grpcAt.port;
@@ -96,9 +96,9 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
         "sidecar ready",
       );
     },
-    /** Sets gRPC's health check to serving. */
+    /** Makes the gRPC health check report SERVING. */
     serve: () => grpc.setServing(true),
-    /** The gRPC port, if other nodes can reach it at this address with mTLS; otherwise 0. */
+    /** Returns the gRPC port if other nodes can reach it at `address` with mTLS, and otherwise 0. */
     grpcPort: (address: string) => grpc.portAt(address),
     close: async () => void (await Promise.all([grpc.close(DRAIN_MS), http.close(DRAIN_MS)])),
     loops: { "TLS files": (until) => tls?.run(clock, until) } satisfies Loops,
@@ -111,8 +111,8 @@ function namesOf({ node }: Self, { consulHealth: sources }: Agents): string[] {
 }
 
 /**
- * Ready also while a source does not answer: the sidecar then serves its last values and says so. Not if another
- * process took its place.
+ * The sidecar stays ready during an outage of Consul, because it then serves its last values and reports the outage. It
+ * is not ready if it has stopped publishing because another process uses its key.
  */
 function readyStatus(self: Self, { consulHealth: sources, leftOut }: Agents): ReadyStatus {
   const silent = sources.silent();

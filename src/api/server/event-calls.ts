@@ -1,6 +1,6 @@
 /**
- * Events.Dispatch: events of Vistara Hypercore, each an Any in a ClusterMessage, with one handler each. Other events
- * are UNIMPLEMENTED. Handlers only read.
+ * Implements the gRPC call Events.Dispatch, which carries Vistara Hypercore's events as a protobuf Any inside a
+ * ClusterMessage. An event without a handler gets the status UNIMPLEMENTED. No handler changes any state.
  */
 import { status } from "@grpc/grpc-js";
 import { cluster, ibrl } from "../../proto/messages.js";
@@ -13,9 +13,12 @@ import { CallError, type Handlers } from "./calls.js";
 const api = cluster.services.api;
 
 export interface EventHandler {
-  /** What is in the event's Any: its full name. */
+  /** The event's Any must contain a message with this fully qualified name. */
   request: string;
-  /** The Any of the answer. `audience`: hash of the caller's certificate. Rejects with CallError for other bytes. */
+  /**
+   * Resolves with the response as an Any. `audience` is the hash of the caller's certificate. Rejects with CallError if
+   * the request cannot be decoded.
+   */
   answer: (
     request: Uint8Array,
     signal: AbortSignal,
@@ -28,7 +31,10 @@ export type EventEntry = readonly [Event, EventHandler];
 const PACKAGE = "cluster.services.api";
 type Name = "PolicyQuery" | "PolicyContext" | "BeaconAttestation" | "ProofVerification";
 
-/** `names`: of the message in the event, and of that in the answer. */
+/**
+ * Creates the handler of one event. It decodes the `request` message, calls `respond`, and encodes the `response`
+ * message.
+ */
 export function eventHandler<const Q extends Name, const S extends Name>(
   of: Event,
   [request, response]: readonly [Q, S],
@@ -79,8 +85,8 @@ export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers
 }
 
 /**
- * BEACON_ATTEST: of this node, or of node_id if that is this one; attestation_data is an ibrl.v1.AttestationRequest,
- * and back a sealed Attestation.
+ * Handles BEACON_ATTEST, which asks this node for a signed attestation. If `node_id` is set, it must identify this
+ * node. `attestation_data` is an ibrl.v1.AttestationRequest in the request, and a sealed Attestation in the response.
  */
 export function beaconAttestEvent(attestor: Attestor): EventEntry {
   const names = ["BeaconAttestation", "BeaconAttestation"] as const;

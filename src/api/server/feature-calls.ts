@@ -1,11 +1,11 @@
-/** The calls that a feature adds to the sidecar's gRPC and HTTP servers. */
+/** A feature adds its calls to the sidecar's gRPC and HTTP servers through this interface. */
 import type { ErrorMapper, GrpcService } from "./calls.js";
 import type { EventEntry } from "./event-calls.js";
 import type { Routes } from "./http-route.js";
 
 export interface FeatureCalls {
   services?: readonly GrpcService[];
-  /** These handlers answer events of the gRPC call Dispatch. */
+  /** These handlers respond to events of the gRPC call Dispatch. */
   events?: readonly EventEntry[];
   routes?: Routes;
   /** Maps the feature's own errors to gRPC statuses. */

@@ -1,6 +1,6 @@
 /**
- * A gRPC server with limits, health checks and an orderly shutdown. It listens on its own socket and passes accepted
- * connections to grpc-js, which has no limit on connections.
+ * A gRPC server with limits, health checks and a graceful shutdown. It listens on its own socket and passes accepted
+ * connections to grpc-js, because grpc-js cannot limit connections.
  */
 import { once } from "node:events";
 import { createRequire } from "node:module";
@@ -36,28 +36,32 @@ export interface GrpcPortOptions {
   bind: HostPort;
   insecureBind: boolean;
   guard: CallerGuard;
-  /** mTLS; plain text without. */
+  /** If the field is set, the server requires mTLS. Otherwise it serves plain text. */
   tls?: TlsFiles | undefined;
   limits?: Partial<ConnectionLimits & CallBudget>;
-  /** If streams have limits of their own. Otherwise they share those of the other calls. */
+  /**
+   * If the field is set, streams are counted separately with these limits. Otherwise they share the limits of unary
+   * calls.
+   */
   streams?: Pick<CallBudget, "open" | "openPerClient">;
-  /** Default: 1 MB. A spawn request has a few kilobytes. */
+  /** The default is 1 MiB, which is ample: a Spawn request has a few kilobytes. */
   maxRequestBytes?: number;
-  /** Maps errors that calls.ts does not know. */
+  /** Maps errors that `statusOf` in calls.ts does not know to gRPC statuses. */
   statusOf?: ErrorMapper;
   logger: Logger;
   clock?: Clock;
-  /** Method path and gRPC status code, once for each call. */
+  /** Receives the method path and the gRPC status code once for each call. */
   onAnswer?: (path: string, code: number) => void;
 }
 
-/** What all kinds of calls have. A stream has no `done`. */
+/** This type combines grpc-js's unary and streaming calls, so that one function can handle both. */
 type Asked = ServerUnaryCall<unknown, unknown> & ServerDuplexStream<unknown, unknown>;
+/** grpc-js passes this callback only to methods with a single response. */
 type Done = sendUnaryData<unknown>;
 type Handler = (request: unknown, call: Call, tell: (answer: unknown) => Promise<void>) => Promise<unknown>;
 
 const MAX_REQUEST_BYTES = 1024 * 1024;
-/** Time to send the last statuses. */
+/** At shutdown, the final statuses get this long to reach the clients before the connections are closed. */
 const FLUSH_MS = 250;
 
 export class GrpcPort {
@@ -69,7 +73,7 @@ export class GrpcPort {
   readonly #connections: Connections;
   #listener: TcpServer | undefined;
 
-  /** `service`: its health is reported in addition to the server's. */
+  /** Health checks report the same status for the name `service` as for the whole server. */
   constructor(
     private readonly options: GrpcPortOptions,
     private readonly service: string,
@@ -104,7 +108,7 @@ export class GrpcPort {
     });
   }
 
-  /** Adds a service. A handler that fails without a status (calls.ts) has an internal error, which ends only its call. */
+  /** Adds a service. If a handler throws an error that has no known status, only its own call fails, with INTERNAL. */
   serve({ definition, handlers }: GrpcService): void {
     const served = ([name, method]: [string, Definition[string]]) => [
       name,
@@ -128,20 +132,21 @@ export class GrpcPort {
   ): Promise<void> {
     const over = childController(this.#closing.signal);
     const { signal } = over;
-    call.once("cancelled", () => over.abort()); // grpc-js emits this at the end of each call
+    call.once("cancelled", () => over.abort()); // grpc-js emits this at the end of every call.
     const tell = async (answer: unknown) => {
-      if (!call.write(answer)) await once(call, "drain", { signal }).catch(() => {}); // then it is over
+      // The wait rejects only if the call has ended.
+      if (!call.write(answer)) await once(call, "drain", { signal }).catch(() => {});
     };
     try {
       const caller = await this.#admit(who, call, signal);
-      // By default, a handler that throws would end the stream before its status.
+      // Without `destroyOnReturn: false`, a handler that throws would destroy the stream before its status is sent.
       const request = requestStream ? call.iterator({ destroyOnReturn: false }) : call.request;
       const answer = await handler(request, { ...callOf(call, signal), ...caller }, tell);
       if (done === undefined) call.end();
       else done(null, answer);
     } catch (error) {
       const why = this.options.statusOf?.(error) ?? statusOf(error) ?? this.#failure(name, error, signal);
-      // For a stream, grpc-js makes the status from an error.
+      // On a stream, grpc-js sends the status that is emitted as an error event.
       if (done === undefined) call.emit("error", why);
       else done(why, null);
     }
@@ -153,14 +158,17 @@ export class GrpcPort {
     return { code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) };
   }
 
-  /** Rejects with CallerError. */
+  /** Enforces the method's access level, and rejects with CallerError if the client does not meet it. */
   async #admit(who: Who, call: Asked, signal: AbortSignal): Promise<Caller | void> {
     const { guard } = this.options;
     if (who === "callers") return guard.admit(credentialsOf(call), signal);
     if (who === "readers") return guard.admitReader(credentialsOf(call), call.getPeer().replace(/:\d+$/, ""), signal);
   }
 
-  /** Resolves with the actual address. Rejects with BindError. Health says NOT_SERVING until `setServing(true)`. */
+  /**
+   * Resolves with the bound address, or rejects with BindError. Health checks report NOT_SERVING until
+   * `setServing(true)`.
+   */
   async start(): Promise<HostPort> {
     const { bind, insecureBind, logger, tls } = this.options;
     checkBind("grpc", bind, { insecureBind, mtls: tls !== undefined }, logger);
@@ -178,22 +186,22 @@ export class GrpcPort {
     return { host: bind.host, port: (this.#listener.address() as AddressInfo).port };
   }
 
-  /** The port, if others can reach this server at `address` with mTLS; otherwise 0. */
+  /** Returns the port if other nodes can reach this server at `address` with mTLS, and otherwise 0. */
   portAt(address: string): number {
     const { bind, tls } = this.options;
     const reached = tls !== undefined && !isLoopback(bind.host) && [address, "0.0.0.0", "::"].includes(bind.host);
     return reached ? ((this.#listener?.address() as AddressInfo | null | undefined)?.port ?? 0) : 0;
   }
 
-  /** Sets the answer of gRPC health checks. */
+  /** Sets whether gRPC health checks report SERVING or NOT_SERVING. */
   setServing(serving: boolean): void {
     this.#isServing = serving;
     for (const service of ["", this.service]) this.#health?.setStatus(service, serving ? "SERVING" : "NOT_SERVING");
   }
 
   /**
-   * No new calls. Streams end at once with UNAVAILABLE, other calls after `graceMs`. Takes at most `graceMs` and 250
-   * ms.
+   * Shuts down gracefully. Streams end at once with UNAVAILABLE, and unary calls get `graceMs` to finish. The shutdown
+   * takes at most `graceMs` plus 250 ms.
    */
   async close(graceMs: number): Promise<void> {
     const clock = this.options.clock ?? systemClock;
@@ -201,7 +209,7 @@ export class GrpcPort {
     const end = (which: "streams" | "all") =>
       this.#calls.end(which, status.UNAVAILABLE, "the sidecar is shutting down");
     this.setServing(false);
-    // The last connection closes after the last call. With Node.js 24, `tryShutdown` itself does not wait for calls.
+    // The listener closes after the last call has ended. On Node.js 24, `tryShutdown` itself does not wait for calls.
     if (this.#listener?.listening === true) this.#listener.close(() => grace.abort());
     else grace.abort();
     this.server.tryShutdown(() => {});

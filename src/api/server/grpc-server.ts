@@ -1,6 +1,6 @@
 /**
- * The sidecar's gRPC server: ClusterService, which clients of Vistara Hypercore also use, our own services, and
- * reflection.
+ * The sidecar's gRPC server. It serves ClusterService, which clients of Vistara Hypercore also use, IBRL's own
+ * services, and reflection.
  */
 import type { AskedProbes } from "../../sidecar/probe/asked-probes.js";
 import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/service-definition.js";
@@ -16,9 +16,9 @@ import { reflectionService } from "./reflection.js";
 
 export interface GrpcApiOptions extends GrpcPortOptions {
   reader: ClusterReader;
-  /** Absent: without the service Probes. */
+  /** If the field is absent, the server does not offer the service Probes. */
   probes?: Pick<AskedProbes, "run">;
-  /** Handlers of Dispatch, by event. */
+  /** Each entry handles one event of the gRPC call Dispatch. */
   events?: readonly EventEntry[];
   calls?: readonly FeatureCalls[];
 }

@@ -1,12 +1,11 @@
-/** Serves the web UI: its files, the live state as server-sent events, and the last day of a link. */
+/** Serves the web UI: its files, the live state as server-sent events, and the last 24 hours of a link. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type HttpResponse, jsonResponse } from "./http-response.js";
 import { type HttpRequest, NO_PAGE, type ReadHandler, type RouteContext } from "./http-route.js";
 
 /**
- * The files beside this program, and nothing else. No other site can show the page, and it loads nothing from
- * elsewhere.
+ * These headers forbid the web UI to load anything from another origin, and forbid other sites to embed it in a frame.
  */
 const SECURITY = {
   "Content-Security-Policy":
@@ -15,7 +14,7 @@ const SECURITY = {
 };
 const FOLDER = join(import.meta.dirname, "../../page");
 
-/** The icon shows the verdict: `?look=bad`. */
+/** The favicon has one variant for each state of the web UI. A request selects one with a query such as `?look=bad`. */
 const LOOKS = ["good", "wait", "over", "degraded", "bad", "lost"];
 
 export function pageFile(name: string, contentType: string): ReadHandler {
@@ -27,14 +26,14 @@ export function pageFile(name: string, contentType: string): ReadHandler {
   };
 }
 
-/** One state after the other, as long as the page is open. */
+/** Streams the cluster's state as server-sent events for as long as the web UI is open. */
 export function live({ page }: RouteContext): HttpResponse {
   if (page === undefined) return NO_PAGE;
   const follow: HttpResponse["follow"] = async (send, sleep) => {
     let last = "";
     do {
       const state = JSON.stringify(await page.live.state());
-      // A comment keeps the connection open, and finds out if the page is gone.
+      // An unchanged state is sent as an SSE comment, which keeps the connection open and detects a closed client.
       await send(state === last ? ":\n\n" : `data: ${state}\n\n`);
       last = state;
     } while (await sleep(page.live.everyMs));
@@ -42,7 +41,7 @@ export function live({ page }: RouteContext): HttpResponse {
   return { status: 200, body: "", contentType: "text/event-stream", follow };
 }
 
-/** `?a=node-1&b=node-2`: the link's last day. */
+/** Responds with the last 24 hours of the link that the query names, as in `?a=node-1&b=node-2`. */
 export function day({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
   if (page === undefined) return NO_PAGE;
   return jsonResponse(200, {

@@ -1,16 +1,17 @@
-/** An HTTP answer before it is sent. JSON, except for metrics. */
+/** A route's handler returns this description of an HTTP response, which http-server.ts then sends. */
 export interface HttpResponse {
   status: number;
   body: string | Uint8Array;
   contentType?: string;
   headers?: Readonly<Record<string, string>>;
+  /** The field is the Allow header of a 405 response. */
   allow?: string;
   /**
-   * Sends more after the body, until it resolves. `send` waits for the client; `sleep` returns false once the client is
-   * gone.
+   * If the field is set, the response is a stream that ends when this function resolves. `send` waits while the client
+   * does not read. `sleep` resolves with false once the client has disconnected.
    */
   follow?: (send: (text: string) => Promise<void>, sleep: (ms: number) => Promise<boolean>) => Promise<void>;
-  /** An internal error, for the log. */
+  /** The field is the internal error that caused this response. It is only for the log. */
   failure?: unknown;
 }
 

@@ -1,4 +1,4 @@
-/** The types of an HTTP route, which the core and the features share. */
+/** Defines the types of HTTP routes, which the core and the features share. */
 import type { MethodDefinition } from "@grpc/grpc-js";
 import type { Registry } from "prom-client";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
@@ -21,7 +21,9 @@ export interface RouteContext {
   registry: Registry;
   /** The field is absent in a server without the web UI. */
   page?: PageSource;
-  /** Returns this sidecar's gRPC port if it is plain text. Otherwise gRPC messages are not served over HTTP. */
+  /**
+   * Returns this sidecar's gRPC port, or undefined if that port uses mTLS. gRPC methods are then not served over HTTP.
+   */
   grpcPort?: () => number | undefined;
 }
 
@@ -51,7 +53,9 @@ export type Routes = Readonly<Record<string, Route>>;
 export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];
 export const NO_PAGE = errorResponse(404, "this server has no page. /list has the nodes");
 
-/** Serves a gRPC method over HTTP, under the same path and with the same bytes. A header names the gRPC port. */
+/**
+ * Serves a gRPC method over plain HTTP, with the same path and protobuf bytes. A response header names the gRPC port.
+ */
 export function protobufRoute<Request, Response>(
   { requestDeserialize, responseSerialize }: MethodDefinition<Request, Response>,
   handler: (request: Request, call: Call) => Promise<Response>,

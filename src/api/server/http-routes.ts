@@ -1,5 +1,5 @@
 /**
- * The HTTP routes of the core, and the lookup of a request's route. As in Vistara Hypercore, a success is status 200
+ * Defines the HTTP routes of the core, and looks up a request's route. As in Vistara Hypercore, a success is status 200
  * with {"response": …}, and an error is {"error": "…"} with status 400, unless another status fits better.
  */
 import { listMessageOf } from "../messages/contract.js";
@@ -33,7 +33,7 @@ export function coreRoutes(reader: ClusterReader): Routes {
   };
 }
 
-/** Returns the route of a path without its query, or the 404 or 405 response. */
+/** Returns the route for `path`, which must not include the query, or else a 404 or 405 response. */
 export function routeFor(
   routes: ReadonlyMap<string, Route>,
   method: string,
@@ -48,7 +48,7 @@ export function routeFor(
   return { refusal: { ...errorResponse(405, `${path} needs ${allow}${why}`), allow } };
 }
 
-/** Never rejects. An error becomes a 400 with its message. */
+/** Runs a handler and turns any error that it throws into a 400 response with the error's message. */
 export async function attempt(answer: () => HttpResponse | Promise<HttpResponse>): Promise<HttpResponse> {
   try {
     return await answer();

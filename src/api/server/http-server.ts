@@ -1,6 +1,6 @@
 /**
- * The HTTP server: node:http with limits for sizes and times. It never sends CORS headers, so that web pages of other
- * sites cannot read answers.
+ * The sidecar's HTTP server, built on node:http with size limits and timeouts. It never sends CORS headers, so that web
+ * pages of other sites cannot read its responses.
  */
 import {
   createServer,
@@ -29,18 +29,18 @@ import { attempt, coreRoutes, routeFor } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 
 export interface HttpLimits extends ConnectionLimits, CallBudget {
-  /** Limits for all headers of a request, and for its body. */
+  /** The limit applies to all headers of a request together. */
   maxHeaderBytes: number;
   maxBodyBytes: number;
-  /** Time limits for the header, for the whole request, and for an idle connection. */
+  /** A client must send its headers within `headersTimeoutMs`, and its whole request within `requestTimeoutMs`. */
   headersTimeoutMs: number;
   requestTimeoutMs: number;
   idleTimeoutMs: number;
-  /** How often to check the first two. */
+  /** Node checks the headers timeout and the request timeout at this interval. */
   checkIntervalMs: number;
 }
 
-/** People and scrapers read a list every few seconds and stay far below these. */
+/** Normal clients, which read a list or the metrics every few seconds, stay far below these limits. */
 export const HTTP_LIMITS: HttpLimits = {
   ...CONNECTION_LIMITS,
   ...CALL_BUDGET,
@@ -52,11 +52,11 @@ export const HTTP_LIMITS: HttpLimits = {
   checkIntervalMs: 5_000,
 };
 
-/** Health checks are not limited, so that a node does not look dead if a client uses up the calls. */
+/** Health checks are exempt from the call limits, so that a node does not look dead when a client exhausts them. */
 const UNLIMITED = new Set(["/healthz", "/readyz"]);
 /**
- * Load balancers and Prometheus use names of their own, and a page of another site learns nothing here that it could
- * use.
+ * These paths accept any Host header, because load balancers and Prometheus use their own names for the server. A DNS
+ * rebinding attack learns nothing useful from them.
  */
 const UNDER_ANY_NAME = new Set([...UNLIMITED, "/metrics"]);
 const OVER_LIMIT = errorResponse(429, "too many calls from this client or in total: try again in a second");
@@ -66,9 +66,9 @@ export interface HttpApiOptions extends RouteContext {
   insecureBind: boolean;
   guard: CallerGuard;
   calls?: readonly FeatureCalls[];
-  /** mTLS; plain text without. */
+  /** If the field is set, the server requires mTLS. Otherwise it serves plain HTTP. */
   tls?: TlsFiles | undefined;
-  /** Other names of this server, without ports. */
+  /** Returns further names, without ports, that the server accepts in the Host header. */
   hostNames?: () => readonly string[];
   logger: Logger;
   limits?: Partial<HttpLimits>;
@@ -100,7 +100,7 @@ export class HttpApi {
         requestTimeout: limits.requestTimeoutMs,
         connectionsCheckingInterval: limits.checkIntervalMs,
         keepAliveTimeout: 5_000,
-        // Node's own answer to a missing Host is an empty 400.
+        // Node would reject a missing Host header with an empty 400. This server's own check explains the error.
         requireHostHeader: false,
       },
       (request, response) =>
@@ -109,12 +109,12 @@ export class HttpApi {
           response.destroy();
         }),
     );
-    // The first listener, so that a refused connection costs nothing.
+    // This listener runs first, so that no work is spent on a refused connection.
     this.#server.prependListener("connection", (socket: Socket) => this.#connections.admit(socket));
     this.#server.timeout = limits.idleTimeoutMs;
   }
 
-  /** Resolves with the actual address. Rejects with BindError. */
+  /** Resolves with the bound address, including the port that the kernel chose for port 0. Rejects with BindError. */
   async start(): Promise<HostPort> {
     const { bind, insecureBind, logger, tls } = this.options;
     checkBind("http", bind, { insecureBind, mtls: tls !== undefined }, logger);
@@ -122,7 +122,7 @@ export class HttpApi {
     return { host: bind.host, port: (this.#server.address() as AddressInfo).port };
   }
 
-  /** No new connections. Requests in progress get `graceMs`, then their connections are closed. */
+  /** Stops accepting connections. Requests in progress get `graceMs` to finish before their connections are closed. */
   async close(graceMs: number): Promise<void> {
     this.#draining = true;
     const grace = new AbortController();
@@ -151,7 +151,7 @@ export class HttpApi {
     const answer = ticket === undefined ? OVER_LIMIT : await this.#answer(request, path, gone.signal);
     // Unknown paths share one label, so that clients cannot create many time series.
     onAnswer?.(this.#routes.has(path) ? path : "other", answer.status);
-    // It is no failure if the client left or the server stops.
+    // An error is not logged if the client has disconnected or the server is stopping.
     if (answer.failure !== undefined && !gone.signal.aborted) {
       logger.error({ err: answer.failure, path }, "http request failed");
     }
@@ -184,7 +184,10 @@ export class HttpApi {
     return this.#afterBody(request, (body) => route.change({ body, query, signal }, admitted.caller));
   }
 
-  /** A body is always read. Unread bytes would reset the connection before the client sees the answer. */
+  /**
+   * Reads the body before it responds, even with a refusal. Unread bytes would reset the connection before the client
+   * sees the response.
+   */
   async #afterBody(
     request: IncomingMessage,
     answer: HttpResponse | ((body: Buffer) => HttpResponse | Promise<HttpResponse>),
@@ -201,7 +204,7 @@ export class HttpApi {
     }
   }
 
-  /** A client that does not read for as long as a call may take is cut off. */
+  /** Sends a streaming response. A client that does not read for `callMs` is disconnected. */
   async #follow(
     response: ServerResponse,
     answer: HttpResponse,
@@ -259,7 +262,7 @@ function serverOf(tls: TlsFiles | undefined, options: ServerOptions, listener: R
   return server;
 }
 
-/** Undefined if it is too long or incomplete. */
+/** Resolves with undefined if the body is longer than `maxBytes` or the client disconnects before its end. */
 async function bodyOf(request: IncomingMessage, maxBytes: number): Promise<Buffer | undefined> {
   if (request.destroyed || Number(request.headers["content-length"] ?? 0) > maxBytes) return undefined;
   const chunks: Buffer[] = [];
@@ -267,7 +270,7 @@ async function bodyOf(request: IncomingMessage, maxBytes: number): Promise<Buffe
   return new Promise((resolve) => {
     request.on("data", (chunk: Buffer) => {
       bytes += chunk.length;
-      // Keep reading until the answer is sent. Unread bytes would reset the connection before the client sees it.
+      // Keep draining the body. Unread bytes would reset the connection before the client sees the response.
       if (bytes > maxBytes) resolve(undefined);
       else chunks.push(chunk);
     });

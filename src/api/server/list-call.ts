@@ -1,4 +1,4 @@
-/** The call ClusterService.List, which returns every node with its signed records. */
+/** Implements ClusterService.List, which returns every node with its signed records. */
 import { encodedListOf } from "../messages/contract.js";
 import { AS_BYTES, ClusterServiceDefinition } from "../messages/service-definition.js";
 import type { Call } from "./calls.js";

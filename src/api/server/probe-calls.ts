@@ -1,4 +1,7 @@
-/** The service Probes: what the sidecar finds while it probes a host for the caller, as it comes. */
+/**
+ * Implements the gRPC service Probes, which probes or scans a node for the caller and streams the results as they
+ * arrive.
+ */
 import { status } from "@grpc/grpc-js";
 import type { ibrl } from "../../proto/messages.js";
 import type { AskedEvent, AskedHost, AskedProbes, ProbeOrder, ScanOrder } from "../../sidecar/probe/asked-probes.js";

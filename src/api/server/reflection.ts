@@ -1,6 +1,6 @@
 /**
- * gRPC reflection, for grpcurl and similar tools, with descriptors from proto/. protobufjs 8.8 leaves out imports and
- * the names of map entries, which grpcurl needs, so both are added here.
+ * Builds the gRPC reflection service, for grpcurl and similar tools, from the files in proto/. protobufjs 8.8 omits
+ * imports and the names of map entries, which grpcurl needs, so both are added here.
  */
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -10,12 +10,14 @@ import type protobuf from "protobufjs";
 import type { IDescriptorProto, IFieldDescriptorProto, IFileDescriptorProto } from "protobufjs/ext/descriptor.js";
 
 const CONTRACT = "cluster.proto";
-/** protobufjs creates one file for each package, with the package's name. */
+/**
+ * Lists the imports of each file descriptor. protobufjs creates one descriptor per package, named after the package.
+ */
 const IMPORTS: Readonly<Record<string, readonly string[]>> = {
   "cluster_services_api.proto": ["google_protobuf.proto"],
 };
 
-/** Throws if the directory proto/ is missing. Loads its packages only now (late-service.ts). */
+/** Throws if the directory proto/ is missing. The packages are loaded on this call to save memory (late-service.ts). */
 export function reflectionService(): ReflectionService {
   const require = createRequire(import.meta.url);
   const { ReflectionService } = require("@grpc/reflection") as typeof import("@grpc/reflection");
@@ -29,7 +31,7 @@ export function reflectionService(): ReflectionService {
   const fileDescriptorProtos = files.map((file) =>
     Buffer.from(descriptor.FileDescriptorProto.encode(completed(file)).finish()),
   );
-  // ReflectionService uses only the files of a definition.
+  // ReflectionService reads only the file descriptors of a definition, so `type` can be empty.
   return new ReflectionService({
     contract: { format: "Protocol Buffer 3 DescriptorProto", type: {}, fileDescriptorProtos },
   });
@@ -50,7 +52,7 @@ function completed(file: IFileDescriptorProto): IFileDescriptorProto {
   return { ...file, dependency: [...(IMPORTS[file.name ?? ""] ?? [])] };
 }
 
-/** descriptor.proto: the entry type of `map<…> my_field` is the nested message `MyFieldEntry`. */
+/** Names map entries as descriptor.proto requires: the entry type of `map<…> my_field` is `MyFieldEntry`. */
 function nameMapEntries(message: IDescriptorProto): void {
   for (const nested of message.nestedType ?? []) {
     nameMapEntries(nested);
