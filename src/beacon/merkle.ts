@@ -48,7 +48,8 @@ export function isIncluded(
 ): boolean {
   if (!(Number.isSafeInteger(index) && Number.isSafeInteger(count) && index >= 0 && index < count)) return false;
   if (proof.some(({ length }) => length !== HASH_BYTES)) return false;
-  let [at, last] = [index, count - 1];
+  let at = index;
+  let last = count - 1;
   let hash = sha256(LEAF, leaf);
   for (const beside of proof) {
     if (last === 0) return false;

@@ -108,7 +108,8 @@ export function lossEnd(probes: readonly CountedProbe[]): CountedProbe | undefin
 /** Returns the interruptions that have ended, oldest first. A run of lost probes on a lossy link does not count. */
 export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[] {
   const found: Interruption[] = [];
-  let [replies, run] = [0, [] as CountedProbe[]];
+  let replies = 0;
+  let run: CountedProbe[] = [];
   for (const probe of probes) {
     if (isLost(probe)) {
       run.push(probe);
@@ -123,7 +124,8 @@ export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[]
           untilMs: probe.sentAtMs,
           isStall: "isLate" in first || late >= STALLED_PROBES,
         });
-      [replies, run] = [0, []];
+      replies = 0;
+      run = [];
     }
     replies += 1;
   }
@@ -241,10 +243,15 @@ function changePoint<P>(
   probes: readonly P[],
   weightOf: (probe: P, i: number) => number,
 ): { since: readonly P[]; sum: number } {
-  let [sum, maxSum, start] = [0, 0, probes.length];
+  let sum = 0;
+  let maxSum = 0;
+  let start = probes.length;
   for (let i = probes.length - 1; i >= 0; i -= 1) {
     sum += weightOf(probes[i] as P, i);
-    if (sum > maxSum) [maxSum, start] = [sum, i];
+    if (sum > maxSum) {
+      maxSum = sum;
+      start = i;
+    }
   }
   return { since: probes.slice(start), sum: maxSum };
 }

@@ -19,7 +19,8 @@ export interface Tested {
 export function testedOf(links: readonly LinkView[]): Tested | undefined {
   if (links.length === 0) return undefined;
   const tested: Tested = { maxLossRatio: 0, unscanned: 0, tcp: true };
-  let [packetBytes, paths] = [Infinity, Infinity];
+  let packetBytes = Infinity;
+  let paths = Infinity;
   for (const { a, b, fromA, fromB, rtt } of links) {
     const halves = [fromA?.half, fromB?.half].filter((half) => half !== undefined);
     const sent = halves.reduce((sum, half) => sum + half.sent, 0);

@@ -181,7 +181,9 @@ function directionEvidence(sample: ProbeSample): DirectionEvidence[] {
 
 function lossBursts(samples: readonly ProbeSample[], lost: number): LossBursts {
   const counted = samples.filter(({ outcome }) => outcome !== "late" && outcome !== "duplicate");
-  let [count, longest, open] = [0, 0, 0];
+  let count = 0;
+  let longest = 0;
+  let open = 0;
   for (const { outcome } of counted.sort((a, b) => a.sequence - b.sequence)) {
     open = outcome === "lost" ? open + 1 : 0;
     if (open === 1) count += 1;

@@ -42,7 +42,8 @@ describe("readJson", () => {
       "\u007f",
       "é",
     );
-    let [taken, refused] = [0, 0];
+    let taken = 0;
+    let refused = 0;
     fc.assert(
       fc.property(
         fc.oneof(

@@ -180,7 +180,8 @@ describe("TestSchedule", () => {
     for (const nodes of [4, 30, 100]) {
       const others = Array.from({ length: nodes - 1 }, (_, i) => `n${String(i)}`);
       const schedules = others.map((_, i) => new TestSchedule(seededRandom(i + 1)));
-      let [first, later] = [0, 0];
+      let first = 0;
+      let later = 0;
       for (const schedule of schedules) {
         for (let minute = 0; minute < 8 * 1_440; minute += 2) {
           const due = schedule.next(others, minute * 60_000);

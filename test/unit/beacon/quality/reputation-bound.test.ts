@@ -299,7 +299,8 @@ describe("reputationsOf: sampled observers", () => {
   function probability(nodes: number, colluders: number): number {
     const q = Math.min(1, OBSERVERS / (nodes - 1));
     const others = nodes - 1 - colluders;
-    let [sum, honestUpTo] = [0, 0];
+    let sum = 0;
+    let honestUpTo = 0;
     for (let c = 0; c <= colluders; c += 1) {
       if (c <= others) honestUpTo += binomial(others, q, c);
       sum += binomial(colluders, q, c) * honestUpTo;
