@@ -7,7 +7,7 @@ import type { LinkPresent, SignedLinkHalf } from "./records/record.js";
  * Release 0.1 scored a link as 0 if its ends' round-trip times differed by more than 1 ms and 20 %. Its exports are
  * recomputed with these options.
  */
-export const RELEASE_0_1_RTT_COMPARISON = { toleranceUs: 1_000, leastAnswers: 0 };
+export const RELEASE_0_1_RTT_COMPARISON = { toleranceUs: 1_000, minReplies: 0 };
 
 /** Release 0.2 knows only these faults, and treats a link with any of them as bad. The worst is first. */
 export const LINK_FAULTS = ["no-answer", "loss", "slow"] as const;

@@ -5,7 +5,7 @@
  */
 
 /** No valid input is nested more than 20 levels deep. */
-const MAX_LEVELS = 100;
+const MAX_DEPTH = 100;
 
 export class JsonError extends SyntaxError {
   override readonly name = "JsonError";
@@ -26,12 +26,15 @@ export interface ReadOptions {
 }
 
 /** Throws JsonError if the input is not valid JSON. */
-export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase = false }: ReadOptions = {}): unknown {
+export function readJson(
+  input: Uint8Array | string,
+  { twice = rejectDuplicate, lowerCase = false }: ReadOptions = {},
+): unknown {
   const text = typeof input === "string" ? input : textOf(input);
   let at = 0;
 
   /** Consumes and returns the next token if it matches `kind`. */
-  function take(kind: RegExp): string | undefined {
+  function takeToken(kind: RegExp): string | undefined {
     SPACE.lastIndex = at;
     SPACE.test(text);
     at = kind.lastIndex = SPACE.lastIndex;
@@ -39,8 +42,8 @@ export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase
     at += token?.length ?? 0;
     return token;
   }
-  function need(kind: RegExp): void {
-    if (take(kind) === undefined) throw faultAt(text, at);
+  function expectToken(kind: RegExp): void {
+    if (takeToken(kind) === undefined) throw syntaxErrorAt(text, at);
   }
   /** Reads the rest of a string whose opening quote was already consumed. */
   function string(): string {
@@ -52,44 +55,44 @@ export function readJson(input: Uint8Array | string, { twice = refuse, lowerCase
       at = end + 1;
       return value;
     } catch {
-      for (const { 1: wrong, index } of text.slice(at).matchAll(IN_STRING))
-        if (wrong !== undefined) throw faultAt(text, at + index);
-      throw faultAt(text, text.length);
+      for (const { 1: wrong, index } of text.slice(at).matchAll(STRING_ERROR_PATTERN))
+        if (wrong !== undefined) throw syntaxErrorAt(text, at + index);
+      throw syntaxErrorAt(text, text.length);
     }
   }
-  function object(levels: number): object {
+  function object(depth: number): object {
     const fields = new Map<string, unknown>();
     do {
-      need(QUOTE);
+      expectToken(QUOTE);
       const start = at;
       const name = lowerCase ? string().toLowerCase() : string();
-      need(COLON);
-      const value = read(levels);
+      expectToken(COLON);
+      const value = read(depth);
       fields.set(name, fields.has(name) ? twice(name, fields.get(name), value, lineAt(text, start)) : value);
-    } while (take(COMMA) !== undefined);
-    need(OBJECT_END);
+    } while (takeToken(COMMA) !== undefined);
+    expectToken(OBJECT_END);
     return Object.fromEntries(fields); // Object.fromEntries treats __proto__ as an ordinary name.
   }
-  function list(levels: number): unknown[] {
+  function list(depth: number): unknown[] {
     const items: unknown[] = [];
-    do items.push(read(levels));
-    while (take(COMMA) !== undefined);
-    need(LIST_END);
+    do items.push(read(depth));
+    while (takeToken(COMMA) !== undefined);
+    expectToken(LIST_END);
     return items;
   }
-  function read(levels: number): unknown {
-    if (levels > MAX_LEVELS)
-      throw new JsonError(lineAt(text, at), `there are more than ${MAX_LEVELS} brackets inside each other`);
-    if (take(QUOTE) !== undefined) return string();
-    const literal = take(LITERAL);
+  function read(depth: number): unknown {
+    if (depth > MAX_DEPTH)
+      throw new JsonError(lineAt(text, at), `there are more than ${MAX_DEPTH} brackets inside each other`);
+    if (takeToken(QUOTE) !== undefined) return string();
+    const literal = takeToken(LITERAL);
     if (literal !== undefined) return JSON.parse(literal);
-    if (take(OBJECT) !== undefined) return take(OBJECT_END) === undefined ? object(levels + 1) : {};
-    need(LIST);
-    return take(LIST_END) === undefined ? list(levels + 1) : [];
+    if (takeToken(OBJECT) !== undefined) return takeToken(OBJECT_END) === undefined ? object(depth + 1) : {};
+    expectToken(LIST);
+    return takeToken(LIST_END) === undefined ? list(depth + 1) : [];
   }
 
   const value = read(0);
-  need(END);
+  expectToken(END);
   return value;
 }
 
@@ -98,7 +101,7 @@ const [QUOTE, COLON, COMMA, END] = [/"/y, /:/y, /,/y, /$/y];
 const [OBJECT, OBJECT_END, LIST, LIST_END] = [/\{/y, /\}/y, /\[/y, /\]/y];
 const LITERAL = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
 /** This pattern skips valid escapes and captures a character that is not allowed in a JSON string. */
-const IN_STRING = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})|([^ !#-[\]-\uffff])/g;
+const STRING_ERROR_PATTERN = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})|([^ !#-[\]-\uffff])/g;
 
 function isEscaped(text: string, at: number): boolean {
   let from = at;
@@ -106,7 +109,7 @@ function isEscaped(text: string, at: number): boolean {
   return (at - from) % 2 === 1;
 }
 
-function refuse(name: string, _: unknown, __: unknown, where: string): never {
+function rejectDuplicate(name: string, _: unknown, __: unknown, where: string): never {
   throw new JsonError(where, `${JSON.stringify(name)} is there twice. Join the two, or delete one`);
 }
 
@@ -115,7 +118,7 @@ function lineAt(text: string, at: number): string {
 }
 
 /** Each rule matches the text before and after a syntax error and gives its likely cause. The first match wins. */
-const FAULTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
+const SYNTAX_HINTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
   [/^\s*$/, /^$/, "is empty"],
   [/(?:)/, /^```/, "this is a mark of Markdown. Delete this line"],
   [/^\s*$/, /^(?:#.*[\r\n]\s*)*(?:export )?[A-Z][A-Z\d_]*=/, "this is an environment file. Write it as JSON"],
@@ -139,10 +142,10 @@ const FAULTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
   [/(?:)/, /(?:)/, "this is not JSON. Is a bracket missing, or one too many?"],
 ];
 
-function faultAt(text: string, at: number): JsonError {
+function syntaxErrorAt(text: string, at: number): JsonError {
   const before = text.slice(Math.max(0, at - 200), at);
   const after = text.slice(at, at + 200);
-  const fault = FAULTS.find(([ends, begins]) => ends.test(before) && begins.test(after))?.[2] ?? "";
+  const fault = SYNTAX_HINTS.find(([ends, begins]) => ends.test(before) && begins.test(after))?.[2] ?? "";
   return new JsonError(text.trim() === "" ? "" : lineAt(text, at), fault);
 }
 

@@ -14,10 +14,10 @@ export const MIN_PROBES = 20;
 /**
  * With this window, a slow link is reported within half a minute, including the time to publish and read the record.
  */
-const RECENT_MS = 24_000;
+const RECENT_WINDOW_MS = 24_000;
 /** An outage needs both this time and this many probes without a reply. A sidecar restarts faster than that. */
-const SILENT_MS = 12_000;
-const SILENT_PROBES = 5;
+const MIN_OUTAGE_MS = 12_000;
+const MIN_OUTAGE_PROBES = 5;
 /** In the CUSUM for loss, each lost probe adds 1 and each reply subtracts this drift. */
 const LOSS_DRIFT = 0.01;
 /** The CUSUM reaches this threshold if 3 of 30 probes are lost, or 6 of 300. */
@@ -28,9 +28,9 @@ const LOSS_THRESHOLD = 2.7;
  */
 const SCANNED_LOSS_THRESHOLD = 5.5;
 /** A loss has ended if the run of replies since the last lost probe is less likely than this at the same loss rate. */
-const STILL_LOSSY = 0.05;
+const LOSS_END_P_VALUE = 0.05;
 /** A slow link has recovered if at most this share of its recent replies is slow. */
-const STILL_LATE = 1 / 4;
+const MAX_SLOW_SHARE_AT_RECOVERY = 1 / 4;
 /** Slow replies count as scattered if their upper quartile exceeds the lower one by this factor. */
 const SCATTER_FACTOR = 1.25;
 /** An interruption is a run of at least this many lost probes, after at least REPLIES_BEFORE_INTERRUPTION replies. */
@@ -40,7 +40,7 @@ const REPLIES_BEFORE_INTERRUPTION = 10;
  * An interruption is a stall of the peer if its first probe, or this many probes, got a late reply. A dead link loses
  * the first probe, and ARP queues only the last few.
  */
-const STALLED_PROBES = 5;
+const MIN_STALL_LATE_REPLIES = 5;
 /**
  * A link has a slight delay if three quarters of this many replies take DELAY_FACTOR times as long as the fastest one,
  * and DELAY_US longer than usual.
@@ -74,9 +74,9 @@ export function isCalm(probes: readonly CountedProbe[], usualUs: number): boolea
 export function silenceIn(probes: readonly CountedProbe[]): LinkFault | undefined {
   const run = probes.slice(1 + probes.findLastIndex((probe) => !isLost(probe)));
   const [first, last] = [run[0], run.at(-1)];
-  if (first === undefined || last === undefined || run.length < SILENT_PROBES) return undefined;
+  if (first === undefined || last === undefined || run.length < MIN_OUTAGE_PROBES) return undefined;
   const { sentAtMs: sinceMs } = first;
-  return last.sentAtMs - sinceMs < SILENT_MS ? undefined : { what: "no-answer", sinceMs, lossRatio: 1 };
+  return last.sentAtMs - sinceMs < MIN_OUTAGE_MS ? undefined : { what: "no-answer", sinceMs, lossRatio: 1 };
 }
 
 /** Returns the first probe that got a reply after the outage, or undefined if the outage continues. */
@@ -102,7 +102,7 @@ export function lossIn(probes: readonly CountedProbe[], isScanned: boolean): Lin
 export function lossEnd(probes: readonly CountedProbe[]): CountedProbe | undefined {
   const good = probes.slice(1 + probes.findLastIndex(isLost));
   const lossRatio = (probes.filter(isLost).length + 1) / (probes.length - good.length + 1);
-  return good.length >= recentCount(probes) && (1 - lossRatio) ** good.length < STILL_LOSSY ? good[0] : undefined;
+  return good.length >= recentCount(probes) && (1 - lossRatio) ** good.length < LOSS_END_P_VALUE ? good[0] : undefined;
 }
 
 /** Returns the interruptions that have ended, oldest first. A run of lost probes on a lossy link does not count. */
@@ -122,7 +122,7 @@ export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[]
         found.push({
           sinceMs: first.sentAtMs,
           untilMs: probe.sentAtMs,
-          isStall: "isLate" in first || late >= STALLED_PROBES,
+          isStall: "isLate" in first || late >= MIN_STALL_LATE_REPLIES,
         });
       replies = 0;
       run = [];
@@ -137,7 +137,7 @@ export function slownessIn(probes: readonly CountedProbe[], usualUs: number): Li
   const rttUs = recentMedianUs(probes);
   if (rttUs === undefined || !isSlow(rttUs, usualUs)) return undefined;
   if (isScattered(recentReplies(probes), usualUs, 2) || hasBeenScattered(probes, usualUs)) return undefined;
-  const [first] = changePoint(probes.filter(isTimed), (reply) => (isSlow(reply.rttUs, usualUs) ? 1 : -1)).since;
+  const [first] = changePoint(probes.filter(hasRtt), (reply) => (isSlow(reply.rttUs, usualUs) ? 1 : -1)).since;
   return first && { what: "slow", sinceMs: first.sentAtMs, rttUs, usualUs };
 }
 
@@ -157,14 +157,14 @@ function isScattered(replies: readonly ReceivedProbe[], usualUs: number, runs: n
 
 /** Checks for scattered delays over a longer window, in which chance cannot hide them. */
 function hasBeenScattered(probes: readonly CountedProbe[], usualUs: number): boolean {
-  return isScattered(probes.filter(isTimed).slice(-DELAY_PROBES), usualUs, TAIL_EPISODES / 2);
+  return isScattered(probes.filter(hasRtt).slice(-DELAY_PROBES), usualUs, TAIL_EPISODES / 2);
 }
 
 export function slownessEnd(probes: readonly CountedProbe[], usualUs = 0): CountedProbe | undefined {
   if (hasBeenScattered(probes, usualUs)) return probes.at(-1);
   const replies = recentReplies(probes);
   const late = replies.filter(({ rttUs }) => isSlow(rttUs, usualUs));
-  if (replies.length < MIN_PROBES || late.length > replies.length * STILL_LATE) return undefined;
+  if (replies.length < MIN_PROBES || late.length > replies.length * MAX_SLOW_SHARE_AT_RECOVERY) return undefined;
   return changePoint(replies, ({ rttUs }) => (isSlow(rttUs, usualUs) ? -1 : 1)).since[0];
 }
 
@@ -174,31 +174,31 @@ export function slownessEnd(probes: readonly CountedProbe[], usualUs = 0): Count
 export function slightDelayIn(
   probes: readonly CountedProbe[],
   usualUs: number,
-  isOpen: boolean,
+  isActive: boolean,
 ): LinkFault | undefined {
-  const replies = probes.filter(isTimed);
+  const replies = probes.filter(hasRtt);
   // The fastest reply shows the path's own delay, even on a busy node.
   const fastestUs = Math.min(usualUs, ...replies.map(({ rttUs }) => rttUs));
   const limitUs = Math.max(DELAY_FACTOR * fastestUs, usualUs + DELAY_US);
-  const isDelayed = ({ rttUs }: ReceivedProbe): boolean => rttUs >= (isOpen ? (usualUs + limitUs) / 2 : limitUs);
-  const recent = replies.slice(isOpen ? -DELAY_PROBES / 2 : -DELAY_PROBES);
-  const needed = isOpen ? recent.length / 4 : DELAY_PROBES * (3 / 4);
+  const isDelayed = ({ rttUs }: ReceivedProbe): boolean => rttUs >= (isActive ? (usualUs + limitUs) / 2 : limitUs);
+  const recent = replies.slice(isActive ? -DELAY_PROBES / 2 : -DELAY_PROBES);
+  const needed = isActive ? recent.length / 4 : DELAY_PROBES * (3 / 4);
   if (recent.filter(isDelayed).length < needed) return undefined;
   // A fast reply weighs heavily against a delay, because it shows that the node is busy and the path is not longer.
   const { since } = changePoint(replies, (reply) => (isDelayed(reply) ? 1 : -9));
-  const first = (isOpen ? recent : since.length >= needed ? since : [])[0];
+  const first = (isActive ? recent : since.length >= needed ? since : [])[0];
   const rttUs = median(recent.filter(isDelayed).map((reply) => reply.rttUs));
   return first && rttUs !== undefined ? { what: "slight-delay", sinceMs: first.sentAtMs, rttUs, usualUs } : undefined;
 }
 
 /** Detects replies that are repeatedly much later than the rest. An active fault needs fewer of them (hysteresis). */
-export function lateTailIn(probes: readonly CountedProbe[], usualUs: number, isOpen: boolean): LinkFault | undefined {
-  const replies = probes.filter(isTimed).slice(-TAIL_PROBES);
+export function lateTailIn(probes: readonly CountedProbe[], usualUs: number, isActive: boolean): LinkFault | undefined {
+  const replies = probes.filter(hasRtt).slice(-TAIL_PROBES);
   const isLate = (reply: ReceivedProbe | undefined): boolean =>
     reply !== undefined && reply.rttUs - usualUs >= Math.max(TAIL_US, usualUs / 2);
   const episodes = replies.filter((reply, i) => isLate(reply) && !isLate(replies[i - 1]));
   const [first] = episodes;
-  if (first === undefined || episodes.length <= (isOpen ? TAIL_EPISODES_AT_END : TAIL_EPISODES - 1)) return undefined;
+  if (first === undefined || episodes.length <= (isActive ? TAIL_EPISODES_AT_END : TAIL_EPISODES - 1)) return undefined;
   const since = replies.slice(replies.indexOf(first));
   const late = since.filter(isLate).map(({ rttUs }) => rttUs);
   const shareRatio = late.length / since.length;
@@ -207,7 +207,7 @@ export function lateTailIn(probes: readonly CountedProbe[], usualUs: number, isO
 
 /** Returns when the newest lost or slow probe was sent, or 0 if there is none. */
 export function lastBadMs(probes: readonly CountedProbe[], usualUs: number): number {
-  return probes.findLast((probe) => isLost(probe) || (isTimed(probe) && isSlow(probe.rttUs, usualUs)))?.sentAtMs ?? 0;
+  return probes.findLast((probe) => isLost(probe) || (hasRtt(probe) && isSlow(probe.rttUs, usualUs)))?.sentAtMs ?? 0;
 }
 
 export function recentMedianUs(probes: readonly CountedProbe[]): number | undefined {
@@ -219,20 +219,20 @@ export function isLost({ outcome }: CountedProbe): boolean {
   return outcome === "lost";
 }
 
-function isTimed(probe: CountedProbe): probe is ReceivedProbe {
+function hasRtt(probe: CountedProbe): probe is ReceivedProbe {
   return probe.outcome === "received";
 }
 
 /** Returns the number of probes in the recent window, but at least MIN_PROBES. */
 function recentCount(probes: readonly CountedProbe[]): number {
-  const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_MS;
+  const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_WINDOW_MS;
   return Math.max(MIN_PROBES, probes.length - 1 - probes.findLastIndex(({ sentAtMs }) => sentAtMs <= fromMs));
 }
 
 function recentReplies(probes: readonly CountedProbe[]): ReceivedProbe[] {
   const count = recentCount(probes);
-  const newest = probes.slice(-count).filter(isTimed);
-  return newest.length === count ? newest : probes.filter(isTimed).slice(-count);
+  const newest = probes.slice(-count).filter(hasRtt);
+  return newest.length === count ? newest : probes.filter(hasRtt).slice(-count);
 }
 
 /**

@@ -8,7 +8,7 @@ export interface TimeSpan {
 }
 
 export interface Episode extends TimeSpan {
-  place: Omit<Place, "troubles">;
+  place: Omit<Place, "issues">;
   /** These signed faults give the episode its figures. Outliers in time are left out. */
   faults: readonly SignedFault[];
   /** The set has the keys of all links that the episode explains, including the outliers. */

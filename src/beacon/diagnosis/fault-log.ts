@@ -58,7 +58,7 @@ export interface ProbedLink {
   scan?: ScanResult | undefined;
 }
 
-interface LinkMemory {
+interface LinkState {
   watchedSinceMs: number;
   judgedMs: number;
   /** This is the lowest median round-trip time so far. It replaces the usual one while that is unknown. */
@@ -68,7 +68,7 @@ interface LinkMemory {
   isUndecided: boolean;
 }
 
-const HOLD_MS = 60_000;
+const COMMON_FAULT_HOLD_DOWN_MS = 60_000;
 /** A fault that returns within this time counts as the same fault. */
 export const PAUSE_MS = 120_000;
 const DAY_MS = 86_400_000;
@@ -82,13 +82,13 @@ const MAX_INTERRUPTION_MS = 60_000;
 const FLAP_PERIODS = 2.5;
 /** One link keeps at most this many faults, so that the record has space for those of other links. */
 const MAX_LINK_FAULTS = 32;
-const DELAYS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-tail"]);
+const DELAY_FAULTS: ReadonlySet<FaultCode> = new Set(["slow", "slight-delay", "late-tail"]);
 
 /** Keeps the last day's faults of one node's links. */
 export class FaultLog {
   /** Maps each peer to its faults. Active faults come first, then the most recently ended ones. */
   readonly #faults: Map<string, readonly LinkFault[]>;
-  readonly #links = new Map<string, LinkMemory>();
+  readonly #links = new Map<string, LinkState>();
 
   constructor(before: Iterable<readonly [peer: string, faults: readonly LinkFault[]]> = []) {
     this.#faults = new Map(before);
@@ -117,7 +117,7 @@ export class FaultLog {
     const signed = new Set([...linked].flatMap((peer) => this.of(peer)));
     return this.all(probed, nowMs)
       .filter(({ peer, fault }) => !linked.has(peer) || !signed.has(fault))
-      .sort((a, b) => compareWorth(a.fault, b.fault))
+      .sort((a, b) => comparePriority(a.fault, b.fault))
       .slice(0, MAX_OTHER_FAULTS);
   }
 
@@ -134,7 +134,7 @@ export class FaultLog {
    * normal.
    */
   isDelayed(peer: string): boolean {
-    return this.of(peer).some((fault) => isLasting(fault) && MEANINGS[fault.what].kind === "slow");
+    return this.of(peer).some((fault) => isActive(fault) && MEANINGS[fault.what].kind === "slow");
   }
 
   /**
@@ -142,45 +142,47 @@ export class FaultLog {
    * that a scan found can begin, because a stall does not affect scans.
    */
   judge(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
-    const judged = links.map((link) => this.#judgeOne(link, nowMs));
+    const judged = links.map((link) => this.#evaluateLink(link, nowMs));
     const isAlarm = ({ what, untilMs }: LinkFault): boolean => untilMs === undefined && MEANINGS[what].level === "bad";
     const bad = judged.filter(({ followed, begun }) => [...followed, ...begun].some(isAlarm)).length;
     const isCommon = bad > 1 && bad * 2 > links.length;
-    for (const { link, memory, followed, begun, badAtMs, interruption } of judged) {
-      const isHeld = (fault: LinkFault): boolean =>
-        isCommon && !isConfirmed(fault) && badAtMs - fault.sinceMs < HOLD_MS;
-      const named = begun.filter((fault) => link.scan?.faults.includes(fault) === true || (canJudge && !isHeld(fault)));
-      const all = named.reduce(withFault, followed);
-      if (canJudge && interruption !== undefined && !all.some((fault) => explains(fault, interruption)))
+    for (const { link, memory: state, followed, begun, badAtMs, interruption } of judged) {
+      const isHeldBack = (fault: LinkFault): boolean =>
+        isCommon && !isConfirmed(fault) && badAtMs - fault.sinceMs < COMMON_FAULT_HOLD_DOWN_MS;
+      const named = begun.filter(
+        (fault) => link.scan?.faults.includes(fault) === true || (canJudge && !isHeldBack(fault)),
+      );
+      const all = named.reduce(addOrReopen, followed);
+      if (canJudge && interruption !== undefined && !all.some((fault) => coversInterruption(fault, interruption)))
         all.push({ what: "interruption", sinceMs: interruption.sinceMs, untilMs: interruption.untilMs });
-      const kept = all.sort(compareWorth).slice(0, MAX_LINK_FAULTS);
+      const kept = all.sort(comparePriority).slice(0, MAX_LINK_FAULTS);
       this.#faults.set(
         link.peer,
         kept.sort((a, b) => endOf(b) - endOf(a)),
       );
-      memory.isUndecided = !all.some(isLasting) && (begun.some(isAlarm) || link.scan?.isUndecided === true);
+      state.isUndecided = !all.some(isActive) && (begun.some(isAlarm) || link.scan?.isUndecided === true);
     }
-    this.#forget(nowMs);
+    this.#dropOldPeers(nowMs);
   }
 
-  #judgeOne(link: ProbedLink, nowMs: number) {
-    const known = this.#known(link.peer, nowMs);
+  #evaluateLink(link: ProbedLink, nowMs: number) {
+    const known = this.#recentFaults(link.peer, nowMs);
     const [firstBefore] = this.#links.get(link.peer)?.interruptions ?? [];
-    const memory = this.#remember(link, nowMs);
+    const state = this.#updateLinkState(link, nowMs);
     // Only the first interruption of a series is signed by itself. The later ones are signed as flapping.
-    const [first] = memory.interruptions;
+    const [first] = state.interruptions;
     const interruption = first === firstBefore || first?.isStall === true ? undefined : first;
     if (known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs))
-      memory.minUs = recentMedianUs(link.probes) ?? Infinity;
+      state.minUs = recentMedianUs(link.probes) ?? Infinity;
     // While a link is delayed, it keeps the usual round-trip time from before the delay.
-    const delay = known.find((fault) => DELAYS.has(fault.what) && isLasting(fault));
-    const usualUs = delay?.usualUs ?? link.usualUs ?? memory.minUs;
-    const found = faultsIn(link, usualUs, memory.interruptions, nowMs, known);
-    const followed = known.map((fault) => follow(fault, link, found, memory.interruptions, nowMs));
-    const begun = found.filter(({ what }) => !hasOpen(followed, what));
+    const delay = known.find((fault) => DELAY_FAULTS.has(fault.what) && isActive(fault));
+    const usualUs = delay?.usualUs ?? link.usualUs ?? state.minUs;
+    const found = detectFaults(link, usualUs, state.interruptions, nowMs, known);
+    const followed = known.map((fault) => updateFault(fault, link, found, state.interruptions, nowMs));
+    const begun = found.filter(({ what }) => !hasActive(followed, what));
     return {
       link,
-      memory,
+      memory: state,
       followed,
       begun,
       interruption,
@@ -192,40 +194,40 @@ export class FaultLog {
    * Returns the peer's faults of the last day. If the link was not evaluated for a while, its active faults end at the
    * last evaluation. A delay ends after a day, because it has then become the usual round-trip time.
    */
-  #known(peer: string, nowMs: number): LinkFault[] {
+  #recentFaults(peer: string, nowMs: number): LinkFault[] {
     const { judgedMs = nowMs } = this.#links.get(peer) ?? {};
     const isUsual = (fault: LinkFault): boolean =>
-      isLasting(fault) && MEANINGS[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
+      isActive(fault) && MEANINGS[fault.what].kind === "slow" && nowMs - fault.sinceMs >= DAY_MS;
     return (this.#faults.get(peer) ?? [])
       .map((fault) => (nowMs - judgedMs < PAUSE_MS ? fault : cutShort(fault, judgedMs)))
       .map((fault): LinkFault => (isUsual(fault) ? { ...fault, untilMs: nowMs, becameUsual: true } : fault))
       .filter((fault) => isOfLastDay(fault, nowMs));
   }
 
-  #remember({ peer, probes }: ProbedLink, nowMs: number): LinkMemory {
-    const memory = this.#links.get(peer) ?? {
+  #updateLinkState({ peer, probes }: ProbedLink, nowMs: number): LinkState {
+    const state = this.#links.get(peer) ?? {
       watchedSinceMs: probes[0]?.sentAtMs ?? nowMs,
       judgedMs: nowMs,
       minUs: Infinity,
       interruptions: [],
       isUndecided: false,
     };
-    this.#links.set(peer, memory);
-    memory.judgedMs = nowMs;
-    memory.minUs = Math.min(memory.minUs, recentMedianUs(probes) ?? Infinity);
+    this.#links.set(peer, state);
+    state.judgedMs = nowMs;
+    state.minUs = Math.min(state.minUs, recentMedianUs(probes) ?? Infinity);
     for (const next of interruptionsIn(probes)) {
-      const last = memory.interruptions.at(-1);
+      const last = state.interruptions.at(-1);
       if (next.sinceMs <= (last?.sinceMs ?? 0)) continue;
-      if (last === undefined || !isSameSeries(last, next)) memory.interruptions = [];
-      memory.interruptions.push(next);
+      if (last === undefined || !isSameSeries(last, next)) state.interruptions = [];
+      state.interruptions.push(next);
     }
-    return memory;
+    return state;
   }
 
   /**
    * Drops peers that were not probed for a day, because autoscaling would otherwise make the maps grow without limit.
    */
-  #forget(nowMs: number): void {
+  #dropOldPeers(nowMs: number): void {
     for (const [peer, { judgedMs }] of this.#links) {
       if (nowMs - judgedMs < DAY_MS) continue;
       this.#links.delete(peer);
@@ -236,37 +238,37 @@ export class FaultLog {
   }
 }
 
-function faultsIn(
+function detectFaults(
   { probes, scan }: ProbedLink,
   usualUs: number,
   interruptions: readonly Interruption[],
   nowMs: number,
   known: readonly LinkFault[],
 ): LinkFault[] {
-  const isOpen = (what: FaultCode): boolean => hasOpen(known, what);
+  const isKindActive = (what: FaultCode): boolean => hasActive(known, what);
   const scanned = scan?.faults ?? [];
-  const silence = silenceIn(probes);
+  const outage = silenceIn(probes);
   // The TCP handshake shows that the peer is up, so this outage is reported even before there are MIN_PROBES probes.
-  const blocked = silence && scan?.tcpPasses === true ? [{ ...silence, tcpPasses: true as const }] : [];
+  const blocked = outage && scan?.tcpPasses === true ? [{ ...outage, tcpPasses: true as const }] : [];
   if (probes.length < MIN_PROBES) return [...scanned, ...blocked];
-  if (interruptions.length === 0 && !known.some(isLasting) && isCalm(probes, usualUs)) return [...scanned];
+  if (interruptions.length === 0 && !known.some(isActive) && isCalm(probes, usualUs)) return [...scanned];
   const slow = slownessIn(probes, usualUs);
-  const isSlow = slow !== undefined || isOpen("slow");
+  const isSlow = slow !== undefined || isKindActive("slow");
   // Probes from a fault that has ended are not evidence for a new one.
   const since = (what: FaultCode): CountedProbe[] => {
     const fromMs = known.find((fault) => fault.what === what)?.untilMs ?? 0;
     return probes.filter(({ sentAtMs }) => sentAtMs >= fromMs);
   };
   const isLossLeftToScan =
-    scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && !isOpen("loss"));
+    scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && !isKindActive("loss"));
   const steady = [
-    blocked[0] ?? silence,
+    blocked[0] ?? outage,
     isLossLeftToScan ? undefined : scan === undefined ? lossIn(probes, false) : lossIn(since("loss"), true),
     slow,
-    isSlow ? undefined : slightDelayIn(probes, usualUs, isOpen("slight-delay")),
-    isSlow ? undefined : lateTailIn(since("slow"), usualUs, isOpen("late-tail")),
-    isOpen("loss") && !isOpen("flapping") ? undefined : flappingIn(interruptions, nowMs),
-    stallIn(interruptions, nowMs),
+    isSlow ? undefined : slightDelayIn(probes, usualUs, isKindActive("slight-delay")),
+    isSlow ? undefined : lateTailIn(since("slow"), usualUs, isKindActive("late-tail")),
+    isKindActive("loss") && !isKindActive("flapping") ? undefined : detectFlapping(interruptions, nowMs),
+    detectStall(interruptions, nowMs),
   ];
   return [...scanned, ...steady.filter((fault) => fault !== undefined)];
 }
@@ -277,7 +279,7 @@ function isSameSeries(last: Interruption, next: Interruption): boolean {
   return isFlap(last) && isFlap(next) && next.sinceMs - last.sinceMs <= MAX_FLAP_PERIOD_MS;
 }
 
-function flappingIn(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
+function detectFlapping(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
   const [first, last] = [series[0], series.at(-1)];
   if (first === undefined || last === undefined || first === last) return undefined;
   const periodMs = series.reduce((max, { sinceMs }, i) => Math.max(max, sinceMs - (series[i - 1] ?? first).sinceMs), 0);
@@ -288,7 +290,7 @@ function flappingIn(series: readonly Interruption[], nowMs: number): LinkFault |
 }
 
 /** Reports a stall for a while after it ended, because only the late replies at its end reveal it. */
-function stallIn(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
+function detectStall(series: readonly Interruption[], nowMs: number): LinkFault | undefined {
   const last = series.at(-1);
   if (last?.isStall !== true || nowMs - last.untilMs > PAUSE_MS) return undefined;
   return { what: "host-stalled", sinceMs: last.sinceMs, rttUs: (last.untilMs - last.sinceMs) * 1_000 };
@@ -302,11 +304,11 @@ function isConfirmed(fault: LinkFault): boolean {
   return !isSimple || fault.tcpPasses === true;
 }
 
-function hasOpen(faults: readonly LinkFault[], what: FaultCode): boolean {
-  return faults.some((fault) => isLasting(fault) && fault.what === what);
+function hasActive(faults: readonly LinkFault[], what: FaultCode): boolean {
+  return faults.some((fault) => isActive(fault) && fault.what === what);
 }
 
-function isLasting({ untilMs }: LinkFault): boolean {
+function isActive({ untilMs }: LinkFault): boolean {
   return untilMs === undefined;
 }
 
@@ -319,18 +321,18 @@ function isOfLastDay({ sinceMs, untilMs }: LinkFault, nowMs: number): boolean {
 }
 
 /** Sorts faults by their priority for being kept: active, bad, degraded, then interruptions. The newest wins a tie. */
-function compareWorth(a: LinkFault, b: LinkFault): number {
+function comparePriority(a: LinkFault, b: LinkFault): number {
   const rank = (fault: LinkFault): number =>
-    isLasting(fault) ? 0 : MEANINGS[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
+    isActive(fault) ? 0 : MEANINGS[fault.what].level === "bad" ? 1 : fault.what === "interruption" ? 3 : 2;
   return rank(a) - rank(b) || endOf(b) - endOf(a);
 }
 
-function explains(fault: LinkFault, { sinceMs, untilMs }: Interruption): boolean {
+function coversInterruption(fault: LinkFault, { sinceMs, untilMs }: Interruption): boolean {
   const { kind, level } = MEANINGS[fault.what];
   return level === "bad" && kind !== "slow" && fault.sinceMs <= untilMs && endOf(fault) >= sinceMs;
 }
 
-function withFault(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
+function addOrReopen(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
   const same = known.find(
     ({ what, untilMs = 0, becameUsual }) => what === begun.what && !becameUsual && begun.sinceMs - untilMs < PAUSE_MS,
   );
@@ -341,19 +343,19 @@ function withFault(known: readonly LinkFault[], begun: LinkFault): LinkFault[] {
 
 /** Updates the fault with newly measured values. A `loss` or `slow` fault keeps its worst value. */
 function withFigures(fault: LinkFault, now: LinkFault): LinkFault {
-  const isBetter = (fault.what === "loss" || fault.what === "slow") && badness(now) <= badness(fault);
+  const isBetter = (fault.what === "loss" || fault.what === "slow") && severity(now) <= severity(fault);
   return isBetter ? fault : { ...now, sinceMs: fault.sinceMs };
 }
 
 /** Ends an active fault, or updates its values from the faults that were just `found`. */
-function follow(
+function updateFault(
   fault: LinkFault,
   link: ProbedLink,
   found: readonly LinkFault[],
   series: readonly Interruption[],
   nowMs: number,
 ): LinkFault {
-  if (!isLasting(fault)) return fault;
+  if (!isActive(fault)) return fault;
   const now = found.find(({ what }) => what === fault.what);
   const untilMs = endMsOf(fault, link, now !== undefined, nowMs);
   if (untilMs !== undefined) {
@@ -363,8 +365,8 @@ function follow(
     return { ...fault, untilMs: last?.untilMs ?? untilMs };
   }
   // The loss is not updated from probes to a node that has just died, because they would overstate it.
-  const isFallingSilent = fault.what === "loss" && link.probes.slice(-SILENT_PROBES).every(isLost);
-  return now === undefined || isFallingSilent ? fault : withFigures(fault, now);
+  const isOutageBeginning = fault.what === "loss" && link.probes.slice(-SILENT_PROBES).every(isLost);
+  return now === undefined || isOutageBeginning ? fault : withFigures(fault, now);
 }
 
 /** Returns when the fault ended, or undefined if it is still active. */
@@ -384,6 +386,6 @@ function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: nu
 }
 
 /** The result is comparable only between faults of the same kind. */
-function badness({ lossRatio = 0, rttUs = 0 }: LinkFault): number {
+function severity({ lossRatio = 0, rttUs = 0 }: LinkFault): number {
   return lossRatio + rttUs;
 }

@@ -12,7 +12,7 @@ import { beginningOf } from "./episodes.js";
 import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
 import { compareTrouble, pairOf, type LinkIssue } from "./link-issue.js";
 
-export interface Finding extends Omit<Place, "troubles"> {
+export interface Finding extends Omit<Place, "issues"> {
   kind: FindingKind;
   level: Level;
   /** The fault began at this time, in Unix milliseconds. */
@@ -41,16 +41,16 @@ export interface DiagnosisInputs {
   /** These are the links between the nodes that are being diagnosed. */
   links: readonly LinkView[];
   /** The list has the worst fault of each faulty link. */
-  troubles: readonly LinkIssue[];
+  issues: readonly LinkIssue[];
   nodes: ReadonlyMap<string, NodeView>;
 }
 
 /** A link report must end this long after an outage began to show whether probes still arrive. */
-const RECEIVING_MS = 10_000;
+const MIN_REPORT_AFTER_OUTAGE_MS = 10_000;
 /** All links that share a fault recover within this time of each other. */
-const RECOVERY_MS = 90_000;
+const RECOVERY_SPREAD_MS = 90_000;
 /** A sidecar that keeps stalling signs a new stall time at least this often. */
-const STALL_MS = 120_000;
+const STALL_REPORT_INTERVAL_MS = 120_000;
 
 /** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 export function isDecided(link: LinkView): boolean {
@@ -59,38 +59,38 @@ export function isDecided(link: LinkView): boolean {
 
 /** Returns the findings, worst first. */
 export function findingsOf(inputs: DiagnosisInputs): Finding[] {
-  const { links, troubles, nodes } = inputs;
-  if (troubles.length === 0) return [];
-  const byPair = new Map(troubles.map((trouble) => [pairOf(trouble), trouble]));
+  const { links, issues, nodes } = inputs;
+  if (issues.length === 0) return [];
+  const byPair = new Map(issues.map((issue) => [pairOf(issue), issue]));
   const placesFor = (faulty: readonly LinkIssue[]): Place[] => {
     const [mildest] = faulty.toSorted(compareKinds).slice(-1);
     if (mildest === undefined) return [];
     // A link reports only its worst fault. A worse fault can hide this kind and a milder one cannot, so only links with
     // a milder fault are counter-evidence. A link without replies shows nothing.
     const others = links.filter(({ a, b }) => {
-      const trouble = byPair.get(pairOf({ from: a, to: b }));
-      if (trouble === undefined) return true;
-      return trouble.kind !== mildest.kind && trouble.kind !== "no-answer" && compareKinds(trouble, mildest) > 0;
+      const issue = byPair.get(pairOf({ from: a, to: b }));
+      if (issue === undefined) return true;
+      return issue.kind !== mildest.kind && issue.kind !== "no-answer" && compareKinds(issue, mildest) > 0;
     });
     return placesOf(evidenceFor(faulty, others, nodes));
   };
   // Each kind is located separately first, so that a cluster-wide fault does not hide a node's fault of another kind.
-  const byKind = [...new Set(troubles.map(({ kind }) => kind))].flatMap((kind) =>
-    placesFor(troubles.filter((trouble) => trouble.kind === kind)),
+  const byKind = [...new Set(issues.map(({ kind }) => kind))].flatMap((kind) =>
+    placesFor(issues.filter((issue) => issue.kind === kind)),
   );
   // One node's links can also be bad in different ways, such as some dead and some lossy.
   const isSingle = ({ scope }: Place): boolean => scope === "link";
-  const single = byKind.filter(isSingle).flatMap((place) => place.troubles);
+  const single = byKind.filter(isSingle).flatMap((place) => place.issues);
   const mixed = placesFor(single.filter(isBad)).filter(({ scope }) => scope === "host");
   const wide = [...byKind.filter((place) => !isSingle(place)), ...mixed];
-  const findings = oneForEachHost(wide, troubles).map((place) => ({ place, finding: findingOf(place, inputs) }));
+  const findings = worstPerNode(wide, issues).map((place) => ({ place, finding: findingOf(place, inputs) }));
   // A link is explained by a finding that is at least as bad as the link.
   const explained = new Set(
-    findings.flatMap(({ place, finding }) => place.troubles.filter((one) => finding.level === "bad" || !isBad(one))),
+    findings.flatMap(({ place, finding }) => place.issues.filter((one) => finding.level === "bad" || !isBad(one))),
   );
-  const ofLinks = troubles
-    .filter((trouble) => !explained.has(trouble))
-    .map((trouble) => findingOf({ scope: "link", nodes: endsOf(trouble), troubles: [trouble] }, inputs));
+  const ofLinks = issues
+    .filter((issue) => !explained.has(issue))
+    .map((issue) => findingOf({ scope: "link", nodes: endsOf(issue), issues: [issue] }, inputs));
   return [...findings.map(({ finding }) => finding), ...ofLinks].sort(compareFindings);
 }
 
@@ -116,7 +116,7 @@ function evidenceFor(
   nodes: DiagnosisInputs["nodes"],
 ): LinkEvidence {
   const isDelay = faulty.every(({ kind }) => kind === "slow");
-  const sinceMs = faulty.reduce((first, trouble) => Math.min(first, trouble.sinceMs ?? Infinity), Infinity);
+  const sinceMs = faulty.reduce((first, issue) => Math.min(first, issue.sinceMs ?? Infinity), Infinity);
   const isScanned = faulty.every(({ kind }) => SCANNED_KINDS.has(kind));
   // A good link is evidence only if its measurements could have shown the fault.
   const couldShow = ({ fromA, fromB }: LinkView): boolean =>
@@ -133,7 +133,7 @@ function evidenceFor(
     [fromA?.half, fromB?.half].some((half) =>
       half?.faults?.some(
         ({ what, untilMs = 0 }) =>
-          kinds.has(MEANINGS[what].kind) && untilMs > Math.max(sinceMs, half.endMs - RECOVERY_MS),
+          kinds.has(MEANINGS[what].kind) && untilMs > Math.max(sinceMs, half.endMs - RECOVERY_SPREAD_MS),
       ),
     );
   const isGood = (link: LinkView): boolean => isDecided(link) && !hasJustRecovered(link);
@@ -157,27 +157,25 @@ function evidenceFor(
 const SCANNED_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
 
 /** Keeps only the worst location of each node, and adds the node's links with other faults to it. */
-function oneForEachHost(places: readonly Place[], troubles: readonly LinkIssue[]): Place[] {
-  const taken = new Set(places.flatMap(({ scope, troubles: own }) => (scope === "host" ? [] : own)));
-  const badLinks = ({ troubles: own }: Place): number => own.filter(isBad).length;
+function worstPerNode(places: readonly Place[], issues: readonly LinkIssue[]): Place[] {
+  const taken = new Set(places.flatMap(({ scope, issues: own }) => (scope === "host" ? [] : own)));
+  const badLinks = ({ issues: own }: Place): number => own.filter(isBad).length;
   const hosts = new Map<string | undefined, Place>();
   for (const place of places.filter(({ scope }) => scope === "host").sort((a, b) => badLinks(b) - badLinks(a))) {
     const [node = ""] = place.nodes;
-    const more = troubles.filter(
-      (one) => endsOf(one).includes(node) && !taken.has(one) && !place.troubles.includes(one),
-    );
-    if (!hosts.has(node)) hosts.set(node, { ...place, troubles: [...place.troubles, ...more] });
+    const more = issues.filter((one) => endsOf(one).includes(node) && !taken.has(one) && !place.issues.includes(one));
+    if (!hosts.has(node)) hosts.set(node, { ...place, issues: [...place.issues, ...more] });
   }
   return [...places.filter(({ scope }) => scope !== "host"), ...hosts.values()];
 }
 
 /** Builds the finding for a location. Its kind is that of the location's first link issue. */
-function findingOf({ troubles, ...place }: Place, inputs: DiagnosisInputs): Finding {
-  const alike = troubles.filter(({ kind }) => kind === troubles[0]?.kind).sort(compareTrouble);
+function findingOf({ issues, ...place }: Place, inputs: DiagnosisInputs): Finding {
+  const alike = issues.filter(({ kind }) => kind === issues[0]?.kind).sort(compareTrouble);
   const worst = alike[0] as LinkIssue;
   const [node = ""] = place.nodes;
   // A single node's report cannot make another node bad.
-  const level = place.scope === "host" && !isWitnessed(node, troubles, "bad") ? "degraded" : worst.level;
+  const level = place.scope === "host" && !isWitnessed(node, issues, "bad") ? "degraded" : worst.level;
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
   const sinceMs = times.length === 0 ? undefined : beginningOf(times);
   const hint = hintOf(place, worst.kind, alike, inputs);
@@ -188,8 +186,8 @@ function findingOf({ troubles, ...place }: Place, inputs: DiagnosisInputs): Find
       : worst.kind === "tcp" && isFailed
         ? "consul-port"
         : worst.kind;
-  const shareRatio = median(alike.map((trouble) => trouble.shareRatio));
-  return omitUndefined({ kind, level, ...place, sinceMs, links: troubles.length, worst, shareRatio, hint });
+  const shareRatio = median(alike.map((issue) => issue.shareRatio));
+  return omitUndefined({ kind, level, ...place, sinceMs, links: issues.length, worst, shareRatio, hint });
 }
 
 export function isFailedInConsul(view: NodeView | undefined): boolean {
@@ -197,22 +195,22 @@ export function isFailedInConsul(view: NodeView | undefined): boolean {
 }
 
 function hintOf(
-  place: Omit<Place, "troubles">,
+  place: Omit<Place, "issues">,
   kind: FindingKind,
-  troubles: readonly LinkIssue[],
+  issues: readonly LinkIssue[],
   { links, nodes }: DiagnosisInputs,
 ): Hint | undefined {
-  const sinceMs = troubles[0]?.sinceMs ?? 0;
+  const sinceMs = issues[0]?.sinceMs ?? 0;
   if (kind === "probe-port") {
-    for (const node of new Set(troubles.flatMap(endsOf))) {
+    for (const node of new Set(issues.flatMap(endsOf))) {
       const address = nodes.get(node)?.state?.record.unknownSender;
       if (address !== undefined) return { type: "unknown-sender", node, address };
     }
-    const signers = new Map(troubles.map((trouble) => [pairOf(trouble), trouble.signers.map(({ node }) => node)]));
+    const signers = new Map(issues.map((issue) => [pairOf(issue), issue.signers.map(({ node }) => node)]));
     const isArriving = links.some(({ a, b, fromA, fromB }) =>
       signers.get(pairOf({ from: a, to: b }))?.some((signer) => {
         const { isReceiving, endMs = 0 } = (signer === a.name ? fromB : fromA)?.half ?? {};
-        return isReceiving === true && endMs > sinceMs + RECEIVING_MS;
+        return isReceiving === true && endMs > sinceMs + MIN_REPORT_AFTER_OUTAGE_MS;
       }),
     );
     return isArriving ? { type: "replies-blocked" } : undefined;
@@ -220,7 +218,7 @@ function hintOf(
   if (place.scope !== "host" && place.scope !== "link") return undefined;
   const node = place.nodes.find((name) => {
     const { stalledAtMs = -Infinity, issuedAtMs = 0 } = nodes.get(name)?.state?.record ?? {};
-    return stalledAtMs >= Math.max(sinceMs, issuedAtMs - STALL_MS) - STALL_MS;
+    return stalledAtMs >= Math.max(sinceMs, issuedAtMs - STALL_REPORT_INTERVAL_MS) - STALL_REPORT_INTERVAL_MS;
   });
   return node !== undefined && (kind === "late-tail" || kind === "slow") ? { type: "stalled", node } : undefined;
 }

@@ -24,7 +24,7 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
 }
 
 /** A claim is a fault as one end of the link reports it. */
-type Claim = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
+type ReportedFault = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
 export interface TroubleOptions {
   /** This usual round-trip time is needed only if both ends run release 0.1, which signs no faults. */
@@ -39,7 +39,7 @@ export interface TroubleOptions {
 }
 
 /** At this loss, a TCP transfer takes about twice as long. */
-const LOSS_RATIO = 0.02;
+const BAD_LOSS_RATIO = 0.02;
 /**
  * A round trip is slow if it takes this many times as long as usual, and also SLOW_US longer, so that users notice it.
  */
@@ -47,7 +47,7 @@ const SLOW_FACTOR = 2;
 const SLOW_US = 10_000;
 
 export function isLossy(lossRatio: number): boolean {
-  return lossRatio >= LOSS_RATIO;
+  return lossRatio >= BAD_LOSS_RATIO;
 }
 
 export function isSlow(rttUs: number, usualUs: number): boolean {
@@ -109,13 +109,13 @@ function worstClaim(
   end: LinkEnd | undefined,
   peer: LinkNode,
   { badAfterMs = Infinity, hasRunSince }: TroubleOptions,
-): Claim | undefined {
-  const lasting = (end?.half.faults ?? []).filter(
+): ReportedFault | undefined {
+  const active = (end?.half.faults ?? []).filter(
     ({ what, untilMs, becameUsual }) =>
       untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
   );
-  if (lasting.length === 0) return undefined;
-  const claims = withoutExplained(lasting).map(({ what, ...fault }): Claim => {
+  if (active.length === 0) return undefined;
+  const claims = withoutExplained(active).map(({ what, ...fault }): ReportedFault => {
     const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
     return { ...fault, ...MEANINGS[what], ...(isBlocked && { kind: "probe-port" }) };
   });
@@ -123,13 +123,13 @@ function worstClaim(
 }
 
 /** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */
-function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undefined): Claim | undefined {
+function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undefined): ReportedFault | undefined {
   if (rtt === undefined && lossRatio === 1) return MEANINGS["no-answer"];
   if (isLossy(lossRatio)) return MEANINGS.loss;
   return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs) ? { ...MEANINGS.slow, usualUs } : undefined;
 }
 
-function disputeOf({ reason }: LinkView): Claim | undefined {
+function disputeOf({ reason }: LinkView): ReportedFault | undefined {
   return isAccusation(reason) ? { kind: "disputed", level: "bad" } : undefined;
 }
 

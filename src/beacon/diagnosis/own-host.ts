@@ -36,7 +36,7 @@ export interface HostInputs {
 export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInputs): HostDiagnosis {
   const read = [own, ...peers];
   const names = new Set(read.map(({ name }) => name));
-  const outer = read.flatMap((view) => outerLinks(view, (node) => !names.has(node) && isMember(node), nowMs));
+  const outer = read.flatMap((view) => linksToUnreadNodes(view, (node) => !names.has(node) && isMember(node), nowMs));
   const unread = [...new Set(outer.map(({ b }) => b.name))].map((name): NodeView => ({
     name,
     id: "",
@@ -46,7 +46,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
   }));
   const links = [...measuredLinks(read, nowMs), ...outer];
   const verdict = verdictOf({ nodes: [...read, ...unread], links, silent: [], nowMs });
-  const troubles = [...verdict.bad, ...verdict.degraded].filter((trouble) => endsOf(trouble).includes(own.name));
+  const troubles = [...verdict.bad, ...verdict.degraded].filter((issue) => endsOf(issue).includes(own.name));
   const signed = troubles.filter(({ signers }) => signers.some(({ node }) => node === own.name));
   const findings = verdict.findings.filter(({ kind, scope, nodes }) =>
     scope === "cluster" ? signed.length > 0 : nodes.includes(own.name) && !(scope === "host" && isEnding(kind)),
@@ -56,9 +56,7 @@ export function diagnoseHost({ own, peers, isMember, isEnding, nowMs }: HostInpu
 
   // From here on only faults that the node signed itself count, so that one lying peer changes nothing.
   const blamed = new Set(verdict.findings.flatMap(({ scope, nodes }) => (scope === "host" ? nodes : [])));
-  const unexplained = signed.filter(
-    (trouble) => !endsOf(trouble).some((node) => node !== own.name && blamed.has(node)),
-  );
+  const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);
   if (!probed.some(isSettled)) return { findings, troubles };
   const isAffected = unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isWide));
@@ -71,11 +69,15 @@ export function isWide({ scope }: Pick<Finding, "scope">): boolean {
 }
 
 /** Returns the links from a node to peers whose states were not read. Each has only this node's report. */
-function outerLinks({ name, state, alive }: NodeView, isOuter: (node: string) => boolean, nowMs: number): LinkView[] {
+function linksToUnreadNodes(
+  { name, state, alive }: NodeView,
+  isUnread: (node: string) => boolean,
+  nowMs: number,
+): LinkView[] {
   if (state === undefined || alive === false) return [];
   return (state.record.links ?? []).flatMap((half): LinkView[] => {
     const [loss, ageMs] = [probeLoss(half), nowMs - half.endMs];
-    if (loss === undefined || !isOuter(half.peer) || ageMs > state.record.validityMs) return [];
+    if (loss === undefined || !isUnread(half.peer) || ageMs > state.record.validityMs) return [];
     return [
       omitUndefined({
         a: { name, publicKey: state.key.hex },

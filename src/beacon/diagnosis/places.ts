@@ -39,7 +39,7 @@ export interface Place {
   /** The smaller side of a boundary comes first. */
   sides?: readonly [Side, Side];
   /** This location explains these faulty links. */
-  troubles: readonly LinkIssue[];
+  issues: readonly LinkIssue[];
 }
 
 export interface LinkEvidence {
@@ -59,54 +59,54 @@ const MIN_CLUSTER_LINKS = 3;
 export function placesOf(evidence: LinkEvidence): Place[] {
   const places: Place[] = [];
   let left = evidence;
-  for (let boundary = boundaryIn(left); boundary !== undefined; boundary = boundaryIn(left)) {
+  for (let boundary = findBoundary(left); boundary !== undefined; boundary = findBoundary(left)) {
     places.push(boundary);
-    left = without(left, boundary);
+    left = withoutLocated(left, boundary);
   }
-  for (const host of hostsIn(left)) {
+  for (const host of findFaultyNodes(left)) {
     places.push(host);
-    left = without(left, host);
+    left = withoutLocated(left, host);
   }
   const { faulty, good, undecided } = left;
   if (faulty.length >= MIN_CLUSTER_LINKS && faulty.length > 2 * (good.length + undecided.length))
-    return [...places, { scope: "cluster", nodes: [], troubles: faulty }];
-  return [...places, ...faulty.map((link): Place => ({ scope: "link", nodes: endsOf(link), troubles: [link] }))];
+    return [...places, { scope: "cluster", nodes: [], issues: faulty }];
+  return [...places, ...faulty.map((link): Place => ({ scope: "link", nodes: endsOf(link), issues: [link] }))];
 }
 
 /**
  * Returns the other nodes that signed a fault of their link with `node`. If `level` is given, only that level counts.
  */
-export function witnessesOf(node: string, troubles: readonly LinkIssue[], level?: Level): string[] {
-  const signers = troubles.flatMap((trouble) => (endsOf(trouble).includes(node) ? trouble.signers : []));
+export function witnessesOf(node: string, issues: readonly LinkIssue[], level?: Level): string[] {
+  const signers = issues.flatMap((issue) => (endsOf(issue).includes(node) ? issue.signers : []));
   const others = signers.filter((signer) => signer.node !== node && signer.level === (level ?? signer.level));
   return [...new Set(others.map((signer) => signer.node))];
 }
 
-export function isWitnessed(node: string, troubles: readonly LinkIssue[], level: Level): boolean {
-  return witnessesOf(node, troubles, level).length >= MIN_WITNESSES;
+export function isWitnessed(node: string, issues: readonly LinkIssue[], level: Level): boolean {
+  return witnessesOf(node, issues, level).length >= MIN_WITNESSES;
 }
 
 export function endsOf({ from, to }: Pick<LinkIssue, "from" | "to">): Ends {
   return [from.name, to.name];
 }
 
-function without(evidence: LinkEvidence, { troubles }: Place): LinkEvidence {
-  const explained = new Set(troubles);
-  return { ...evidence, faulty: evidence.faulty.filter((trouble) => !explained.has(trouble)) };
+function withoutLocated(evidence: LinkEvidence, { issues }: Place): LinkEvidence {
+  const explained = new Set(issues);
+  return { ...evidence, faulty: evidence.faulty.filter((issue) => !explained.has(issue)) };
 }
 
 /** Finds the faulty nodes greedily, beginning with the node that has the most faulty links. */
-function hostsIn({ faulty, good, undecided, probes = () => true }: LinkEvidence): Place[] {
-  const peers = { faulty: peersIn(faulty.map(endsOf)), good: peersIn(good), undecided: peersIn(undecided) };
+function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkEvidence): Place[] {
+  const peers = { faulty: adjacencyOf(faulty.map(endsOf)), good: adjacencyOf(good), undecided: adjacencyOf(undecided) };
   const suspects = new Set<string>();
   // A link to a suspect is not evidence about its other end.
   const count = (kind: keyof typeof peers, node: string): number =>
     peers[kind].get(node)?.filter((peer) => !suspects.has(peer)).length ?? 0;
   // A node cannot clear itself with links that only it probes.
-  const clearing = (node: string): number =>
+  const clearingLinks = (node: string): number =>
     peers.good.get(node)?.filter((peer) => !suspects.has(peer) && probes(peer, node)).length ?? 0;
   const isSuspect = (node: string): boolean =>
-    count("faulty", node) >= MIN_WITNESSES && count("faulty", node) > clearing(node);
+    count("faulty", node) >= MIN_WITNESSES && count("faulty", node) > clearingLinks(node);
   for (;;) {
     const [next] = [...peers.faulty.keys()]
       .filter((node) => !suspects.has(node) && isSuspect(node))
@@ -119,20 +119,22 @@ function hostsIn({ faulty, good, undecided, probes = () => true }: LinkEvidence)
   const hosts = new Set([...peers.faulty.keys(), ...peers.good.keys(), ...peers.undecided.keys()]);
   if (suspects.size * 2 > hosts.size) return [];
   return [...suspects].flatMap((node): Place[] => {
-    const troubles = faulty.filter((trouble) => endsOf(trouble).includes(node));
-    const isProven = witnessesOf(node, troubles).filter(isSound).length >= MIN_WITNESSES;
+    const issues = faulty.filter((issue) => endsOf(issue).includes(node));
+    const isProven = witnessesOf(node, issues).filter(isSound).length >= MIN_WITNESSES;
     // The links between two faulty nodes must be faulty too. Otherwise the nodes form one side of a boundary.
     const withSuspects = (kind: keyof typeof peers): number => (peers[kind].get(node)?.length ?? 0) - count(kind, node);
     const isApart = withSuspects("faulty") >= withSuspects("good") + withSuspects("undecided");
-    return isProven && isApart ? [{ scope: "host", nodes: [node], troubles }] : [];
+    return isProven && isApart ? [{ scope: "host", nodes: [node], issues }] : [];
   });
 }
 
 /** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */
-function boundaryIn(evidence: LinkEvidence): Place | undefined {
+function findBoundary(evidence: LinkEvidence): Place | undefined {
   if (evidence.faulty.length < 2 * MIN_SIDE_HOSTS - 1) return undefined;
-  const hosts = [...peersIn([...evidence.faulty.map(endsOf), ...evidence.good]).keys()];
-  const found = [...labelledCuts(hosts, evidence), cutByLinks(evidence)].flatMap((cut) => fit(cut, evidence) ?? []);
+  const hosts = [...adjacencyOf([...evidence.faulty.map(endsOf), ...evidence.good]).keys()];
+  const found = [...labelledCuts(hosts, evidence), cutByLinks(evidence)].flatMap(
+    (cut) => scoreCut(cut, evidence) ?? [],
+  );
   return found.sort((a, b) => b.score - a.score)[0]?.place;
 }
 
@@ -147,8 +149,8 @@ function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEviden
     const hostsWhere = (test: (label: string | undefined) => boolean): Set<string> =>
       new Set(hosts.filter((host) => test(labelsOf(host)[type])));
     const pairs = new Map<string, [string, string | undefined]>();
-    for (const trouble of faulty) {
-      const [one, other] = endsOf(trouble).map((node) => labelsOf(node)[type]);
+    for (const issue of faulty) {
+      const [one, other] = endsOf(issue).map((node) => labelsOf(node)[type]);
       for (const pair of [[one], [other], [one, other]] as [string | undefined, string?][])
         if (pair[0] !== undefined && one !== other) pairs.set(JSON.stringify(pair), [pair[0], pair[1]]);
     }
@@ -161,7 +163,7 @@ function labelledCuts(hosts: readonly string[], { faulty, labelsOf }: LinkEviden
 
 /** Two-colours the graph of faulty links by breadth-first search, beginning at the node with the most faulty links. */
 function cutByLinks({ faulty }: LinkEvidence): Cut {
-  const peers = peersIn(faulty.map(endsOf));
+  const peers = adjacencyOf(faulty.map(endsOf));
   const [[first] = [""]] = [...peers].sort(([, a], [, b]) => b.length - a.length);
   const colours = new Map([[first, 0]]);
   for (const [node, colour] of colours)
@@ -170,15 +172,15 @@ function cutByLinks({ faulty }: LinkEvidence): Cut {
   return [side(0), side(1)];
 }
 
-function fit(
+function scoreCut(
   cut: Cut,
   { faulty, good, undecided, labelsOf }: LinkEvidence,
 ): { place: Place; score: number } | undefined {
   const [one, other] = cut;
   const crosses = ([a, b]: Ends): boolean => (one.has(a) && other.has(b)) || (one.has(b) && other.has(a));
-  const troubles = faulty.filter((trouble) => crosses(endsOf(trouble)));
-  const score = troubles.length - good.filter(crosses).length;
-  const peers = peersIn(troubles.map(endsOf));
+  const issues = faulty.filter((issue) => crosses(endsOf(issue)));
+  const score = issues.length - good.filter(crosses).length;
+  const peers = adjacencyOf(issues.map(endsOf));
   const sides = cut.map((hosts, i) => sideOf(hosts, cut[1 - i] as Set<string>, labelsOf)) as [Side, Side];
   const isSound = (hosts: ReadonlySet<string>, i: number): boolean => {
     const within = (links: readonly Ends[]): number => links.filter(([a, b]) => hosts.has(a) && hosts.has(b)).length;
@@ -187,11 +189,11 @@ function fit(
     const isWhole = goodLinks > otherLinks || (goodLinks + otherLinks === 0 && sides[i]?.label !== undefined);
     // If one node has nearly all of the faulty links, it is faulty or lying, and there is no boundary.
     const hit = [...hosts].map((host) => peers.get(host)?.length ?? 0).filter((links) => links > 0);
-    return isWhole && hit.length >= MIN_SIDE_HOSTS && Math.max(...hit) * 4 <= troubles.length * 3;
+    return isWhole && hit.length >= MIN_SIDE_HOSTS && Math.max(...hit) * 4 <= issues.length * 3;
   };
   if (score <= 0 || !cut.every(isSound)) return undefined;
   sides.sort((a, b) => a.nodes.length - b.nodes.length || ((a.nodes[0] ?? "") < (b.nodes[0] ?? "") ? -1 : 1));
-  return { place: { scope: "boundary", nodes: [...peers.keys()].sort(), sides, troubles }, score };
+  return { place: { scope: "boundary", nodes: [...peers.keys()].sort(), sides, issues }, score };
 }
 
 function sideOf(hosts: ReadonlySet<string>, others: ReadonlySet<string>, labelsOf: LinkEvidence["labelsOf"]): Side {
@@ -204,7 +206,7 @@ function sideOf(hosts: ReadonlySet<string>, others: ReadonlySet<string>, labelsO
   return { nodes };
 }
 
-function peersIn(links: readonly Ends[]): Map<string, string[]> {
+function adjacencyOf(links: readonly Ends[]): Map<string, string[]> {
   const peers = new Map<string, string[]>();
   const add = (node: string, peer: string): void => void (peers.get(node)?.push(peer) ?? peers.set(node, [peer]));
   for (const [a, b] of links) {

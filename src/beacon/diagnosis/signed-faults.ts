@@ -31,7 +31,7 @@ export interface SignedFaults {
 
 const DAY_MS = 86_400_000;
 /** After an outage, an end needs this long to notice that an earlier fault has also ended. */
-const NOTICE_MS = 60_000;
+const RECOVERY_DETECTION_MS = 60_000;
 
 /** Collects the last day's signed faults. Outages towards a node for which `isDown` returns true stay active. */
 export function signedFaultsOf(
@@ -50,12 +50,12 @@ export function signedFaultsOf(
     [...faultsByPeer(state)].flatMap(([peer, signed]) => {
       const [from, to] = [nodeOf(signer), nodeOf(peer)];
       const ended = (fault: LinkFault): LinkFault => {
-        const isOutage = fault.what === "no-answer" && isDown(peer);
+        const isDownPeerOutage = fault.what === "no-answer" && isDown(peer);
         // The outage of a node that is still down did not end when its peer stopped probing it.
-        if (isOutage && fault.isCutShort === true && fault === signed.find(isSilence)) return withoutEnd(fault);
-        return !isOutage && (isGone(signer) || isGone(peer)) ? cutShort(fault, state.issuedAtMs) : fault;
+        if (isDownPeerOutage && fault.isCutShort === true && fault === signed.find(isOutage)) return withoutEnd(fault);
+        return !isDownPeerOutage && (isGone(signer) || isGone(peer)) ? cutShort(fault, state.issuedAtMs) : fault;
       };
-      return withTrueEnds(withoutExplained(signed))
+      return withCorrectedEnds(withoutExplained(signed))
         .map(ended)
         .filter(({ untilMs = nowMs }) => untilMs >= nowMs - DAY_MS)
         .map((fault): SignedFault => ({
@@ -68,8 +68,8 @@ export function signedFaultsOf(
     }),
   );
   const links = new Map<string, ProbedPair>();
-  for (const [node, { links: halves = [] }] of faults.length === 0 ? [] : states)
-    for (const { peer, sent, watchedSinceMs = 0 } of halves) {
+  for (const [node, { links: reports = [] }] of faults.length === 0 ? [] : states)
+    for (const { peer, sent, watchedSinceMs = 0 } of reports) {
       const pair = pairOf({ from: nodeOf(node), to: nodeOf(peer) });
       if (sent > 0 && watchedSinceMs < (links.get(pair)?.watchedSinceMs ?? Infinity))
         links.set(pair, { ends: [node, peer], watchedSinceMs });
@@ -92,19 +92,20 @@ export function faultsByPeer({ links = [], otherFaults = [] }: NodeState): Map<s
  * Drops outages that turned out to be stalls. A fault that was active when an outage began ends at that moment, unless
  * it was still active after the outage.
  */
-function withTrueEnds(faults: readonly LinkFault[]): LinkFault[] {
+function withCorrectedEnds(faults: readonly LinkFault[]): LinkFault[] {
   const isInStall = ({ sinceMs }: LinkFault): boolean =>
     faults.some(
       (stall) => stall.what === "host-stalled" && stall.sinceMs <= sinceMs && sinceMs < (stall.untilMs ?? Infinity),
     );
-  const silences = faults.filter((fault) => isSilence(fault) && (fault.untilMs === undefined || !isInStall(fault)));
+  const outages = faults.filter((fault) => isOutage(fault) && (fault.untilMs === undefined || !isInStall(fault)));
   return faults.flatMap((fault) => {
-    if (isSilence(fault)) return silences.includes(fault) ? [fault] : [];
+    if (isOutage(fault)) return outages.includes(fault) ? [fault] : [];
     const { sinceMs, untilMs = Infinity } = fault;
-    const silence = silences.find(
-      (one) => sinceMs <= one.sinceMs && one.sinceMs < untilMs && untilMs <= (one.untilMs ?? Infinity) + NOTICE_MS,
+    const outage = outages.find(
+      (one) =>
+        sinceMs <= one.sinceMs && one.sinceMs < untilMs && untilMs <= (one.untilMs ?? Infinity) + RECOVERY_DETECTION_MS,
     );
-    return [silence === undefined ? fault : cutShort(withoutEnd(fault), silence.sinceMs)];
+    return [outage === undefined ? fault : cutShort(withoutEnd(fault), outage.sinceMs)];
   });
 }
 
@@ -115,7 +116,7 @@ export function cutShort(fault: LinkFault, untilMs: number): LinkFault {
     : fault;
 }
 
-function isSilence({ what }: LinkFault): boolean {
+function isOutage({ what }: LinkFault): boolean {
   return what === "no-answer";
 }
 

@@ -22,14 +22,14 @@ export function testedOf(links: readonly LinkView[]): Tested | undefined {
   let packetBytes = Infinity;
   let paths = Infinity;
   for (const { a, b, fromA, fromB, rtt } of links) {
-    const halves = [fromA?.half, fromB?.half].filter((half) => half !== undefined);
-    const sent = halves.reduce((sum, half) => sum + half.sent, 0);
-    const lost = halves.reduce((sum, half) => sum + half.sent - half.received, 0);
+    const reports = [fromA?.half, fromB?.half].filter((report) => report !== undefined);
+    const sent = reports.reduce((sum, report) => sum + report.sent, 0);
+    const lost = reports.reduce((sum, report) => sum + report.sent - report.received, 0);
     // This approximates the upper bound of a Poisson count, and is the rule of three if nothing was lost.
     tested.maxLossRatio = Math.min(1, Math.max(tested.maxLossRatio, (lost + 2 * Math.sqrt(lost) + 3) / sent));
     if (rtt !== undefined && rtt.p50Us > (tested.slowest?.rttUs ?? -1))
       tested.slowest = { from: a.name, to: b.name, rttUs: rtt.p50Us };
-    const scans = halves.flatMap(({ scanned }) => (scanned?.packetBytes === undefined ? [] : [scanned]));
+    const scans = reports.flatMap(({ scanned }) => (scanned?.packetBytes === undefined ? [] : [scanned]));
     if (scans.length === 0) {
       tested.unscanned += 1;
       continue;

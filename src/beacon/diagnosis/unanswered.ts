@@ -7,13 +7,13 @@ import type { NodeView } from "../trust/node-view.js";
 import { pairOf } from "./link-issue.js";
 import type { Verdict } from "./verdict.js";
 
-type Losses = Pick<Verdict, "missed" | "known">;
+type DownNodes = Pick<Verdict, "missed" | "known">;
 
 /** Gives each link of an unresponsive node total loss and no round-trip time. */
-export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeView[], verdict: Losses): LinkView[] {
-  const silent = new Set(silentHosts(nodes, verdict).map(({ name }) => name));
+export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeView[], verdict: DownNodes): LinkView[] {
+  const unresponsive = new Set(unresponsiveNodes(nodes, verdict).map(({ name }) => name));
   return links.map((link) => {
-    if (!silent.has(link.a.name) && !silent.has(link.b.name)) return link;
+    if (!unresponsive.has(link.a.name) && !unresponsive.has(link.b.name)) return link;
     const { rtt: _rtt, jitterUs: _jitter, aToBLossRatio: _to, bToALossRatio: _from, ...rest } = link;
     // A link without replies must not be shown with an estimated round-trip time.
     return { isUnanswered: true, ...rest, state: link.state === "estimated" ? "unknown" : link.state, lossRatio: 1 };
@@ -23,14 +23,14 @@ export function withUnanswered(links: readonly LinkView[], nodes: readonly NodeV
 /** Returns the probed links, and also the links that unresponsive nodes had before they failed. */
 export function listedLinks(
   nodes: readonly NodeView[],
-  verdict: Losses,
+  verdict: DownNodes,
   nowMs: number,
   links: readonly LinkView[] = measuredLinks(nodes, nowMs),
 ): LinkView[] {
-  const silent = silentHosts(nodes, verdict);
-  if (silent.length === 0) return [...links];
+  const unresponsive = unresponsiveNodes(nodes, verdict);
+  if (unresponsive.length === 0) return [...links];
   const byPair = new Map(links.map((link) => [pairOf({ from: link.a, to: link.b }), link]));
-  for (const host of silent) {
+  for (const host of unresponsive) {
     const peers = new Set(host.state?.record.links?.map(({ peer }) => peer));
     for (const link of linksOfNode(host, nodes, nowMs)) {
       const pair = pairOf({ from: link.a, to: link.b });
@@ -44,7 +44,7 @@ export function listedLinks(
  * Returns the unresponsive nodes. It leaves out nodes whose Consul agent alone is down, or that Consul lost through a
  * network fault.
  */
-function silentHosts(nodes: readonly NodeView[], { missed, known }: Losses): NodeView[] {
+function unresponsiveNodes(nodes: readonly NodeView[], { missed, known }: DownNodes): NodeView[] {
   const names = new Set([
     ...missed.filter(({ cause }) => cause === undefined).map(({ node }) => node),
     ...known.filter(({ what }) => what === "down").map(({ node }) => node),

@@ -83,13 +83,13 @@ export interface Verdict {
 }
 
 /** These details come from the node's last signed state. */
-interface HostRecord {
+interface HostDetails {
   zone?: string;
   /** The list has the display names of the node's running and pending workloads. */
   workloads: readonly string[];
 }
 
-export interface MissedHost extends HostRecord {
+export interface MissedHost extends HostDetails {
   node: string;
   what: NodeFault["what"];
   /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
@@ -106,7 +106,7 @@ export interface MissedHost extends HostRecord {
   cause?: Finding;
 }
 
-export interface SuspectHost extends HostRecord, Omit<Finding, "scope" | "level" | "nodes"> {
+export interface SuspectHost extends HostDetails, Omit<Finding, "scope" | "level" | "nodes"> {
   node: string;
   worst: LinkIssue;
 }
@@ -128,14 +128,14 @@ export interface VerdictInputs {
 }
 
 /** Only these trust states raise an alarm. The others are trusted or temporary, as for a new or returning node. */
-const CONTRADICTED: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
+const CONFLICT_STATES: ReadonlySet<TrustState> = new Set(["pin-conflict", "id-collision", "equivocation"]);
 /** A recovered fault is still reported for this long. */
-const OVER_MS = 300_000;
+const RECOVERY_SHOWN_MS = 300_000;
 /**
  * The Consul check of a stopped sidecar turns critical within this time. If it still passes then, the sidecar is
  * running.
  */
-const HAS_RUN_MS = 20_000;
+const MIN_UPTIME_MS = 20_000;
 /** Each node has links to this many peers, or to all peers in a smaller cluster. */
 export const USUAL_LINKS = 8;
 
@@ -156,13 +156,13 @@ export function verdictOf({
   const present = new Map<string, NodeView>();
   for (const view of nodes) {
     const { name, trust } = view;
-    const reason = asideOf(view);
+    const reason = exclusionOf(view);
     const untilMs = knownUntilMs(view, nowMs);
     if (reason !== undefined) aside[reason] += 1;
-    else if (!isMissed(view)) {
-      if (CONTRADICTED.has(trust)) refused.push({ node: name, trust });
+    else if (!isUnresponsive(view)) {
+      if (CONFLICT_STATES.has(trust)) refused.push({ node: name, trust });
       else present.set(name, view);
-    } else if (untilMs === undefined) missed.push(missedHost(view, nodes));
+    } else if (untilMs === undefined) missed.push(unresponsiveHostOf(view, nodes));
     else known.set(name, { node: name, untilMs, what: "down" });
   }
   // Consul can report a node as failed because of its network, so the links of such a node are diagnosed too.
@@ -173,27 +173,29 @@ export function verdictOf({
   const hasRunSince = (node: string, sinceMs: number): boolean => hasRun(present.get(node), sinceMs, nowMs);
   const signed = counted
     .filter(isSettled)
-    .flatMap((link) => withPresent(troubleOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
+    .flatMap((link) => withCurrentValue(troubleOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
     .sort(compareTrouble);
-  const troubles = signed.filter((trouble) => {
-    const ends = endsOf(trouble).flatMap((node) => {
+  const issues = signed.filter((issue) => {
+    const ends = endsOf(issue).flatMap((node) => {
       const untilMs = knownUntilMs(byName.get(node), nowMs);
-      return untilMs === undefined ? [] : [{ node, untilMs, what: trouble.kind }];
+      return untilMs === undefined ? [] : [{ node, untilMs, what: issue.kind }];
     });
     for (const end of ends) if (!known.has(end.node)) known.set(end.node, end);
     return ends.length === 0;
   });
   const own = counted.filter(({ a, b }) => isOwn([a.name, b.name]));
-  const ownTroubles = troubles.filter((trouble) => isOwn(endsOf(trouble)));
-  const troubled = new Set(signed.map(pairOf));
-  const judged = own.filter((link) => isDecided(link) || troubled.has(pairOf({ from: link.a, to: link.b })));
-  const ofPresent = findingsOf({ links: own, troubles: ownTroubles, nodes: byName });
-  const withFailed = failed.size === 0 ? [] : findingsOf({ links: counted, troubles, nodes: byName });
-  for (const host of missed) explain(host, withFailed, troubles);
-  const findings = [...missed.flatMap(findingOfMissed), ...ofPresent].sort(compareFindings);
-  const bad = ownTroubles.filter(({ level }) => level === "bad");
+  const ownIssues = issues.filter((issue) => isOwn(endsOf(issue)));
+  const faultyPairs = new Set(signed.map(pairOf));
+  const judged = own.filter((link) => isDecided(link) || faultyPairs.has(pairOf({ from: link.a, to: link.b })));
+  const ofPresent = findingsOf({ links: own, issues: ownIssues, nodes: byName });
+  const withFailed = failed.size === 0 ? [] : findingsOf({ links: counted, issues, nodes: byName });
+  for (const host of missed) attachNetworkCause(host, withFailed, issues);
+  const findings = [...missed.flatMap(findingOfUnresponsive), ...ofPresent].sort(compareFindings);
+  const bad = ownIssues.filter(({ level }) => level === "bad");
   const suspects = ofPresent.flatMap(({ scope, level, nodes: [node = ""], worst, ...finding }) =>
-    scope === "host" && level === "bad" && worst ? [{ node, worst, ...finding, ...recordOf(byName.get(node)) }] : [],
+    scope === "host" && level === "bad" && worst
+      ? [{ node, worst, ...finding, ...hostDetailsOf(byName.get(node)) }]
+      : [],
   );
   const waiting = waitingLinks([...present.keys()], own, new Set(judged));
   const isDown = (node: string): boolean =>
@@ -212,7 +214,7 @@ export function verdictOf({
     "hosts-refused": refused.length > 0,
     "nothing-measured": present.size < 2,
     measuring: waiting.waiting > 0,
-    over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - OVER_MS,
+    over: past[0] !== undefined && past[0].isCutShort !== true && past[0].untilMs > nowMs - RECOVERY_SHOWN_MS,
   });
   const isBad = VERDICTS.indexOf(state) < VERDICTS.indexOf("measuring");
   const isKnown = state === "good" || state === "over";
@@ -227,7 +229,7 @@ export function verdictOf({
     missed,
     suspects,
     bad,
-    degraded: ownTroubles.filter(({ level }) => level === "degraded"),
+    degraded: ownIssues.filter(({ level }) => level === "degraded"),
     ...(tested && { tested }),
     refused,
     measured: judged.length,
@@ -240,12 +242,12 @@ export function verdictOf({
 }
 
 /** Replaces an active fault's worst value with the link's current value, so that the status line matches the tables. */
-function withPresent(trouble: LinkIssue | undefined, { rtt, lossRatio = 1 }: LinkView): LinkIssue[] {
-  if (trouble === undefined) return [];
-  if (trouble.untilMs !== undefined || lossRatio === 1) return [trouble];
-  if (trouble.kind === "slow" && rtt !== undefined && rtt.p50Us > (trouble.usualUs ?? 0))
-    return [{ ...trouble, rttUs: rtt.p50Us }];
-  return [trouble.kind === "loss" && lossRatio > 0 ? { ...trouble, lossRatio } : trouble];
+function withCurrentValue(issue: LinkIssue | undefined, { rtt, lossRatio = 1 }: LinkView): LinkIssue[] {
+  if (issue === undefined) return [];
+  if (issue.untilMs !== undefined || lossRatio === 1) return [issue];
+  if (issue.kind === "slow" && rtt !== undefined && rtt.p50Us > (issue.usualUs ?? 0))
+    return [{ ...issue, rttUs: rtt.p50Us }];
+  return [issue.kind === "loss" && lossRatio > 0 ? { ...issue, lossRatio } : issue];
 }
 
 /** Returns a function that looks up a link's bad or degraded issue. */
@@ -253,8 +255,8 @@ export function troubledLinks({
   bad,
   degraded,
 }: Pick<Verdict, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => LinkIssue | undefined {
-  const troubles = new Map([...bad, ...degraded].map((trouble) => [pairOf(trouble), trouble]));
-  return ({ a, b }) => troubles.get(pairOf({ from: a, to: b }));
+  const issues = new Map([...bad, ...degraded].map((issue) => [pairOf(issue), issue]));
+  return ({ a, b }) => issues.get(pairOf({ from: a, to: b }));
 }
 
 /**
@@ -272,7 +274,7 @@ function stateOf(applies: Partial<Record<Verdict["state"], boolean>>): Verdict["
   return order.find((state) => applies[state]) ?? "good";
 }
 
-function asideOf({ trust, fault, beacon }: NodeView): (typeof ASIDE)[number] | undefined {
+function exclusionOf({ trust, fault, beacon }: NodeView): (typeof ASIDE)[number] | undefined {
   if (trust === "federated") return "other-cluster";
   // A dead server also has no sidecar, because Consul removes it from the catalog, but it must count as down.
   if (trust === "no-sidecar" && fault?.what !== "node-down" && fault?.what !== "agent-down")
@@ -287,19 +289,19 @@ function asideOf({ trust, fault, beacon }: NodeView): (typeof ASIDE)[number] | u
  * Returns whether the node, its agent or its sidecar is down. Consul lists only sidecars that ran within the last day.
  * A live node that only this reader's probes cannot reach is left to the diagnosis of its links.
  */
-function isMissed({ alive, fault }: NodeView): boolean {
+function isUnresponsive({ alive, fault }: NodeView): boolean {
   if (alive === false) return true;
   return fault?.what === "agent-down" || fault?.what === "sidecar-down" || (fault?.what === "no-answer" && !alive);
 }
 
-function missedHost(view: NodeView, nodes: readonly NodeView[]): MissedHost {
+function unresponsiveHostOf(view: NodeView, nodes: readonly NodeView[]): MissedHost {
   const { name, alive, fault } = view;
-  const halves = nodes.flatMap((other) =>
-    other === view || isMissed(other) || !isTrusted(other.trust)
+  const reports = nodes.flatMap((other) =>
+    other === view || isUnresponsive(other) || !isTrusted(other.trust)
       ? []
       : (other.state?.record.links ?? []).filter(({ peer, sent }) => peer === name && sent > 0),
   );
-  const silent = halves.filter(({ faults, received }) =>
+  const silent = reports.filter(({ faults, received }) =>
     faults === undefined ? received === 0 : faults.some(({ what, untilMs }) => what === "no-answer" && !untilMs),
   );
   return {
@@ -307,8 +309,8 @@ function missedHost(view: NodeView, nodes: readonly NodeView[]): MissedHost {
     what: fault?.what ?? (alive === false ? "node-down" : "no-answer"),
     isDown: alive === false,
     witnesses: silent.length,
-    observers: halves.length,
-    ...recordOf(view),
+    observers: reports.length,
+    ...hostDetailsOf(view),
     ...(fault?.sinceMs === undefined ? {} : { sinceMs: fault.sinceMs }),
   };
 }
@@ -321,19 +323,19 @@ function hasRun(view: NodeView | undefined, sinceMs: number, nowMs: number): boo
   if (view?.state === undefined) return false;
   const { issuedAtMs, stalledAtMs = 0, links = [] } = view.state.record;
   const startedMs = Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
-  const hasSignedSince = issuedAtMs - sinceMs > HAS_RUN_MS / 2;
-  return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > HAS_RUN_MS;
+  const hasSignedSince = issuedAtMs - sinceMs > MIN_UPTIME_MS / 2;
+  return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > MIN_UPTIME_MS;
 }
 
 /**
  * Sets `host.cause` if Consul's gossip fails because of the node's network or a blocked port, although the node is
  * running.
  */
-function explain(host: MissedHost, findings: readonly Finding[], troubles: readonly LinkIssue[]): void {
+function attachNetworkCause(host: MissedHost, findings: readonly Finding[], issues: readonly LinkIssue[]): void {
   const cause = findings.find(({ scope, nodes }) => scope === "host" && nodes[0] === host.node);
   if (cause === undefined || cause.kind === "no-answer" || cause.kind === "disputed") return;
   // Only some faults prove that the node is running. The others may be from before it died.
-  const isSilent = troubles.some((trouble) => trouble.kind === "no-answer" && endsOf(trouble).includes(host.node));
+  const isSilent = issues.some((issue) => issue.kind === "no-answer" && endsOf(issue).includes(host.node));
   const needsReplies = cause.kind === "consul-port" || cause.kind === "some-paths";
   if (host.what === "agent-down" || (needsReplies && !isSilent)) host.cause = cause;
 }
@@ -342,7 +344,7 @@ function explain(host: MissedHost, findings: readonly Finding[], troubles: reado
  * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
  * fault.
  */
-function findingOfMissed({ node, what, sinceMs, witnesses, cause }: MissedHost): Finding[] {
+function findingOfUnresponsive({ node, what, sinceMs, witnesses, cause }: MissedHost): Finding[] {
   if (cause !== undefined) return [cause];
   if (what === "agent-down") return [];
   const since = sinceMs === undefined ? {} : { sinceMs };
@@ -353,7 +355,7 @@ function knownUntilMs(view: NodeView | undefined, nowMs: number): number | undef
   return (view?.knownUntilMs ?? 0) > nowMs ? view?.knownUntilMs : undefined;
 }
 
-function recordOf(view: NodeView | undefined): HostRecord {
+function hostDetailsOf(view: NodeView | undefined): HostDetails {
   const { zone, workloads = [] } = view?.state?.record ?? {};
   return {
     ...(zone === undefined ? {} : { zone }),
@@ -384,11 +386,13 @@ function waitingLinks(
   };
   const unsettled = links.filter((link) => !settled.has(link) && (isSettled(link) || isNew(link.a) || isNew(link.b)));
   const unlinked = hosts.filter((name) => counts.get(name)?.settled === 0 && counts.get(name)?.new === 0);
-  const bare = unlinked.length;
+  const unlinkedCount = unlinked.length;
   // In a small cluster, each unlinked node will get a link to every other node. Each pair counts once.
-  const toCome = isSmall ? bare * (hosts.length - bare) + (bare * (bare - 1)) / 2 : bare * USUAL_LINKS;
+  const expectedLinks = isSmall
+    ? unlinkedCount * (hosts.length - unlinkedCount) + (unlinkedCount * (unlinkedCount - 1)) / 2
+    : unlinkedCount * USUAL_LINKS;
   const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, settlesInMs(link)), 0);
   // A very long estimate is dropped, because one or two probes do not show the probe rate.
-  const isKnown = toCome === 0 && readyInMs > 0 && readyInMs < 60_000;
-  return { waiting: unsettled.length + toCome, unlinked, ...(isKnown ? { readyInMs } : {}) };
+  const isKnown = expectedLinks === 0 && readyInMs > 0 && readyInMs < 60_000;
+  return { waiting: unsettled.length + expectedLinks, unlinked, ...(isKnown ? { readyInMs } : {}) };
 }

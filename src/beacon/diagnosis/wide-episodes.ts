@@ -82,11 +82,11 @@ function episodesAt(atMs: number, faults: readonly SignedFault[], { links, label
     placesOf({ faulty, good: goodLinks.map(({ ends }) => ends), undecided: [], labelsOf });
 
   const places = locateWithDownNodes([...faultsByIssue.keys()], good, down, locate);
-  const singleLinks = places.flatMap(({ scope, troubles }) => (scope === "link" ? troubles : []));
+  const singleLinks = places.flatMap(({ scope, issues }) => (scope === "link" ? issues : []));
   return [...places, ...locateWithoutLaterLinks(singleLinks, good, atMs, locate)]
     .filter(({ scope }) => scope !== "link")
-    .map(({ troubles, ...place }) => {
-      const signedFaults = troubles.flatMap((issue) => faultsByIssue.get(issue) ?? []);
+    .map(({ issues, ...place }) => {
+      const signedFaults = issues.flatMap((issue) => faultsByIssue.get(issue) ?? []);
       return episodeOf(place, signedFaults);
     });
 }
@@ -115,7 +115,7 @@ function locateWithDownNodes(
     if (places.some(({ sides }) => sides?.[0].label !== undefined)) return places;
   }
   const outages = down.map((node): Place => {
-    return { scope: "host", nodes: [node], troubles: faulty.filter((issue) => endsOf(issue).includes(node)) };
+    return { scope: "host", nodes: [node], issues: faulty.filter((issue) => endsOf(issue).includes(node)) };
   });
   const betweenLiveNodes = faulty.filter((issue) => !touchesAny(endsOf(issue), down));
   return [...outages, ...locate(betweenLiveNodes, good)];

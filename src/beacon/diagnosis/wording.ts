@@ -35,7 +35,7 @@ export const KIND_WORDS: Readonly<Record<FindingKind, KindWords>> = {
 };
 
 /** The text for one side of a boundary lists at most this many nodes. */
-const MAX_NAMES = 3;
+const MAX_LISTED_NODES = 3;
 
 /** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
 export function placeText({ scope, nodes, sides }: Pick<Place, "scope" | "nodes" | "sides">): string {
@@ -54,8 +54,8 @@ export function findingText(finding: Finding): string {
 }
 
 /** Returns the figures of a link issue, such as `12 % loss` or `41 ms (usually 0.5 ms)`. */
-export function troubleText(trouble: Omit<LinkIssue, "from" | "to" | "signers" | "what" | "level">): string {
-  const { kind, lossRatio, rttUs = 0, usualUs = 0, shareRatio = 0, packetBytes = 0, interruptions = 0 } = trouble;
+export function troubleText(issue: Omit<LinkIssue, "from" | "to" | "signers" | "what" | "level">): string {
+  const { kind, lossRatio, rttUs = 0, usualUs = 0, shareRatio = 0, packetBytes = 0, interruptions = 0 } = issue;
   switch (kind) {
     case "no-answer":
       return "no answer";
@@ -133,8 +133,8 @@ function probePortAdvice({ scope, hint }: Finding, where: string): string {
 
 function sideText({ label, nodes }: Side): string {
   if (label !== undefined) return `${label.type} ${label.name}`;
-  const more = nodes.length - MAX_NAMES + 1;
-  return `(${more > 1 ? `${nodes.slice(0, MAX_NAMES - 1).join(", ")} and ${more} more` : nodes.join(", ")})`;
+  const more = nodes.length - MAX_LISTED_NODES + 1;
+  return `(${more > 1 ? `${nodes.slice(0, MAX_LISTED_NODES - 1).join(", ")} and ${more} more` : nodes.join(", ")})`;
 }
 
 export function percentText(ratio: number): string {

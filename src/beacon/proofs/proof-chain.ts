@@ -52,7 +52,7 @@ export type ChainVerdict =
  * These fields must be equal in all segments. The job's version and hash can change, because Nomad updates jobs in
  * place.
  */
-const SUBJECT = ["node", "datacenter", "allocation", "job", "namespace", "taskGroup"] as const;
+const SUBJECT_FIELDS = ["node", "datacenter", "allocation", "job", "namespace", "taskGroup"] as const;
 
 /**
  * Checks that the segments, oldest first, form one unbroken chain. The caller has verified their signatures and keys.
@@ -63,8 +63,8 @@ export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainVerd
   const gaps = new Map<string, number>();
   let before: Signed<ProofSegment> | undefined;
   for (const [i, segment] of segments.entries()) {
-    const wrong = before === undefined ? firstFault(segment.record) : faultAfter(before, segment);
-    if (wrong !== undefined) return { ok: false, position: i + 1, detail: wrong };
+    const problem = before === undefined ? checkFirstSegment(segment.record) : checkSuccessor(before, segment);
+    if (problem !== undefined) return { ok: false, position: i + 1, detail: problem };
     for (const [reason, ms] of gapsOf(segment.record)) gaps.set(reason, (gaps.get(reason) ?? 0) + ms);
     before = segment;
   }
@@ -86,11 +86,11 @@ export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainVerd
   };
 }
 
-function firstFault(record: ProofSegment): string | undefined {
-  return record.index === 0 ? totalsFault({ watchedMs: 0, gapMs: 0, restarts: 0 }, record) : undefined;
+function checkFirstSegment(record: ProofSegment): string | undefined {
+  return record.index === 0 ? checkTotals({ watchedMs: 0, gapMs: 0, restarts: 0 }, record) : undefined;
 }
 
-function faultAfter(before: Signed<ProofSegment>, { record }: Signed<ProofSegment>): string | undefined {
+function checkSuccessor(before: Signed<ProofSegment>, { record }: Signed<ProofSegment>): string | undefined {
   const last = before.record;
   if (record.index !== last.index + 1) return `segment ${record.index} stands after ${last.index}`;
   if (record.previousHash !== before.hash)
@@ -102,12 +102,12 @@ function faultAfter(before: Signed<ProofSegment>, { record }: Signed<ProofSegmen
   if (record.jobVersion < last.jobVersion) return `job version ${record.jobVersion} is older than ${last.jobVersion}`;
   if (record.jobVersion === last.jobVersion && record.jobHash !== last.jobHash)
     return "another job has the same version";
-  const other = SUBJECT.find((field) => record[field] !== last[field]);
+  const other = SUBJECT_FIELDS.find((field) => record[field] !== last[field]);
   if (other !== undefined) return `${other} is ${record[other]}; before it was ${last[other]}`;
-  return totalsFault(last.totals, record);
+  return checkTotals(last.totals, record);
 }
 
-function totalsFault(before: ProofTotals, record: ProofSegment): string | undefined {
+function checkTotals(before: ProofTotals, record: ProofSegment): string | undefined {
   const sums = addSpans(before, record);
   if (record.totals.watchedMs !== sums.watchedMs) return "total watchedMs is not the sum of its spans";
   if (record.totals.gapMs !== sums.gapMs) return "total gapMs is not the sum of its spans";

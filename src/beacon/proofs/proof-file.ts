@@ -27,14 +27,14 @@ const base64: Field<string> = {
 export const hash = matching(/^[0-9a-f]{64}$/);
 export const version = int(1, 1);
 
-const rootPlace = {
+const rootProofFields = {
   /** This is a signed ProofAggregate, which contains the root. */
   sealed: base64,
   index: int(),
   /** The path has the sibling hashes from the leaf to the root. */
   path: list(hash),
 };
-export interface RootPlace extends Of<typeof rootPlace> {}
+export interface RootPlace extends Of<typeof rootProofFields> {}
 
 const chain = {
   segments: list(base64),
@@ -42,7 +42,7 @@ const chain = {
   beacons: optional(list(base64)),
   /** This is the signed decision that placed the job. */
   decision: optional(base64),
-  root: optional(message(rootPlace)),
+  root: optional(message(rootProofFields)),
 };
 const fields = {
   v: version,
@@ -200,9 +200,10 @@ function verifyRotations(
     const next = [...waiting].find(([, { ends }]) => ends.some((key) => reached.has(key)));
     if (next === undefined) return { rotations, unreached: waiting.keys().next().value };
     const [position, { ends, ...seals }] = next;
-    const opened = verifyRotation(seals);
-    if (!opened.ok) throw new Fault("rotations", `${opened.reason}: ${opened.detail}`, position);
-    rotations.push(opened.rotation);
+    const verifiedRecords = verifyRotation(seals);
+    if (!verifiedRecords.ok)
+      throw new Fault("rotations", `${verifiedRecords.reason}: ${verifiedRecords.detail}`, position);
+    rotations.push(verifiedRecords.rotation);
     waiting.delete(position);
     for (const key of ends) reached.add(key);
   }
@@ -214,7 +215,7 @@ export interface KeyTrust {
   rotations: readonly Rotation[];
 }
 
-interface Trust extends KeyTrust {
+interface ChainTrust extends KeyTrust {
   verifyDecision: DecisionOpener;
 }
 
@@ -224,7 +225,7 @@ type SignedFor = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
 /**
  * Verifies a base64 record's signature and key. `steps` names the step to report for a bad signature and for a bad key.
  */
-function open<R extends SignedFor>(
+function verifyNodeRecord<R extends SignedFor>(
   purpose: Purpose<R>,
   sealed: string,
   trust: KeyTrust,
@@ -238,31 +239,37 @@ function open<R extends SignedFor>(
   return one.signed;
 }
 
-function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, trust: Trust) {
-  const opened = segments.map((sealed, i) => open(PROOF, sealed, trust, ["signature", "key"], i + 1));
-  const verdict = checkChain(opened);
+function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, trust: ChainTrust) {
+  const verifiedRecords = segments.map((sealed, i) =>
+    verifyNodeRecord(PROOF, sealed, trust, ["signature", "key"], i + 1),
+  );
+  const verdict = checkChain(verifiedRecords);
   if (!verdict.ok) throw new Fault("chain", verdict.detail, verdict.position);
-  const last = opened.at(-1) as Signed<ProofSegment>;
+  const last = verifiedRecords.at(-1) as Signed<ProofSegment>;
   return omitUndefined({
     last,
-    segments: opened.length,
+    segments: verifiedRecords.length,
     /** The list has the signing keys in hex, in the order of their first segments. */
-    signers: [...new Set(opened.map(({ key }) => key.hex))],
+    signers: [...new Set(verifiedRecords.map(({ key }) => key.hex))],
     verdict,
-    events: opened.flatMap(({ record }) => record.events),
-    spans: opened.flatMap(({ record }) => record.spans),
+    events: verifiedRecords.flatMap(({ record }) => record.events),
+    spans: verifiedRecords.flatMap(({ record }) => record.spans),
     /** The node published these beacons while the workload ran. The field is absent if the file has none. */
-    beacons: beacons && verifyBeacons(beacons, opened, trust),
-    decision: decision === undefined ? undefined : verifyChoice(decision, last.record, trust),
+    beacons: beacons && verifyBeacons(beacons, verifiedRecords, trust),
+    decision: decision === undefined ? undefined : verifyPlacementDecision(decision, last.record, trust),
     /**
      * `position` says which segment the root covers, from 1. The field is absent if no published root covered the chain
      * yet.
      */
-    root: root && verifyRoot(root, opened, trust),
+    root: root && verifyRoot(root, verifiedRecords, trust),
   });
 }
 
-function verifyChoice(sealed: string, { decisionId, node }: ProofSegment, { verifyDecision }: Trust): ProvedDecision {
+function verifyPlacementDecision(
+  sealed: string,
+  { decisionId, node }: ProofSegment,
+  { verifyDecision }: ChainTrust,
+): ProvedDecision {
   const found = verifyDecision(Buffer.from(sealed, "base64"), node);
   if (!found.ok) throw new Fault("decision", found.detail);
   if (found.decision.id === decisionId) return found.decision;
@@ -270,30 +277,35 @@ function verifyChoice(sealed: string, { decisionId, node }: ProofSegment, { veri
 }
 
 /** Checks that the beacons are exactly those whose hashes the segments contain, and that the same node signed them. */
-function verifyBeacons(beacons: readonly string[], opened: readonly Signed<ProofSegment>[], trust: KeyTrust): Beacon[] {
-  const named = [...new Map(opened.map(({ record }) => [record.beaconHash, record] as const))];
-  const said = beacons.map((sealed, i) => {
-    const { record, hash } = open(BEACON, sealed, trust, ["beacon", "beacon"], i + 1);
+function verifyBeacons(
+  beacons: readonly string[],
+  verifiedRecords: readonly Signed<ProofSegment>[],
+  trust: KeyTrust,
+): Beacon[] {
+  const named = [...new Map(verifiedRecords.map(({ record }) => [record.beaconHash, record] as const))];
+  const records = beacons.map((sealed, i) => {
+    const { record, hash } = verifyNodeRecord(BEACON, sealed, trust, ["beacon", "beacon"], i + 1);
     const [expected, segment] = named[i] ?? [];
     if (hash !== expected) throw new Fault("beacon", `sha256 ${hash}; the chain names ${expected ?? "no more"}`, i + 1);
     if (!isSameNode(record, segment))
       throw new Fault("beacon", `a beacon of ${record.datacenter}/${record.node}`, i + 1);
     return record;
   });
-  if (said.length === named.length) return said;
-  throw new Fault("beacon", `the chain names ${named.length} beacons`, said.length + 1);
+  if (records.length === named.length) return records;
+  throw new Fault("beacon", `the chain names ${named.length} beacons`, records.length + 1);
 }
 
 /** Checks that the signed Merkle root includes one of the segments, which was the newest when the root was signed. */
 function verifyRoot(
   { sealed, index, path: hashes }: RootPlace,
-  opened: readonly Signed<ProofSegment>[],
+  verifiedRecords: readonly Signed<ProofSegment>[],
   trust: KeyTrust,
 ): { aggregate: ProofAggregate; position: number } {
-  const { record } = open(PROOF_AGGREGATE, sealed, trust, ["root", "root"]);
-  if (!isSameNode(record, opened[0]?.record)) throw new Fault("root", `a root of ${record.datacenter}/${record.node}`);
+  const { record } = verifyNodeRecord(PROOF_AGGREGATE, sealed, trust, ["root", "root"]);
+  if (!isSameNode(record, verifiedRecords[0]?.record))
+    throw new Fault("root", `a root of ${record.datacenter}/${record.node}`);
   const path = hashes.map((hash) => Buffer.from(hash, "hex"));
-  const at = opened.findLastIndex(({ hash }) =>
+  const at = verifiedRecords.findLastIndex(({ hash }) =>
     isIncluded(Buffer.from(hash, "hex"), index, record.count, path, Buffer.from(record.root, "hex")),
   );
   if (at === -1) throw new Fault("root", "it holds none of the chain's segments");

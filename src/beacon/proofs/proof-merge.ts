@@ -126,7 +126,7 @@ export function mergeProofs(
  * inclusion proof, not the signatures. Throws MergeError.
  */
 export function extractProof(content: unknown, workload: string): MergedProofs {
-  const merged = mergedIn(content);
+  const merged = parseMerged(content);
   if (merged === undefined) throw new MergeError("damaged-proof", "is not a file of `proof merge`");
   const found = merged.proofs.filter(({ allocation }) => workload.length >= 8 && allocation.startsWith(workload));
   const [proof] = found;
@@ -134,7 +134,7 @@ export function extractProof(content: unknown, workload: string): MergedProofs {
     throw new MergeError("no-proof", `no allocation ${workload} among the ${merged.proofs.length} of the file`);
   if (found.length > 1)
     throw new MergeError("ambiguous", `${workload} is the beginning of ${found.length} allocation IDs`);
-  if (!isUnder(proof, merged.aggregate))
+  if (!isUnderRoot(proof, merged.aggregate))
     throw new MergeError("damaged-proof", `allocation ${proof.allocation} does not stand under the root of its file`);
   return { ...merged, proofs: [proof] };
 }
@@ -147,7 +147,7 @@ export function verifyMerged(
   verifyDecision: DecisionOpener,
 ): MergedVerdict {
   return verdictOf(() => {
-    const merged = mergedIn(content);
+    const merged = parseMerged(content);
     if (merged === undefined) throw new Fault("file", "is not a file of proofs under a root");
     const { aggregate, proofs } = merged;
     if (root !== undefined && root !== aggregate.root)
@@ -161,7 +161,7 @@ export function verifyMerged(
       const before = proofs[i - 1];
       if (before !== undefined && (before.allocation >= allocation || before.index >= proof.index))
         throw new Fault("aggregate", `allocation ${allocation} stands after ${before.allocation}`);
-      if (isUnder(proof, aggregate)) return chain;
+      if (isUnderRoot(proof, aggregate)) return chain;
       const place = `number ${proof.index} of the ${aggregate.count}`;
       throw new Fault("aggregate", `is not ${place} under root ${aggregate.root}`);
     });
@@ -173,7 +173,7 @@ export function leafOf(file: ProofFile, index: number, count: number): Uint8Arra
   return createHash("sha256").update(`${index} ${count}\n`).update(proofFileText(file)).digest();
 }
 
-function isUnder(
+function isUnderRoot(
   { file, index, path }: MergedProofs["proofs"][number],
   { count, root }: MergedProofs["aggregate"],
 ): boolean {
@@ -181,7 +181,7 @@ function isUnder(
   return isIncluded(leafOf(file, index, count), index, count, path.map(bytes), bytes(root));
 }
 
-function mergedIn(content: unknown): MergedProofs | undefined {
+function parseMerged(content: unknown): MergedProofs | undefined {
   const merged = exactly(message(fields), content);
   return merged?.proofs.length === 0 ? undefined : merged;
 }

@@ -73,11 +73,11 @@ const seen = {
 /** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
 export interface UsageSeen extends Of<typeof seen> {}
 
-const ENTRIES = { rows: message(row), seen: message(seen) };
+const ENTRY_FIELDS = { rows: message(row), seen: message(seen) };
 
 /** Throws RecordError if a report cannot contain this entry. */
 export function checkEntry(...[kind, entry]: ["rows", UsageRow] | ["seen", UsageSeen]): void {
-  ENTRIES[kind].read(ENTRIES[kind].write(entry as UsageRow & UsageSeen));
+  ENTRY_FIELDS[kind].read(ENTRY_FIELDS[kind].write(entry as UsageRow & UsageSeen));
 }
 
 const statement = {

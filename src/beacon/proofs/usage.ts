@@ -28,7 +28,7 @@ const TOLERANCE_BYTES = 64 * 1024;
  */
 export type PeerVerdict = "agreed" | "differs" | "unconfirmed" | "open";
 
-interface Seen extends Carried {
+interface PeerCount extends Carried {
   meteredMs: number;
 }
 
@@ -43,10 +43,10 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
   const latest = new Map<string, number>();
   for (const { record, key } of newest) latest.set(key.hex, Math.max(latest.get(key.hex) ?? 0, record.periodStartMs));
   // A report that a restart left incomplete is final once the node has signed a later period.
-  const isOver = (key: string, { periodStartMs, periodMs }: Period, untilMs: number): boolean =>
+  const isFinal = (key: string, { periodStartMs, periodMs }: Period, untilMs: number): boolean =>
     isClosed({ untilMs, periodStartMs, periodMs }) || (latest.get(key) ?? 0) > periodStartMs;
-  const witnesses = seenIn(newest);
-  const found = new Map<string, Part[]>();
+  const witnesses = witnessesIn(newest);
+  const found = new Map<string, ReportRow[]>();
   for (const { record, key, hash } of newest) {
     const { periodStartMs, periodMs, datacenter, node } = record;
     for (const row of record.rows) {
@@ -60,14 +60,14 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
     const usage = sumOf(parts);
     const sums = new Map<string, Carried & Pick<UsagePeer, "key" | "node">>();
     for (const { key, node, ...more } of parts.flatMap(({ row }) => row.peers))
-      sums.set(key, { key, node, ...plus(sums.get(key), more) });
+      sums.set(key, { key, node, ...addBytes(sums.get(key), more) });
     const peers = [...sums.values()].map((peer) => {
-      const witness = witnesses.get(witnessOf(peer.key, usage));
+      const witness = witnesses.get(witnessKey(peer.key, usage));
       const seen = witness?.seen.get(`${usage.key} ${usage.allocation}`);
-      const areOver =
-        isOver(usage.key, usage, usage.untilMs) &&
-        (seen === undefined || isOver(peer.key, usage, witness?.untilMs ?? 0));
-      const verdict = areOver ? verdictOf(peer, seen, usage.meteredMs) : "open";
+      const areFinal =
+        isFinal(usage.key, usage, usage.untilMs) &&
+        (seen === undefined || isFinal(peer.key, usage, witness?.untilMs ?? 0));
+      const verdict = areFinal ? compareCounts(peer, seen, usage.meteredMs) : "open";
       /**
        * `seen` has the peer's own counts and metering time. It is absent if the peer reports nothing about the
        * workload.
@@ -77,11 +77,11 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
     /** The confirmed bytes are those that a peer counted too: the lower of the two ends' counts. */
     const confirmed = peers.reduce(
       (sum, { bytesIn, bytesOut, seen }) =>
-        plus(sum, {
+        addBytes(sum, {
           bytesIn: Math.min(bytesIn, seen?.bytesIn ?? 0),
           bytesOut: Math.min(bytesOut, seen?.bytesOut ?? 0),
         }),
-      NOTHING,
+      NO_BYTES,
     );
     return { ...usage, peers: peers.sort((a, b) => ordered(a.key, b.key)), confirmed };
   });
@@ -96,19 +96,19 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
 }
 
 /** This is one report's row for an allocation at one price. */
-interface Part {
+interface ReportRow {
   record: UsageStatement;
   key: string;
   hash: string;
   row: UsageRow;
 }
 
-function sumOf(parts: readonly Part[]) {
-  const [{ record, key, row }] = parts as [Part];
+function sumOf(parts: readonly ReportRow[]) {
+  const [{ record, key, row }] = parts as [ReportRow];
   const { periodStartMs, periodMs, node, datacenter } = record;
   const { job, namespace, allocation } = row;
   const rows = parts.map((part) => part.row);
-  const amounts = rows.flatMap((one) => amountOf(one) ?? []);
+  const amounts = rows.flatMap((one) => costFemtoUsd(one) ?? []);
   const prices = rows.flatMap((one) => [one, ...one.peers]).flatMap(({ priceMicroUsdPerGb: price }) => price ?? []);
   return {
     periodStartMs,
@@ -122,7 +122,7 @@ function sumOf(parts: readonly Part[]) {
     namespace,
     allocation,
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
-    ...rows.reduce<Carried>(plus, NOTHING),
+    ...rows.reduce<Carried>(addBytes, NO_BYTES),
     /** The list has each price that applied during the period, without duplicates. */
     pricesMicroUsdPerGb: [...new Set(prices)],
     /** The list has the hashes of the reports that were summed. */
@@ -149,20 +149,20 @@ type Period = Pick<UsageStatement, "periodStartMs" | "periodMs">;
 interface Witness {
   untilMs: number;
   /** The map is keyed by the public key of the workload's node and the allocation ID. */
-  seen: ReadonlyMap<string, Seen>;
+  seen: ReadonlyMap<string, PeerCount>;
 }
 
 /** Collects what each node counted for its peers' workloads, keyed by the counting node's key and the period. */
-function seenIn(statements: readonly Signed<UsageStatement>[]): Map<string, Witness> {
-  const witnesses = new Map<string, Witness & { seen: Map<string, Seen> }>();
+function witnessesIn(statements: readonly Signed<UsageStatement>[]): Map<string, Witness> {
+  const witnesses = new Map<string, Witness & { seen: Map<string, PeerCount> }>();
   for (const { record, key } of statements) {
-    const id = witnessOf(key.hex, record);
-    const witness = witnesses.get(id) ?? { untilMs: 0, seen: new Map<string, Seen>() };
+    const id = witnessKey(key.hex, record);
+    const witness = witnesses.get(id) ?? { untilMs: 0, seen: new Map<string, PeerCount>() };
     witness.untilMs = Math.max(witness.untilMs, record.untilMs);
     for (const one of record.seen) {
       const of = `${one.key} ${one.allocation}`;
       const before = witness.seen.get(of);
-      witness.seen.set(of, { ...plus(before, one), meteredMs: (before?.meteredMs ?? 0) + one.meteredMs });
+      witness.seen.set(of, { ...addBytes(before, one), meteredMs: (before?.meteredMs ?? 0) + one.meteredMs });
     }
     witnesses.set(id, witness);
   }
@@ -173,22 +173,22 @@ function seenIn(statements: readonly Signed<UsageStatement>[]): Map<string, Witn
  * Compares the node's count of its traffic with a peer (`peer`) with that peer's own count (`seen`) for a finished
  * period.
  */
-function verdictOf(peer: Carried, seen: Seen | undefined, meteredMs: number): PeerVerdict {
+function compareCounts(peer: Carried, seen: PeerCount | undefined, meteredMs: number): PeerVerdict {
   if (seen === undefined) return "unconfirmed";
-  if (isNear(peer.bytesIn, seen.bytesIn) && isNear(peer.bytesOut, seen.bytesOut)) return "agreed";
+  if (isWithinTolerance(peer.bytesIn, seen.bytesIn) && isWithinTolerance(peer.bytesOut, seen.bytesOut)) return "agreed";
   // The peer misses traffic from before it learned of the workload, but it cannot have counted more than the node did.
-  const later =
+  const startedLater =
     seen.meteredMs < (1 - TOLERANCE_RATIO) * meteredMs &&
     seen.bytesIn <= peer.bytesIn &&
     seen.bytesOut <= peer.bytesOut;
-  return later ? "unconfirmed" : "differs";
+  return startedLater ? "unconfirmed" : "differs";
 }
 
-function witnessOf(key: string, { periodStartMs, periodMs }: Period): string {
+function witnessKey(key: string, { periodStartMs, periodMs }: Period): string {
   return `${key} ${periodStartMs} ${periodMs}`;
 }
 
-function isNear(a: number, b: number): boolean {
+function isWithinTolerance(a: number, b: number): boolean {
   return Math.abs(a - b) <= Math.max(TOLERANCE_BYTES, TOLERANCE_RATIO * Math.max(a, b));
 }
 
@@ -196,7 +196,7 @@ function isNear(a: number, b: number): boolean {
  * Returns the row's cost in 1e-15 US dollars. Traffic with a peer has that peer's price, and the rest has the row's
  * price. Returns undefined if the row has traffic but no price.
  */
-function amountOf({ priceMicroUsdPerGb: price, peers, ...carried }: UsageRow): bigint | undefined {
+function costFemtoUsd({ priceMicroUsdPerGb: price, peers, ...carried }: UsageRow): bigint | undefined {
   if (price === undefined) return bytesOf(carried) === 0n ? 0n : undefined;
   return peers.reduce(
     (sum, peer) => sum + BigInt((peer.priceMicroUsdPerGb ?? price) - price) * bytesOf(peer),
@@ -208,8 +208,8 @@ function bytesOf({ bytesIn, bytesOut }: Carried): bigint {
   return BigInt(bytesIn) + BigInt(bytesOut);
 }
 
-const NOTHING: Carried = { bytesIn: 0, bytesOut: 0 };
+const NO_BYTES: Carried = { bytesIn: 0, bytesOut: 0 };
 
-function plus(a: Carried | undefined, b: Carried): Carried {
+function addBytes(a: Carried | undefined, b: Carried): Carried {
   return { bytesIn: (a?.bytesIn ?? 0) + b.bytesIn, bytesOut: (a?.bytesOut ?? 0) + b.bytesOut };
 }

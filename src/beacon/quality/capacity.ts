@@ -13,7 +13,7 @@ import { type Capacity, isTrusted, type NodeView } from "../trust/node-view.js";
 
 export const TESTS_KEPT_MS = 7 * 86_400_000;
 /** Two rates count as equal if they differ by at most this share. */
-const TOLERANCE = 0.05;
+const RATE_TOLERANCE = 0.05;
 
 export const TEST_STATES = ["agreed", "disputed", "unconfirmed", "refused"] as const;
 
@@ -27,20 +27,20 @@ export interface TestedLink {
   endedAtMs: number;
 }
 
-type Tested = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">;
+type TestParticipant = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">;
 
 /**
  * Returns the last test of `subject` by `tester`. Returns undefined if there was none in the last week, or if the
  * subject takes no part in tests.
  */
-export function testOf(subject: Tested, tester: Tested): TestedLink | undefined {
+export function testOf(subject: TestParticipant, tester: TestParticipant): TestedLink | undefined {
   const sent = subject.bandwidthTests?.filter(({ hasSent }) => hasSent);
   if (sent === undefined || sent.length === 0) return undefined;
   const signed = new Map(sent.filter(({ peer }) => peer === tester.node).map((test) => [test.id, test]));
   const own = recentTests(tester).filter(({ peer, hasSent }) => !hasSent && peer === subject.node);
   // The newest test that both signed is preferred, because the subject may not have published the last one yet.
   const test = own.findLast(({ id }) => signed.has(id)) ?? own.at(-1);
-  return test === undefined ? undefined : joined(test, signed.get(test.id));
+  return test === undefined ? undefined : joinTestResults(test, signed.get(test.id));
 }
 
 /** Returns copies of the views in which each trusted node has its measured capacity, if that is known. */
@@ -59,8 +59,8 @@ export function withCapacities(views: readonly NodeView[]): NodeView[] {
     );
     for (const subject of subjects) testers.set(subject, [...(testers.get(subject) ?? []), tester]);
   }
-  return views.map((shown) => {
-    const { capacity: _elsewhere, ...view } = shown;
+  return views.map((original) => {
+    const { capacity: _previous, ...view } = original;
     const subject = isTrusted(view.trust) ? view.state?.record : undefined;
     const capacity = subject === undefined ? undefined : capacityOf(subject, testers.get(subject.node) ?? []);
     return capacity === undefined ? view : { capacity, ...view };
@@ -68,7 +68,7 @@ export function withCapacities(views: readonly NodeView[]): NodeView[] {
 }
 
 /** Returns the highest rate that more than a third of the testers measured, or undefined if too few measured one. */
-export function capacityOf(subject: Tested, testers: readonly Tested[]): Capacity | undefined {
+export function capacityOf(subject: TestParticipant, testers: readonly TestParticipant[]): Capacity | undefined {
   const tests = testers.flatMap((tester) => (tester.node === subject.node ? [] : (testOf(subject, tester) ?? [])));
   const counted = tests.map((test) =>
     test.state === "agreed" || test.state === "disputed" ? { ...test, kbit: test.kbit ?? 0 } : { ...test, kbit: 0 },
@@ -77,12 +77,12 @@ export function capacityOf(subject: Tested, testers: readonly Tested[]): Capacit
   // With two testers, both must have measured the rate.
   const chosen = counted[Math.max(Math.floor(counted.length / 3), Math.min(1, counted.length - 1))];
   if (chosen === undefined || chosen.kbit === 0) return undefined;
-  const isReached = isAlike(counted[0]?.kbit ?? 0, chosen.kbit) && chosen.isSteady;
+  const isReached = isSameRate(counted[0]?.kbit ?? 0, chosen.kbit) && chosen.isSteady;
   return { kbit: chosen.kbit, isAtLeast: !isReached, testers: counted.length };
 }
 
 /** Computes a node's own capacity from its own copies of the tests, so that it need not read its testers' records. */
-export function ownCapacityOf(own: Tested): Capacity | undefined {
+export function ownCapacityOf(own: TestParticipant): Capacity | undefined {
   const sent = recentTests(own).filter(({ hasSent }) => hasSent);
   const testers = new Set(sent.map(({ peer }) => peer));
   return capacityOf(
@@ -97,23 +97,23 @@ export function ownCapacityOf(own: Tested): Capacity | undefined {
   );
 }
 
-function recentTests({ bandwidthTests = [], issuedAtMs }: Tested): BandwidthTest[] {
+function recentTests({ bandwidthTests = [], issuedAtMs }: TestParticipant): BandwidthTest[] {
   return bandwidthTests.filter(
     ({ endedAtMs }) => issuedAtMs - endedAtMs <= TESTS_KEPT_MS && endedAtMs - issuedAtMs <= DEFAULT_SKEW_MS,
   );
 }
 
-function joined({ kbit, isSteady, endedAtMs }: BandwidthTest, other: BandwidthTest | undefined): TestedLink {
+function joinTestResults({ kbit, isSteady, endedAtMs }: BandwidthTest, other: BandwidthTest | undefined): TestedLink {
   if (kbit === undefined) return { state: "refused", isSteady, endedAtMs };
   if (other?.kbit === undefined) return { state: "unconfirmed", kbit, isSteady, endedAtMs };
   return {
-    state: isAlike(kbit, other.kbit) ? "agreed" : "disputed",
+    state: isSameRate(kbit, other.kbit) ? "agreed" : "disputed",
     kbit: Math.min(kbit, other.kbit),
     isSteady,
     endedAtMs,
   };
 }
 
-function isAlike(a: number, b: number): boolean {
-  return Math.abs(a - b) <= TOLERANCE * Math.max(a, b);
+function isSameRate(a: number, b: number): boolean {
+  return Math.abs(a - b) <= RATE_TOLERANCE * Math.max(a, b);
 }

@@ -45,7 +45,7 @@ export function lossDirection(
 ): LossDirection | undefined {
   if (mode === "stateless") return undefined;
   const probes = mergeBySequence(evidence);
-  if (mode === "detect" && !probes.some(differs)) return undefined;
+  if (mode === "detect" && !probes.some(hasOwnSequence)) return undefined;
 
   const direction: LossDirection = { forwardLost: 0, backwardLost: 0, undetermined: 0 };
   let previous = anchor?.reflectorSequence;
@@ -56,7 +56,7 @@ export function lossDirection(
       continue;
     }
     if (lost) direction.backwardLost += 1;
-    attribute(direction, lostInGap, previous === undefined ? undefined : reflectorSequence - previous - 1);
+    attributeGap(direction, lostInGap, previous === undefined ? undefined : reflectorSequence - previous - 1);
     lostInGap = 0;
     previous = reflectorSequence;
   }
@@ -68,7 +68,7 @@ export function lossDirection(
  * Adds one gap's lost probes to `direction`. `answered` counts the reflector's replies in the gap. If it is undefined
  * or negative, the direction is unknown.
  */
-function attribute(direction: LossDirection, lost: number, answered: number | undefined): void {
+function attributeGap(direction: LossDirection, lost: number, answered: number | undefined): void {
   if (answered === undefined || answered < 0) {
     direction.undetermined += lost;
     return;
@@ -78,7 +78,7 @@ function attribute(direction: LossDirection, lost: number, answered: number | un
   direction.forwardLost += lost - backward;
 }
 
-function differs(probe: DirectionEvidence): boolean {
+function hasOwnSequence(probe: DirectionEvidence): boolean {
   return probe.reflectorSequence !== undefined && probe.reflectorSequence !== probe.sequence;
 }
 

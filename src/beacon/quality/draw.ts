@@ -10,14 +10,14 @@ export const OBSERVERS = 100;
 
 const DAY_MS = 86_400_000;
 /** The next seed is published this long before it takes effect, so that the new observers can start probing. */
-const OVERLAP_MS = 7_200_000;
+const SEED_LEAD_TIME_MS = 7_200_000;
 
 /** Returns whether `observer` is sampled for `subject`, given the subject's seed and the number of nodes. */
-export function isDrawn(observer: string, subject: string, draw: string | undefined, nodes: number): boolean {
+export function isDrawn(observer: string, subject: string, seed: string | undefined, nodes: number): boolean {
   if (nodes <= OBSERVERS + 1) return true;
   return (
-    draw !== undefined &&
-    Number.parseInt(hash("sha256", `${draw} ${subject} ${observer}`).slice(0, 8), 16) * (nodes - 1) <
+    seed !== undefined &&
+    Number.parseInt(hash("sha256", `${seed} ${subject} ${observer}`).slice(0, 8), 16) * (nodes - 1) <
       OBSERVERS * 2 ** 32
   );
 }
@@ -30,5 +30,5 @@ export function ownDraws(secret: Uint8Array, nowMs: number): string[] {
   const derive = (what: string): string =>
     createHmac("sha256", secret).update(`hypercore-ibrl draw ${what}`).digest("hex").slice(0, 16);
   const sinceMs = nowMs + (Number.parseInt(derive("hour").slice(0, 8), 16) % DAY_MS);
-  return [...new Set([sinceMs, sinceMs + OVERLAP_MS].map((ms) => derive(String(Math.floor(ms / DAY_MS)))))];
+  return [...new Set([sinceMs, sinceMs + SEED_LEAD_TIME_MS].map((ms) => derive(String(Math.floor(ms / DAY_MS)))))];
 }

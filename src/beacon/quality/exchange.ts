@@ -17,7 +17,7 @@
 import { hash } from "node:crypto";
 
 export const CHUNK_PROBES = 16;
-const DOMAIN = "hypercore-ibrl exchange v1";
+const HASH_DOMAIN = "hypercore-ibrl exchange v1";
 /** A chunk is a bitmap, in which bit i stands for sequence 16·index + i, followed by the first 8 bytes of a SHA-256. */
 const BITMAP_BYTES = 2;
 export const CHUNK_BYTES = BITMAP_BYTES + 8;
@@ -69,13 +69,13 @@ export function compareExchanges(
   let isFalseClaim = false;
   let isMismatch = false;
   for (let index = first; index <= last; index += 1) {
-    const back = bitmapOf(sender, index);
-    const there = bitmapOf(reflector, index);
-    loss.forwardLost -= bitCount(there);
-    loss.backwardLost += bitCount(there & ~back);
-    if ((back & ~there) !== 0) isFalseClaim = true;
-    else if (back !== there) continue;
-    else if (isSameChunk(sender, reflector, index)) loss.compared += bitCount(back);
+    const senderBitmap = bitmapOf(sender, index);
+    const reflectorBitmap = bitmapOf(reflector, index);
+    loss.forwardLost -= bitCount(reflectorBitmap);
+    loss.backwardLost += bitCount(reflectorBitmap & ~senderBitmap);
+    if ((senderBitmap & ~reflectorBitmap) !== 0) isFalseClaim = true;
+    else if (senderBitmap !== reflectorBitmap) continue;
+    else if (isSameChunk(sender, reflector, index)) loss.compared += bitCount(senderBitmap);
     else isMismatch = true;
   }
   if (isMismatch) return { loss, dispute: "hash-mismatch" };
@@ -103,9 +103,9 @@ function bitCount(bits: number): number {
 }
 
 /** Returns the record cut down to the given number of newest chunks. */
-export function newestChunks(record: ExchangeRecord | undefined, most: number): ExchangeRecord | undefined {
+export function newestChunks(record: ExchangeRecord | undefined, maxChunks: number): ExchangeRecord | undefined {
   if (record === undefined) return undefined;
-  const firstChunk = Math.max(record.firstChunk, record.lastChunk - most + 1);
+  const firstChunk = Math.max(record.firstChunk, record.lastChunk - maxChunks + 1);
   return { ...record, firstChunk, chunks: record.chunks.slice((firstChunk - record.firstChunk) * CHUNK_BYTES) };
 }
 
@@ -154,7 +154,7 @@ export class ExchangeLog {
     for (const [index, { bitmap, times }] of this.open) {
       if (index >= end) continue;
       this.open.delete(index);
-      this.closed.set(index, chunkOf(this.session, index, bitmap, times));
+      this.closed.set(index, encodeChunk(this.session, index, bitmap, times));
     }
     for (const index of this.closed.keys()) if (index < end - this.capacity) this.closed.delete(index);
   }
@@ -175,9 +175,9 @@ export class ExchangeLog {
  * Encodes a chunk. Its hash covers the domain, a header and each exchange in sequence order, as big-endian fixed-width
  * numbers.
  */
-function chunkOf(session: number, index: number, bitmap: number, times: readonly bigint[]): Uint8Array {
-  const bytes = Buffer.allocUnsafe(DOMAIN.length + 8 + 20 * bitCount(bitmap));
-  const view = new DataView(bytes.buffer, bytes.byteOffset + bytes.write(DOMAIN));
+function encodeChunk(session: number, index: number, bitmap: number, times: readonly bigint[]): Uint8Array {
+  const bytes = Buffer.allocUnsafe(HASH_DOMAIN.length + 8 + 20 * bitCount(bitmap));
+  const view = new DataView(bytes.buffer, bytes.byteOffset + bytes.write(HASH_DOMAIN));
   view.setUint16(0, session);
   view.setUint32(2, index);
   view.setUint16(6, bitmap);

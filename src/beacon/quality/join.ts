@@ -46,7 +46,7 @@ export interface JoinedLink {
 const RTT_TOLERANCE_US = 10_000;
 const RTT_TOLERANCE_RATIO = 0.2;
 /** The median of fewer replies is too unreliable to compare. */
-const LEAST_ANSWERS = 20;
+const MIN_REPLIES = 20;
 
 /** Compares both ends' reports. `areApart` decides whether their median round-trip times differ too much. */
 export function joinHalves(a: LinkHalf, b: LinkHalf, areApart = rttsApart): JoinedLink {
@@ -64,9 +64,9 @@ export function joinHalves(a: LinkHalf, b: LinkHalf, areApart = rttsApart): Join
 export function rttsApart(
   a: LinkHalf,
   b: LinkHalf,
-  { toleranceUs = RTT_TOLERANCE_US, leastAnswers = LEAST_ANSWERS } = {},
+  { toleranceUs = RTT_TOLERANCE_US, minReplies = MIN_REPLIES } = {},
 ): boolean {
-  if (a.rtt === undefined || b.rtt === undefined || Math.min(a.received, b.received) < leastAnswers) return false;
+  if (a.rtt === undefined || b.rtt === undefined || Math.min(a.received, b.received) < minReplies) return false;
   const overlapMs = Math.min(a.endMs, b.endMs) - Math.max(a.startMs, b.startMs);
   const shorterMs = Math.min(a.endMs - a.startMs, b.endMs - b.startMs);
   if (overlapMs <= 0 || overlapMs < shorterMs / 2) return false;

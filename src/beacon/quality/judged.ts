@@ -16,10 +16,10 @@ export const SETTLED_PROBES = 20;
 
 /** Returns whether an end has sent enough probes to judge the link. An active signed fault implies that it has. */
 export function isSettled({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): boolean {
-  return hasEnough(fromA) || hasEnough(fromB);
+  return hasEnoughProbes(fromA) || hasEnoughProbes(fromB);
 }
 
-function hasEnough(end: LinkEnd | undefined): boolean {
+function hasEnoughProbes(end: LinkEnd | undefined): boolean {
   const { sent = 0, faults } = end?.half ?? {};
   return sent >= SETTLED_PROBES || faults?.some(({ untilMs }) => untilMs === undefined) === true;
 }
@@ -61,14 +61,14 @@ export function withNetworks(
     byNode.get(link.a.name)?.push(link);
     byNode.get(link.b.name)?.push(link);
   }
-  return views.map((shown): NodeView => {
-    const { network: _elsewhere, ...view } = shown;
+  return views.map((original): NodeView => {
+    const { network: _previous, ...view } = original;
     const own = (isTrusted(view.trust) && byNode.get(view.name)) || [];
-    return own.length === 0 ? view : { network: valuesOf(own), ...view };
+    return own.length === 0 ? view : { network: medianValuesOf(own), ...view };
   });
 }
 
-function valuesOf(links: readonly LinkView[]): NetworkValues {
+function medianValuesOf(links: readonly LinkView[]): NetworkValues {
   return omitUndefined({
     latencyUs: median(links.map(({ rtt }) => rtt?.p50Us)),
     jitterUs: median(links.map(({ jitterUs }) => jitterUs)),

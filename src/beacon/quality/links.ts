@@ -83,39 +83,43 @@ export interface LinkView extends LinkValues {
 
 /** Returns a link for each pair of trusted nodes, with `a` the earlier one in `views`. `nowMs` is Unix time. */
 export function linksOf(views: readonly NodeView[], nowMs: number): LinkView[] {
-  const speakers = speakersOf(views, nowMs);
-  return speakers.flatMap((a, i) => speakers.slice(i + 1).map((b) => linkOf(a, b)));
+  const reporters = reportersOf(views, nowMs);
+  return reporters.flatMap((a, i) => reporters.slice(i + 1).map((b) => linkOf(a, b)));
 }
 
 /** Returns the links from `node` (as end `a`) to all other trusted nodes, or none if `node` is not trusted. */
 export function linksOfNode(node: NodeView, views: readonly NodeView[], nowMs: number): LinkView[] {
-  const speakers = speakersOf(views, nowMs);
-  const a = speakers.find((speaker) => speaker.view === node);
-  return a === undefined ? [] : speakers.filter((speaker) => speaker !== a).map((b) => linkOf(a, b));
+  const reporters = reportersOf(views, nowMs);
+  const a = reporters.find((reporter) => reporter.view === node);
+  return a === undefined ? [] : reporters.filter((reporter) => reporter !== a).map((b) => linkOf(a, b));
 }
 
 /** Returns only the links that are probed. Their number grows linearly with the cluster, not quadratically. */
 export function measuredLinks(views: readonly NodeView[], nowMs: number): LinkView[] {
-  return measuredBetween(speakersOf(views, nowMs));
+  return probedLinksBetween(reportersOf(views, nowMs));
 }
 
 /** Counts the pairs of trusted nodes. If `node` is given, it counts only the pairs that include it. */
 export function countPairs(views: readonly NodeView[], node?: NodeView): number {
-  const believed = views.filter((view) => keyOf(view) !== undefined);
-  if (node === undefined) return (believed.length * (believed.length - 1)) / 2;
-  return believed.includes(node) ? believed.length - 1 : 0;
+  const trusted = views.filter((view) => trustedKeyOf(view) !== undefined);
+  if (node === undefined) return (trusted.length * (trusted.length - 1)) / 2;
+  return trusted.includes(node) ? trusted.length - 1 : 0;
 }
 
-function measuredBetween(speakers: readonly Speaker[]): LinkView[] {
-  const places = new Map(speakers.flatMap(({ node, isTwin }, place) => (isTwin ? [] : [[node.publicKey, place]])));
+function probedLinksBetween(reporters: readonly Reporter[]): LinkView[] {
+  const indexByKey = new Map(
+    reporters.flatMap(({ node, isSupersededClone }, peerIndex) =>
+      isSupersededClone ? [] : [[node.publicKey, peerIndex]],
+    ),
+  );
   const links: LinkView[] = [];
-  speakers.forEach((speaker, own) => {
-    for (const peer of speaker.halves.keys()) {
-      const place = places.get(peer) ?? -1;
-      const other = speakers[place];
+  reporters.forEach((reporter, own) => {
+    for (const peer of reporter.reports.keys()) {
+      const peerIndex = indexByKey.get(peer) ?? -1;
+      const other = reporters[peerIndex];
       // If both ends have a report, the link was already added for the earlier one.
-      if (other === undefined || (place < own && other.halves.has(speaker.node.publicKey))) continue;
-      links.push(own < place ? linkOf(speaker, other) : linkOf(other, speaker));
+      if (other === undefined || (peerIndex < own && other.reports.has(reporter.node.publicKey))) continue;
+      links.push(own < peerIndex ? linkOf(reporter, other) : linkOf(other, reporter));
     }
   });
   return links.filter(({ probedBy }) => probedBy !== undefined);
@@ -123,19 +127,19 @@ function measuredBetween(speakers: readonly Speaker[]): LinkView[] {
 
 /** Counts for each trusted node, by name, the links on which the two ends contradict each other. */
 export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<string, number> {
-  const speakers = speakersOf(views, nowMs);
-  const counts = new Map(speakers.map(({ node }) => [node.name, 0]));
-  for (const { a, b, reason } of measuredBetween(speakers)) {
+  const reporters = reportersOf(views, nowMs);
+  const counts = new Map(reporters.map(({ node }) => [node.name, 0]));
+  for (const { a, b, reason } of probedLinksBetween(reporters)) {
     if (isAccusation(reason)) for (const { name } of [a, b]) counts.set(name, (counts.get(name) ?? 0) + 1);
   }
   return counts;
 }
 
-interface Speaker {
+interface Reporter {
   view: NodeView;
   node: LinkNode;
   /** The map is keyed by the peer's public key. */
-  halves: ReadonlyMap<string, LinkEnd>;
+  reports: ReadonlyMap<string, LinkEnd>;
   coordinate?: Coordinate | undefined;
   /** The age is infinite if the node has no valid state. */
   stateAgeMs: number;
@@ -144,42 +148,42 @@ interface Speaker {
    * The field is true if another node with the same key signed more recently. Reports about the key then belong to that
    * node.
    */
-  isTwin: boolean;
+  isSupersededClone: boolean;
 }
 
 /**
  * If two nodes share a key, as after copying a state directory, the links belong to the one that signed last. The other
  * one has stopped publishing (duplicate-key-guard.ts).
  */
-function speakersOf(views: readonly NodeView[], nowMs: number): Speaker[] {
-  const speakers = views.flatMap((view) => speakerOf(view, nowMs) ?? []);
-  const holders = new Map<string, Speaker>();
-  for (const speaker of speakers) {
-    const { publicKey } = speaker.node;
+function reportersOf(views: readonly NodeView[], nowMs: number): Reporter[] {
+  const reporters = views.flatMap((view) => reporterOf(view, nowMs) ?? []);
+  const holders = new Map<string, Reporter>();
+  for (const reporter of reporters) {
+    const { publicKey } = reporter.node;
     const holder = holders.get(publicKey);
-    if (holder === undefined || speaker.stateAgeMs < holder.stateAgeMs) holders.set(publicKey, speaker);
+    if (holder === undefined || reporter.stateAgeMs < holder.stateAgeMs) holders.set(publicKey, reporter);
   }
-  for (const speaker of speakers) {
-    speaker.isTwin = holders.get(speaker.node.publicKey) !== speaker;
-    if (speaker.isTwin) speaker.halves = new Map();
+  for (const reporter of reporters) {
+    reporter.isSupersededClone = holders.get(reporter.node.publicKey) !== reporter;
+    if (reporter.isSupersededClone) reporter.reports = new Map();
   }
-  return speakers;
+  return reporters;
 }
 
 /** Returns the node's public key in hex, or undefined if the node is not trusted. */
-function keyOf({ trust, beacon, state }: NodeView): string | undefined {
+function trustedKeyOf({ trust, beacon, state }: NodeView): string | undefined {
   return isTrusted(trust) ? (beacon?.key.hex ?? state?.key.hex) : undefined;
 }
 
-function speakerOf(view: NodeView, nowMs: number): Speaker | undefined {
-  const publicKey = keyOf(view);
+function reporterOf(view: NodeView, nowMs: number): Reporter | undefined {
+  const publicKey = trustedKeyOf(view);
   if (publicKey === undefined) return undefined;
-  const speaker: Speaker = {
+  const reporter: Reporter = {
     view,
     node: { name: view.name, publicKey },
-    halves: new Map(),
+    reports: new Map(),
     stateAgeMs: Number.POSITIVE_INFINITY,
-    isTwin: false,
+    isSupersededClone: false,
     tests: { node: view.name, issuedAtMs: 0 },
   };
   const state = view.state?.key.hex === publicKey ? view.state.record : undefined;
@@ -188,25 +192,25 @@ function speakerOf(view: NodeView, nowMs: number): Speaker | undefined {
     view.alive === false ||
     view.fault?.what === "sidecar-down" ||
     (view.fault?.what === "no-answer" && !isCurrent(view));
-  if (state === undefined || isGone || nowMs - state.issuedAtMs > state.validityMs) return speaker;
-  const halves = new Map<string, LinkEnd>();
+  if (state === undefined || isGone || nowMs - state.issuedAtMs > state.validityMs) return reporter;
+  const reports = new Map<string, LinkEnd>();
   for (const half of state.links ?? []) {
     const ageMs = nowMs - half.endMs;
     if (ageMs > state.validityMs || ageMs < -DEFAULT_SKEW_MS) continue;
-    const other = halves.get(half.peerKey);
-    if (other === undefined || half.endMs > other.half.endMs) halves.set(half.peerKey, { half, ageMs });
+    const other = reports.get(half.peerKey);
+    if (other === undefined || half.endMs > other.half.endMs) reports.set(half.peerKey, { half, ageMs });
   }
-  speaker.halves = halves;
-  speaker.tests = state;
-  speaker.stateAgeMs = nowMs - state.issuedAtMs;
-  speaker.coordinate = state.coordinate;
-  return speaker;
+  reporter.reports = reports;
+  reporter.tests = state;
+  reporter.stateAgeMs = nowMs - state.issuedAtMs;
+  reporter.coordinate = state.coordinate;
+  return reporter;
 }
 
-function linkOf(a: Speaker, b: Speaker): LinkView {
+function linkOf(a: Reporter, b: Reporter): LinkView {
   const link: LinkView = { a: a.node, b: b.node, state: "unknown" };
-  const ofA = halfAbout(b, a);
-  const ofB = halfAbout(a, b);
+  const ofA = reportAbout(b, a);
+  const ofB = reportAbout(a, b);
   const joined: JoinedLink =
     ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinHalves(ofA.half, ofB.half);
   if (ofA !== undefined) link.fromA = withLoss(ofA, joined.fromA);
@@ -229,9 +233,9 @@ function linkOf(a: Speaker, b: Speaker): LinkView {
   link.probedBy = aProbes && bProbes ? "both" : aProbes ? "a" : "b";
   link.state = joined.state;
   if (joined.reason !== undefined) link.reason = joined.reason;
-  link.fiveMinutes = worseOf(link.fromA, link.fromB);
+  link.fiveMinutes = worseWindowValues(link.fromA, link.fromB);
   link.ageMs = Math.max(link.fromA?.ageMs ?? -Infinity, link.fromB?.ageMs ?? -Infinity);
-  return Object.assign(link, presentValues(link.fromA, link.fromB, link.fiveMinutes));
+  return Object.assign(link, combineCurrentValues(link.fromA, link.fromB, link.fiveMinutes));
 }
 
 /** Returns the link's state for tables and policies. Differing round-trip times do not count as a dispute there. */
@@ -241,24 +245,28 @@ export function plainState({ state, reason, fromA, fromB }: LinkView): Pick<Link
   return { state: (fromA?.joined?.compared ?? 0) + (fromB?.joined?.compared ?? 0) > 0 ? "agreed" : "unconfirmed" };
 }
 
-function presentValues(fromA: LinkEnd | undefined, fromB: LinkEnd | undefined, fiveMinutes: LinkValues): LinkValues {
-  const [a, b] = [presentOfEnd(fromA, fromB), presentOfEnd(fromB, fromA)];
-  const lossRatio = larger(a?.lossRatio, b?.lossRatio) ?? 0;
-  const p50Us = larger(a?.rtt?.p50Us, b?.rtt?.p50Us);
-  const p95Us = larger(a?.rtt?.p95Us, b?.rtt?.p95Us);
+function combineCurrentValues(
+  fromA: LinkEnd | undefined,
+  fromB: LinkEnd | undefined,
+  fiveMinutes: LinkValues,
+): LinkValues {
+  const [a, b] = [currentValuesOfEnd(fromA, fromB), currentValuesOfEnd(fromB, fromA)];
+  const lossRatio = maxDefined(a?.lossRatio, b?.lossRatio) ?? 0;
+  const p50Us = maxDefined(a?.rtt?.p50Us, b?.rtt?.p50Us);
+  const p95Us = maxDefined(a?.rtt?.p95Us, b?.rtt?.p95Us);
   // At total loss no round-trip time is shown, because the other end's value can be from before the outage.
   const isTimed = lossRatio < 1 && p50Us !== undefined && p95Us !== undefined;
   const aToB = (a?.direction?.forwardLost ?? 0) + (b?.direction?.backwardLost ?? 0);
   const bToA = (a?.direction?.backwardLost ?? 0) + (b?.direction?.forwardLost ?? 0);
   const ways =
     aToB + bToA > 0
-      ? divided(lossRatio, aToB, bToA)
+      ? splitLoss(lossRatio, aToB, bToA)
       : lossRatio === fiveMinutes.lossRatio
         ? fiveMinutes
-        : divided(lossRatio, fiveMinutes.aToBLossRatio ?? 0, fiveMinutes.bToALossRatio ?? 0);
+        : splitLoss(lossRatio, fiveMinutes.aToBLossRatio ?? 0, fiveMinutes.bToALossRatio ?? 0);
   return omitUndefined({
     rtt: isTimed ? { p50Us, p95Us } : undefined,
-    jitterUs: lossRatio < 1 ? larger(a?.jitterUs, b?.jitterUs) : undefined,
+    jitterUs: lossRatio < 1 ? maxDefined(a?.jitterUs, b?.jitterUs) : undefined,
     lossRatio,
     aToBLossRatio: ways.aToBLossRatio,
     bToALossRatio: ways.bToALossRatio,
@@ -266,7 +274,7 @@ function presentValues(fromA: LinkEnd | undefined, fromB: LinkEnd | undefined, f
 }
 
 /** Splits the round-trip loss between the two directions in the proportion of `aToB` to `bToA`. */
-function divided(lossRatio: number, aToB: number, bToA: number): LinkValues {
+function splitLoss(lossRatio: number, aToB: number, bToA: number): LinkValues {
   if (lossRatio === 0) return { aToBLossRatio: 0, bToALossRatio: 0 };
   if (lossRatio === 1 || aToB + bToA === 0) return {};
   const way = (part: number): number => 1 - (1 - lossRatio) ** (part / (aToB + bToA));
@@ -274,7 +282,7 @@ function divided(lossRatio: number, aToB: number, bToA: number): LinkValues {
 }
 
 /** Returns an end's current values, or undefined if it sends no probes. */
-function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
+function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
   if (end?.loss === undefined) return undefined;
   return end.half.present ?? derivePresent(end.half, end.loss.ratio, other?.half);
 }
@@ -283,36 +291,36 @@ function presentOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): Lin
  * Returns the report of `from` about the given node. A report with its key but another name is about a clone and is
  * ignored.
  */
-function halfAbout({ isTwin, node }: Speaker, from: Speaker): LinkEnd | undefined {
-  const end = from.halves.get(node.publicKey);
-  return !isTwin && end?.half.peer === node.name ? end : undefined;
+function reportAbout({ isSupersededClone, node }: Reporter, from: Reporter): LinkEnd | undefined {
+  const end = from.reports.get(node.publicKey);
+  return !isSupersededClone && end?.half.peer === node.name ? end : undefined;
 }
 
 function withLoss({ half, ageMs }: LinkEnd, joined: JoinedLoss | undefined): LinkEnd {
   return omitUndefined({ half, ageMs, loss: probeLoss(half, joined), joined });
 }
 
-function worseOf(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
+function worseWindowValues(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   const a = fromA?.half;
   const b = fromB?.half;
-  const p50Us = larger(a?.rtt?.p50Us, b?.rtt?.p50Us);
-  const p95Us = larger(a?.rtt?.p95Us, b?.rtt?.p95Us);
-  const lossRatio = larger(fromA?.loss?.ratio, fromB?.loss?.ratio);
-  const aToB = larger(fromA?.loss?.out, fromB?.loss?.back);
-  const bToA = larger(fromA?.loss?.back, fromB?.loss?.out);
+  const p50Us = maxDefined(a?.rtt?.p50Us, b?.rtt?.p50Us);
+  const p95Us = maxDefined(a?.rtt?.p95Us, b?.rtt?.p95Us);
+  const lossRatio = maxDefined(fromA?.loss?.ratio, fromB?.loss?.ratio);
+  const aToB = maxDefined(fromA?.loss?.out, fromB?.loss?.back);
+  const bToA = maxDefined(fromA?.loss?.back, fromB?.loss?.out);
   // The one-way values can be too low: one end lost many probes in an unknown direction, and the other sent few and
   // lost none.
   const isExplained = explains(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
   return omitUndefined({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
-    jitterUs: larger(a?.jitterUs, b?.jitterUs),
+    jitterUs: maxDefined(a?.jitterUs, b?.jitterUs),
     lossRatio,
     aToBLossRatio: isExplained ? aToB : undefined,
     bToALossRatio: isExplained ? bToA : undefined,
   });
 }
 
-function larger(x: number | undefined, y: number | undefined): number | undefined {
+function maxDefined(x: number | undefined, y: number | undefined): number | undefined {
   return x === undefined || y === undefined ? (x ?? y) : Math.max(x, y);
 }
 
@@ -334,46 +342,46 @@ export interface ProbeLoss {
   back?: number;
 }
 
-const MAX_STRETCH = 2;
+const MAX_LOSS_EXTRAPOLATION = 2;
 
 /**
  * Returns whether one-way losses that add up to `explained` account for enough of the total loss `ratio`. They often do
  * not if they were counted over fewer or other probes.
  */
 export function explains(explained: number, ratio: number): boolean {
-  return ratio <= explained * MAX_STRETCH;
+  return ratio <= explained * MAX_LOSS_EXTRAPOLATION;
 }
 
 /** Returns undefined for an end that sends no probes. */
 export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss | undefined {
   if (half.sent === 0) return undefined;
   const claimed = (half.sent - half.received) / half.sent;
-  const own = ownSplit(half);
+  const own = selfReportedSplit(half);
   const shown = joined === undefined ? NO_LOSS : splitOf(joined, joined.sent);
   const split = own.out + own.back > shown.out + shown.back ? own : shown;
   const explained = split.out + split.back;
   const ratio = Math.max(claimed, explained);
   if (ratio === 0) return { ratio, out: 0, back: 0 };
   if (!explains(explained, ratio)) return { ratio };
-  const stretch = ratio / explained;
-  const out = Math.min(1, split.out * stretch);
+  const scale = ratio / explained;
+  const out = Math.min(1, split.out * scale);
   // The return loss is relative to the probes that arrived, because only those got a reply.
-  return out < 1 ? { ratio, out, back: Math.min(1, (split.back * stretch) / (1 - out)) } : { ratio, out };
+  return out < 1 ? { ratio, out, back: Math.min(1, (split.back * scale) / (1 - out)) } : { ratio, out };
 }
 
-interface Split {
+interface LossSplit {
   /** Both values are shares of the probes that were sent. */
   out: number;
   back: number;
 }
-const NO_LOSS: Split = { out: 0, back: 0 };
+const NO_LOSS: LossSplit = { out: 0, back: 0 };
 
 /** Returns the split that the end reports itself. It is ignored if it adds up to more than the total loss. */
-function ownSplit({ sent, received, direction }: SignedLinkHalf): Split {
+function selfReportedSplit({ sent, received, direction }: SignedLinkHalf): LossSplit {
   if (direction === undefined || direction.forwardLost + direction.backwardLost > sent - received) return NO_LOSS;
   return splitOf(direction, sent);
 }
 
-function splitOf(lost: { forwardLost: number; backwardLost: number }, sent: number): Split {
+function splitOf(lost: { forwardLost: number; backwardLost: number }, sent: number): LossSplit {
   return sent === 0 ? NO_LOSS : { out: lost.forwardLost / sent, back: lost.backwardLost / sent };
 }

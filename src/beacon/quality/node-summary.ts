@@ -30,7 +30,7 @@ export interface NodeSummary {
 export const SILENT_PROBES = 3;
 
 /** If a link's loss is less likely than this at the node's loss rate, it is blamed on the link rather than the node. */
-const BY_CHANCE = 0.001;
+const OUTLIER_P_VALUE = 0.001;
 
 export function isSilent({ bursts }: Pick<LinkSummary, "bursts">): boolean {
   return bursts.open >= SILENT_PROBES;
@@ -39,19 +39,19 @@ export function isSilent({ bursts }: Pick<LinkSummary, "bursts">): boolean {
 /** Summarizes a node's links. `links` has one entry for each probed peer that is not known to be dead. */
 export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
   const probed = links.filter((link) => link.sent > 0);
-  const silent = probed.filter(isSilent);
-  const answering = probed.filter((link) => link.received > 0 && !isSilent(link));
-  const headline: NodeSummary = { peersProbed: probed.length, peersAnswering: answering.length };
-  if (answering.length === 0) return silent.length < 2 ? headline : { ...headline, lossRatio: 1 };
-  if (answering.length < silent.length) return headline;
-  const steady = answering.filter(({ bursts }) => bursts.longest < SILENT_PROBES);
+  const unresponsive = probed.filter(isSilent);
+  const responsive = probed.filter((link) => link.received > 0 && !isSilent(link));
+  const summary: NodeSummary = { peersProbed: probed.length, peersAnswering: responsive.length };
+  if (responsive.length === 0) return unresponsive.length < 2 ? summary : { ...summary, lossRatio: 1 };
+  if (responsive.length < unresponsive.length) return summary;
+  const steady = responsive.filter(({ bursts }) => bursts.longest < SILENT_PROBES);
   return omitUndefined({
-    ...headline,
-    latencyUs: median(answering.map((link) => link.rtt?.p50Us)),
-    jitterUs: median(answering.map((link) => link.jitterUs)),
+    ...summary,
+    latencyUs: median(responsive.map((link) => link.rtt?.p50Us)),
+    jitterUs: median(responsive.map((link) => link.jitterUs)),
     // Trailing losses are left out, because they can be from a peer that has just died.
-    lossRatio: agreedLoss(
-      (steady.length * 2 >= answering.length ? steady : answering).map(({ sent, lost, bursts }) => ({
+    lossRatio: lossWithoutOutliers(
+      (steady.length * 2 >= responsive.length ? steady : responsive).map(({ sent, lost, bursts }) => ({
         sent: sent - bursts.open,
         lost: lost - bursts.open,
       })),
@@ -63,13 +63,13 @@ export function headlineOf(links: readonly LinkSummary[]): NodeSummary {
  * Returns the total loss of the links, without those that lose significantly more than the better half. With two or
  * more links, the result is 0 unless at least two have lost a probe.
  */
-function agreedLoss(links: readonly Pick<LinkSummary, "sent" | "lost">[]): number {
+function lossWithoutOutliers(links: readonly Pick<LinkSummary, "sent" | "lost">[]): number {
   const byLoss = [...links].sort((a, b) => a.lost / a.sent - b.lost / b.sent);
   const better = byLoss.slice(0, Math.ceil(links.length / 2));
   const sum = (key: "sent" | "lost"): number => better.reduce((total, link) => total + link[key], 0);
   const expected = (sum("lost") + 0.5) / (sum("sent") + 1);
   const agreeing = byLoss.filter(
-    (link, at) => at < better.length || binomialTail(link.lost, link.sent, expected) >= BY_CHANCE,
+    (link, at) => at < better.length || binomialTail(link.lost, link.sent, expected) >= OUTLIER_P_VALUE,
   );
   return links.length > 1 && agreeing.filter(({ lost }) => lost > 0).length < 2 ? 0 : lossOf(agreeing);
 }

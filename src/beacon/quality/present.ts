@@ -14,18 +14,18 @@ import { lossDirection } from "./direction.js";
 import { median, percentile } from "./statistics.js";
 
 /** The detector of slow links uses the same window. */
-const RECENT_MS = 24_000;
+const RECENT_WINDOW_MS = 24_000;
 /**
  * This many lost probes in a row are an interruption, and this many unusual round-trip times in a row are a level
  * shift.
  */
-const RUN_PROBES = 3;
+const MIN_RUN_LENGTH = 3;
 /** An active loss has changed if the newest probes contradict its rate with this log-likelihood ratio. */
-const CHANGE_EVIDENCE = 8;
+const MIN_LOG_LIKELIHOOD_RATIO = 8;
 /** An active fault is published again if its value rises or falls by more than this factor. */
-const MOVED_FACTOR = 2;
-const LOSSES: ReadonlySet<FaultCode> = new Set(["no-answer", "loss", "slight-loss", "flapping"]);
-const PATH_LOSSES: ReadonlySet<FaultCode> = new Set(["dead-paths", "lossy-paths"]);
+const REPUBLISH_FACTOR = 2;
+const LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["no-answer", "loss", "slight-loss", "flapping"]);
+const PATH_LOSS_FAULTS: ReadonlySet<FaultCode> = new Set(["dead-paths", "lossy-paths"]);
 
 /**
  * Computes a link's current values from its regular probes, oldest first, and its signed faults. Returns undefined
@@ -37,23 +37,23 @@ export function presentOf(
   scan?: Pick<ScanResult, "faults" | "counts">,
 ): LinkPresent | undefined {
   if (probes.length === 0) return undefined;
-  const isSilent = lasting(faults, "no-answer") !== undefined;
-  const paths = lasting(faults, ...PATH_LOSSES);
-  if (isSilent && paths === undefined) return { lossRatio: 1 };
+  const isOutage = findActiveFault(faults, "no-answer") !== undefined;
+  const paths = findActiveFault(faults, ...PATH_LOSS_FAULTS);
+  if (isOutage && paths === undefined) return { lossRatio: 1 };
   const times = roundTrips(probes, faults);
   // The loss comes from the scan, because the regular probes are a single flow, which either takes the bad path or not.
   if (paths !== undefined) return { lossRatio: (paths.shareRatio ?? 1) * (paths.lossRatio ?? 1), ...times };
-  const fault = lasting(faults, "loss", "slight-loss", "flapping");
-  if (fault === undefined) return { lossRatio: usualLoss(probes, faults, scan?.counts), ...times };
-  const { lossRatio, since } = lastingLoss(probes, fault, scan?.faults ?? []);
+  const fault = findActiveFault(faults, "loss", "slight-loss", "flapping");
+  if (fault === undefined) return { lossRatio: backgroundLoss(probes, faults, scan?.counts), ...times };
+  const { lossRatio, since } = activeLoss(probes, fault, scan?.faults ?? []);
   return omitUndefined({ lossRatio, direction: directionOf(probes, since.length), ...times });
 }
 
 /** Returns whether an active loss or delay has become much worse or much better than its published value. */
 export function hasPresentMoved(before: readonly SignedLinkHalf[] = [], now: readonly SignedLinkHalf[] = []): boolean {
-  const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > MOVED_FACTOR * Math.min(a, b);
+  const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > REPUBLISH_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
-    const [isDelayed, isLossy] = [lasting(faults, "slow"), lasting(faults, "loss")];
+    const [isDelayed, isLossy] = [findActiveFault(faults, "slow"), findActiveFault(faults, "loss")];
     if (present === undefined || (isDelayed ?? isLossy) === undefined) return false;
     const published = before.find((half) => half.peerKey === peerKey)?.present;
     if (published === undefined) return false;
@@ -64,7 +64,7 @@ export function hasPresentMoved(before: readonly SignedLinkHalf[] = [], now: rea
   });
 }
 
-function lasting(faults: readonly LinkFault[], ...codes: FaultCode[]): LinkFault | undefined {
+function findActiveFault(faults: readonly LinkFault[], ...codes: FaultCode[]): LinkFault | undefined {
   return faults.find(({ what, untilMs }) => untilMs === undefined && codes.includes(what));
 }
 
@@ -73,11 +73,11 @@ function roundTrips(
   faults: readonly LinkFault[],
 ): Pick<LinkPresent, "rtt" | "jitterUs"> {
   const replies = probes.filter((probe) => probe.outcome === "received");
-  const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_MS;
+  const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_WINDOW_MS;
   const recent = replies
     .filter(({ sentAtMs }, i) => sentAtMs > fromMs || i >= replies.length - MIN_PROBES)
     .map(({ rttUs }) => rttUs);
-  const timesUs = sinceChange(recent, faults);
+  const timesUs = atCurrentLevel(recent, faults);
   if (timesUs.length === 0) return {};
   const sorted = timesUs.toSorted((a, b) => a - b);
   // This uses the plain mean, because the RFC 3550 filter needs a minute to forget a step.
@@ -92,14 +92,14 @@ function roundTrips(
  * Leaves out the round-trip times from before or after a level shift. Single late replies stay, because they are
  * jitter.
  */
-function sinceChange(timesUs: readonly number[], faults: readonly LinkFault[]): readonly number[] {
-  const delay = lasting(faults, "slow") ?? lasting(faults, "slight-delay");
+function atCurrentLevel(timesUs: readonly number[], faults: readonly LinkFault[]): readonly number[] {
+  const delay = findActiveFault(faults, "slow") ?? findActiveFault(faults, "slight-delay");
   if (delay !== undefined) {
     const { what, usualUs = 0, rttUs = 0 } = delay;
     const delayed = timesUs.filter((us) => (what === "slow" ? isSlow(us, usualUs) : us > (usualUs + rttUs) / 2));
     return delayed.length === 0 ? [rttUs] : withoutOtherLevels(delayed);
   }
-  return lasting(faults, "late-tail") === undefined ? withoutOtherLevels(timesUs) : timesUs;
+  return findActiveFault(faults, "late-tail") === undefined ? withoutOtherLevels(timesUs) : timesUs;
 }
 
 function withoutOtherLevels(timesUs: readonly number[]): number[] {
@@ -107,14 +107,14 @@ function withoutOtherLevels(timesUs: readonly number[]): number[] {
   return withoutRuns(timesUs, (us) => isSlow(us, medianUs) || isSlow(medianUs, us));
 }
 
-function withoutRuns<T>(all: readonly T[], isOdd: (one: T) => boolean): T[] {
+function withoutRuns<T>(all: readonly T[], isOutlier: (one: T) => boolean): T[] {
   const kept: T[] = [];
   // A run at the start of the window counts as long, because it may have begun earlier.
-  let run = RUN_PROBES;
+  let run = MIN_RUN_LENGTH;
   for (const one of all) {
-    run = isOdd(one) ? run + 1 : 0;
-    if (run < RUN_PROBES) kept.push(one);
-    else if (run === RUN_PROBES) kept.length -= RUN_PROBES - 1;
+    run = isOutlier(one) ? run + 1 : 0;
+    if (run < MIN_RUN_LENGTH) kept.push(one);
+    else if (run === MIN_RUN_LENGTH) kept.length -= MIN_RUN_LENGTH - 1;
   }
   return kept;
 }
@@ -123,12 +123,14 @@ function withoutRuns<T>(all: readonly T[], isOdd: (one: T) => boolean): T[] {
  * Returns the loss of a link without an active fault. Interruptions are left out, because they are events rather than a
  * rate.
  */
-function usualLoss(
+function backgroundLoss(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
   counts: ScanResult["counts"],
 ): number {
-  const ends = faults.map(({ what, untilMs = 0 }) => (LOSSES.has(what) || PATH_LOSSES.has(what) ? untilMs : 0));
+  const ends = faults.map(({ what, untilMs = 0 }) =>
+    LOSS_FAULTS.has(what) || PATH_LOSS_FAULTS.has(what) ? untilMs : 0,
+  );
   const changedMs = Math.max(0, ...ends);
   const since = withoutRuns(
     probes.filter(({ sentAtMs }) => sentAtMs >= changedMs),
@@ -140,7 +142,7 @@ function usualLoss(
 }
 
 /** Returns the loss over the longest window that the newest probes do not contradict, and the probes in that window. */
-function lastingLoss(
+function activeLoss(
   probes: readonly CountedProbe[],
   fault: LinkFault,
   scanned: readonly LinkFault[],
@@ -162,7 +164,7 @@ function lastingLoss(
  */
 function sinceChangeOfLoss(probes: readonly CountedProbe[], ratio: number): readonly CountedProbe[] {
   const term = (count: number, expected: number): number => (count === 0 ? 0 : count * Math.log(count / expected));
-  let best = { evidence: CHANGE_EVIDENCE, size: 0 };
+  let best = { evidence: MIN_LOG_LIKELIHOOD_RATIO, size: 0 };
   let lost = 0;
   for (const [i, probe] of probes.toReversed().entries()) {
     const size = i + 1;

@@ -83,20 +83,20 @@ export function verifyExport(
   return {
     rules,
     states: records.map(({ node, sealedState }) => {
-      const opened = verifyRecord(STATE, Buffer.from(sealedState, "base64"), {
+      const result = verifyRecord(STATE, Buffer.from(sealedState, "base64"), {
         nowMs: readAtMs,
         skewMs,
         datacenter,
         node,
       });
-      return opened.ok ? opened.verified : refuse("record", node, opened);
+      return result.ok ? result.verified : refuse("record", node, result);
     }),
     rotations: rotations.map(({ node, byOld, byNew }) => {
-      const opened = verifyRotation(
+      const result = verifyRotation(
         { byOld: Buffer.from(byOld, "base64"), byNew: Buffer.from(byNew, "base64") },
         { node, datacenter },
       );
-      return opened.ok ? opened.rotation : refuse("rotation", node, opened);
+      return result.ok ? result.rotation : refuse("rotation", node, result);
     }),
   };
 }

@@ -25,7 +25,7 @@ const MIN_PROBES = 10;
 /** With only two observers, a single liar would decide the score. */
 const MIN_OBSERVERS = 3;
 /** An observer whose own score is below this loses its vote, if enough other observers remain. */
-const STANDING_PPM = PPM / 2;
+const MIN_OBSERVER_SCORE_PPM = PPM / 2;
 const PROBE_WEIGHT = 3;
 const UPTIME_WEIGHT = 1;
 
@@ -42,7 +42,7 @@ export interface ReputationOptions {
 /** This is the version of the current scoring rules. */
 export const RULES = 2;
 /** Only version 1 of the rules counts differing round-trip times as a dispute. */
-const APART: Partial<Record<number, typeof rttsApart>> = {
+const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsApart>> = {
   1: (a, b) => rttsApart(a, b, RELEASE_0_1_RTT_COMPARISON),
 };
 
@@ -68,40 +68,40 @@ export interface Reputations {
   nodes: readonly ScoredNode[];
 }
 
-interface Speaker {
+interface Reporter {
   identity: string;
   state: Verified<NodeState>;
   /** The map is keyed by the peer's identity. */
-  halves: ReadonlyMap<string, SignedLinkHalf>;
+  reports: ReadonlyMap<string, SignedLinkHalf>;
   /** The map gives, for each peer's identity, the share (in ppm) of the workloads placed there that ran. */
-  works: ReadonlyMap<string, number>;
+  workSuccessPpm: ReadonlyMap<string, number>;
 }
 /** The map gives each observer's vote in ppm, keyed by the observer's identity. */
 type Votes = ReadonlyMap<string, number>;
 
 export function reputationsOf(states: readonly Verified<NodeState>[], options: ReputationOptions = {}): Reputations {
   const { identityOf = (key) => key, rules = RULES } = options;
-  const areApart = APART[rules] ?? (() => false);
-  const speakers = speakersOf(states, identityOf);
-  const byIdentity = new Map(speakers.map((speaker) => [speaker.identity, speaker]));
-  const byName = new Map(speakers.map((speaker) => [speaker.state.record.node, speaker]));
-  const votesOn = new Map(speakers.map(({ identity }) => [identity, new Map<string, number>()]));
+  const areApart = RTT_DISPUTE_BY_RULES_VERSION[rules] ?? (() => false);
+  const reporters = reportersOf(states, identityOf);
+  const byIdentity = new Map(reporters.map((reporter) => [reporter.identity, reporter]));
+  const byName = new Map(reporters.map((reporter) => [reporter.state.record.node, reporter]));
+  const votesOn = new Map(reporters.map(({ identity }) => [identity, new Map<string, number>()]));
   let observing = 0;
-  for (const observer of speakers) {
+  for (const observer of reporters) {
     const votes = votesBy(observer, byIdentity, byName, areApart);
     if (votes.size > 0) observing += 1;
     for (const [{ identity, state }, vote] of votes) {
-      if (isDrawn(observer.state.record.node, state.record.node, state.record.draws?.[0], speakers.length))
+      if (isDrawn(observer.state.record.node, state.record.node, state.record.draws?.[0], reporters.length))
         votesOn.get(identity)?.set(observer.identity, vote);
     }
   }
-  const isSmall = speakers.length <= OBSERVERS + 1;
+  const isSmall = reporters.length <= OBSERVERS + 1;
   const quorum = isSmall ? Math.max(MIN_OBSERVERS, 2 * Math.floor(observing / 3) + 1) : OBSERVERS / 2;
   const first = new Map([...votesOn].map(([subject, votes]) => [subject, median(votes, quorum)]));
-  const nodes = speakers.map(({ identity, state }): ScoredNode => {
+  const nodes = reporters.map(({ identity, state }): ScoredNode => {
     const all: Votes = votesOn.get(identity) ?? new Map<string, number>();
-    const standing = new Map([...all].filter(([observer]) => (first.get(observer) ?? PPM) >= STANDING_PPM));
-    const counted = isSmall && standing.size >= quorum ? standing : all;
+    const reputable = new Map([...all].filter(([observer]) => (first.get(observer) ?? PPM) >= MIN_OBSERVER_SCORE_PPM));
+    const counted = isSmall && reputable.size >= quorum ? reputable : all;
     const scorePpm = median(counted, quorum);
     const known = { identity, key: state.key.hex, node: state.record.node, observers: counted.size };
     return scorePpm === undefined ? known : { ...known, scorePpm };
@@ -113,7 +113,7 @@ export function reputationsOf(states: readonly Verified<NodeState>[], options: R
  * Returns one reporter per identity, with its newest state. An identity that signs for two nodes is left out, because
  * nobody can tell which of them was observed.
  */
-function speakersOf(states: readonly Verified<NodeState>[], identityOf: (key: string) => string): Speaker[] {
+function reportersOf(states: readonly Verified<NodeState>[], identityOf: (key: string) => string): Reporter[] {
   const byIdentity = new Map<string, Verified<NodeState>[]>();
   for (const state of states) {
     const identity = identityOf(state.key.hex);
@@ -128,8 +128,8 @@ function speakersOf(states: readonly Verified<NodeState>[], identityOf: (key: st
         {
           identity,
           state,
-          halves: halvesOf(state.record, identity, identityOf),
-          works: worksOf(state.record, identityOf),
+          reports: reportsByPeer(state.record, identity, identityOf),
+          workSuccessPpm: workSuccessByPeer(state.record, identityOf),
         },
       ];
     });
@@ -139,20 +139,20 @@ function speakersOf(states: readonly Verified<NodeState>[], identityOf: (key: st
  * Returns the newest report about each peer. It skips reports whose window ended long before the state was signed, or
  * after.
  */
-function halvesOf(
+function reportsByPeer(
   { links = [], issuedAtMs, validityMs }: NodeState,
   self: string,
   identityOf: (key: string) => string,
 ): Map<string, SignedLinkHalf> {
-  const halves = new Map<string, SignedLinkHalf>();
-  for (const half of links) {
-    const peer = identityOf(half.peerKey);
-    const ageMs = issuedAtMs - half.endMs;
+  const reports = new Map<string, SignedLinkHalf>();
+  for (const report of links) {
+    const peer = identityOf(report.peerKey);
+    const ageMs = issuedAtMs - report.endMs;
     if (peer === self || ageMs > validityMs || ageMs < -DEFAULT_SKEW_MS) continue;
-    const other = halves.get(peer);
-    if (other === undefined || half.endMs > other.endMs) halves.set(peer, half);
+    const other = reports.get(peer);
+    if (other === undefined || report.endMs > other.endMs) reports.set(peer, report);
   }
-  return halves;
+  return reports;
 }
 
 /**
@@ -160,24 +160,24 @@ function halvesOf(
  * observer also placed work on the node, the work's outcome is half of the vote.
  */
 function votesBy(
-  observer: Speaker,
-  byIdentity: ReadonlyMap<string, Speaker>,
-  byName: ReadonlyMap<string, Speaker>,
+  observer: Reporter,
+  byIdentity: ReadonlyMap<string, Reporter>,
+  byName: ReadonlyMap<string, Reporter>,
   areApart: typeof rttsApart,
-): Map<Speaker, number> {
-  const votes = new Map<Speaker, number>();
-  const vote = (subject: Speaker | undefined, ppm: number): void => {
+): Map<Reporter, number> {
+  const votes = new Map<Reporter, number>();
+  const vote = (subject: Reporter | undefined, ppm: number): void => {
     if (subject !== undefined && subject !== observer) votes.set(subject, ppm);
   };
   for (const { peer, scorePpm } of observer.state.record.observations ?? []) vote(byName.get(peer), scorePpm);
-  observer.halves.forEach((half, peer) => {
-    if (!hasProbed(half)) return;
+  observer.reports.forEach((report, peer) => {
+    if (!hasEnoughProbes(report)) return;
     const subject = byIdentity.get(peer);
-    const answer = subject?.halves.get(observer.identity);
-    const state = answer === undefined ? "unconfirmed" : joinHalves(half, answer, areApart).state;
-    if (state !== "unconfirmed") vote(subject, state === "agreed" ? measuredBy(half) : 0);
+    const peerReport = subject?.reports.get(observer.identity);
+    const state = peerReport === undefined ? "unconfirmed" : joinHalves(report, peerReport, areApart).state;
+    if (state !== "unconfirmed") vote(subject, state === "agreed" ? linkScorePpm(report) : 0);
   });
-  for (const [peer, work] of observer.works) {
+  for (const [peer, work] of observer.workSuccessPpm) {
     const subject = byIdentity.get(peer);
     const link = subject === undefined ? undefined : votes.get(subject);
     vote(subject, link === undefined ? work : Math.floor((link + work) / 2));
@@ -186,13 +186,14 @@ function votesBy(
 }
 
 /** Returns the score that a node signs for a peer when it stops probing it, or undefined if it sent too few probes. */
-export function observationOf(half: SignedLinkHalf): number | undefined {
-  return hasProbed(half) ? measuredBy(half) : undefined;
+export function observationOf(report: SignedLinkHalf): number | undefined {
+  return hasEnoughProbes(report) ? linkScorePpm(report) : undefined;
 }
 
-function measuredBy(half: SignedLinkHalf): number {
+function linkScorePpm(report: SignedLinkHalf): number {
   return Math.floor(
-    (PROBE_WEIGHT * share(half.received, half.sent) + UPTIME_WEIGHT * uptime(half)) / (PROBE_WEIGHT + UPTIME_WEIGHT),
+    (PROBE_WEIGHT * sharePpm(report.received, report.sent) + UPTIME_WEIGHT * uptimePpm(report)) /
+      (PROBE_WEIGHT + UPTIME_WEIGHT),
   );
 }
 
@@ -200,18 +201,18 @@ function measuredBy(half: SignedLinkHalf): number {
  * Returns the share (in ppm) of 16-probe chunks with at least one reply. Without chunks, the whole window counts as
  * one.
  */
-function uptime({ outgoing, received }: SignedLinkHalf): number {
+function uptimePpm({ outgoing, received }: SignedLinkHalf): number {
   if (outgoing === undefined) return received > 0 ? PPM : 0;
-  return share(countFilled(outgoing), outgoing.lastChunk - outgoing.firstChunk + 1);
+  return sharePpm(countFilled(outgoing), outgoing.lastChunk - outgoing.firstChunk + 1);
 }
 
-function worksOf({ workOutcomes = [] }: NodeState, identityOf: (key: string) => string): Map<string, number> {
+function workSuccessByPeer({ workOutcomes = [] }: NodeState, identityOf: (key: string) => string): Map<string, number> {
   const counts = new Map<string, { ran: number; all: number }>();
   for (const { peerKey, ran, failed } of workOutcomes) {
     const before = counts.get(identityOf(peerKey)) ?? { ran: 0, all: 0 };
     counts.set(identityOf(peerKey), { ran: before.ran + ran, all: before.all + ran + failed });
   }
-  return new Map([...counts].map(([peer, { ran, all }]) => [peer, share(ran, all)]));
+  return new Map([...counts].map(([peer, { ran, all }]) => [peer, sharePpm(ran, all)]));
 }
 
 /** Returns the lower median, so that a tie counts against the node. Returns undefined without a quorum. */
@@ -220,12 +221,12 @@ function median(votes: Votes, quorum: number): number | undefined {
   return [...votes.values()].sort((a, b) => a - b)[Math.ceil(votes.size / 2) - 1];
 }
 
-function hasProbed({ sent }: SignedLinkHalf): boolean {
+function hasEnoughProbes({ sent }: SignedLinkHalf): boolean {
   return sent >= MIN_PROBES;
 }
 
 /** The result is exact, because counts below 2^32 keep the product below 2^53. */
-function share(part: number, whole: number): number {
+function sharePpm(part: number, whole: number): number {
   return Math.floor((part * PPM) / whole);
 }
 
@@ -239,10 +240,10 @@ export interface TrustedRecords {
 
 /** Collects the states and key rotations of the trusted nodes. */
 export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
-  const believed = views.filter(({ trust, state }) => isTrusted(trust) && state !== undefined);
+  const trusted = views.filter(({ trust, state }) => isTrusted(trust) && state !== undefined);
   return {
-    states: believed.flatMap(({ state }) => (state === undefined ? [] : [state])),
-    rotations: believed.flatMap(({ rotations }) => rotations ?? []),
+    states: trusted.flatMap(({ state }) => (state === undefined ? [] : [state])),
+    rotations: trusted.flatMap(({ rotations }) => rotations ?? []),
   };
 }
 
@@ -254,8 +255,8 @@ export function reputationsFrom({ states, rotations, rules = RULES }: TrustedRec
 /** Returns copies of the views with the given scores. Earlier scores are discarded. */
 export function withReputations(views: readonly NodeView[], { nodes }: Reputations): NodeView[] {
   const byKey = new Map(nodes.map((node) => [node.key, node]));
-  return views.map((shown) => {
-    const { reputation: _elsewhere, ...view } = shown;
+  return views.map((original) => {
+    const { reputation: _previous, ...view } = original;
     const scored = isTrusted(view.trust) && view.state !== undefined ? byKey.get(view.state.key.hex) : undefined;
     if (scored?.scorePpm === undefined) return view;
     return { reputation: { score: scored.scorePpm / 1_000_000, observers: scored.observers }, ...view };

@@ -14,14 +14,14 @@ import {
   type ReflectorMode,
 } from "./direction.js";
 
-interface ProbeHead {
+interface ProbeBase {
   /** The sender numbers the probes of a session from 0. */
   sequence: number;
   sentAtMs: number;
 }
 
 /** This probe got its reply in time. */
-export interface ReceivedProbe extends ProbeHead {
+export interface ReceivedProbe extends ProbeBase {
   outcome: "received";
   rttUs: number;
   /** The reflector gave its reply this sequence number. */
@@ -38,7 +38,7 @@ export interface DiscardedProbe extends Omit<ReceivedProbe, "outcome" | "rttUs">
 }
 
 /** This probe got no reply within the timeout. */
-export interface LostProbe extends ProbeHead {
+export interface LostProbe extends ProbeBase {
   outcome: "lost";
 }
 
@@ -46,7 +46,7 @@ export interface LostProbe extends ProbeHead {
  * This is an extra reply to a probe that was already counted: a `duplicate`, or a `late` reply after the timeout. A
  * probe with a late reply still counts as lost.
  */
-export interface ProbeNote extends ProbeHead {
+export interface ProbeNote extends ProbeBase {
   outcome: "duplicate" | "late";
   reordered: boolean;
   reflectorSequence: number;
@@ -204,14 +204,14 @@ export interface JitterState {
   jitterUs: number | undefined;
 }
 
-const GAIN = 1 / 16;
+const JITTER_GAIN = 1 / 16;
 
 export function jitterAfter(before: JitterState | undefined, transitsUs: readonly number[]): JitterState | undefined {
   let { lastTransitUs, jitterUs } = before ?? {};
   for (const transitUs of transitsUs) {
     if (lastTransitUs !== undefined) {
       jitterUs ??= 0;
-      jitterUs += (Math.abs(transitUs - lastTransitUs) - jitterUs) * GAIN;
+      jitterUs += (Math.abs(transitUs - lastTransitUs) - jitterUs) * JITTER_GAIN;
     }
     lastTransitUs = transitUs;
   }

@@ -45,7 +45,7 @@ export const header = {
 /** Every record that a node signs begins with these fields. */
 export interface RecordHeader extends Of<typeof header> {}
 
-const kbit = optional(int(MAX_U32));
+const optionalKbit = optional(int(MAX_U32));
 /** On the wire, known capabilities are bits and all others are names. */
 const capabilities = as(
   message({
@@ -78,14 +78,14 @@ export const beaconFields = {
   /** The node reports this reputation itself. It is between 0 and 1. */
   declaredReputation: optional(ratio("declared_reputation_ppm")),
   /** These three fields describe outgoing bandwidth: the declared limit, the use, and the workloads' reservations. */
-  bandwidthLimitKbit: kbit,
-  bandwidthUsedKbit: kbit,
-  bandwidthPromisedKbit: kbit,
+  bandwidthLimitKbit: optionalKbit,
+  bandwidthUsedKbit: optionalKbit,
+  bandwidthPromisedKbit: optionalKbit,
   /**
    * The node reports here what its peers measured. Readers replace the value with their own result
    * (quality/capacity.ts).
    */
-  bandwidthMeasuredKbit: kbit,
+  bandwidthMeasuredKbit: optionalKbit,
 };
 export interface Beacon extends Of<typeof beaconFields> {}
 

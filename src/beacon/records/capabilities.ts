@@ -24,7 +24,7 @@ export const KNOWN_CAPABILITIES = [
   "placer",
 ] as const;
 
-const BIT_OF: ReadonlyMap<string, number> = new Map(KNOWN_CAPABILITIES.map((name, bit) => [name, bit]));
+const BIT_BY_NAME: ReadonlyMap<string, number> = new Map(KNOWN_CAPABILITIES.map((name, bit) => [name, bit]));
 
 export interface CapabilityBits {
   /** Bit n of this unsigned 32-bit number stands for KNOWN_CAPABILITIES[n]. */
@@ -47,7 +47,7 @@ export function toBits(names: Iterable<string>): CapabilityBits {
   let bits = 0;
   const others: string[] = [];
   for (const name of canonicalCapabilities(names)) {
-    const bit = BIT_OF.get(name);
+    const bit = BIT_BY_NAME.get(name);
     if (bit !== undefined) bits = (bits | (1 << bit)) >>> 0;
     else if (isCapabilityName(name)) others.push(name);
     else throw new RangeError(`capability ${JSON.stringify(name)} does not match ${CAPABILITY_NAME_RULE}`);

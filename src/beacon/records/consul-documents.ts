@@ -113,14 +113,14 @@ export function latencyClass(beacon: Beacon): string {
 }
 
 /** Returns a tag for every limit that the node's latency is within: `under-5ms`, `under-20ms` and so on. */
-function cumulativeClasses({ latency }: Beacon): string[] {
+function latencyLimitTags({ latency }: Beacon): string[] {
   return LATENCY_CLASSES.flatMap(([, boundUs]) =>
     latency !== undefined && latency.us <= boundUs ? [`under-${boundUs / 1_000}ms`] : [],
   );
 }
 
 /** A node gets each tag whose threshold (in kbit/s) its free outgoing bandwidth reaches. */
-const FREE_CLASSES: readonly (readonly [string, number])[] = [
+const FREE_BANDWIDTH_TAGS: readonly (readonly [string, number])[] = [
   ["free-10mbit", 10_000],
   ["free-100mbit", 100_000],
   ["free-1gbit", 1_000_000],
@@ -142,7 +142,7 @@ export function networkLabels(
   beacon: Beacon,
   state: NetworkState | undefined,
 ): { tags: string[]; meta: Record<string, string> } {
-  const classes = cumulativeClasses(beacon);
+  const classes = latencyLimitTags(beacon);
   const meta = Object.fromEntries(classes.map((name) => [`ibrl-${name}`, "true"]));
   if (state === undefined) return { tags: classes, meta };
   return { tags: [`network-${state}`, ...classes], meta: { "ibrl-network": state, ...meta } };
@@ -167,7 +167,7 @@ export function serviceTags(beacon: Beacon): string[] {
   return [
     "signed",
     latencyClass(beacon),
-    ...FREE_CLASSES.flatMap(([tag, kbit]) => (freeKbit >= kbit ? [tag] : [])),
+    ...FREE_BANDWIDTH_TAGS.flatMap(([tag, kbit]) => (freeKbit >= kbit ? [tag] : [])),
     ...beacon.capabilities,
   ];
 }
@@ -200,14 +200,14 @@ export function verifyDocument<S>(
   readable: (signed: Signed<S>) => object,
 ): VerifiedStatement<S> {
   const document = parseSignedDocument(value);
-  if (document === null) return reject("malformed-envelope", `not a signed document${faultIn(value)}`);
+  if (document === null) return reject("malformed-envelope", `not a signed document${jsonErrorText(value)}`);
   const result = verifyStatement(purpose, document.sealed);
   if (!result.ok || isCopyOf(document.fields[field], readable(result.signed))) return result;
   return reject("readable-mismatch", `the readable ${field} differs from the signed one`);
 }
 
 /** Describes the JSON syntax error, which an edit by hand can cause. Returns "" if the value is valid JSON. */
-function faultIn(value: Uint8Array): string {
+function jsonErrorText(value: Uint8Array): string {
   try {
     readJson(value);
     return "";
@@ -279,16 +279,16 @@ export type Stored = Uint8Array | "oversized";
  * Adds the workloads from the given batches to the state. The state's signature covers the batches' hashes, so the
  * state is rejected if a batch is missing or changed.
  */
-export function withBatches(state: Verified<NodeState>, came: readonly Uint8Array[]): VerifyResult<NodeState> {
+export function withBatches(state: Verified<NodeState>, received: readonly Uint8Array[]): VerifyResult<NodeState> {
   const { batches } = state.record;
   if (batches === undefined)
-    return came.length === 0
+    return received.length === 0
       ? { ok: true, verified: state }
       : reject("readable-mismatch", "batches of workloads came with a state that names none");
-  if (came.length !== batches.hashes.length)
-    return reject("incomplete", `${came.length} batches of workloads; the state names ${batches.hashes.length}`);
+  if (received.length !== batches.hashes.length)
+    return reject("incomplete", `${received.length} batches of workloads; the state names ${batches.hashes.length}`);
   // The bytes are copied because the caller may reuse its buffer.
-  const bytes = came.map((each) => Uint8Array.from(each));
+  const bytes = received.map((each) => Uint8Array.from(each));
   for (const [i, each] of bytes.entries()) {
     const name = `batch ${i + 1} of the workloads`;
     if (each.length > MAX_BATCH_BYTES)
@@ -324,7 +324,9 @@ export function withStoredBatches(
   );
   if (!whole.ok) return whole;
   const { workloads = [] } = whole.verified.record;
-  const edited = documents.find(({ readable }, i) => !isCopyOf(readable, inBatch(workloads, i).map(readableWorkload)));
+  const edited = documents.find(
+    ({ readable }, i) => !isCopyOf(readable, workloadsInBatch(workloads, i).map(readableWorkload)),
+  );
   return edited === undefined
     ? whole
     : reject("readable-mismatch", `the readable workloads in ${edited.key} differ from the signed ones`);
@@ -343,7 +345,7 @@ export function batchDocuments({ record }: Verified<NodeState>): Map<string, str
   const { batches, workloads = [] } = record;
   return new Map(
     (batches?.bytes ?? []).map((bytes, i) => {
-      const readable = inBatch(workloads, i).map(readableWorkload);
+      const readable = workloadsInBatch(workloads, i).map(readableWorkload);
       return [
         batchKey(record.node, batches?.hashes[i] ?? ""),
         JSON.stringify({ v: 1, workloads: readable, bytes: Buffer.from(bytes).toString("base64") }, null, 1),
@@ -352,7 +354,7 @@ export function batchDocuments({ record }: Verified<NodeState>): Map<string, str
   );
 }
 
-function inBatch(workloads: readonly Workload[], i: number): readonly Workload[] {
+function workloadsInBatch(workloads: readonly Workload[], i: number): readonly Workload[] {
   return workloads.slice(i * BATCH_SIZE, (i + 1) * BATCH_SIZE);
 }
 
@@ -361,11 +363,11 @@ function inBatch(workloads: readonly Workload[], i: number): readonly Workload[]
  * properties are ignored, so that later releases can add some. A property that is undefined in `derived` must be absent
  * in the copy.
  */
-export function isCopyOf(shown: unknown, derived: unknown): boolean {
-  if (typeof derived !== "object" || derived === null) return shown === derived;
-  if (typeof shown !== "object" || shown === null || Array.isArray(shown) !== Array.isArray(derived)) return false;
-  if (Array.isArray(derived) && (shown as unknown[]).length !== derived.length) return false;
+export function isCopyOf(copy: unknown, derived: unknown): boolean {
+  if (typeof derived !== "object" || derived === null) return copy === derived;
+  if (typeof copy !== "object" || copy === null || Array.isArray(copy) !== Array.isArray(derived)) return false;
+  if (Array.isArray(derived) && (copy as unknown[]).length !== derived.length) return false;
   return Object.entries(derived).every(([key, value]) =>
-    isCopyOf(Object.hasOwn(shown, key) ? (shown as Record<string, unknown>)[key] : undefined, value),
+    isCopyOf(Object.hasOwn(copy, key) ? (copy as Record<string, unknown>)[key] : undefined, value),
   );
 }

@@ -26,7 +26,7 @@ export interface Purpose<R> {
   readonly decode: (payload: Uint8Array) => R;
 }
 
-type Kind = Pick<Purpose<unknown>, "domain" | "type" | "maxBytes">;
+type PurposeWithoutCodec = Pick<Purpose<unknown>, "domain" | "type" | "maxBytes">;
 
 /**
  * A beacon above 300 bytes is only published in the catalog, not as a user event (sidecar/publish/record-writes.ts).
@@ -90,7 +90,7 @@ export class RecordSizeError extends Error {
   override readonly name = "RecordSizeError";
   constructor(
     readonly sizeBytes: number,
-    { domain, maxBytes }: Kind,
+    { domain, maxBytes }: PurposeWithoutCodec,
   ) {
     const advice: Record<string, string> = {
       [BEACON.domain]: ". Shorten the node name or remove capability names",
@@ -184,8 +184,8 @@ export function verifyRecord<R extends RecordHeader>(
   }
   const ageMs = nowMs - record.issuedAtMs;
   if (ageMs < -skewMs) return reject("issued-in-future", `${-ageMs} ms ahead of this clock; at most ${skewMs}`);
-  const over = expiry(record, nowMs);
-  if (over !== undefined) return over;
+  const expired = expiry(record, nowMs);
+  if (expired !== undefined) return expired;
   const result: Omit<Verified<R>, typeof verified> = { ageMs, ...statement.signed };
   return { ok: true, verified: result as Verified<R> };
 }
@@ -197,14 +197,14 @@ export function expiry({ issuedAtMs, validityMs }: RecordHeader, nowMs: number):
 }
 
 /** Returns a rejection if `next` is older than the stored record, or has the same sequence but other bytes. */
-export function orderFault(held: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
-  const order = compareOrder(next.record, held.record);
+export function orderFault(stored: Signed<RecordHeader>, next: Signed<RecordHeader>): Rejection | undefined {
+  const order = compareOrder(next.record, stored.record);
   if (order < 0)
-    return reject("superseded", `${orderText(next)} is older than ${orderText(held)}, which was read before`);
-  if (order > 0 || next.hash === held.hash) return undefined;
+    return reject("superseded", `${orderText(next)} is older than ${orderText(stored)}, which was read before`);
+  if (order > 0 || next.hash === stored.hash) return undefined;
   return reject(
     "equivocation",
-    `two records of ${next.record.node} with ${orderText(next)}: ${held.hash} and ${next.hash}`,
+    `two records of ${next.record.node} with ${orderText(next)}: ${stored.hash} and ${next.hash}`,
   );
 }
 
@@ -213,7 +213,7 @@ function orderText({ record: { epoch, sequence } }: Signed<RecordHeader>): strin
 }
 
 /** Returns the envelope's public key without verifying it, or null if its size, encoding or payload type is wrong. */
-export function keyIn(purpose: Kind, bytes: Uint8Array): Uint8Array | null {
+export function keyIn(purpose: PurposeWithoutCodec, bytes: Uint8Array): Uint8Array | null {
   const envelope = bytes.length > purpose.maxBytes ? null : parseEnvelope(bytes);
   return envelope?.payload_type === purpose.type ? envelope.public_key : null;
 }
@@ -231,7 +231,7 @@ function parseEnvelope(bytes: Uint8Array) {
   }
 }
 
-function signedBytes({ domain, type }: Kind, ...rest: Uint8Array[]): Buffer {
+function signedBytes({ domain, type }: PurposeWithoutCodec, ...rest: Uint8Array[]): Buffer {
   const typeBytes = Buffer.alloc(4);
   typeBytes.writeUInt32BE(type);
   const fields = [Buffer.from(domain), typeBytes, ...rest];

@@ -11,9 +11,9 @@ import { type Field, int, MAX_U32, message, RecordError } from "./fields.js";
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;
 /** This local copy exists because reading an imported constant takes longer than decoding a chunk. */
-const SIZE = CHUNK_BYTES;
-const FULL = 2 ** CHUNK_PROBES - 1;
-const HASH_BYTES = SIZE - BITMAP_BYTES;
+const CHUNK_SIZE = CHUNK_BYTES;
+const FULL_BITMAP = 2 ** CHUNK_PROBES - 1;
+const HASH_BYTES = CHUNK_SIZE - BITMAP_BYTES;
 const chunkIndex = int(Math.floor(MAX_U32 / CHUNK_PROBES));
 const chunks: Field<Uint8Array> = { read: (value) => value as Uint8Array, write: (value) => value };
 
@@ -32,8 +32,8 @@ const { encode } = ibrl.v1.Exchanges;
 Object.assign(ibrl.v1.Exchanges, { decode: readExchanges, encode: writeExchanges });
 
 function writeExchanges(found: Exchanges, writer: Writer): Writer {
-  const listed = Array.from({ length: found.chunks.length / SIZE }, (_, i) => {
-    const chunk = found.chunks.subarray(i * SIZE, (i + 1) * SIZE);
+  const listed = Array.from({ length: found.chunks.length / CHUNK_SIZE }, (_, i) => {
+    const chunk = found.chunks.subarray(i * CHUNK_SIZE, (i + 1) * CHUNK_SIZE);
     const [high = 0, low = 0] = chunk;
     return { index: found.first_chunk + i, bitmap: (high << 8) | low, hash: chunk.subarray(BITMAP_BYTES) };
   });
@@ -44,25 +44,26 @@ function writeExchanges(found: Exchanges, writer: Writer): Writer {
 function readExchanges(reader: Reader, length: number): Exchanges {
   const { buf } = reader;
   const end = reader.pos + length;
-  const session = next(reader, 8, end);
-  const first = next(reader, 16, end);
-  const last = next(reader, 24, end);
+  const session = readVarintField(reader, 8, end);
+  const first = readVarintField(reader, 16, end);
+  const last = readVarintField(reader, 24, end);
   // The buffer comes from Node's pool, because a separate allocation would take longer than decoding all chunks.
-  const pooled = Buffer.allocUnsafe(Math.max(0, Math.min(MAX_CHUNKS, last - first + 1)) * SIZE);
+  const pooled = Buffer.allocUnsafe(Math.max(0, Math.min(MAX_CHUNKS, last - first + 1)) * CHUNK_SIZE);
   const all = new Uint8Array(pooled.buffer, pooled.byteOffset, pooled.length).fill(0);
-  let place = 0;
+  let minOffset = 0;
   while (reader.pos < end && buf[reader.pos] === 34) {
-    const size = next(reader, 34, end);
+    const size = readVarintField(reader, 34, end);
     const chunkEnd = reader.pos + size;
-    const at = (next(reader, 8, chunkEnd) - first) * SIZE;
-    const bitmap = next(reader, 16, chunkEnd);
-    const isWhole = next(reader, 26, chunkEnd) === HASH_BYTES && reader.pos + HASH_BYTES <= chunkEnd && chunkEnd <= end;
-    if (!isWhole || bitmap === 0 || bitmap > FULL || at < place || at >= all.length)
+    const at = (readVarintField(reader, 8, chunkEnd) - first) * CHUNK_SIZE;
+    const bitmap = readVarintField(reader, 16, chunkEnd);
+    const isWhole =
+      readVarintField(reader, 26, chunkEnd) === HASH_BYTES && reader.pos + HASH_BYTES <= chunkEnd && chunkEnd <= end;
+    if (!isWhole || bitmap === 0 || bitmap > FULL_BITMAP || at < minOffset || at >= all.length)
       throw new RecordError("chunks", "must be in their range and order, each once, with a bitmap and a hash");
     all[at] = bitmap >> 8;
     all[at + 1] = bitmap;
     for (let i = 0; i < HASH_BYTES; i += 1) all[at + BITMAP_BYTES + i] = buf[reader.pos + i] ?? 0;
-    place = at + SIZE;
+    minOffset = at + CHUNK_SIZE;
     reader.pos = chunkEnd;
   }
   reader.pos = end; // This skips fields that a later release adds.
@@ -70,7 +71,7 @@ function readExchanges(reader: Reader, length: number): Exchanges {
 }
 
 /** Reads the varint (a value or a length) of the next field. Returns 0 if that field does not have this tag. */
-function next(reader: Reader, tag: number, end: number): number {
+function readVarintField(reader: Reader, tag: number, end: number): number {
   const { buf, pos } = reader;
   if (pos >= end || buf[pos] !== tag) return 0;
   const byte = buf[pos + 1] ?? 0;

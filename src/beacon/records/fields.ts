@@ -58,11 +58,11 @@ export const MAX_U32 = 0xffff_ffff;
 /** The limit is the end of the year 9999, because formatting a Date beyond the year 275760 throws. */
 const MAX_TIME_MS = 253_402_300_799_999;
 /** The longest signed text is a Nomad job ID, which can have 1,024 characters. */
-const MAX_TEXT = 1_024;
-const FEW_KEYS = 16;
+const MAX_TEXT_LENGTH = 1_024;
+const MAX_FAST_PROPERTIES = 16;
 /** Signed texts must not contain these characters, because they can manipulate a terminal. */
 // oxlint-disable-next-line no-control-regex -- control characters are exactly what is refused
-const CONTROL = /[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/;
+const CONTROL_CHARACTERS = /[\u0000-\u001f\u007f-\u009f\u2028-\u202e\u2066-\u2069]/;
 /** Node and datacenter names must match this rule, because they become parts of KV keys and DNS names. */
 export const NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
@@ -144,16 +144,16 @@ export const name = matching(NAME_RULE);
 export const text: Field<string> = {
   read(value) {
     const s = (value ?? "") as string;
-    if (s.length <= MAX_TEXT && !CONTROL.test(s)) return s;
-    throw new RecordError("", `longer than ${MAX_TEXT} characters, or has control characters`);
+    if (s.length <= MAX_TEXT_LENGTH && !CONTROL_CHARACTERS.test(s)) return s;
+    throw new RecordError("", `longer than ${MAX_TEXT_LENGTH} characters, or has control characters`);
   },
   write: (value) => value,
 };
 
 /** Truncates untrusted text and replaces its control characters, so that it is safe to sign and to print. */
-export function recordable(given: string, most = MAX_TEXT): string {
+export function recordable(given: string, maxLength = MAX_TEXT_LENGTH): string {
   // Truncation can split a surrogate pair.
-  return given.slice(0, most).toWellFormed().replace(new RegExp(CONTROL, "g"), "\ufffd");
+  return given.slice(0, maxLength).toWellFormed().replace(new RegExp(CONTROL_CHARACTERS, "g"), "\ufffd");
 }
 
 export function bytes(length: number, max = length): Field<Uint8Array> {
@@ -246,7 +246,7 @@ export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => 
       }
       check?.(record as Of<F>);
       // V8 stores an object in slow dictionary mode if many properties are added one by one. A copy is fast again.
-      return (entries.length > FEW_KEYS ? { ...record } : record) as Of<F>;
+      return (entries.length > MAX_FAST_PROPERTIES ? { ...record } : record) as Of<F>;
     },
     write(record, to = {}) {
       for (const { key, field, wire } of entries) {
@@ -275,7 +275,7 @@ export function together<F extends Fields>(
     ...all,
     wire: "",
     read(value) {
-      const has = (wire: string): boolean => isSent(value as Message, wire);
+      const has = (wire: string): boolean => wasOnWire(value as Message, wire);
       if (!names.some(has)) return undefined;
       if (names.every(has)) return all.read(value);
       throw new RecordError(names.find((wire) => !has(wire)) ?? "", `is missing beside ${names.join(", ")}`);
@@ -348,7 +348,7 @@ function entriesOf(fields: Fields, prefix: string) {
 }
 
 /** Returns whether the field was on the wire. A decoded message inherits its defaults and always has its lists. */
-function isSent(from: Message, wire: string): boolean {
+function wasOnWire(from: Message, wire: string): boolean {
   const value = Object.hasOwn(from, wire) ? from[wire] : undefined;
   return !isAbsent(value) && !(Array.isArray(value) && value.length === 0);
 }

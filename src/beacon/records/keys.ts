@@ -31,7 +31,7 @@ export function publicKeyPem(publicKey: Uint8Array): string {
  */
 const PRIME = "7fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffed";
 /** The set has the y coordinate of every point of small order, including the non-canonical encodings. */
-const SMALL_ORDER: ReadonlySet<string> = new Set([
+const SMALL_ORDER_Y_COORDINATES: ReadonlySet<string> = new Set([
   "0".repeat(64),
   "1".padStart(64, "0"),
   "05fc536d880238b13933c6d305acdfd5f098eff289f4c345b027b2c28f95e826",
@@ -42,7 +42,7 @@ const SMALL_ORDER: ReadonlySet<string> = new Set([
 ]);
 
 /** Returns the y coordinate of an encoded point in big-endian hex. */
-function yOf(point: Uint8Array): string {
+function yCoordinateOf(point: Uint8Array): string {
   const y = Buffer.from(point.subarray(0, KEY_BYTES)).reverse();
   if (y[0] !== undefined) y[0] &= 0x7f;
   return y.toString("hex");
@@ -53,25 +53,25 @@ function yOf(point: Uint8Array): string {
  */
 export function keyFault(key: Uint8Array): KeyFault | null {
   if (key.length !== KEY_BYTES) return "not-32-bytes";
-  const y = yOf(key);
-  if (SMALL_ORDER.has(y)) return "small-order";
+  const y = yCoordinateOf(key);
+  if (SMALL_ORDER_Y_COORDINATES.has(y)) return "small-order";
   return y < PRIME ? null : "not-canonical";
 }
 
 /** Parsed public keys are cached, because parsing one takes a tenth of the time of a verification. */
-const verifiers = new Map<string, KeyObject>();
+const parsedKeys = new Map<string, KeyObject>();
 /** The cache has room for one key per node of the largest cluster. */
-const MAX_VERIFIERS = 10_000;
+const MAX_PARSED_KEYS = 10_000;
 
 /**
  * Verifies a signature by a key that was already validated. A signature whose point R has small order is rejected,
  * because no honest signer produces one.
  */
 export function isSigned(message: Uint8Array, publicKey: Uint8Array, signature: Uint8Array): boolean {
-  if (SMALL_ORDER.has(yOf(signature))) return false;
+  if (SMALL_ORDER_Y_COORDINATES.has(yCoordinateOf(signature))) return false;
   const x = Buffer.from(publicKey).toString("base64url");
-  const verifier = verifiers.get(x) ?? createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
-  if (verifiers.size >= MAX_VERIFIERS) verifiers.clear();
-  verifiers.set(x, verifier);
+  const verifier = parsedKeys.get(x) ?? createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
+  if (parsedKeys.size >= MAX_PARSED_KEYS) parsedKeys.clear();
+  parsedKeys.set(x, verifier);
   return verify(null, message, verifier, signature);
 }

@@ -34,14 +34,14 @@ const us = rounded(MAX_US);
 /** This field holds the size of an IP packet. */
 export const packetBytes = int(65_535);
 
-const contact = {
+const contactFields = {
   address: text,
   port: int(65_535, 1),
   /** This is the node's X25519 key for probes, in lower-case hex. */
   publicKey: { ...hex(KEY_BYTES), wire: "probe_key" },
 };
-export interface ProbeContact extends Of<typeof contact> {}
-export const probe = together(contact, "probe_", ({ address }) => {
+export interface ProbeContact extends Of<typeof contactFields> {}
+export const probe = together(contactFields, "probe_", ({ address }) => {
   if (address === "") throw new RecordError("probe_address", "is empty");
 });
 
@@ -88,7 +88,7 @@ const fault = {
 export interface LinkFault extends Of<typeof fault> {
   what: FaultCode;
 }
-const judgement = as(
+const faultList = as(
   message({ isJudged: { ...mark, wire: "judged" }, faults: list(message(fault), MAX_FAULTS) }),
   ({ isJudged, faults }): readonly LinkFault[] | undefined =>
     isJudged ? faults.filter((each): each is LinkFault => each.what !== undefined) : undefined,
@@ -111,7 +111,7 @@ export const otherFaults = as(
   (all) => all,
 );
 
-const coverage = {
+const coverageFields = {
   /** The scan tried this many source ports. */
   paths: count,
   /** This is the size of the largest IP packet that passed. */
@@ -120,7 +120,7 @@ const coverage = {
   tcp: mark,
 };
 /** The last scan of a link tested these things successfully. */
-export interface ScanCoverage extends Of<typeof coverage> {}
+export interface ScanCoverage extends Of<typeof coverageFields> {}
 
 const present = {
   lossRatio: ratio("loss_ppm"),
@@ -133,7 +133,7 @@ const present = {
 /** One end of a link reports these current values (quality/present.ts). */
 export interface LinkPresent extends Of<typeof present> {}
 
-const half = {
+const reportFields = {
   /** `peerKey` is the peer's whole public key in lower-case hex, and `peer` is its node name. */
   peerKey: hex(KEY_BYTES),
   peer: name,
@@ -158,7 +158,7 @@ const half = {
   outgoing: optional(exchanges),
   incoming: optional(exchanges),
   /** The last day's faults are listed newest first, unless the signer does not probe or runs release 0.1. */
-  faults: { ...judgement, wire: "" },
+  faults: { ...faultList, wire: "" },
   /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
   isUndecided: { ...mark, wire: "undecided" },
   /**
@@ -168,15 +168,15 @@ const half = {
   watchedSinceMs: optional(time),
   /** The field is true if the peer's probes reach the signer. */
   isReceiving: { ...mark, wire: "receiving" },
-  scanned: optional(message(coverage)),
+  scanned: optional(message(coverageFields)),
   /** The current values are absent if the signer does not probe the peer, or runs release 0.2 or older. */
   present: optional(message(present)),
 };
 /**
  * A link report has one node's measurements of a link over a time window. quality/statistics.ts explains each value.
  */
-export interface SignedLinkHalf extends Of<typeof half> {}
-export const linkHalf = message(half, ({ sent, received, startMs, endMs, rtt }) => {
+export interface SignedLinkHalf extends Of<typeof reportFields> {}
+export const linkHalf = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
   // The opposite case is valid: a reply has no round-trip time if the event loop stalled while it arrived.

@@ -30,21 +30,21 @@ export interface RecordDigest {
 
 /** Digest keys have their own prefix under a node, so that listing them does not list the many workload batches. */
 export const DIGEST_FOLDER = "/digest/";
-const NAME = /^([0-9a-f]{16})\.([0-9a-f]{16})\.([0-9a-f]{8})((?:\.[0-9a-f]{16}){0,2})$/;
-const FAULTS_NAME = /^faults((?:\.[0-9a-f]{8})+)$/;
+const DIGEST_NAME_PATTERN = /^([0-9a-f]{16})\.([0-9a-f]{16})\.([0-9a-f]{8})((?:\.[0-9a-f]{16}){0,2})$/;
+const FAULTS_NAME_PATTERN = /^faults((?:\.[0-9a-f]{8})+)$/;
 /** This limit keeps a node's digest keys within the size that readers allow for them. */
-const MAX_FAULTS = 32;
+const MAX_FAULTY_PEERS = 32;
 
 export function digestPrefix(node: string): string {
   return `${NODES_PREFIX}${node}${DIGEST_FOLDER}`;
 }
 
-function short(value: unknown, length: number): string {
+function shortHash(value: unknown, length: number): string {
   return createHash("sha256").update(JSON.stringify(value)).digest("hex").slice(0, length);
 }
 
 export function peerId(node: string): string {
-  return short(node, 8);
+  return shortHash(node, 8);
 }
 
 /** Returns the names of the peers with which the state reports an active fault. */
@@ -54,7 +54,7 @@ export function faultyPeers({ links = [] }: NodeState): string[] {
 
 /** Returns the KV key that lists the peers with active faults, or undefined if there are none. */
 export function faultsKey(record: NodeState): string | undefined {
-  const ids = faultyPeers(record).map(peerId).sort().slice(0, MAX_FAULTS);
+  const ids = faultyPeers(record).map(peerId).sort().slice(0, MAX_FAULTY_PEERS);
   return ids.length === 0 ? undefined : `${digestPrefix(record.node)}faults.${ids.join(".")}`;
 }
 
@@ -62,7 +62,7 @@ export function digestKey({ record, beaconId }: Verified<NodeState>): string {
   const { node, address, probe, scanMtu, workloads = [], draws = [] } = record;
   const ports = workloads.flatMap(({ id, endpoints = [] }) => (endpoints.length === 0 ? [] : [[id, endpoints]]));
   const contact = [address, probe?.address, probe?.port, probe?.publicKey, ...(scanMtu === undefined ? [] : [scanMtu])];
-  return digestPrefix(node) + [beaconId, short(contact, 16), short(ports, 8), ...draws].join(".");
+  return digestPrefix(node) + [beaconId, shortHash(contact, 16), shortHash(ports, 8), ...draws].join(".");
 }
 
 /**
@@ -76,11 +76,11 @@ export function digestsIn(keys: readonly string[]): Map<string, RecordDigest> {
     const at = key.indexOf(DIGEST_FOLDER, NODES_PREFIX.length);
     if (at < 0) continue;
     const [name, node] = [key.slice(at + DIGEST_FOLDER.length), key.slice(NODES_PREFIX.length, at)];
-    const [, keyId, contact, ports, draws] = NAME.exec(name) ?? [];
+    const [, keyId, contact, ports, draws] = DIGEST_NAME_PATTERN.exec(name) ?? [];
     if (keyId !== undefined && contact !== undefined && ports !== undefined)
       digests.set(node, { keyId, contact, ports, draws: (draws ?? "").split(".").slice(1) });
     else if (name === "") digests.set(node, { keyId: "", contact: "", ports: "", draws: [] });
-    const [, ids] = FAULTS_NAME.exec(name) ?? [];
+    const [, ids] = FAULTS_NAME_PATTERN.exec(name) ?? [];
     if (ids !== undefined) faults.set(node, ids.split(".").slice(1));
   }
   for (const [node, ids] of faults) {

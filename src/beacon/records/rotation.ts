@@ -73,17 +73,17 @@ export function signRotation(
 /** Verifies both signatures. If a node and datacenter are given, the rotation must name them. Never throws. */
 export function verifyRotation(
   sealed: SealedRotation,
-  place?: { node: string; datacenter: string },
+  expected?: { node: string; datacenter: string },
 ): { ok: true; rotation: Rotation } | Rejection {
   const byOld = verifyStatement(ROTATION, sealed.byOld);
   if (!byOld.ok) return byOld;
   const byNew = verifyStatement(ROTATION, sealed.byNew);
   if (!byNew.ok) return byNew;
   const { record } = byOld.signed;
-  if (place !== undefined && (record.node !== place.node || record.datacenter !== place.datacenter)) {
+  if (expected !== undefined && (record.node !== expected.node || record.datacenter !== expected.datacenter)) {
     return reject(
       "wrong-node",
-      `a rotation of ${record.datacenter}/${record.node}, in the place of ${place.datacenter}/${place.node}`,
+      `a rotation of ${record.datacenter}/${record.node}, in the place of ${expected.datacenter}/${expected.node}`,
     );
   }
   // Each rotation has one encoding, so equal payloads are equal statements.

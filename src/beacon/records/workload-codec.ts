@@ -129,7 +129,7 @@ const batch = payload(() => ibrl.v1.WorkloadBatch, message({ workloads: list(wor
  */
 export function batchesOf(workloads: readonly Workload[]): Uint8Array[] {
   if (workloads.length <= BATCH_SIZE) return [];
-  inOrder(workloads);
+  requireSortedById(workloads);
   return Array.from({ length: Math.ceil(workloads.length / BATCH_SIZE) }, (_, i) =>
     batch.encode({ workloads: workloads.slice(i * BATCH_SIZE, (i + 1) * BATCH_SIZE) }),
   );
@@ -147,7 +147,7 @@ export function readBatches(batches: readonly Uint8Array[], count: number): Work
       );
     return workloads;
   });
-  return inOrder(read.flat());
+  return requireSortedById(read.flat());
 }
 
 /** Returns the SHA-256 in lower-case hex by which a state refers to a batch. */
@@ -160,7 +160,7 @@ export function batchNames(batches: readonly Uint8Array[], count: number): Workl
   return batches.length === 0 ? undefined : { count, hashes: batches.map(batchHash) };
 }
 
-function inOrder<W extends readonly Workload[]>(workloads: W): W {
+function requireSortedById<W extends readonly Workload[]>(workloads: W): W {
   if (workloads.some(({ id }, i) => i > 0 && id <= (workloads[i - 1]?.id ?? "")))
     throw new RecordError("workloads", "must be in the order of their IDs, each once");
   return workloads;

@@ -13,12 +13,12 @@ import { omitUndefined } from "../omit-undefined.js";
 
 const wire = ibrl.v1;
 
-const allowed = {
+const allowedNodeFields = {
   node: name,
   /** This is the whole public key in lower-case hex. */
   publicKey: hex(KEY_BYTES),
 };
-export interface AllowedNode extends Of<typeof allowed> {}
+export interface AllowedNode extends Of<typeof allowedNodeFields> {}
 
 const fields = {
   datacenter: name,
@@ -28,7 +28,7 @@ const fields = {
   issuedAtMs: time,
   /** The field is absent if the list does not expire. */
   expiresAtMs: optional(time),
-  nodes: list(message(allowed), Infinity, (a, b) => a.node < b.node),
+  nodes: list(message(allowedNodeFields), Infinity, (a, b) => a.node < b.node),
 };
 export interface AllowList extends Of<typeof fields> {}
 
@@ -78,8 +78,8 @@ export interface ListRefusal {
 
 /** Keeps the newest valid allow-list that this reader has seen. */
 export class AllowListStore {
-  #held: Signed<AllowList> | undefined;
-  #refusal: ListRefusal | undefined;
+  #current: Signed<AllowList> | undefined;
+  #lastRejection: ListRefusal | undefined;
   #keys: ReadonlyMap<string, string> = new Map();
 
   constructor(
@@ -88,7 +88,7 @@ export class AllowListStore {
   ) {}
 
   get held(): Signed<AllowList> | undefined {
-    return this.#held;
+    return this.#current;
   }
 
   get hasOperator(): boolean {
@@ -101,13 +101,13 @@ export class AllowListStore {
    */
   offer(document: Uint8Array, datacenter: string): ListOffer {
     const offer = this.#verify(document, datacenter);
-    this.#refusal = offer.ok ? undefined : offer;
+    this.#lastRejection = offer.ok ? undefined : offer;
     return offer;
   }
 
   /** Returns why the last offered document was rejected, or undefined if it was accepted. */
   get refusal(): ListRefusal | undefined {
-    return this.#refusal;
+    return this.#lastRejection;
   }
 
   keyOf(node: string): string | undefined {
@@ -118,7 +118,7 @@ export class AllowListStore {
     const result = verifyAllowList(document, datacenter);
     if (!result.ok) return result;
     const { signed } = result;
-    if (this.operators.has(signed.key.hex)) return this.#inOrder(signed);
+    if (this.operators.has(signed.key.hex)) return this.#acceptIfNewer(signed);
     return {
       ok: false,
       reason: "wrong-operator",
@@ -126,20 +126,23 @@ export class AllowListStore {
     };
   }
 
-  #inOrder(signed: Signed<AllowList>): ListOffer | Rejection {
-    const held = this.#held?.record.datacenter === signed.record.datacenter ? this.#held : undefined;
-    if (held !== undefined) {
-      if (held.hash === signed.hash) return { ok: true, taken: false, signed: held };
-      const by = signed.record.serial - held.record.serial;
-      if (by < 0)
+  #acceptIfNewer(signed: Signed<AllowList>): ListOffer | Rejection {
+    const stored = this.#current?.record.datacenter === signed.record.datacenter ? this.#current : undefined;
+    if (stored !== undefined) {
+      if (stored.hash === signed.hash) return { ok: true, taken: false, signed: stored };
+      const serialStep = signed.record.serial - stored.record.serial;
+      if (serialStep < 0)
         return reject(
           "superseded",
-          `serial ${signed.record.serial} is older than ${held.record.serial}, which was read before`,
+          `serial ${signed.record.serial} is older than ${stored.record.serial}, which was read before`,
         );
-      if (by === 0)
-        return reject("equivocation", `two lists with serial ${held.record.serial}: ${held.hash} and ${signed.hash}`);
+      if (serialStep === 0)
+        return reject(
+          "equivocation",
+          `two lists with serial ${stored.record.serial}: ${stored.hash} and ${signed.hash}`,
+        );
     }
-    this.#held = signed;
+    this.#current = signed;
     this.#keys = new Map(signed.record.nodes.map(({ node, publicKey }) => [node, publicKey]));
     return { ok: true, taken: true, signed };
   }
@@ -176,17 +179,17 @@ export function editAllowList(
   edit: ListEdit,
   nowMs: number,
 ): EditedList {
-  const was = new Map((before?.nodes ?? []).map(({ node, publicKey }) => [node, publicKey]));
-  const is = new Map(was);
-  for (const { node, publicKey } of edit.add) is.set(node, publicKey);
-  for (const node of edit.remove) is.delete(node);
-  const names = [...new Set([...was.keys(), ...is.keys()])].sort(byCode);
+  const keysBefore = new Map((before?.nodes ?? []).map(({ node, publicKey }) => [node, publicKey]));
+  const keysAfter = new Map(keysBefore);
+  for (const { node, publicKey } of edit.add) keysAfter.set(node, publicKey);
+  for (const node of edit.remove) keysAfter.delete(node);
+  const names = [...new Set([...keysBefore.keys(), ...keysAfter.keys()])].sort(compareCodeUnits);
   const changes = names
-    .filter((node) => was.get(node) !== is.get(node))
-    .map((node) => omitUndefined({ node, before: was.get(node), after: is.get(node) }));
+    .filter((node) => keysBefore.get(node) !== keysAfter.get(node))
+    .map((node) => omitUndefined({ node, before: keysBefore.get(node), after: keysAfter.get(node) }));
   const expiresAtMs = edit.expiresAtMs === undefined ? before?.expiresAtMs : (edit.expiresAtMs ?? undefined);
   const nodes = names.flatMap((node) => {
-    const publicKey = is.get(node);
+    const publicKey = keysAfter.get(node);
     return publicKey === undefined ? [] : [{ node, publicKey }];
   });
   return {
@@ -197,6 +200,6 @@ export function editAllowList(
 }
 
 /** Compares by UTF-16 code unit rather than by locale, because readers check the order in the same way. */
-function byCode(a: string, b: string): number {
+function compareCodeUnits(a: string, b: string): number {
   return a < b ? -1 : 1;
 }

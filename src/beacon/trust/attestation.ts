@@ -94,7 +94,7 @@ export type CheckedAttestation =
  */
 export function checkAttestation(
   bytes: Uint8Array,
-  asked: Asked,
+  request: Asked,
   context: VerifyContext,
   state: Verified<NodeState>,
 ): CheckedAttestation {
@@ -102,13 +102,14 @@ export function checkAttestation(
   if (!result.ok) return result;
   const { record, key } = result.verified;
   const refuse = (reason: AttestationReason, detail: string): CheckedAttestation => ({ ok: false, reason, detail });
-  if (record.nonce !== asked.nonce) return refuse("wrong-nonce", `its nonce is ${record.nonce}, not ${asked.nonce}`);
-  if (record.audience !== asked.audience)
+  if (record.nonce !== request.nonce)
+    return refuse("wrong-nonce", `its nonce is ${record.nonce}, not ${request.nonce}`);
+  if (record.audience !== request.audience)
     return refuse(
       "wrong-audience",
-      `it is for a caller with certificate ${record.audience ?? "none"}, not ${asked.audience ?? "none"}: somebody is between this caller and the node`,
+      `it is for a caller with certificate ${record.audience ?? "none"}, not ${request.audience ?? "none"}: somebody is between this caller and the node`,
     );
-  if (record.type !== asked.type) return refuse("wrong-type", `it is a ${record.type}, not a ${asked.type}`);
+  if (record.type !== request.type) return refuse("wrong-type", `it is a ${record.type}, not a ${request.type}`);
   if (key.hex !== state.key.hex)
     return refuse("wrong-key", `signed by ${key.hex}; the node's state by ${state.key.hex}`);
   if (record.nodeId !== state.record.nodeId)
@@ -120,8 +121,8 @@ export function checkAttestation(
     return refuse("wrong-state", `it is for a state with hash ${record.stateHash}, not ${state.hash}`);
   const { workload } = record;
   if (workload === undefined) return result;
-  if (asked.workload !== workload.allocation && asked.workload !== workload.job)
-    return refuse("wrong-workload", `it is for ${workload.allocation}, not ${asked.workload ?? ""}`);
+  if (request.workload !== workload.allocation && request.workload !== workload.job)
+    return refuse("wrong-workload", `it is for ${workload.allocation}, not ${request.workload ?? ""}`);
   const listed = state.record.workloads?.find(({ id }) => id === workload.allocation);
   if (
     listed === undefined ||

@@ -48,10 +48,10 @@ export function equivocation(
 
 export function idCollision(
   pinnedKey: string,
-  held: Signed<Beacon> | undefined,
+  pinnedRecord: Signed<Beacon> | undefined,
   newcomer: Signed<Beacon>,
 ): Contradiction {
-  return { ...contradiction("id-collision", newcomer, held === undefined ? [] : [held]), pinnedKey };
+  return { ...contradiction("id-collision", newcomer, pinnedRecord === undefined ? [] : [pinnedRecord]), pinnedKey };
 }
 
 export function duplicateProcess(own: Signed<Beacon>, other: Signed<Beacon>): Contradiction {
@@ -85,34 +85,35 @@ export function verifyEvidence(evidence: Contradiction): EvidenceResult {
   const named = records.at(-1)?.record;
   if (named?.node !== evidence.node || named.datacenter !== evidence.datacenter)
     return { ok: false, reason: `none of its records is for ${evidence.node}` };
-  if (evidence.kind === "id-collision") return collides(evidence.pinnedKey ?? "", records);
+  if (evidence.kind === "id-collision") return verifyIdCollision(evidence.pinnedKey ?? "", records);
   if (first === undefined || second === undefined || records.length > 2)
     return { ok: false, reason: "it must have two records" };
   if (first.key.hex !== second.key.hex) return { ok: false, reason: "two keys signed the records" };
-  const isTwin = first.record.node !== second.record.node || isInverted(first, second);
-  const contradicts = evidence.kind === "duplicate-process" ? isTwin : isEquivocation(evidence, first, second);
+  const isDuplicateProcess = first.record.node !== second.record.node || isInverted(first, second);
+  const contradicts =
+    evidence.kind === "duplicate-process" ? isDuplicateProcess : isEquivocation(evidence, first, second);
   return contradicts ? { ok: true, records } : { ok: false, reason: "one process may have signed both records" };
 }
 
 function isEquivocation({ records: [a, b] }: Contradiction, first: SignedRecord, second: SignedRecord): boolean {
-  const samePlace = first.record.node === second.record.node && first.record.datacenter === second.record.datacenter;
+  const isSameNode = first.record.node === second.record.node && first.record.datacenter === second.record.datacenter;
   // The purposes must match, because a beacon and a state that were signed together have the same sequence.
   return (
-    samePlace &&
+    isSameNode &&
     a?.purpose === b?.purpose &&
     compareOrder(first.record, second.record) === 0 &&
     first.hash !== second.hash
   );
 }
 
-function collides(pinnedKey: string, records: readonly SignedRecord[]): EvidenceResult {
-  const [newcomer, held] = [records.at(-1), records.length > 1 ? records[0] : undefined];
-  const isOther =
+function verifyIdCollision(pinnedKey: string, records: readonly SignedRecord[]): EvidenceResult {
+  const [newcomer, pinnedRecord] = [records.at(-1), records.length > 1 ? records[0] : undefined];
+  const isCollidingKey =
     newcomer !== undefined &&
     newcomer.key.hex !== pinnedKey &&
     newcomer.beaconId === beaconId(Buffer.from(pinnedKey, "hex"));
-  const isHeld = held === undefined || held.key.hex === pinnedKey;
-  return isOther && isHeld && records.length < 3
+  const isByPinnedKey = pinnedRecord === undefined || pinnedRecord.key.hex === pinnedKey;
+  return isCollidingKey && isByPinnedKey && records.length < 3
     ? { ok: true, records }
     : { ok: false, reason: "the two keys do not have one ID" };
 }

@@ -56,19 +56,19 @@ export interface Claim {
 /** Returns the decision for a key that is not the expected one. `accept` is the command that would approve the key. */
 export function otherKey(expected: string, accept: string): KeyStanding {
   const detail = `it has another key than ${expected.slice(0, 16)}, which is expected. If you reinstalled it, run ${accept}`;
-  return { ...refusedFor("pin-conflict", detail), expected };
+  return { ...rejectedStanding("pin-conflict", detail), expected };
 }
 
-function refusedFor(refused: RejectReason, detail: string): KeyStanding {
+function rejectedStanding(refused: RejectReason, detail: string): KeyStanding {
   return { trust: trustAfter(refused), detail, refused };
 }
 
-interface Known {
+interface PinEntry {
   pin: Pin;
   /**
    * KV has this other key as the pin, or null if the pin was deleted there. The change is reported but never adopted.
    */
-  instead: string | null | undefined;
+  conflictingKey: string | null | undefined;
   /** The pinned key was rotated to two different keys, so none of the three keys is trusted. */
   fork: readonly [Rotation, Rotation] | undefined;
   /** These rotations were applied last. They prove to others why the pin moved. */
@@ -79,7 +79,7 @@ interface Known {
 
 export class PinStore {
   /** The map is keyed by `DATACENTER/NODE`. */
-  readonly #nodes = new Map<string, Known>();
+  readonly #nodes = new Map<string, PinEntry>();
   /**
    * The map gives the first key with each 8-byte ID that signed an accepted record. A pin alone does not claim an ID,
    * because anybody can write one.
@@ -88,7 +88,7 @@ export class PinStore {
   /** These keys were trusted on first use since this process started. */
   readonly #firstUsed = new Set<string>();
   /** The map has each datacenter whose pins were read, and says whether the token may read all of its pins. */
-  readonly #isWhole = new Map<string, boolean>();
+  readonly #canReadAll = new Map<string, boolean>();
   #version = 0;
 
   /** `onLearned` is called with all pins after each change, so that the caller can store them. */
@@ -96,13 +96,13 @@ export class PinStore {
     pins: Iterable<Pin>,
     private readonly onLearned: (pins: readonly Pin[]) => void = () => {},
   ) {
-    for (const pin of pins) this.#hold(pin);
+    for (const pin of pins) this.#store(pin);
   }
 
   /** Decides by the pins alone. TrustPolicy adds the allow-list and the trust mode. */
   trustOf({ record, key }: Claim, accept = this.howToAccept(record.node, key.hex)): KeyStanding {
     const { node, datacenter } = record;
-    const { pin, fork, rotations = [] } = this.#of(record) ?? {};
+    const { pin, fork, rotations = [] } = this.#entryOf(record) ?? {};
     if (pin?.formerKeys?.includes(key.hex) === true) {
       const rotatedAtMs = rotations.find(({ oldKey }) => oldKey === key.hex)?.issuedAtMs;
       // The last record by the old key stays trusted until the new key has signed one.
@@ -115,16 +115,16 @@ export class PinStore {
     }
     if (pin !== undefined && fork !== undefined) {
       const [one, other] = fork;
-      return refusedFor(
+      return rejectedStanding(
         "equivocation",
         `key ${pin.publicKey} of ${node} was rotated to two keys, ${one.newKey} and ${other.newKey}`,
       );
     }
     if (pin !== undefined && pin.publicKey !== key.hex) return otherKey(pin.publicKey, accept);
-    const namesake = this.#byId.get(shortId(key.hex));
-    if (namesake !== undefined && namesake.publicKey !== key.hex) {
-      const detail = `key ${key.hex} has the 8-byte ID of ${namesake.node}'s key ${namesake.publicKey}`;
-      return { ...refusedFor("id-collision", detail), expected: namesake.publicKey };
+    const idOwner = this.#byId.get(shortId(key.hex));
+    if (idOwner !== undefined && idOwner.publicKey !== key.hex) {
+      const detail = `key ${key.hex} has the 8-byte ID of ${idOwner.node}'s key ${idOwner.publicKey}`;
+      return { ...rejectedStanding("id-collision", detail), expected: idOwner.publicKey };
     }
     if (pin !== undefined) {
       const { origin: by } = pin;
@@ -132,12 +132,12 @@ export class PinStore {
       if (detail !== undefined) return { trust: "pin-conflict", detail, by };
       return { trust: by === "first-use" && this.#firstUsed.has(key.hex) ? by : "pinned", by };
     }
-    const isWhole = this.#isWhole.get(datacenter);
+    const canReadAll = this.#canReadAll.get(datacenter);
     // The token may not read pins, so trust on first use applies.
-    if (isWhole === false) return { trust: "first-use" };
-    return refusedFor(
+    if (canReadAll === false) return { trust: "first-use" };
+    return rejectedStanding(
       "unpinned",
-      isWhole === undefined
+      canReadAll === undefined
         ? "the pins in KV were not read yet"
         : `KV has no pin of ${node} yet; its sidecar writes it before its first record`,
     );
@@ -158,15 +158,19 @@ export class PinStore {
   learn(pins: readonly Pin[]): void {
     let learned = false;
     for (const pin of pins) {
-      const known = this.#of(pin);
-      const held = known?.pin;
-      const isHeld = held?.publicKey === pin.publicKey;
+      const entry = this.#entryOf(pin);
+      const storedPin = entry?.pin;
+      const isSameKey = storedPin?.publicKey === pin.publicKey;
       // A former key is no conflict, because KV may not have been updated after a rotation yet.
-      if (known !== undefined)
-        this.#dispute(known, isHeld || held?.formerKeys?.includes(pin.publicKey) === true ? undefined : pin.publicKey);
+      if (entry !== undefined)
+        this.#setConflict(
+          entry,
+          isSameKey || storedPin?.formerKeys?.includes(pin.publicKey) === true ? undefined : pin.publicKey,
+        );
       else if (pin.origin === "first-use") this.#firstUsed.add(pin.publicKey);
-      if (held !== undefined && !(isHeld && held.origin === "first-use" && pin.origin === "cluster")) continue;
-      this.#hold({ ...pin, ...held, origin: pin.origin });
+      if (storedPin !== undefined && !(isSameKey && storedPin.origin === "first-use" && pin.origin === "cluster"))
+        continue;
+      this.#store({ ...pin, ...storedPin, origin: pin.origin });
       learned = true;
     }
     if (learned) this.onLearned(this.all());
@@ -179,11 +183,11 @@ export class PinStore {
   correct(datacenter: string, named: readonly Pick<Pin, "node" | "publicKey">[]): void {
     let corrected = false;
     for (const { node, publicKey } of named) {
-      const known = this.#of({ node, datacenter });
-      if (known === undefined || known.pin.publicKey === publicKey || this.cameFrom(node, datacenter, publicKey))
+      const entry = this.#entryOf({ node, datacenter });
+      if (entry === undefined || entry.pin.publicKey === publicKey || this.cameFrom(node, datacenter, publicKey))
         continue;
-      known.fork = undefined;
-      this.#hold({ node, datacenter, publicKey, origin: "cluster" });
+      entry.fork = undefined;
+      this.#store({ node, datacenter, publicKey, origin: "cluster" });
       corrected = true;
     }
     if (corrected) this.onLearned(this.all());
@@ -194,30 +198,30 @@ export class PinStore {
     const followed: Followed = { moved: [], forks: [] };
     let changed = false;
     for (const [at, own] of byPlace(rotations)) {
-      const known = this.#nodes.get(at);
-      if (known === undefined) continue;
-      const { pin: held, rotations: before } = known;
-      if (known.followed === held && before.length === own.length && own.every((each, i) => each === before[i]))
+      const entry = this.#nodes.get(at);
+      if (entry === undefined) continue;
+      const { pin: storedPin, rotations: before } = entry;
+      if (entry.followed === storedPin && before.length === own.length && own.every((each, i) => each === before[i]))
         continue;
-      const { steps, fork } = chainFrom(held.publicKey, own, held.formerKeys);
-      const end = steps.at(-1)?.newKey ?? held.publicKey;
+      const { steps, fork } = chainFrom(storedPin.publicKey, own, storedPin.formerKeys);
+      const end = steps.at(-1)?.newKey ?? storedPin.publicKey;
       const formerKeys = [
-        ...(held.formerKeys ?? keysBefore(held.publicKey, own)),
+        ...(storedPin.formerKeys ?? keysBefore(storedPin.publicKey, own)),
         ...steps.map(({ oldKey }) => oldKey),
       ];
-      if (known.fork?.[0].newKey !== fork?.[0].newKey) this.#version += 1;
-      Object.assign(known, { rotations: own, followed: held, fork });
+      if (entry.fork?.[0].newKey !== fork?.[0].newKey) this.#version += 1;
+      Object.assign(entry, { rotations: own, followed: storedPin, fork });
       for (const key of [...formerKeys, end]) {
         const pair = forkAt(key, own);
         if (pair !== undefined) followed.forks.push(pair);
       }
-      if (formerKeys.length === (held.formerKeys?.length ?? 0)) continue;
-      const pin: Pin = { ...held, publicKey: end, formerKeys };
-      this.#hold(pin);
-      known.followed = pin;
+      if (formerKeys.length === (storedPin.formerKeys?.length ?? 0)) continue;
+      const pin: Pin = { ...storedPin, publicKey: end, formerKeys };
+      this.#store(pin);
+      entry.followed = pin;
       changed = true;
       if (steps.length > 0) followed.moved.push(pin);
-      if (known.instead === end) this.#dispute(known, undefined);
+      if (entry.conflictingKey === end) this.#setConflict(entry, undefined);
     }
     if (changed) this.onLearned(this.all());
     return followed;
@@ -225,7 +229,7 @@ export class PinStore {
 
   /** Returns whether the node used this key before it rotated to its current one. */
   cameFrom(node: string, datacenter: string, publicKeyHex: string): boolean {
-    return this.#of({ node, datacenter })?.pin.formerKeys?.includes(publicKeyHex) === true;
+    return this.#entryOf({ node, datacenter })?.pin.formerKeys?.includes(publicKeyHex) === true;
   }
 
   /**
@@ -233,7 +237,7 @@ export class PinStore {
    * it.
    */
   rotationsOf(node: string, datacenter: string): Rotation[] {
-    const { pin, rotations = [] } = this.#of({ node, datacenter }) ?? {};
+    const { pin, rotations = [] } = this.#entryOf({ node, datacenter }) ?? {};
     const steps: Rotation[] = [];
     let to = pin?.publicKey;
     for (const from of [...(pin?.formerKeys ?? [])].reverse()) {
@@ -250,40 +254,40 @@ export class PinStore {
    * does not bring back trust on first use.
    */
   compare(datacenter: string, inCluster: readonly Pin[]): void {
-    this.#saw(datacenter, true);
+    this.#noteRead(datacenter, true);
     this.learn(inCluster);
     for (const { node } of this.gone(datacenter, inCluster)) this.compareOne(node, datacenter, null);
   }
 
   /** Reconciles one node's pin with KV. `inCluster` is null if KV has no pin for the node. */
   compareOne(node: string, datacenter: string, inCluster: Pin | null): void {
-    const known = this.#of({ node, datacenter });
+    const entry = this.#entryOf({ node, datacenter });
     if (inCluster !== null) this.learn([inCluster]);
-    else if (known?.pin.origin === "cluster") this.#dispute(known, null);
+    else if (entry?.pin.origin === "cluster") this.#setConflict(entry, null);
   }
 
   /** Reconciles the store with a list that ACLs have filtered, so a missing pin is not a conflict. */
   compareVisible(datacenter: string, visible: readonly Pin[]): void {
-    this.#saw(datacenter, false);
+    this.#noteRead(datacenter, false);
     this.learn(visible);
   }
 
   /** Returns whether the node has no pin yet and another read of KV could find one. */
   awaits(node: string, datacenter: string): boolean {
-    return this.#of({ node, datacenter }) === undefined && this.#isWhole.get(datacenter) !== false;
+    return this.#entryOf({ node, datacenter }) === undefined && this.#canReadAll.get(datacenter) !== false;
   }
 
   /** Returns the pins that were read from KV earlier and are missing from `inCluster`. */
   gone(datacenter: string, inCluster: readonly Pin[]): Pin[] {
-    const there = new Set(inCluster.map(({ node }) => node));
+    const present = new Set(inCluster.map(({ node }) => node));
     return this.all().filter(
-      (pin) => pin.datacenter === datacenter && pin.origin === "cluster" && !there.has(pin.node),
+      (pin) => pin.datacenter === datacenter && pin.origin === "cluster" && !present.has(pin.node),
     );
   }
 
   /** Describes how the node's pin in KV was changed or deleted. Returns undefined if KV matches the stored pin. */
   dispute(node: string, datacenter: string): string | undefined {
-    const found = this.#of({ node, datacenter })?.instead;
+    const found = this.#entryOf({ node, datacenter })?.conflictingKey;
     if (found === undefined) return undefined;
     return found === null ? "its pin is gone from KV" : `KV has key ${found} as its pin, and had another one before`;
   }
@@ -298,7 +302,7 @@ export class PinStore {
     this.#nodes.clear();
     this.#byId.clear();
     this.#version += 1; // The version must also change if the new list is empty.
-    for (const pin of pins) this.#hold(pin);
+    for (const pin of pins) this.#store(pin);
   }
 
   /** The version changes whenever a trust decision can change, so that callers can cache decisions. */
@@ -310,30 +314,30 @@ export class PinStore {
     return [...this.#nodes.values()].map(({ pin }) => pin);
   }
 
-  #of({ node, datacenter }: { node: string; datacenter: string }): Known | undefined {
-    return this.#nodes.get(place(node, datacenter));
+  #entryOf({ node, datacenter }: { node: string; datacenter: string }): PinEntry | undefined {
+    return this.#nodes.get(nodeKey(node, datacenter));
   }
 
-  #saw(datacenter: string, isWhole: boolean): void {
-    if (this.#isWhole.get(datacenter) === isWhole) return;
-    this.#isWhole.set(datacenter, isWhole);
+  #noteRead(datacenter: string, canReadAll: boolean): void {
+    if (this.#canReadAll.get(datacenter) === canReadAll) return;
+    this.#canReadAll.set(datacenter, canReadAll);
     this.#version += 1;
   }
 
-  #dispute(known: Known, instead: Known["instead"]): void {
-    if (known.instead === instead) return;
-    known.instead = instead;
+  #setConflict(entry: PinEntry, conflictingKey: PinEntry["conflictingKey"]): void {
+    if (entry.conflictingKey === conflictingKey) return;
+    entry.conflictingKey = conflictingKey;
     this.#version += 1;
   }
 
-  #hold(pin: Pin): void {
+  #store(pin: Pin): void {
     this.#version += 1;
-    const known = this.#of(pin);
-    if (known !== undefined) known.pin = pin;
+    const entry = this.#entryOf(pin);
+    if (entry !== undefined) entry.pin = pin;
     else
-      this.#nodes.set(place(pin.node, pin.datacenter), {
+      this.#nodes.set(nodeKey(pin.node, pin.datacenter), {
         pin,
-        instead: undefined,
+        conflictingKey: undefined,
         fork: undefined,
         rotations: [],
         followed: undefined,
@@ -358,16 +362,16 @@ export function parsePin(text: string, expected: { node: string; datacenter: str
   return pin !== null && pin.node === expected.node && pin.datacenter === expected.datacenter ? pin : null;
 }
 
-const stored = { v: int(1, 1), node: name, datacenter: name, publicKey: matching(/^[0-9a-f]{64}$/) };
+const pinFields = { v: int(1, 1), node: name, datacenter: name, publicKey: matching(/^[0-9a-f]{64}$/) };
 
 /** Returns null if the value is not a pin document. */
 export function readPin(document: unknown): Omit<Pin, "origin"> | null {
-  if (!hasFields(stored, document)) return null;
+  if (!hasFields(pinFields, document)) return null;
   const { node, datacenter, publicKey } = document;
   return { node, datacenter, publicKey };
 }
 
-function place(node: string, datacenter: string): string {
+function nodeKey(node: string, datacenter: string): string {
   return `${datacenter}/${node}`;
 }
 

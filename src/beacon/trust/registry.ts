@@ -37,7 +37,7 @@ export type SidecarNodes = ReadonlyMap<string, NodeFault | undefined>;
 export type Admission = { ok: true; change: "new" | "newer" | "duplicate"; entry: Entry } | Rejection;
 
 /** A record by the old key is still accepted for this long after a rotation. By then the new key has signed one. */
-const HANDOVER_MS = 60_000;
+const ROTATION_GRACE_MS = 60_000;
 
 /** The registry asks this source whether to trust a key. TrustPolicy implements it, and PinStore does for pins alone. */
 export interface KeyTrustSource {
@@ -53,15 +53,15 @@ export class Registry {
   readonly #entries = new Map<string, Entry>();
   #sidecars: SidecarNodes | undefined;
   /** This is the name of the reader's own node, if it has one. */
-  #own: string | undefined;
+  #ownNode: string | undefined;
   /** The map says for each node name why its beacon in Consul's catalog was rejected. */
-  readonly #refused = new Map<string, Rejection>();
+  readonly #catalogRejections = new Map<string, Rejection>();
   /** This counts the calls of `forget`, so that each call changes `trustVersion`. */
-  #forgotten = 0;
+  #forgetCount = 0;
   /** `sweep` last ran at this time on the monotonic clock. */
-  #sweptMs = Number.NEGATIVE_INFINITY;
+  #lastSweepMs = Number.NEGATIVE_INFINITY;
   /** The trust decision for each beacon is cached until the version of the pins and allow-list changes. */
-  #standings = { version: "", of: new WeakMap<Verified<Beacon>, KeyStanding>() };
+  #standingCache = { version: "", of: new WeakMap<Verified<Beacon>, KeyStanding>() };
 
   constructor(
     private readonly trust: KeyTrustSource,
@@ -71,14 +71,14 @@ export class Registry {
 
   admit(verified: Verified<Beacon>, carrier: Carrier, monoMs: number): Admission {
     const { record, key } = verified;
-    if (carrier === "self") this.#own = record.node;
+    if (carrier === "self") this.#ownNode = record.node;
     const standing = this.#keyStanding(verified, carrier);
     const { refused, by, expected = "", detail = "" } = standing;
     if (refused === "id-collision") {
-      const held = [...this.#entries.values()].find((entry) => entry.verified.key.hex === expected);
-      this.onContradiction(idCollision(expected, held?.verified, verified));
+      const stored = [...this.#entries.values()].find((entry) => entry.verified.key.hex === expected);
+      this.onContradiction(idCollision(expected, stored?.verified, verified));
     }
-    if (refused !== undefined && refused !== "unpinned" && !this.#isHandover(verified, standing))
+    if (refused !== undefined && refused !== "unpinned" && !this.#isInRotationGrace(verified, standing))
       return reject(refused, detail);
     // Anybody with the gossip key can send events under any number of names, but Consul's ACLs limit the names in the
     // catalog.
@@ -89,13 +89,13 @@ export class Registry {
 
     const entryOfNode = this.#entries.get(record.node);
     // If the stored entry has another key, the node has rotated that key to this one.
-    const held = entryOfNode?.verified.key.hex === key.hex ? entryOfNode : undefined;
-    if (held !== undefined) {
-      if (verified.hash === held.verified.hash) return { ok: true, change: "duplicate", entry: held };
-      const fault = orderFault(held.verified, verified);
+    const stored = entryOfNode?.verified.key.hex === key.hex ? entryOfNode : undefined;
+    if (stored !== undefined) {
+      if (verified.hash === stored.verified.hash) return { ok: true, change: "duplicate", entry: stored };
+      const fault = orderFault(stored.verified, verified);
       if (fault?.reason === "equivocation") {
-        held.evidence = verified;
-        this.onContradiction(equivocation("beacon", held.verified, verified));
+        stored.evidence = verified;
+        this.onContradiction(equivocation("beacon", stored.verified, verified));
       }
       if (fault !== undefined) return fault;
     }
@@ -107,23 +107,23 @@ export class Registry {
       // A record from a clock that is ahead of ours still lives no longer than its validity.
       expiresMs: monoMs + Math.min(record.validityMs, record.validityMs - verified.ageMs),
       carrier,
-      evidence: held?.verified.record.epoch === record.epoch ? held.evidence : undefined,
+      evidence: stored?.verified.record.epoch === record.epoch ? stored.evidence : undefined,
     };
     this.#entries.set(record.node, entry);
-    return { ok: true, change: held === undefined ? "new" : "newer", entry };
+    return { ok: true, change: stored === undefined ? "new" : "newer", entry };
   }
 
   /** Records that a node signed two different states with the same sequence. */
   reportEquivocation(earlier: Verified<NodeState>, later: Verified<NodeState>): void {
-    const held = this.#entries.get(later.record.node);
-    if (held?.verified.key.hex === later.key.hex && held.verified.record.epoch === later.record.epoch)
-      held.evidence = later;
+    const stored = this.#entries.get(later.record.node);
+    if (stored?.verified.key.hex === later.key.hex && stored.verified.record.epoch === later.record.epoch)
+      stored.evidence = later;
     this.onContradiction(equivocation("state", earlier, later));
   }
 
   /** The version changes with the pins, the allow-list and `forget`. Rejected records should then be checked again. */
   get trustVersion(): string {
-    return `${this.trust.version} ${this.#forgotten}`;
+    return `${this.trust.version} ${this.#forgetCount}`;
   }
 
   /** Returns the nodes with a sidecar in Consul's catalog, or undefined before the catalog was read. */
@@ -132,16 +132,16 @@ export class Registry {
   }
   set sidecars(nodes: SidecarNodes) {
     this.#sidecars = nodes;
-    for (const node of this.#refused.keys()) if (!nodes.has(node)) this.#refused.delete(node);
+    for (const node of this.#catalogRejections.keys()) if (!nodes.has(node)) this.#catalogRejections.delete(node);
   }
 
   /** Drops all entries when the catalog watch stops, except the reader's own node and nodes that equivocated. */
   forget(): void {
-    this.#forgotten += 1;
+    this.#forgetCount += 1;
     this.#sidecars = undefined;
-    this.#refused.clear();
+    this.#catalogRejections.clear();
     for (const [node, { evidence }] of this.#entries)
-      if (node !== this.#own && evidence === undefined) this.#entries.delete(node);
+      if (node !== this.#ownNode && evidence === undefined) this.#entries.delete(node);
   }
 
   /**
@@ -153,13 +153,13 @@ export class Registry {
     const forgotten: string[] = [];
     for (const [node, { expiresMs, evidence }] of this.#entries) {
       if (monoMs <= expiresMs) continue;
-      if (expiresMs >= this.#sweptMs && evidence === undefined) expired.push(node);
+      if (expiresMs >= this.#lastSweepMs && evidence === undefined) expired.push(node);
       if (this.#sidecars?.has(node) !== true) {
         this.#entries.delete(node);
         forgotten.push(node);
       }
     }
-    this.#sweptMs = monoMs;
+    this.#lastSweepMs = monoMs;
     return { expired, forgotten };
   }
 
@@ -175,13 +175,13 @@ export class Registry {
   /** Remembers whether the beacon in the node's own catalog entry was accepted. */
   noteResult(node: string, outcome: { ok: true } | Rejection): void {
     // The catalog can lag behind events, so an older beacon there does not count against the node.
-    if (outcome.ok || outcome.reason === "superseded") this.#refused.delete(node);
-    else this.#refused.set(node, outcome);
+    if (outcome.ok || outcome.reason === "superseded") this.#catalogRejections.delete(node);
+    else this.#catalogRejections.set(node, outcome);
   }
 
   /** Returns the names of all nodes that are known to run a sidecar. */
   nodes(): string[] {
-    return [...new Set([...(this.#sidecars?.keys() ?? []), ...(this.#own === undefined ? [] : [this.#own])])];
+    return [...new Set([...(this.#sidecars?.keys() ?? []), ...(this.#ownNode === undefined ? [] : [this.#ownNode])])];
   }
 
   /**
@@ -193,33 +193,33 @@ export class Registry {
    */
   trustOf(node: string, monoMs: number, state?: { ok: true; verified: Verified<NodeState> } | Rejection): Standing {
     const entry = this.#entries.get(node);
-    const isThere = node === this.#own || this.#sidecars?.has(node);
-    if (isThere === false) return { trust: "no-sidecar" };
-    const refusal = this.#refused.get(node);
-    const isOver = entry === undefined || monoMs > entry.expiresMs;
-    if (refusal !== undefined && (isOver || refusal.reason === "pin-conflict" || refusal.reason === "id-collision"))
+    const runsSidecar = node === this.#ownNode || this.#sidecars?.has(node);
+    if (runsSidecar === false) return { trust: "no-sidecar" };
+    const refusal = this.#catalogRejections.get(node);
+    const isExpired = entry === undefined || monoMs > entry.expiresMs;
+    if (refusal !== undefined && (isExpired || refusal.reason === "pin-conflict" || refusal.reason === "id-collision"))
       return standingOf(refusal);
     if (entry === undefined)
       return {
         trust: "unverified",
-        detail: isThere === undefined ? "Consul's catalog was not read yet" : "no record of it was read yet",
+        detail: runsSidecar === undefined ? "Consul's catalog was not read yet" : "no record of it was read yet",
       };
     const { evidence, verified, carrier } = entry;
     if (evidence !== undefined)
       return { trust: "equivocation", detail: `also signed ${evidence.hash} with the same sequence` };
     const { trust, refused, detail: ofKey } = this.#keyStanding(verified, carrier);
-    if (isOver && trust !== "equivocation")
+    if (isExpired && trust !== "equivocation")
       return {
         trust: "expired",
         detail: `its last record is of ${new Date(verified.record.issuedAtMs).toISOString()}`,
       };
     const detail =
-      (isShown(trust) ? stateFault(state, verified) : undefined) ??
+      (isShown(trust) ? describeStateProblem(state, verified) : undefined) ??
       // After a rotation, the new key may not have signed a record yet.
       (refused === "superseded-key" ? undefined : ofKey) ??
       (refusal === undefined || refusal.reason === "superseded-key"
         ? undefined
-        : `its newest record in Consul's catalog is refused: ${reasonOf(refusal)}`);
+        : `its newest record in Consul's catalog is refused: ${describeRejection(refusal)}`);
     return { trust, ...(detail === undefined ? {} : { detail }) };
   }
 
@@ -229,12 +229,12 @@ export class Registry {
 
   #keyStanding(verified: Verified<Beacon>, carrier: Carrier): KeyStanding {
     const { version } = this.trust;
-    if (this.#standings.version !== version) this.#standings = { version, of: new WeakMap() };
-    const standing = this.#standings.of.get(verified) ?? this.trust.trustOf(verified);
-    this.#standings.of.set(verified, standing);
+    if (this.#standingCache.version !== version) this.#standingCache = { version, of: new WeakMap() };
+    const standing = this.#standingCache.of.get(verified) ?? this.trust.trustOf(verified);
+    this.#standingCache.of.set(verified, standing);
     // A sidecar trusts its own key even before its pin is written.
     if (standing.refused === "unpinned" && carrier === "self") return { trust: "first-use" };
-    if (standing.refused !== "pin-conflict" || verified.record.node !== this.#own) return standing;
+    if (standing.refused !== "pin-conflict" || verified.record.node !== this.#ownNode) return standing;
     return { ...standing, detail: `it has key ${verified.key.hex}, and this host expects ${standing.expected ?? ""}` };
   }
 
@@ -242,12 +242,12 @@ export class Registry {
    * Returns whether a record by a key that was just rotated is still accepted, so that a newly started reader has a
    * record until the new key signs one.
    */
-  #isHandover({ record, ageMs }: Verified<Beacon>, { refused, rotatedAtMs }: KeyStanding): boolean {
+  #isInRotationGrace({ record, ageMs }: Verified<Beacon>, { refused, rotatedAtMs }: KeyStanding): boolean {
     const nowMs = record.issuedAtMs + ageMs;
     return (
       refused === "superseded-key" &&
       rotatedAtMs !== undefined &&
-      nowMs - rotatedAtMs < HANDOVER_MS &&
+      nowMs - rotatedAtMs < ROTATION_GRACE_MS &&
       isPast(rotatedAtMs, nowMs) &&
       !this.#entries.has(record.node)
     );
@@ -256,15 +256,15 @@ export class Registry {
 
 function standingOf(refusal: Rejection): Standing {
   const trust = trustAfter(refusal.reason);
-  return { trust, detail: trust === "unverified" || trust === "expired" ? reasonOf(refusal) : refusal.detail };
+  return { trust, detail: trust === "unverified" || trust === "expired" ? describeRejection(refusal) : refusal.detail };
 }
 
-function reasonOf({ reason, detail }: Rejection): string {
+function describeRejection({ reason, detail }: Rejection): string {
   return `${reason}: ${detail}`;
 }
 
 /** Describes what is wrong with the state of a node whose beacon was accepted. Returns undefined if nothing is. */
-function stateFault(state: Parameters<Registry["trustOf"]>[2], beacon: Verified<Beacon>): string | undefined {
+function describeStateProblem(state: Parameters<Registry["trustOf"]>[2], beacon: Verified<Beacon>): string | undefined {
   if (state === undefined || (state.ok && state.verified.key.hex === beacon.key.hex)) return undefined;
-  return state.ok ? "its state in KV is signed by another key" : `its state in KV: ${reasonOf(state)}`;
+  return state.ok ? "its state in KV is signed by another key" : `its state in KV: ${describeRejection(state)}`;
 }

@@ -16,14 +16,16 @@ export interface Chain {
 }
 
 /** Follows the rotations from the trusted key `from` (in hex). It never returns to one of the node's former keys. */
-export function chainFrom(from: string, rotations: readonly Rotation[], given: readonly string[] = []): Chain {
+export function chainFrom(from: string, rotations: readonly Rotation[], formerKeys: readonly string[] = []): Chain {
   const steps: Rotation[] = [];
-  const seen = new Set([...given, from]);
+  const seen = new Set([...formerKeys, from]);
   let at = from;
   // Only rotations from the node's former keys count, because anybody can sign one from their own key to a stolen key.
   let epoch = Math.max(
     0,
-    ...rotations.filter(({ oldKey, newKey }) => newKey === from && given.includes(oldKey)).map((step) => step.epoch),
+    ...rotations
+      .filter(({ oldKey, newKey }) => newKey === from && formerKeys.includes(oldKey))
+      .map((step) => step.epoch),
   );
   for (;;) {
     const next = rotations.filter(
@@ -32,7 +34,7 @@ export function chainFrom(from: string, rotations: readonly Rotation[], given: r
     const [first] = next;
     if (first === undefined) return { steps };
     const other = next.find(({ newKey }) => newKey !== first.newKey);
-    if (other !== undefined) return { steps, fork: inOrder(first, other) };
+    if (other !== undefined) return { steps, fork: sortedPair(first, other) };
     // If the same rotation was signed twice, the lower epoch wins.
     const step = next.reduce((a, b) => (a.epoch <= b.epoch ? a : b));
     steps.push(step);
@@ -44,10 +46,10 @@ export function chainFrom(from: string, rotations: readonly Rotation[], given: r
 
 /** Returns the keys that led to `key`, oldest first. Going back, it stops short of a key that was rotated twice. */
 export function keysBefore(key: string, rotations: readonly Rotation[]): string[] {
-  return keysBeforeIn(key, stepsOf(rotations));
+  return keysBeforeIn(key, indexRotations(rotations));
 }
 
-interface Steps {
+interface RotationIndex {
   /** The map groups the rotations by their new key. */
   into: ReadonlyMap<string, readonly Rotation[]>;
   /** Each of these keys was rotated to two different keys. */
@@ -55,13 +57,13 @@ interface Steps {
 }
 
 /** Builds an index that many lookups share, because a node can have hundreds of rotations. */
-function stepsOf(rotations: readonly Rotation[]): Steps {
-  const from = grouped(rotations, ({ oldKey }) => oldKey);
+function indexRotations(rotations: readonly Rotation[]): RotationIndex {
+  const from = groupRotations(rotations, ({ oldKey }) => oldKey);
   const forked = [...from].filter(([key, own]) => forkAt(key, own) !== undefined).map(([key]) => key);
-  return { into: grouped(rotations, ({ newKey }) => newKey), forked: new Set(forked) };
+  return { into: groupRotations(rotations, ({ newKey }) => newKey), forked: new Set(forked) };
 }
 
-function keysBeforeIn(key: string, { into, forked }: Steps): string[] {
+function keysBeforeIn(key: string, { into, forked }: RotationIndex): string[] {
   const seen = new Set([key]);
   let at = key;
   let epoch = Number.POSITIVE_INFINITY;
@@ -87,7 +89,7 @@ function keysBeforeIn(key: string, { into, forked }: Steps): string[] {
 export function lineageOf(rotations: readonly Rotation[]): (key: string) => string {
   const first = new Map<string, string>();
   for (const own of byPlace(rotations).values()) {
-    const steps = stepsOf(own);
+    const steps = indexRotations(own);
     for (const { newKey } of own) {
       const root = keysBeforeIn(newKey, steps)[0] ?? newKey;
       first.set(newKey, (first.get(newKey) ?? root) === root ? root : newKey);
@@ -98,10 +100,10 @@ export function lineageOf(rotations: readonly Rotation[]): (key: string) => stri
 
 /** Groups the rotations by `DATACENTER/NODE`. */
 export function byPlace(rotations: readonly Rotation[]): Map<string, Rotation[]> {
-  return grouped(rotations, ({ datacenter, node }) => `${datacenter}/${node}`);
+  return groupRotations(rotations, ({ datacenter, node }) => `${datacenter}/${node}`);
 }
 
-function grouped(rotations: readonly Rotation[], by: (rotation: Rotation) => string): Map<string, Rotation[]> {
+function groupRotations(rotations: readonly Rotation[], by: (rotation: Rotation) => string): Map<string, Rotation[]> {
   const groups = new Map<string, Rotation[]>();
   for (const rotation of rotations) {
     const group = groups.get(by(rotation));
@@ -121,6 +123,6 @@ export function forkAt(oldKey: string, rotations: readonly Rotation[]): readonly
 }
 
 /** Sorts the pair, so that every reader shows it in the same order. */
-function inOrder(a: Rotation, b: Rotation): readonly [Rotation, Rotation] {
+function sortedPair(a: Rotation, b: Rotation): readonly [Rotation, Rotation] {
   return a.newKey < b.newKey ? [a, b] : [b, a];
 }

@@ -32,7 +32,7 @@ export class TrustPolicy {
     const byPin = this.pins.trustOf(claim, accept);
     const listed = this.#listedKey(node, datacenter);
     if (listed === undefined)
-      return this.mode === "allow-list" ? { trust: "unlisted", detail: this.#whyUnlisted(node, datacenter) } : byPin;
+      return this.mode === "allow-list" ? { trust: "unlisted", detail: this.#unlistedReason(node, datacenter) } : byPin;
     // The node may have rotated the listed key to another one. A different pin in KV does not matter for a listed node.
     const hasRotated = this.pins.cameFrom(node, datacenter, listed);
     if (hasRotated ? byPin.by !== undefined : listed === key.hex) return { trust: "pinned", by: "operator" };
@@ -53,7 +53,8 @@ export class TrustPolicy {
    */
   correctPins(): void {
     const list = this.lists.held?.record;
-    if (list !== undefined && this.mode !== "open" && !this.#hasEnded()) this.pins.correct(list.datacenter, list.nodes);
+    if (list !== undefined && this.mode !== "open" && !this.#isListExpired())
+      this.pins.correct(list.datacenter, list.nodes);
   }
 
   howToAccept(node: string, publicKeyHex: string): string {
@@ -64,25 +65,27 @@ export class TrustPolicy {
 
   get version(): string {
     const { held, refusal } = this.lists;
-    return `${this.pins.version} ${held?.hash ?? refusal?.detail ?? ""} ${this.#hasEnded()}`;
+    return `${this.pins.version} ${held?.hash ?? refusal?.detail ?? ""} ${this.#isListExpired()}`;
   }
 
   #listedKey(node: string, datacenter: string): string | undefined {
-    return this.lists.held?.record.datacenter === datacenter && !this.#hasEnded() ? this.lists.keyOf(node) : undefined;
+    return this.lists.held?.record.datacenter === datacenter && !this.#isListExpired()
+      ? this.lists.keyOf(node)
+      : undefined;
   }
 
-  #hasEnded(): boolean {
+  #isListExpired(): boolean {
     return this.nowMs() >= (this.lists.held?.record.expiresAtMs ?? Number.POSITIVE_INFINITY);
   }
 
-  #whyUnlisted(node: string, datacenter: string): string {
+  #unlistedReason(node: string, datacenter: string): string {
     const list = this.lists.held?.record;
     if (list?.datacenter !== datacenter) {
       const { refusal } = this.lists;
       return `no valid allow-list was read${refusal === undefined ? "" : `: ${refusal.reason}: ${refusal.detail}`}`;
     }
     const { serial, expiresAtMs } = list;
-    if (this.#hasEnded())
+    if (this.#isListExpired())
       return `the allow-list, serial ${serial}, expired at ${new Date(expiresAtMs ?? 0).toISOString()}`;
     return `${node} is not on the allow-list, serial ${serial}`;
   }

@@ -7,8 +7,8 @@ import { seededRandom } from "../../../harness/seeded-random.js";
 const MS = 1_000;
 const START_MS = 1_795_464_000_000;
 /** The value is a round-trip time in milliseconds, or undefined for a lost probe. */
-type Answer = number | undefined;
-type Behaviour = (second: number) => Answer;
+type RttMs = number | undefined;
+type Behaviour = (second: number) => RttMs;
 const good: Behaviour = () => 1;
 /** Returns a link that behaves like `bad` during these seconds, and is good otherwise. */
 const during =
@@ -19,7 +19,7 @@ const late: Behaviour = () => 42;
 const lost: Behaviour = () => undefined;
 
 /** Simulates a node that probes each peer once a second and updates its fault log every `everyS` seconds. */
-class Judging {
+class SimulatedNode {
   second = 0;
   canJudge = true;
   usualUs: number | undefined;
@@ -94,7 +94,7 @@ describe("FaultLog", () => {
   ])(
     "reports a link that is %s within 20 s with its exact start, and ends the fault within 40 s",
     (_name, bad, expected) => {
-      const node = new Judging({ b: during(120, 240, bad), ...others });
+      const node = new SimulatedNode({ b: during(120, 240, bad), ...others });
       expect(node.until(true, 140)).toBeDefined();
       expect(node.open()).toMatchObject([{ ...expected, sinceS: 120 }]);
       node.pass(240 - node.second);
@@ -132,12 +132,12 @@ describe("FaultLog", () => {
     ["2 % loss", every(50), "loss"],
     ["1 % loss", every(100), undefined],
   ])("applies its detection thresholds to: %s", (_name, behaviour, expected) => {
-    const node = new Judging({ b: behaviour, ...others }).pass(400);
+    const node = new SimulatedNode({ b: behaviour, ...others }).pass(400);
     expect(node.faults().map(({ what }) => what)).toEqual(expected === undefined ? [] : [expected]);
   });
 
   test("reports nothing for a new link before 20 probes, and takes its first round-trip time as usual", () => {
-    const node = new Judging({ b: () => 80, c: lost, d: good, e: good });
+    const node = new SimulatedNode({ b: () => 80, c: lost, d: good, e: good });
     expect([node.pass(19).faults("b"), node.faults("c")]).toEqual([[], []]);
     expect(node.pass(300).faults("b")).toEqual([]);
     expect(node.faults("c")).toMatchObject([{ what: "no-answer", sinceS: 0 }]);
@@ -148,9 +148,9 @@ describe("FaultLog", () => {
     ["silent", lost],
   ])("holds a fault back for a minute if most peers are %s at once, and keeps its true start", (_name, bad) => {
     const short = during(60, 110, bad);
-    expect(new Judging({ b: short, c: short, d: short }).pass(400).faults()).toEqual([]);
+    expect(new SimulatedNode({ b: short, c: short, d: short }).pass(400).faults()).toEqual([]);
     const long = during(60, 400, bad);
-    const node = new Judging({ b: long, c: long, d: good });
+    const node = new SimulatedNode({ b: long, c: long, d: good });
     expect(node.pass(119).faults()).toEqual([]);
     expect(node.pass(2).open()).toMatchObject([{ sinceS: 60 }]);
   });
@@ -158,14 +158,14 @@ describe("FaultLog", () => {
   test("reports no fault in an hour with 0.1 % loss", () => {
     const random = seededRandom(1);
     const chance: Behaviour = () => (random() < 0.001 ? undefined : 1 + random());
-    const node = new Judging({ b: chance, c: chance, d: chance, e: chance });
+    const node = new SimulatedNode({ b: chance, c: chance, d: chance, e: chance });
     node.everyS = 5;
     node.pass(3_600);
     expect(["b", "c", "d", "e"].flatMap((peer) => node.faults(peer))).toEqual([]);
   });
 
   test("keeps a start for each fault, and merges a fault that returns within two minutes", () => {
-    const node = new Judging({
+    const node = new SimulatedNode({
       b: (s) => (s >= 400 && s < 460 ? undefined : s >= 100 && s < 700 && !(s >= 200 && s < 250) ? 42 : 1),
       ...others,
     });
@@ -181,7 +181,7 @@ describe("FaultLog", () => {
   });
 
   test("keeps the earlier usual round-trip time while a link is slow", () => {
-    const node = new Judging({ b: during(60, 4_000, late), ...others });
+    const node = new SimulatedNode({ b: during(60, 4_000, late), ...others });
     node.usualUs = 1_200;
     node.pass(120);
     node.usualUs = 42_000;
@@ -189,7 +189,7 @@ describe("FaultLog", () => {
   });
 
   test("begins no fault after its own node stalled, but still ends faults", () => {
-    const node = new Judging({ b: during(60, 120, late), c: during(120, 180, late), d: good });
+    const node = new SimulatedNode({ b: during(60, 120, late), c: during(120, 180, late), d: good });
     node.pass(100).canJudge = false;
     node.pass(100);
     expect(node.faults("b")).toMatchObject([{ untilS: 120 }]);
@@ -197,22 +197,22 @@ describe("FaultLog", () => {
   });
 
   test("ends the faults of a link that was not probed for a while at its last evaluation", () => {
-    const { log } = new Judging({ b: during(60, 120, late), ...others }).pass(120);
-    const node = new Judging({ b: good, ...others }, log);
+    const { log } = new SimulatedNode({ b: during(60, 120, late), ...others }).pass(120);
+    const node = new SimulatedNode({ b: good, ...others }, log);
     node.second = 4_000;
     node.pass(1);
     expect(node.faults()).toMatchObject([{ what: "slow", sinceS: 60, untilS: 120 }]);
   });
 
   test("continues a fault after a restart, and drops the oldest faults and those older than a day", () => {
-    const before = new Judging({ b: during(60, 9_999, late), ...others }).pass(120);
+    const before = new SimulatedNode({ b: during(60, 9_999, late), ...others }).pass(120);
     const onDisk = before.log.of("b").map((fault) => ({ ...fault, untilMs: START_MS + 110 * MS }));
-    const node = new Judging({ b: late, ...others }, new FaultLog([["b", onDisk]]));
+    const node = new SimulatedNode({ b: late, ...others }, new FaultLog([["b", onDisk]]));
     node.second = 140;
     node.usualUs = 1_000;
     expect(node.pass(25).open()).toMatchObject([{ what: "slow", sinceS: 60 }]);
 
-    const often = new Judging({ b: (s) => (s % 300 < 60 ? 42 : 1), ...others });
+    const often = new SimulatedNode({ b: (s) => (s % 300 < 60 ? 42 : 1), ...others });
     Object.assign(often, { usualUs: 1_000, everyS: 5 });
     const starts = often
       .pass(3_200)
@@ -227,7 +227,7 @@ describe("FaultLog", () => {
     ["slow", 15],
     ["slight-delay", 5],
   ])("ends a %s fault after a day and takes the new round-trip time as usual", (what, ms) => {
-    const node = new Judging({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
+    const node = new SimulatedNode({ b: (second) => (second < 120 ? 1 : ms), ...others }).pass(240);
     expect(node.open()).toMatchObject([{ what, usualUs: 1_000 }]);
     // One probe in 100 s keeps the test quick.
     for (; node.second < 86_400 + 600; node.second += 99) node.pass(1);

@@ -8,8 +8,8 @@ import { warnedHosts } from "../../../../src/policy/warned.js";
 
 const NOW_MS = 1_795_464_000_000;
 const SINCE_MS = NOW_MS - 60_000;
-type Half = Partial<SignedLinkHalf> | undefined;
-const signs = (what: LinkFault["what"], more: Partial<LinkFault> = {}): Half => ({
+type ReportOverrides = Partial<SignedLinkHalf> | undefined;
+const signs = (what: LinkFault["what"], more: Partial<LinkFault> = {}): ReportOverrides => ({
   faults: [{ what, sinceMs: SINCE_MS, lossRatio: 0.15, ...more }],
 });
 const LOSS = signs("loss");
@@ -17,8 +17,8 @@ const LOSS = signs("loss");
 /** Builds a full mesh of nodes h1, h2 and so on. The callback returns what one node signs about its link to another. */
 function cluster(
   size: number,
-  halfOf: (from: number, to: number) => Half,
-  says: (host: number) => Partial<NodeState> | undefined = () => undefined,
+  reportOf: (from: number, to: number) => ReportOverrides,
+  stateOf: (host: number) => Partial<NodeState> | undefined = () => undefined,
 ): NodeView[] {
   const numbers = Array.from({ length: size }, (_, i) => i + 1);
   return numbers.map((from) => {
@@ -34,18 +34,18 @@ function cluster(
         watchedSinceMs: NOW_MS - 3_600_000,
         faults: [],
         scanned: { paths: 32, packetBytes: 1_500, tcp: true },
-        ...halfOf(from, to),
+        ...reportOf(from, to),
       }));
     const signed = {
       key: { hex: `h${from}` },
-      record: { issuedAtMs: NOW_MS, validityMs: 300_000, links, ...says(from) },
+      record: { issuedAtMs: NOW_MS, validityMs: 300_000, links, ...stateOf(from) },
     };
     return { name: `h${from}`, trust: "pinned", alive: true, beacon: signed, state: signed } as unknown as NodeView;
   });
 }
 const json = (nodes: NodeView[]) => verdictJson(verdictOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
 const found = (nodes: NodeView[]) => json(nodes).findings.map(({ level, scope, text }) => `${level} ${scope}: ${text}`);
-const ofHost = (host: number, half: Half) => (from: number, to: number) =>
+const ofHost = (host: number, half: ReportOverrides) => (from: number, to: number) =>
   from === host || to === host ? half : undefined;
 
 describe("findingsOf: boundaries", () => {
@@ -56,8 +56,8 @@ describe("findingsOf: boundaries", () => {
     ["racks", (host) => ({ zone: "a", rack: `r${Math.ceil(host / 2)}` }), "rack r1 and (h3, h4 and 4 more)"],
     ["no labels", () => ({}), "(h1, h2) and (h3, h4 and 4 more)"],
     ["labels that do not fit", (host) => ({ zone: `z${host % 2}` }), "(h1, h2) and (h3, h4 and 4 more)"],
-  ])("names the two sides of a boundary with %s, and warns placement of no node", (_, says, sides) => {
-    const nodes = cluster(8, across(2), says);
+  ])("names the two sides of a boundary with %s, and warns placement of no node", (_, stateOf, sides) => {
+    const nodes = cluster(8, across(2), stateOf);
     expect(found(nodes)).toEqual([`bad boundary: The line between ${sides} loses packets.`]);
     expect(warnedHosts(nodes, NOW_MS).size).toBe(0);
   });
@@ -115,9 +115,9 @@ describe("findingsOf: faulty nodes", () => {
   });
 
   test("blames a node even if it signs its own links as undecided", () => {
-    const halfOf = (from: number, to: number): Half =>
+    const reportOf = (from: number, to: number): ReportOverrides =>
       from === 1 ? { isUndecided: true } : to === 1 && from <= 3 ? LOSS : undefined;
-    expect(found(cluster(6, halfOf))).toEqual(["bad host: h1 loses packets."]);
+    expect(found(cluster(6, reportOf))).toEqual(["bad host: h1 loses packets."]);
   });
 
   test("does not blame the node whose links recover last from a cluster-wide fault", () => {
@@ -156,18 +156,18 @@ describe("findingsOf: self-reported hints", () => {
     ]);
   });
 
-  test.each<[string, Half, Partial<NodeState>, RegExp]>([
+  test.each<[string, ReportOverrides, Partial<NodeState>, RegExp]>([
     ["the port is closed", {}, {}, /^Open the probe port/],
     ["only replies are dropped", { isReceiving: true }, {}, /^Probes arrive and replies do not/],
     ["a gateway rewrites addresses", {}, { unknownSender: "10.98.0.1" }, /^Probes reach h\d from 10\.98\.0\.1/],
-  ])("advises the right firewall change for blocked probes if %s", (_, half, says, advice) => {
+  ])("advises the right firewall change for blocked probes if %s", (_, half, stateOf, advice) => {
     const blocked = { ...signs("no-answer", { tcpPasses: true }), ...half };
     expect(
       json(
         cluster(
           3,
           () => blocked,
-          () => says,
+          () => stateOf,
         ),
       ).findings,
     ).toMatchObject([{ kind: "probe-port", scope: "cluster", advice: expect.stringMatching(advice) }]);

@@ -295,8 +295,8 @@ describe("FaultTelemetry", () => {
 
 describe("readObservations and writeObservations", () => {
   test("keep faults, stay compatible with the file of release 0.2, and skip invalid entries", async () => {
-    const folder = await mkdtemp(join(tmpdir(), "observations-"));
-    const path = join(folder, "observations.json");
+    const directory = await mkdtemp(join(tmpdir(), "observations-"));
+    const path = join(directory, "observations.json");
     const row = { peer: "node-a", scorePpm: 990_000, atMs: NOW_MS };
     const faults: PeerFault[] = [
       { peer: "node-a", fault: slow(0, 60) },
@@ -304,17 +304,17 @@ describe("readObservations and writeObservations", () => {
       { peer: "gone", fault: loss(0, 60) },
     ];
     try {
-      writeObservations(folder, { observations: [row], faults });
-      expect(readObservations(folder)).toEqual({ observations: [row], faults });
+      writeObservations(directory, { observations: [row], faults });
+      expect(readObservations(directory)).toEqual({ observations: [row], faults });
       const { v, observations } = JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
       expect(observations).toEqual([{ ...row, faults: [slow(0, 60)] }]);
       writeFileSync(path, JSON.stringify({ v, observations }));
-      expect(readObservations(folder)).toEqual({ observations: [row], faults: faults.slice(0, 1) });
+      expect(readObservations(directory)).toEqual({ observations: [row], faults: faults.slice(0, 1) });
       const broken = [null, { peer: "a" }, { peer: "no name", fault: slow(0, 1) }, { peer: "a", fault: loss(0, 1, 7) }];
       writeFileSync(path, JSON.stringify({ v, observations, faults: [...broken, ...faults] }));
-      expect(readObservations(folder).faults).toEqual(faults);
+      expect(readObservations(directory).faults).toEqual(faults);
     } finally {
-      await rm(folder, { recursive: true });
+      await rm(directory, { recursive: true });
     }
   });
 });

@@ -75,7 +75,7 @@ function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent 
   const views = numbers.map((i) => host(`node-${i}`, { ...(hasPast && stateOf(`node-${i}`)), ...nodes[i] }));
   return { nodes: views, links, silent, nowMs: NOW_MS };
 }
-const said = (of: Cluster | VerdictInputs) => {
+const statusLineOf = (of: Cluster | VerdictInputs) => {
   const inputs = "nowMs" in of ? of : cluster(of);
   return sentenceOf(verdictOf(inputs), inputs.nowMs);
 };
@@ -194,12 +194,12 @@ describe("sentenceOf", () => {
       "Nothing to do now.",
     ],
   ])("gives the status line, evidence and advice for: %s", (_state, of, suspect, proof, advice) => {
-    expect(said(of)).toMatchObject({ suspect, proof, advice });
+    expect(statusLineOf(of)).toMatchObject({ suspect, proof, advice });
   });
 
   test("quotes the suspect's own worst link even if another link is worse", () => {
     const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
-    expect(said({ faults })).toMatchObject({
+    expect(statusLineOf({ faults })).toMatchObject({
       suspect: "node-3 is slow.",
       proof: expect.stringContaining("most with node-3 at one end. Worst: node-1 → node-3, 41 ms") as string,
     });
@@ -207,7 +207,7 @@ describe("sentenceOf", () => {
 
   test("names more than two suspects by their zone if they share one", () => {
     const zone = (name?: string) => ({ state: { record: { zone: name } } }) as unknown as Partial<NodeView>;
-    const ill = (...zones: (string | undefined)[]): Cluster => ({
+    const faultyCluster = (...zones: (string | undefined)[]): Cluster => ({
       hosts: 8,
       faults: Object.fromEntries(
         [6, 7, 8].flatMap((end) =>
@@ -216,13 +216,13 @@ describe("sentenceOf", () => {
       ),
       nodes: Object.fromEntries(zones.map((name, i) => [6 + i, zone(name)])),
     });
-    expect(said(ill("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
-    expect(said(ill("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
-    expect(said(ill()).suspect).toBe("3 hosts are slow.");
+    expect(statusLineOf(faultyCluster("eu-1", "eu-1", "eu-1")).suspect).toBe("3 hosts in eu-1 are slow.");
+    expect(statusLineOf(faultyCluster("eu-1", "eu-2", "eu-1")).suspect).toBe("3 hosts are slow.");
+    expect(statusLineOf(faultyCluster()).suspect).toBe("3 hosts are slow.");
   });
 
   test("says that it is still measuring in a new cluster and after a node joins", () => {
-    expect(said({ ...cluster(), links: [] })).toMatchObject({
+    expect(statusLineOf({ ...cluster(), links: [] })).toMatchObject({
       suspect: "Still measuring: 0 of 10 links are known.",
       proof: "They need 20 probes each.",
       look: "wait",
@@ -230,18 +230,18 @@ describe("sentenceOf", () => {
     const four = cluster({ hosts: 4 });
     for (const trust of ["pinned", "unverified", "expired"] as const) {
       const { beacon: _, ...node } = host("node-5", { trust });
-      expect(said({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
+      expect(statusLineOf({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
         suspect: "Still measuring: 6 of 10 links are known.",
         proof: "All 6 are good. node-5 has no link yet. The others need 20 probes each.",
       });
     }
-    expect(said({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
+    expect(statusLineOf({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
   });
 
   test("stays good while a large cluster resamples its links, but waits for a new node", () => {
     const sumOf = (pair: string) => pair.split("-").reduce((sum, number) => sum + Number(number), 0);
-    expect(said({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
-    expect(said({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
+    expect(statusLineOf({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
+    expect(statusLineOf({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
       "Still measuring: 171 of 190 links are known.",
     );
   });
@@ -257,7 +257,7 @@ describe("sentenceOf", () => {
       faults: all(slow, "1-2", "2-3", "2-4", "2-5"),
       nodes: { 2: { alive: false, fault: { what: "node-down", isMaintenance: true } } },
     });
-    expect(said({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
+    expect(statusLineOf({ ...inputs, nodes: [...inputs.nodes, ...others] })).toMatchObject({
       suspect: "All 6 links are good.",
       proof:
         "4 hosts reach each other as usual. Not counted: 1 host left the cluster, 1 host in maintenance, 1 host without a sidecar, 1 host in other clusters, 1 host not trusted.",
@@ -272,16 +272,16 @@ describe("sentenceOf", () => {
     ["without its agent", { fault: { what: "agent-down" } }, "The Consul agent on node-2 is down.", "bad"],
     ["with another key", { trust: "pin-conflict" }, "node-2 is not trusted.", "bad"],
   ])("is never good with a node %s", (_, node, suspect, look) => {
-    expect(said({ nodes: { 2: node } })).toMatchObject({ suspect, look });
+    expect(statusLineOf({ nodes: { 2: node } })).toMatchObject({ suspect, look });
   });
 
   test("stays good if only this reader's probes get no reply from a node", () => {
-    expect(said({ nodes: { 2: { fault: { what: "no-answer", sinceMs: SINCE_MS } } } }).look).toBe("good");
+    expect(statusLineOf({ nodes: { 2: { fault: { what: "no-answer", sinceMs: SINCE_MS } } } }).look).toBe("good");
   });
 
   test("advises checking the local node if its sidecar reaches no other node", () => {
     const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
-    expect(said({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
+    expect(statusLineOf({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
       suspect: "Three hosts and Consul do not answer.",
       advice: "No other host answers: look at this host's own network first.",
     });
@@ -289,23 +289,23 @@ describe("sentenceOf", () => {
 
   test("reports no Consul outage if the agent only refuses to describe itself", () => {
     const refused: DependencyOutage = { source: "consul-agent", reason: "refused", sinceMs: SINCE_MS, forMs: 60_000 };
-    expect(said({ silent: [refused] }).look).toBe("good");
-    expect(said({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
+    expect(statusLineOf({ silent: [refused] }).look).toBe("good");
+    expect(statusLineOf({ silent: [noLeader("03:00:00"), refused] }).suspect).toBe("Consul has no leader.");
   });
 
   test("mentions an acknowledged fault but stays good until its date", () => {
-    const ill = (untilMs: number): Cluster => ({
+    const faultyCluster = (untilMs: number): Cluster => ({
       faults: all(slow, "1-3", "2-3", "3-4", "3-5"),
       nodes: { 3: { knownUntilMs: untilMs }, 4: { ...down("03:00:00"), knownUntilMs: untilMs } },
     });
-    expect(said(ill(at("00:00:00", 5)))).toMatchObject({
+    expect(statusLineOf(faultyCluster(at("00:00:00", 5)))).toMatchObject({
       suspect: "All 6 links are good.",
       proof: expect.stringContaining(
         "node-4 is down, as is known until 2026-01-05. node-3 is slow, as is known until 2026-01-05.",
       ) as string,
       look: "good",
     });
-    expect(said(ill(NOW_MS - 1)).suspect).toBe("node-4 is down.");
+    expect(statusLineOf(faultyCluster(NOW_MS - 1)).suspect).toBe("node-4 is down.");
   });
 });
 

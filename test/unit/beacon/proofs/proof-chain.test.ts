@@ -115,8 +115,8 @@ describe("checkChain", () => {
       2,
       /fewer restarts/,
     ],
-  ])("rejects a chain with %s and gives the position", (_, segments, position, said) => {
-    expect(checkChain(segments)).toEqual({ ok: false, position, detail: expect.stringMatching(said) });
+  ])("rejects a chain with %s and gives the position", (_, segments, position, message) => {
+    expect(checkChain(segments)).toEqual({ ok: false, position, detail: expect.stringMatching(message) });
   });
 
   test("accepts a job update with a higher version and another hash", () => {
@@ -134,7 +134,7 @@ describe("PROOF codec", () => {
       /metered_ms/,
     ],
     ["a negative figure", { spans: [{ endMs: STARTED_MS + 10, memoryBytes: -1 }] }, /memory_bytes/],
-  ])("refuses to sign a segment with %s", (_, fields, said) => {
-    expect(() => segmentAfter(undefined, fields)).toThrow(said);
+  ])("refuses to sign a segment with %s", (_, fields, message) => {
+    expect(() => segmentAfter(undefined, fields)).toThrow(message);
   });
 });

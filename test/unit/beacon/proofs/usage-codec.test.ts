@@ -95,8 +95,8 @@ describe("USAGE codec", () => {
     ["negative bytes", { rows: [row({ bytesIn: -1 })] }, /bytes_in/],
     ["a key of another length", { seen: [seenOf(identity(2), { key: "abcd" })] }, /seen.key/],
     ["a name that rewrites a terminal", { rows: [row({ job: "web\u001b[2J" })] }, /job/],
-  ] as [string, Partial<UsageStatement>, RegExp][])("refuses to sign a report with %s", (_, fields, said) => {
-    expect(() => statement(fields)).toThrow(said);
+  ] as [string, Partial<UsageStatement>, RegExp][])("refuses to sign a report with %s", (_, fields, message) => {
+    expect(() => statement(fields)).toThrow(message);
   });
 });
 

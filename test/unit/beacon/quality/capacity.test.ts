@@ -16,7 +16,7 @@ type Tested = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">;
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 
-const test1 = (id: number, peer: string, more: Partial<BandwidthTest>): BandwidthTest => ({
+const bandwidthTest = (id: number, peer: string, more: Partial<BandwidthTest>): BandwidthTest => ({
   id,
   peer,
   endedAtMs: NOW_MS - HOUR_MS,
@@ -31,11 +31,15 @@ const node = (name: string, ...bandwidthTests: BandwidthTest[]): Tested => ({
 });
 /** Returns a subject and its testers, with one test per tester that both ends signed with the same rate. */
 function measured(...kbits: (number | undefined)[]): [Tested, Tested[]] {
-  const testers = kbits.map((kbit, i) => node(`t${String(i)}`, test1(i, "s", kbit === undefined ? {} : { kbit })));
+  const testers = kbits.map((kbit, i) =>
+    node(`t${String(i)}`, bandwidthTest(i, "s", kbit === undefined ? {} : { kbit })),
+  );
   return [
     node(
       "s",
-      ...kbits.flatMap((kbit, i) => (kbit === undefined ? [] : [test1(i, `t${String(i)}`, { kbit, hasSent: true })])),
+      ...kbits.flatMap((kbit, i) =>
+        kbit === undefined ? [] : [bandwidthTest(i, `t${String(i)}`, { kbit, hasSent: true })],
+      ),
     ),
     testers,
   ];
@@ -43,20 +47,20 @@ function measured(...kbits: (number | undefined)[]): [Tested, Tested[]] {
 
 describe("lastTestOf", () => {
   test("is agreed if both ends signed the same rate, and otherwise disputed, unconfirmed or refused", () => {
-    const tester = node("t", test1(1, "s", { kbit: 940_000 }));
-    const sent = (kbit: number) => node("s", test1(1, "t", { kbit, hasSent: true }));
+    const tester = node("t", bandwidthTest(1, "s", { kbit: 940_000 }));
+    const sent = (kbit: number) => node("s", bandwidthTest(1, "t", { kbit, hasSent: true }));
     expect(testOf(sent(940_000), tester)).toMatchObject({ state: "agreed", kbit: 940_000 });
     expect(testOf(sent(300_000), tester)).toMatchObject({ state: "disputed", kbit: 300_000 });
     expect(testOf(sent(2_000_000), tester)).toMatchObject({ state: "disputed", kbit: 940_000 });
-    const byOthers = node("s", test1(7, "other", { kbit: 940_000, hasSent: true }));
+    const byOthers = node("s", bandwidthTest(7, "other", { kbit: 940_000, hasSent: true }));
     expect(testOf(byOthers, tester)).toMatchObject({ state: "unconfirmed", kbit: 940_000 });
-    expect(testOf(byOthers, node("t", test1(1, "s", {})))).toMatchObject({ state: "refused" });
+    expect(testOf(byOthers, node("t", bandwidthTest(1, "s", {})))).toMatchObject({ state: "refused" });
     expect(testOf(byOthers, node("t"))).toBeUndefined();
   });
 
   test("returns nothing for a node that never signed a test as the sender", () => {
-    const testers = [node("t", test1(1, "s", {})), node("u", test1(2, "s", { kbit: 940_000 }))];
-    for (const subject of [node("s"), node("s", test1(3, "t", { kbit: 940_000 }))]) {
+    const testers = [node("t", bandwidthTest(1, "s", {})), node("u", bandwidthTest(2, "s", { kbit: 940_000 }))];
+    for (const subject of [node("s"), node("s", bandwidthTest(3, "t", { kbit: 940_000 }))]) {
       // The second subject has tested others, which does not count.
       expect(testers.map((tester) => testOf(subject, tester))).toEqual([undefined, undefined]);
       expect(capacityOf(subject, testers)).toBeUndefined();
@@ -66,11 +70,15 @@ describe("lastTestOf", () => {
   test("uses the newest test that both ends signed, and ignores tests older than a week", () => {
     const tester = node(
       "t",
-      test1(1, "s", { kbit: 100, endedAtMs: NOW_MS - 2 * HOUR_MS }),
-      test1(2, "s", { kbit: 200 }),
-      test1(3, "s", { kbit: 300 }),
+      bandwidthTest(1, "s", { kbit: 100, endedAtMs: NOW_MS - 2 * HOUR_MS }),
+      bandwidthTest(2, "s", { kbit: 200 }),
+      bandwidthTest(3, "s", { kbit: 300 }),
     );
-    const subject = node("s", test1(1, "t", { kbit: 100, hasSent: true }), test1(2, "t", { kbit: 200, hasSent: true }));
+    const subject = node(
+      "s",
+      bandwidthTest(1, "t", { kbit: 100, hasSent: true }),
+      bandwidthTest(2, "t", { kbit: 200, hasSent: true }),
+    );
     expect(testOf(subject, tester)).toMatchObject({ state: "agreed", kbit: 200 });
     expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS + TESTS_KEPT_MS })).toBeUndefined();
     // This state was signed before the test took place.
@@ -94,14 +102,14 @@ describe("capacityOf", () => {
     const [subject] = measured(940, 935, 100);
     expect(ownCapacityOf(subject)).toEqual({ kbit: 935, isAtLeast: false, testers: 3 });
     // The node's tests of others do not count.
-    expect(ownCapacityOf(node("s", test1(1, "t", { kbit: 940 })))).toBeUndefined();
+    expect(ownCapacityOf(node("s", bandwidthTest(1, "t", { kbit: 940 })))).toBeUndefined();
   });
 
   test("marks the result as a lower bound if the rate was not steady or another tester measured more", () => {
     expect(capacityOf(...measured(940, 935, 100))).toEqual({ kbit: 935, isAtLeast: false, testers: 3 });
     expect(capacityOf(...measured(940, 310, 300))).toEqual({ kbit: 310, isAtLeast: true, testers: 3 });
     const [subject] = measured(940);
-    expect(capacityOf(subject, [node("t0", test1(0, "s", { kbit: 940, isSteady: false }))])).toEqual({
+    expect(capacityOf(subject, [node("t0", bandwidthTest(0, "s", { kbit: 940, isSteady: false }))])).toEqual({
       kbit: 940,
       isAtLeast: true,
       testers: 1,
@@ -112,8 +120,8 @@ describe("capacityOf", () => {
 describe("withCapacities", () => {
   test("uses only trusted nodes' tests and discards an earlier capacity", () => {
     const tests = (name: string, of: BandwidthTest) => ({ node: name, bandwidthTests: [of] });
-    const subject = linkedView(1, [], tests("s", test1(1, "t", { kbit: 940_000, hasSent: true })));
-    const tester = linkedView(2, [], tests("t", test1(1, "s", { kbit: 940_000 })));
+    const subject = linkedView(1, [], tests("s", bandwidthTest(1, "t", { kbit: 940_000, hasSent: true })));
+    const tester = linkedView(2, [], tests("t", bandwidthTest(1, "s", { kbit: 940_000 })));
     expect(withCapacities([subject, tester]).map(({ capacity }) => capacity?.kbit)).toEqual([940_000, undefined]);
     expect(
       withCapacities([
@@ -128,7 +136,7 @@ describe("withCapacities", () => {
  * Simulates a week of scheduled tests, and returns the share of colluders whose capacity is too high. Colluders refuse
  * all honest testers and confirm ten times the true rate for each other.
  */
-function liftedShare(nodes: number, colluders: number, seed: number): number {
+function inflatedShare(nodes: number, colluders: number, seed: number): number {
   const TRUE_KBIT = 100_000;
   const names = Array.from({ length: nodes }, (_, i) => `n${String(i)}`);
   const isColluder = (name: string) => Number(name.slice(1)) < colluders;
@@ -146,7 +154,7 @@ function liftedShare(nodes: number, colluders: number, seed: number): number {
     }
     for (const subject of new Set(tried)) {
       const kbit = isColluder(tester) ? 10 * TRUE_KBIT : isColluder(subject) ? undefined : TRUE_KBIT;
-      const one = test1((id += 1), subject, kbit === undefined ? {} : { kbit });
+      const one = bandwidthTest((id += 1), subject, kbit === undefined ? {} : { kbit });
       tests.get(tester)?.push(one);
       if (kbit !== undefined) tests.get(subject)?.push({ ...one, peer: tester, hasSent: true });
     }
@@ -166,12 +174,12 @@ function liftedShare(nodes: number, colluders: number, seed: number): number {
 describe("capacityOf: collusion", () => {
   test("resists a quarter of colluders in a small cluster, and five in a large one", () => {
     for (let seed = 1; seed <= 5; seed += 1) {
-      expect(liftedShare(5, 1, seed)).toBe(0);
-      expect(liftedShare(9, 2, seed)).toBe(0);
-      expect(liftedShare(20, 5, seed)).toBe(0);
-      expect(liftedShare(100, 5, seed)).toBe(0);
+      expect(inflatedShare(5, 1, seed)).toBe(0);
+      expect(inflatedShare(9, 2, seed)).toBe(0);
+      expect(inflatedShare(20, 5, seed)).toBe(0);
+      expect(inflatedShare(100, 5, seed)).toBe(0);
     }
-    expect(liftedShare(100, 40, 1)).toBe(1); // With this many colluders the attack succeeds.
+    expect(inflatedShare(100, 40, 1)).toBe(1); // With this many colluders the attack succeeds.
   });
 });
 

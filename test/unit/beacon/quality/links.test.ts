@@ -17,7 +17,7 @@ import { NOW_MS } from "../../../harness/records.js";
 const clean = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
 const outgoing = recordOf(clean.sender, 64);
 const incoming = recordOf(clean.reflector, 64);
-const only = (views: readonly NodeView[], nowMs = NOW_MS): LinkView => {
+const onlyLink = (views: readonly NodeView[], nowMs = NOW_MS): LinkView => {
   const links = linksOf(views, nowMs);
   expect(links).toHaveLength(1);
   return links[0] as LinkView;
@@ -39,7 +39,7 @@ describe("linksOf", () => {
         longestBurst: 3,
       }),
     ]);
-    const link = only([a, b]);
+    const link = onlyLink([a, b]);
     expect(link).toMatchObject({
       a: { name: "node-1" },
       b: { name: "node-2" },
@@ -62,7 +62,7 @@ describe("linksOf", () => {
     const shifted = clean.sender.map((item) =>
       item.sequence === 33 ? { ...item, answered: item.answered + 1n } : item,
     );
-    const link = only([
+    const link = onlyLink([
       linkedView(1, [halfAbout(2, { outgoing: recordOf(shifted, 64) })]),
       linkedView(2, [reflecting(1, incoming)]),
     ]);
@@ -71,7 +71,7 @@ describe("linksOf", () => {
 
   test("disputes a link whose round-trip times are far apart, and gives the larger one", () => {
     const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
-    const link = only([
+    const link = onlyLink([
       linkedView(1, [halfAbout(2, { outgoing })]),
       linkedView(2, [halfAbout(1, { incoming, rtt: slow })]),
     ]);
@@ -79,26 +79,26 @@ describe("linksOf", () => {
   });
 
   test("marks a link with only one report as unconfirmed, and says which end probes", () => {
-    expect(only([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [])])).toMatchObject({
+    expect(onlyLink([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [])])).toMatchObject({
       state: "unconfirmed",
       probedBy: "a",
       fromA: {},
       rtt: {},
     });
-    const fromB = only([linkedView(1, []), linkedView(2, [halfAbout(1, { outgoing })])]);
+    const fromB = onlyLink([linkedView(1, []), linkedView(2, [halfAbout(1, { outgoing })])]);
     expect(fromB).toMatchObject({ state: "unconfirmed", probedBy: "b", fromB: { loss: { ratio: 0 } } });
     expect(fromB).not.toHaveProperty("fromA");
   });
 
   test("lets an end that only replies confirm the other end's probes", () => {
-    const link = only([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [reflecting(1, incoming)])]);
+    const link = onlyLink([linkedView(1, [halfAbout(2, { outgoing })]), linkedView(2, [reflecting(1, incoming)])]);
     expect(link).toMatchObject({ state: "agreed", probedBy: "a", fromB: { half: { sent: 0 } } });
     expect(link.fromB).not.toHaveProperty("loss");
   });
 
   test("ignores a report that names another key than the peer's", () => {
     const about9 = halfAbout(9, { peer: "node-2", outgoing });
-    const link = only([linkedView(1, [about9]), linkedView(2, [reflecting(1, incoming)])]);
+    const link = onlyLink([linkedView(1, [about9]), linkedView(2, [reflecting(1, incoming)])]);
     expect(link).toMatchObject({ state: "unknown" });
     expect(link).not.toHaveProperty("fromA");
     expect(link).not.toHaveProperty("rtt");
@@ -121,18 +121,18 @@ describe("linksOf", () => {
     { fault: { what: "no-answer" } },
   ])("ignores the last reports of a node that is down: %j", (gone) => {
     const b = linkedView(2, [halfAbout(1, { incoming })], {}, gone);
-    expect(only([linkedView(1, []), b])).toMatchObject({ state: "unknown" });
-    expect(only([linkedView(1, [halfAbout(2, { outgoing })]), b])).toMatchObject({ state: "unconfirmed" });
+    expect(onlyLink([linkedView(1, []), b])).toMatchObject({ state: "unknown" });
+    expect(onlyLink([linkedView(1, [halfAbout(2, { outgoing })]), b])).toMatchObject({ state: "unconfirmed" });
   });
 
   test("ignores an expired state, and reports that ended too long ago or in the future", () => {
     const stale = linkedView(1, [halfAbout(2, { outgoing })]);
     const later = NOW_MS + 300_001;
-    expect(only([stale, linkedView(2, [], { issuedAtMs: later })], later)).toMatchObject({ state: "unknown" });
+    expect(onlyLink([stale, linkedView(2, [], { issuedAtMs: later })], later)).toMatchObject({ state: "unknown" });
     const kept = linkedView(1, [halfAbout(2, { outgoing, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })]);
-    expect(only([kept, linkedView(2, [])])).toMatchObject({ state: "unknown" });
+    expect(onlyLink([kept, linkedView(2, [])])).toMatchObject({ state: "unknown" });
     const early = linkedView(1, [halfAbout(2, { outgoing, endMs: NOW_MS + 10_001 })]);
-    expect(only([early, linkedView(2, [])])).toMatchObject({ state: "unknown" });
+    expect(onlyLink([early, linkedView(2, [])])).toMatchObject({ state: "unknown" });
   });
 
   test("uses the newer of two reports about one peer", () => {
@@ -141,14 +141,14 @@ describe("linksOf", () => {
       [old, halfAbout(2)],
       [halfAbout(2), old],
     ])
-      expect(only([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
+      expect(onlyLink([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
   });
 
   test("ignores a report about a clone that has the node's key but another name", () => {
     const misled = linkedView(1, [halfAbout(2, { peer: "node-copy", received: 0 })]);
     expect(measuredLinks([misled, linkedView(2, [])], NOW_MS)).toEqual([]);
     // An end still cannot hide a link by misnaming its peer, because the peer's own report counts.
-    expect(only([misled, linkedView(2, [halfAbout(1, { received: 32 })])])).toMatchObject({
+    expect(onlyLink([misled, linkedView(2, [halfAbout(1, { received: 32 })])])).toMatchObject({
       probedBy: "b",
       lossRatio: 0.5,
     });
@@ -184,7 +184,7 @@ describe("linksOf", () => {
 
 describe("linksOf: links that are not probed", () => {
   test("estimates the round-trip time from both coordinates, with the age of the older state", () => {
-    const link = only([
+    const link = onlyLink([
       linkedView(1, [], { coordinate: coordinateAt(1), issuedAtMs: NOW_MS - 20_000 }),
       linkedView(2, [], { coordinate: coordinateAt(8) }),
     ]);
@@ -195,10 +195,10 @@ describe("linksOf: links that are not probed", () => {
 
   test("marks the link as unknown if a coordinate or a state is missing", () => {
     const { state: _, ...unread } = fullView({ name: "node-2", key: 2 });
-    expect(only([linkedView(1, [], { coordinate: coordinateAt(1) }), linkedView(2, [])])).toMatchObject({
+    expect(onlyLink([linkedView(1, [], { coordinate: coordinateAt(1) }), linkedView(2, [])])).toMatchObject({
       state: "unknown",
     });
-    const link = only([linkedView(1, [], { coordinate: coordinateAt(1) }), unread]);
+    const link = onlyLink([linkedView(1, [], { coordinate: coordinateAt(1) }), unread]);
     expect(link).toMatchObject({ state: "unknown" });
     expect(Object.keys(link).sort()).toEqual(["a", "b", "state"]);
   });
@@ -207,7 +207,7 @@ describe("linksOf: links that are not probed", () => {
 describe("linksOf: dead links", () => {
   test("gives a loss of 1 and does not replace the missing round-trip time with the estimate", () => {
     const a = linkedView(1, [halfAbout(2, { received: 0, longestBurst: 64 })], { coordinate: coordinateAt(1) });
-    const link = only([a, linkedView(2, [], { coordinate: coordinateAt(2) })]);
+    const link = onlyLink([a, linkedView(2, [], { coordinate: coordinateAt(2) })]);
     expect(link).toMatchObject({ state: "unconfirmed", lossRatio: 1, estimateUs: 1_000 });
     for (const absent of ["rtt", "aToBLossRatio", "bToALossRatio", "jitterUs"]) expect(link).not.toHaveProperty(absent);
   });
@@ -215,7 +215,7 @@ describe("linksOf: dead links", () => {
 
 describe("linksOf: loss by direction", () => {
   const half = (parts: Parameters<typeof halfAbout>[1]): LinkView =>
-    only([linkedView(1, [halfAbout(2, parts)]), linkedView(2, [])]);
+    onlyLink([linkedView(1, [halfAbout(2, parts)]), linkedView(2, [])]);
 
   test("uses the reflector's sequence numbers if they explain the loss", () => {
     const link = half({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 8 } });
@@ -237,7 +237,7 @@ describe("linksOf: loss by direction", () => {
   test("is absent if the end with high loss has no direction, even if the other end lost nothing", () => {
     const a = halfAbout(2, { sent: 255, received: 190 });
     const b = halfAbout(1, { sent: 16, received: 16 });
-    const link = only([linkedView(1, [a]), linkedView(2, [b])]);
+    const link = onlyLink([linkedView(1, [a]), linkedView(2, [b])]);
     expect(link).toMatchObject({
       lossRatio: 65 / 255,
       fromA: { half: { sent: 255 } },
@@ -263,7 +263,7 @@ describe("linksOf: loss by direction", () => {
       outgoing: recordOf(dead.sender, 64, 78),
       incoming: recordOf(before.reflector.slice(0, 64), 64),
     });
-    expect(only([linkedView(1, [a]), linkedView(2, [b])])).toMatchObject({
+    expect(onlyLink([linkedView(1, [a]), linkedView(2, [b])])).toMatchObject({
       lossRatio: 1,
       aToBLossRatio: 1,
       bToALossRatio: 0,
@@ -292,8 +292,8 @@ describe("linksOf: one end lies", () => {
     a: halfAbout(2, { received: 61, direction: { forwardLost: 1, backwardLost: 2 } }),
     b: reflecting(1),
   };
-  const told = (sender: typeof truth.sender, reflector: typeof truth.reflector, claims = {}): LinkView =>
-    only([
+  const linkFrom = (sender: typeof truth.sender, reflector: typeof truth.reflector, claims = {}): LinkView =>
+    onlyLink([
       linkedView(1, [{ ...honest.a, outgoing: recordOf(sender, 64), ...claims }]),
       linkedView(2, [{ ...honest.b, incoming: recordOf(reflector, 64) }]),
     ]);
@@ -301,7 +301,7 @@ describe("linksOf: one end lies", () => {
   const spotless = { ...claimsNoLoss, outgoing: recordOf(truth.sender, 64) };
 
   test("agrees on honest reports and gives the loss in each direction", () => {
-    expect(told(truth.sender, truth.reflector)).toMatchObject({
+    expect(linkFrom(truth.sender, truth.reflector)).toMatchObject({
       state: "agreed",
       lossRatio: 3 / 64,
       aToBLossRatio: 1 / 64,
@@ -311,7 +311,7 @@ describe("linksOf: one end lies", () => {
   });
 
   test("disputes an invented reply to a probe that never arrived", () => {
-    expect(told([...truth.sender, exchange(20)], truth.reflector, { received: 62 })).toMatchObject({
+    expect(linkFrom([...truth.sender, exchange(20)], truth.reflector, { received: 62 })).toMatchObject({
       state: "disputed",
       reason: "unanswered-claim",
     });
@@ -319,7 +319,7 @@ describe("linksOf: one end lies", () => {
 
   test("disputes invented copies of lost replies, because their T3 is wrong", () => {
     const invented = [21, 22].map((sequence) => ({ ...exchange(sequence), answered: exchange(sequence).sent + 1n }));
-    expect(told([...truth.sender, ...invented], truth.reflector, { received: 63 })).toMatchObject({
+    expect(linkFrom([...truth.sender, ...invented], truth.reflector, { received: 63 })).toMatchObject({
       state: "disputed",
       reason: "hash-mismatch",
     });
@@ -327,7 +327,7 @@ describe("linksOf: one end lies", () => {
 
   test("counts slow replies that the sender hides as loss", () => {
     const slow = new Set([3, 17, 50]);
-    const link = told(
+    const link = linkFrom(
       truth.sender.filter(({ sequence }) => !slow.has(sequence)),
       truth.reflector,
     );
@@ -335,7 +335,7 @@ describe("linksOf: one end lies", () => {
   });
 
   test("finds loss that the sender omits from its counts in its exchanges", () => {
-    const link = only([
+    const link = onlyLink([
       linkedView(1, [spotless]),
       linkedView(2, [{ ...honest.b, incoming: recordOf(truth.reflector, 64) }]),
     ]);
@@ -344,7 +344,7 @@ describe("linksOf: one end lies", () => {
 
   test("disputes a reply that the reflector denies", () => {
     expect(
-      told(
+      linkFrom(
         truth.sender,
         truth.reflector.filter(({ sequence }) => sequence !== 5),
       ),
@@ -354,12 +354,12 @@ describe("linksOf: one end lies", () => {
   test.each(["sender", "reflector"] as const)("disputes timestamps that the %s shifted", (liar) => {
     const shifted = truth[liar].map((item) => ({ ...item, answered: item.answered - 300n }));
     expect(
-      told(liar === "sender" ? shifted : truth.sender, liar === "reflector" ? shifted : truth.reflector),
+      linkFrom(liar === "sender" ? shifted : truth.sender, liar === "reflector" ? shifted : truth.reflector),
     ).toMatchObject({ state: "disputed", reason: "hash-mismatch" });
   });
 
   test("leaves the link unconfirmed if an end withholds its exchanges", () => {
-    expect(only([linkedView(1, [spotless]), linkedView(2, [honest.b])])).toMatchObject({
+    expect(onlyLink([linkedView(1, [spotless]), linkedView(2, [honest.b])])).toMatchObject({
       state: "unconfirmed",
       lossRatio: 0,
     });

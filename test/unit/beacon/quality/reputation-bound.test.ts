@@ -45,7 +45,7 @@ const lie: fc.Arbitrary<Observed | null> = fc.option(
   }),
 );
 /** Returns the obvious attack: the first k nodes praise each other and report total loss for everybody else. */
-const party =
+const coalition =
   (k: number) =>
   (from: number, to: number): Observed =>
     from <= k && to <= k ? {} : { received: 0 };
@@ -74,7 +74,7 @@ describe("reputationsOf: collusion", () => {
           from > k
             ? { received: truth[cell(from, to)] ?? 0 }
             : lies === null
-              ? party(k)(from, to)
+              ? coalition(k)(from, to)
               : (lies[cell(from, to)] ?? null);
         // A colluder can also publish no state at all.
         const states = mesh(n, seen).filter((_, i) => i >= k || !omitted.includes(i + 1));
@@ -175,9 +175,9 @@ describe("reputationsOf: sampled observers", () => {
     draw: string;
   }
   /** Returns a seed like that of an honest node, which nobody can predict. */
-  const numberOf = (name: string, day = "today"): string =>
+  const seedOf = (name: string, day = "today"): string =>
     createHash("sha256").update(`secret of ${name}, ${day}`).digest("hex").slice(0, 16);
-  const member = (name: string): Member => ({ name, draw: numberOf(name) });
+  const member = (name: string): Member => ({ name, draw: seedOf(name) });
   const honest = (count: number): Member[] => Array.from({ length: count }, (_, i) => member(`node-${String(i)}`));
 
   /**
@@ -237,7 +237,7 @@ describe("reputationsOf: sampled observers", () => {
 
   test("lets a quarter of the nodes with chosen names lower a victim's score only until its next seed", () => {
     const [nodes, liars] = [400, 100];
-    const before = { name: "node-0", draw: numberOf("node-0", "yesterday") };
+    const before = { name: "node-0", draw: seedOf("node-0", "yesterday") };
     const members = [...honest(nodes - liars), ...preparedNames(before, liars, nodes).map(member)];
     const slander = (observer: string, subject: string) => (isLiar(observer) && !isLiar(subject) ? 0 : 1_000_000);
     const then = clusterOf(
@@ -254,7 +254,7 @@ describe("reputationsOf: sampled observers", () => {
     const [nodes, liars] = [400, 35];
     const members = honest(nodes - liars);
     const criticsBy = (draw: string): number => members.filter(({ name }) => isDrawn(name, "liar", draw, nodes)).length;
-    const numbers = Array.from({ length: 200 }, (_, i) => numberOf("liar", String(i))).map((draw) => ({
+    const numbers = Array.from({ length: 200 }, (_, i) => seedOf("liar", String(i))).map((draw) => ({
       draw,
       critics: criticsBy(draw),
     }));
@@ -337,7 +337,7 @@ describe("reputationsOf: sampled observers", () => {
       .slice(1)
       .map(({ name }) => name);
     const captured = Array.from({ length: draws }, (_, day) => {
-      const observers = names.filter((name) => isDrawn(name, "node-0", numberOf("node-0", String(day)), nodes));
+      const observers = names.filter((name) => isDrawn(name, "node-0", seedOf("node-0", String(day)), nodes));
       return observers.filter((name) => names.indexOf(name) < colluders).length * 2 >= observers.length;
     }).filter(Boolean).length;
     const expected = probability(nodes, colluders);

@@ -19,7 +19,7 @@ import { mesh, observation, type Observed, signedState } from "../../../harness/
 import { NOW_MS } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
 
-const of = (reputations: Reputations, seed: number): ScoredNode | undefined =>
+const scoredNode = (reputations: Reputations, seed: number): ScoredNode | undefined =>
   reputations.nodes.find(({ key }) => key === keyOf(seed));
 const scores = (reputations: Reputations): (number | undefined)[] => reputations.nodes.map(({ scorePpm }) => scorePpm);
 
@@ -34,7 +34,7 @@ describe("reputationsOf", () => {
 
   test("weights the share of replies three times and the share of chunks with a reply once", () => {
     const lossy = (_from: number, to: number): Observed => (to === 1 ? { received: 48 } : {});
-    expect(of(reputationsOf(mesh(4, lossy)), 1)).toMatchObject({ scorePpm: (3 * 750_000 + 1_000_000) / 4 });
+    expect(scoredNode(reputationsOf(mesh(4, lossy)), 1)).toMatchObject({ scorePpm: (3 * 750_000 + 1_000_000) / 4 });
     const silent = mesh(4).map((state, i) =>
       i === 0
         ? state
@@ -52,22 +52,22 @@ describe("reputationsOf", () => {
             }),
           ),
     );
-    expect(of(reputationsOf(silent), 1)).toMatchObject({ scorePpm: (3 * 500_000 + 500_000) / 4 });
+    expect(scoredNode(reputationsOf(silent), 1)).toMatchObject({ scorePpm: (3 * 500_000 + 500_000) / 4 });
   });
 
   test("gives 0 to a node that invents exchanges, and its peers keep their scores", () => {
     const reputations = reputationsOf(mesh(5, (from) => (from === 2 ? { exchanges: "forged" } : {})));
-    expect(of(reputations, 2)).toMatchObject({ scorePpm: 0 });
-    for (const honest of [1, 3, 4, 5]) expect(of(reputations, honest)).toMatchObject({ scorePpm: 1_000_000 });
+    expect(scoredNode(reputations, 2)).toMatchObject({ scorePpm: 0 });
+    for (const honest of [1, 3, 4, 5]) expect(scoredNode(reputations, honest)).toMatchObject({ scorePpm: 1_000_000 });
   });
 
   test("gives no score to a node whose links cannot be compared, and the others keep theirs", () => {
     const reputations = reputationsOf(mesh(5, (from) => (from === 2 ? { exchanges: "none" } : {})));
-    expect(scores({ ...reputations, nodes: [1, 3, 4, 5].flatMap((n) => of(reputations, n) ?? []) })).toEqual(
+    expect(scores({ ...reputations, nodes: [1, 3, 4, 5].flatMap((n) => scoredNode(reputations, n) ?? []) })).toEqual(
       Array(4).fill(1_000_000),
     );
-    expect(of(reputations, 2)).toMatchObject({ observers: 0 });
-    expect(of(reputations, 2)).not.toHaveProperty("scorePpm");
+    expect(scoredNode(reputations, 2)).toMatchObject({ observers: 0 });
+    expect(scoredNode(reputations, 2)).not.toHaveProperty("scorePpm");
   });
 
   test("uses earlier observations for new links, so that two of five nodes can restart at once", () => {
@@ -78,13 +78,14 @@ describe("reputationsOf", () => {
           .map((peer) => ({ peer: `node-${String(peer)}`, scorePpm: 990_000 })),
       });
     const reputations = reputationsOf([...mesh(5).slice(0, 3), restarted(4), restarted(5)]);
-    for (const steady of [1, 2, 3]) expect(of(reputations, steady)).toMatchObject({ scorePpm: 990_000, observers: 4 });
+    for (const steady of [1, 2, 3])
+      expect(scoredNode(reputations, steady)).toMatchObject({ scorePpm: 990_000, observers: 4 });
   });
 
   test("ignores a node's report about itself", () => {
     const states = mesh(4, (_from, to) => (to === 1 ? { received: 0 } : {}));
     const praising = [signedState(1, [...(states[0]?.record.links ?? []), observation(1)]), ...states.slice(1)];
-    expect(of(reputationsOf(praising), 1)).toMatchObject({ scorePpm: 250_000, observers: 3 });
+    expect(scoredNode(reputationsOf(praising), 1)).toMatchObject({ scorePpm: 250_000, observers: 3 });
   });
 
   test("gives no score with fewer than three votes, or without more than two thirds of the observers", () => {
@@ -106,8 +107,8 @@ describe("reputationsOf", () => {
       to === 5 ? { received: 0 } : to === 1 && (from === 5 || from === 4) ? { received: 32 } : {},
     );
     const reputations = reputationsOf(states);
-    expect(of(reputations, 5)).toMatchObject({ scorePpm: 250_000 });
-    expect(of(reputations, 1)).toMatchObject({ scorePpm: 1_000_000, observers: 3 });
+    expect(scoredNode(reputations, 5)).toMatchObject({ scorePpm: 250_000 });
+    expect(scoredNode(reputations, 1)).toMatchObject({ scorePpm: 1_000_000, observers: 3 });
   });
 
   test("ignores outdated reports, and uses the newer of two reports", () => {
@@ -135,20 +136,20 @@ describe("reputationsOf", () => {
     const states = mesh(5);
     const twin = signedState(2, states[1]?.record.links ?? [], { node: "node-twin" });
     const reputations = reputationsOf([...states, twin]);
-    expect(of(reputations, 2)).toBeUndefined();
-    expect(of(reputations, 1)).toMatchObject({ observers: 3 });
+    expect(scoredNode(reputations, 2)).toBeUndefined();
+    expect(scoredNode(reputations, 1)).toMatchObject({ observers: 3 });
   });
 
   test("keeps a node's score across a key rotation if identityOf links the keys", () => {
     // Node 1 continues with key 9, while its peers' reports still name the old key.
     const states = mesh(4);
     const rotated = [signedState(9, states[0]?.record.links ?? [], { node: "node-1", epoch: 13 }), ...states.slice(1)];
-    expect(of(reputationsOf(rotated), 9)).toMatchObject({ observers: 0 });
+    expect(scoredNode(reputationsOf(rotated), 9)).toMatchObject({ observers: 0 });
     const lineage = (key: string): string => (key === keyOf(9) ? keyOf(1) : key);
     const reputations = reputationsOf(rotated, { identityOf: lineage });
-    expect(of(reputations, 9)).toMatchObject({ identity: keyOf(1), scorePpm: 1_000_000, observers: 3 });
+    expect(scoredNode(reputations, 9)).toMatchObject({ identity: keyOf(1), scorePpm: 1_000_000, observers: 3 });
     // The old and the new state belong to one identity, and the newer one is used.
-    expect(of(reputationsOf([...rotated, ...states.slice(0, 1)], { identityOf: lineage }), 9)).toMatchObject({
+    expect(scoredNode(reputationsOf([...rotated, ...states.slice(0, 1)], { identityOf: lineage }), 9)).toMatchObject({
       scorePpm: 1_000_000,
     });
   });
@@ -164,26 +165,28 @@ describe("reputationsOf: work outcomes", () => {
     );
 
   test("counts them as half of the vote, or as the whole vote of an observer that does not probe", () => {
-    expect(of(reputationsOf(placedBy([2, 3, 4], 1, 1)), 1)).toMatchObject({ scorePpm: 750_000 });
+    expect(scoredNode(reputationsOf(placedBy([2, 3, 4], 1, 1)), 1)).toMatchObject({ scorePpm: 750_000 });
     const unprobed = mesh(4, (_from, to) => (to === 1 ? null : {}));
-    expect(of(reputationsOf(placedBy([2, 3, 4], 3, 1, unprobed)), 1)).toMatchObject({
+    expect(scoredNode(reputationsOf(placedBy([2, 3, 4], 3, 1, unprobed)), 1)).toMatchObject({
       scorePpm: 750_000,
       observers: 3,
     });
   });
 
   test("ignores a node's outcomes on itself", () => {
-    expect(of(reputationsOf(placedBy([1], 0, 9)), 1)).toMatchObject({ scorePpm: 1_000_000 });
+    expect(scoredNode(reputationsOf(placedBy([1], 0, 9)), 1)).toMatchObject({ scorePpm: 1_000_000 });
   });
 
   test("lets no single placer move a score", () => {
-    expect(of(reputationsOf(placedBy([2], 0, 64)), 1)).toMatchObject({ scorePpm: 1_000_000 });
+    expect(scoredNode(reputationsOf(placedBy([2], 0, 64)), 1)).toMatchObject({ scorePpm: 1_000_000 });
   });
 
   test("counts outcomes under an old key for the same identity", () => {
     const states = placedBy([2, 3, 4], 1, 1);
     const rotated = [signedState(9, states[0]?.record.links ?? [], { node: "node-1", epoch: 13 }), ...states.slice(1)];
-    expect(of(reputationsOf(rotated, { identityOf: (key) => (key === keyOf(9) ? keyOf(1) : key) }), 9)).toMatchObject({
+    expect(
+      scoredNode(reputationsOf(rotated, { identityOf: (key) => (key === keyOf(9) ? keyOf(1) : key) }), 9),
+    ).toMatchObject({
       scorePpm: 750_000,
     });
   });
@@ -214,7 +217,7 @@ describe("reputationBytes and verifyExport", () => {
       { datacenter: "dc1", readAtMs: NOW_MS },
     );
     const scoreOf = (text: string) =>
-      of(reputationsFrom(verifyExport(exportIn(JSON.parse(text)), 10_000)), 1)?.scorePpm;
+      scoredNode(reputationsFrom(verifyExport(exportIn(JSON.parse(text)), 10_000)), 1)?.scorePpm;
     expect(scoreOf(JSON.stringify(apart))).toBe(1_000_000);
     expect(scoreOf(JSON.stringify({ ...apart, rules: undefined }))).toBe(0);
   });
@@ -224,8 +227,8 @@ describe("reputationBytes and verifyExport", () => {
     const rotations = [rotation(1, 9, 13, "node-1")];
     const text = JSON.stringify(exportOf({ states: rotated, rotations }, { datacenter: "dc1", readAtMs: NOW_MS }));
     const again = reputationsFrom(verifyExport(exportIn(JSON.parse(text)), 10_000));
-    expect(of(again, 9)).toMatchObject({ identity: keyOf(1), observers: 5 });
-    expect(of(reputationsFrom({ states: rotated, rotations: [] }), 9)).toMatchObject({
+    expect(scoredNode(again, 9)).toMatchObject({ identity: keyOf(1), observers: 5 });
+    expect(scoredNode(reputationsFrom({ states: rotated, rotations: [] }), 9)).toMatchObject({
       identity: keyOf(9),
       observers: 0,
     });

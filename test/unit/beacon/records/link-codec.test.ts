@@ -6,7 +6,7 @@ import { identity, NOW_MS, state } from "../../../harness/records.js";
 
 const bytesOf = (...hex: string[]): Uint8Array => Uint8Array.from(Buffer.from(hex.join(""), "hex"));
 const peerKey = Buffer.from(identity(2).publicKey).toString("hex");
-const half: SignedLinkHalf = {
+const report: SignedLinkHalf = {
   peerKey,
   peer: "node-2",
   startMs: NOW_MS - 300_000,
@@ -34,7 +34,7 @@ const coordinate = {
   errorRatio: 0.25,
 };
 const probe = { address: "192.0.2.17", port: 8862, publicKey: "ab".repeat(32) };
-const back = (more: Partial<NodeState>) => decodeState(encodeState(state(more)));
+const roundTrip = (more: Partial<NodeState>) => decodeState(encodeState(state(more)));
 
 describe("state codec: links", () => {
   test("round-trips link reports, the coordinate and the probe address", () => {
@@ -49,9 +49,9 @@ describe("state codec: links", () => {
       reordered: 0,
       longestBurst: 5,
     };
-    const full = state({ links: [half, silent], coordinate, probe });
-    expect(back(full)).toEqual(full);
-    expect(back(full).links?.[1]).not.toHaveProperty("rtt");
+    const full = state({ links: [report, silent], coordinate, probe });
+    expect(roundTrip(full)).toEqual(full);
+    expect(roundTrip(full).links?.[1]).not.toHaveProperty("rtt");
   });
 
   test.each<[string, Partial<SignedLinkHalf>]>([
@@ -71,7 +71,7 @@ describe("state codec: links", () => {
     ],
     ["links.incoming.session", { incoming: { session: 70_000, firstChunk: 0, lastChunk: 0, chunks: bytesOf() } }],
   ])("rejects an invalid %s and names the field", (field, change) => {
-    const { rtt, ...withoutRtt } = { ...half, ...change };
+    const { rtt, ...withoutRtt } = { ...report, ...change };
     const changed =
       change.received === 0 || rtt === undefined
         ? { ...withoutRtt, ...(rtt === undefined ? {} : { rtt }) }
@@ -149,7 +149,7 @@ describe("state codec: other fields", () => {
 
   test("encodes 64 links with full exchanges in less than 64 KiB", () => {
     const exchanges = { session: 1, firstChunk: 0, lastChunk: 11, chunks: bytesOf("ff".repeat(12 * CHUNK_BYTES)) };
-    const links = Array.from({ length: 64 }, () => ({ ...half, outgoing: exchanges, incoming: exchanges }));
+    const links = Array.from({ length: 64 }, () => ({ ...report, outgoing: exchanges, incoming: exchanges }));
     expect(encodeState(state({ links })).length).toBeLessThan(64 * 1024);
   });
 });

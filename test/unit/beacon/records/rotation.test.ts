@@ -174,14 +174,14 @@ const claim = (seed: number) => ({ record: { node: "n1", datacenter: "dc1" }, ke
 describe("PinStore.follow", () => {
   test("moves a pin to the end of the chain, keeps the former keys, and stores the result once", () => {
     const written: (readonly Pin[])[] = [];
-    const book = new PinStore([pin(1)], (all) => written.push(all));
-    expect(book.follow([rotation(2, 3, 7), rotation(1, 2, 5)]).moved).toEqual([
+    const store = new PinStore([pin(1)], (all) => written.push(all));
+    expect(store.follow([rotation(2, 3, 7), rotation(1, 2, 5)]).moved).toEqual([
       pin(3, { formerKeys: [keyHex(1), keyHex(2)] }),
     ]);
-    expect(book.follow([rotation(2, 3, 7), rotation(1, 2, 5)])).toEqual({ moved: [], forks: [] });
+    expect(store.follow([rotation(2, 3, 7), rotation(1, 2, 5)])).toEqual({ moved: [], forks: [] });
     expect(written).toEqual([[pin(3, { formerKeys: [keyHex(1), keyHex(2)] })]]);
-    expect(book.trustOf(claim(3))).toEqual({ trust: "pinned", by: "cluster" });
-    const shown = book.rotationsOf("n1", "dc1");
+    expect(store.trustOf(claim(3))).toEqual({ trust: "pinned", by: "cluster" });
+    const shown = store.rotationsOf("n1", "dc1");
     expect(shown.map(({ epoch }) => epoch)).toEqual([5, 7]);
     expect([1, 2, 3, 4].map((seed) => lineageOf(shown)(keyHex(seed)))).toEqual([
       keyHex(1),
@@ -192,11 +192,11 @@ describe("PinStore.follow", () => {
   });
 
   test("learns the former keys of a pin that a new reader got from KV", () => {
-    const book = new PinStore([]);
-    book.learn([pin(2)]);
-    book.follow([rotation(1, 2, 5)]);
-    expect(lineageOf(book.rotationsOf("n1", "dc1"))(keyHex(2))).toBe(keyHex(1));
-    expect(book.trustOf(claim(1))).toEqual({
+    const store = new PinStore([]);
+    store.learn([pin(2)]);
+    store.follow([rotation(1, 2, 5)]);
+    expect(lineageOf(store.rotationsOf("n1", "dc1"))(keyHex(2))).toBe(keyHex(1));
+    expect(store.trustOf(claim(1))).toEqual({
       trust: "pinned",
       refused: "superseded-key",
       detail: `n1 rotated this key to ${keyHex(2)}`,
@@ -205,28 +205,28 @@ describe("PinStore.follow", () => {
   });
 
   test("sees no conflict if KV lags behind a rotation, and a conflict if KV is ahead until the rotation is read", () => {
-    const book = new PinStore([pin(1)]);
-    book.learn([pin(2)]);
-    expect(book.dispute("n1", "dc1")).toContain(keyHex(2));
-    book.follow([rotation(1, 2, 5)]);
-    expect(book.dispute("n1", "dc1")).toBeUndefined();
-    book.learn([pin(1)]);
-    expect(book.dispute("n1", "dc1")).toBeUndefined();
-    book.learn([pin(8)]);
-    expect(book.dispute("n1", "dc1")).toContain(keyHex(8));
+    const store = new PinStore([pin(1)]);
+    store.learn([pin(2)]);
+    expect(store.dispute("n1", "dc1")).toContain(keyHex(2));
+    store.follow([rotation(1, 2, 5)]);
+    expect(store.dispute("n1", "dc1")).toBeUndefined();
+    store.learn([pin(1)]);
+    expect(store.dispute("n1", "dc1")).toBeUndefined();
+    store.learn([pin(8)]);
+    expect(store.dispute("n1", "dc1")).toContain(keyHex(8));
   });
 
   test("ignores a rotation of another node or of a key that was never pinned", () => {
-    const book = new PinStore([pin(1)]);
-    expect(book.follow([rotation(1, 2, 5, "n2"), rotation(7, 8, 5)]).moved).toEqual([]);
-    expect(book.trustOf(claim(1))).toEqual({ trust: "pinned", by: "cluster" });
+    const store = new PinStore([pin(1)]);
+    expect(store.follow([rotation(1, 2, 5, "n2"), rotation(7, 8, 5)]).moved).toEqual([]);
+    expect(store.trustOf(claim(1))).toEqual({ trust: "pinned", by: "cluster" });
   });
 
   test("keeps the pin at a fork, and trusts none of the three keys", () => {
-    const book = new PinStore([pin(1)]);
+    const store = new PinStore([pin(1)]);
     const pair = [rotation(1, 2, 5), rotation(1, 3, 5)] as const;
-    expect(book.follow(pair).forks).toEqual([forkAt(keyHex(1), pair)]);
-    const registry = new Registry(book);
+    expect(store.follow(pair).forks).toEqual([forkAt(keyHex(1), pair)]);
+    const registry = new Registry(store);
     for (const by of [1, 2, 3]) {
       expect(registry.admit(n1(by), "meta", 0)).toMatchObject({
         ok: false,
@@ -237,10 +237,10 @@ describe("PinStore.follow", () => {
   });
 
   test("ends the trust in a stored record if a fork appears later", () => {
-    const book = new PinStore([pin(1)]);
-    const registry = new Registry(book);
+    const store = new PinStore([pin(1)]);
+    const registry = new Registry(store);
     expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
-    book.follow([rotation(1, 2, 5), rotation(1, 3, 5)]);
+    store.follow([rotation(1, 2, 5), rotation(1, 3, 5)]);
     registry.sweep(1);
     expect(registry.trustOf("n1", 1)).toMatchObject({
       trust: "equivocation",
@@ -249,19 +249,19 @@ describe("PinStore.follow", () => {
   });
 
   test("reports a fork of a former key, but keeps trusting the key that it followed first", () => {
-    const book = new PinStore([pin(1)]);
-    book.follow([rotation(1, 2, 5)]);
-    const { moved, forks } = book.follow([rotation(1, 2, 5), rotation(1, 3, 6)]);
-    expect(book.rotationsOf("n1", "dc1")).toMatchObject([{ newKey: keyHex(2) }]); // The node also keeps its history.
+    const store = new PinStore([pin(1)]);
+    store.follow([rotation(1, 2, 5)]);
+    const { moved, forks } = store.follow([rotation(1, 2, 5), rotation(1, 3, 6)]);
+    expect(store.rotationsOf("n1", "dc1")).toMatchObject([{ newKey: keyHex(2) }]); // The node also keeps its history.
     expect({ moved: moved.length, forks: forks.length }).toEqual({ moved: 0, forks: 1 });
-    expect(book.trustOf(claim(2))).toEqual({ trust: "pinned", by: "cluster" });
-    expect(book.trustOf(claim(3))).toMatchObject({ refused: "pin-conflict" });
+    expect(store.trustOf(claim(2))).toEqual({ trust: "pinned", by: "cluster" });
+    expect(store.trustOf(claim(3))).toMatchObject({ refused: "pin-conflict" });
   });
 });
 
 describe("lineageOf and PinStore.follow", () => {
   test("take at most quadratic time for 256 rotations, and none if nothing changed", () => {
-    let looks = 0;
+    let reads = 0;
     const chain = Array.from({ length: 256 }, (_, i) => ({
       node: "n1",
       datacenter: "dc1",
@@ -269,26 +269,26 @@ describe("lineageOf and PinStore.follow", () => {
       issuedAtMs: NOW_MS,
       oldKey: `key-${String(i)}`,
       get newKey() {
-        looks += 1;
+        reads += 1;
         return `key-${String(i + 1)}`;
       },
     })) as unknown as Rotation[];
     expect(lineageOf(chain)("key-200")).toBe("key-0");
-    expect(looks).toBeLessThan(4 * 256 ** 2);
-    const book = new PinStore([{ ...pin(1), publicKey: "key-0" }]);
-    expect(book.follow(chain).moved).toMatchObject([{ publicKey: "key-256" }]);
-    looks = 0;
-    expect(book.follow([...chain]).moved).toEqual([]);
-    expect(looks).toBe(0);
+    expect(reads).toBeLessThan(4 * 256 ** 2);
+    const store = new PinStore([{ ...pin(1), publicKey: "key-0" }]);
+    expect(store.follow(chain).moved).toMatchObject([{ publicKey: "key-256" }]);
+    reads = 0;
+    expect(store.follow([...chain]).moved).toEqual([]);
+    expect(reads).toBe(0);
   });
 });
 
 describe("Registry: key rotation", () => {
   test("trusts the old key's record until the new key signs one, and then replaces it", () => {
-    const book = new PinStore([pin(1)]);
-    const registry = new Registry(book);
+    const store = new PinStore([pin(1)]);
+    const registry = new Registry(store);
     registry.admit(n1(1), "meta", 0);
-    book.follow([rotation(1, 2, 13)]);
+    store.follow([rotation(1, 2, 13)]);
     expect(registry.trustOf("n1", 1).trust).toBe("pinned");
     expect(registry.admit(n1(2, 13), "meta", 1)).toMatchObject({ ok: true });
     expect([...registry.entries()].map(({ verified }) => verified.key.hex)).toEqual([keyHex(2)]);
@@ -298,9 +298,9 @@ describe("Registry: key rotation", () => {
   test("accepts the old key's last record in a new reader for one minute after the rotation", () => {
     const handover = rotation(1, 2, 13);
     const seen = (afterMs: number) => {
-      const book = new PinStore([pin(1)]);
-      book.follow([handover]);
-      const registry = new Registry(book);
+      const store = new PinStore([pin(1)]);
+      store.follow([handover]);
+      const registry = new Registry(store);
       registry.sidecars = new Map([["n1", undefined]]);
       const old = verifiedBeacon({ node: "n1" }, identity(1), { nowMs: handover.issuedAtMs + afterMs });
       registry.noteResult("n1", registry.admit(old, "meta", 0));
@@ -311,10 +311,10 @@ describe("Registry: key rotation", () => {
   });
 
   test("rejects new records by the old key, and lets its stored record expire", () => {
-    const book = new PinStore([pin(1)]);
-    const registry = new Registry(book);
+    const store = new PinStore([pin(1)]);
+    const registry = new Registry(store);
     registry.admit(n1(1), "meta", 0);
-    book.follow([rotation(1, 2, 13)]);
+    store.follow([rotation(1, 2, 13)]);
     expect(registry.admit(n1(1, 99), "event", 1)).toMatchObject({ ok: false, reason: "superseded-key" });
     expect(registry.byNode("n1")?.verified.record.epoch).toBe(12);
     registry.sweep(beacon().validityMs - 1);

@@ -23,7 +23,7 @@ const NODE = state().node;
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
 
 /** Returns a signed state that refers to these batches, whatever they contain. */
-function naming(batches: readonly Uint8Array[], count: number) {
+function stateWithBatches(batches: readonly Uint8Array[], count: number) {
   const { workloads: _, ...record } = state();
   const opened = verifyRecord(
     STATE,
@@ -129,7 +129,7 @@ describe("state codec: workload batches", () => {
 describe("withBatches", () => {
   const whole = verifiedState({ workloads: placedWorkloads(23) });
   const bytes = whole.record.batches?.bytes ?? [];
-  const alone = naming(bytes, 23);
+  const alone = stateWithBatches(bytes, 23);
   const [first, second, third] = bytes as [Uint8Array, Uint8Array, Uint8Array];
   const flipped = (at: number) => Uint8Array.from(first, (byte, i) => (i === at ? byte ^ 1 : byte));
 
@@ -153,8 +153,8 @@ describe("withBatches", () => {
     ["one twice", "incomplete", [first, second, second]],
     ["another node's or an older one", "incomplete", [first, second, ...batchesOf(placedWorkloads(23, 1)).slice(2)]],
     ["one that is too large to be honest", "oversized", [first, new Uint8Array(128 * 1024 + 1), third]],
-  ])("rejects wrong batches (%s) as %s", (_, reason, came) => {
-    expect(withBatches(alone, came)).toMatchObject({ ok: false, reason });
+  ])("rejects wrong batches (%s) as %s", (_, reason, received) => {
+    expect(withBatches(alone, received)).toMatchObject({ ok: false, reason });
   });
 
   test("rejects batches for a state that contains its workloads itself", () => {
@@ -177,7 +177,10 @@ describe("withBatches", () => {
       [batchOf(...w.slice(0, 10)), batchOf({ ...(w[10] as Workload), job: "\u001b[2J" })],
     ],
   ])("rejects correctly signed batches %s as malformed-payload", (_, count, batches) => {
-    expect(withBatches(naming(batches, count), batches)).toMatchObject({ ok: false, reason: "malformed-payload" });
+    expect(withBatches(stateWithBatches(batches, count), batches)).toMatchObject({
+      ok: false,
+      reason: "malformed-payload",
+    });
   });
 });
 

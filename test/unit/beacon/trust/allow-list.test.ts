@@ -28,19 +28,19 @@ function document(overrides: Partial<AllowList> = {}, by = operator): Buffer {
   if (!opened.ok) throw new Error(opened.detail);
   return Buffer.from(allowListDocument(opened.signed));
 }
-const book = (...operators: Uint8Array[]) =>
+const newStore = (...operators: Uint8Array[]) =>
   new AllowListStore(new Set((operators.length === 0 ? [operator.publicKey] : operators).map(hex)));
 
 describe("AllowListStore", () => {
   test("accepts an operator's list and returns the key of each listed node", () => {
-    const lists = book();
+    const lists = newStore();
     expect(lists.offer(document({ expiresAtMs: NOW_MS + 1 }), "dc1")).toMatchObject({ ok: true, taken: true });
     expect(lists.held?.record).toEqual(list({ expiresAtMs: NOW_MS + 1 }));
     expect([lists.keyOf("n1"), lists.keyOf("n3")]).toEqual([keyOf(1), undefined]);
   });
 
   test("accepts a higher serial, rejects a lower one, and ignores the same list", () => {
-    const lists = book();
+    const lists = newStore();
     lists.offer(document({ serial: 5, nodes: [] }), "dc1");
     expect(lists.offer(document({ serial: 4 }), "dc1")).toMatchObject({ ok: false, reason: "superseded" });
     expect(lists.keyOf("n1")).toBeUndefined(); // Serial 5 removed the node, and the replay does not bring it back.
@@ -49,21 +49,21 @@ describe("AllowListStore", () => {
   });
 
   test("keeps the first of two lists with the same serial", () => {
-    const lists = book();
+    const lists = newStore();
     lists.offer(document({ nodes: [] }), "dc1");
     expect(lists.offer(document(), "dc1")).toMatchObject({ ok: false, reason: "equivocation" });
     expect(lists.held?.record.nodes).toEqual([]);
   });
 
   test("rejects a list by another key or for another datacenter", () => {
-    const lists = book();
+    const lists = newStore();
     expect(lists.offer(document({}, identity(201)), "dc1")).toMatchObject({ ok: false, reason: "wrong-operator" });
     expect(lists.offer(document({ datacenter: "dc2" }), "dc1")).toMatchObject({ ok: false, reason: "wrong-node" });
     expect(lists.held).toBeUndefined();
   });
 
   test("compares serials across all operators", () => {
-    const lists = book(operator.publicKey, identity(201).publicKey);
+    const lists = newStore(operator.publicKey, identity(201).publicKey);
     lists.offer(document({ serial: 9 }, identity(201)), "dc1");
     expect(lists.offer(document({ serial: 8 }), "dc1")).toMatchObject({ reason: "superseded" });
   });
@@ -71,12 +71,12 @@ describe("AllowListStore", () => {
   test("rejects another type of record, even from an operator", () => {
     const sealed = signRecord(BEACON, beacon(), operator);
     const offered = Buffer.from(JSON.stringify({ v: 1, list: {}, sealed: Buffer.from(sealed).toString("base64") }));
-    expect(book().offer(offered, "dc1")).toMatchObject({ reason: "wrong-purpose" });
+    expect(newStore().offer(offered, "dc1")).toMatchObject({ reason: "wrong-purpose" });
   });
 
   test("rejects a list whose readable copy was changed", () => {
     const changed = document().toString().replace('"n1"', '"n9"');
-    expect(book().offer(Buffer.from(changed), "dc1")).toMatchObject({ reason: "readable-mismatch" });
+    expect(newStore().offer(Buffer.from(changed), "dc1")).toMatchObject({ reason: "readable-mismatch" });
   });
 
   test("rejects a list with any changed byte", () => {
@@ -86,12 +86,12 @@ describe("AllowListStore", () => {
       const offered = Buffer.from(
         JSON.stringify({ v: 1, list: readable, sealed: Buffer.from(flipped(bytes, at)).toString("base64") }),
       );
-      expect(book().offer(offered, "dc1")).toMatchObject({ ok: false });
+      expect(newStore().offer(offered, "dc1")).toMatchObject({ ok: false });
     }
   });
 
   test("rejects arbitrary bytes without throwing", () => {
-    const lists = book();
+    const lists = newStore();
     fc.assert(
       fc.property(
         fc.oneof(

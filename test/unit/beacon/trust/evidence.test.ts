@@ -19,16 +19,16 @@ import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from ".
 import { keyHex } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
 
-const said = (sequence: number, more: Parameters<typeof verifiedBeacon>[0] = {}, by = 1) =>
+const signedBeacon = (sequence: number, more: Parameters<typeof verifiedBeacon>[0] = {}, by = 1) =>
   verifiedBeacon({ node: "n1", sequence, ...more }, identity(by));
-const twice = equivocation("beacon", said(5, { queueDepth: 1 }), said(5, { queueDepth: 2 }));
+const twice = equivocation("beacon", signedBeacon(5, { queueDepth: 1 }), signedBeacon(5, { queueDepth: 2 }));
 const twin = duplicateProcess(
-  said(5, { epoch: 11, issuedAtMs: NOW_MS }),
-  said(1, { epoch: 12, issuedAtMs: NOW_MS - 1_000 }),
+  signedBeacon(5, { epoch: 11, issuedAtMs: NOW_MS }),
+  signedBeacon(1, { epoch: 12, issuedAtMs: NOW_MS - 1_000 }),
 );
 /** This made-up key has the ID of another key. Finding a real one would take 2^64 tries. */
-const namesake = `${keyHex(2).slice(0, 16)}${"0".repeat(48)}`;
-const collision = idCollision(namesake, undefined, said(1, {}, 2));
+const collidingKey = `${keyHex(2).slice(0, 16)}${"0".repeat(48)}`;
+const collision = idCollision(collidingKey, undefined, signedBeacon(1, {}, 2));
 
 describe("verifyEvidence", () => {
   test.each<[string, Contradiction]>([
@@ -38,7 +38,7 @@ describe("verifyEvidence", () => {
       equivocation("state", verifiedState({ node: "n1" }), verifiedState({ node: "n1", address: "192.0.2.99" })),
     ],
     ["a later record of an earlier start", twin],
-    ["one key that speaks for two nodes", duplicateProcess(said(1), said(9, { node: "n2" }))],
+    ["one key that speaks for two nodes", duplicateProcess(signedBeacon(1), signedBeacon(9, { node: "n2" }))],
     ["a record by a key with the ID of the pinned one", collision],
   ])("accepts %s, also after a round trip through JSON", (_, found) => {
     expect(verifyEvidence(found)).toMatchObject({ ok: true });
@@ -48,26 +48,29 @@ describe("verifyEvidence", () => {
   });
 
   test.each<[string, Contradiction]>([
-    ["the same record twice", equivocation("beacon", said(5), said(5))],
-    ["two sequences", equivocation("beacon", said(5), said(6))],
+    ["the same record twice", equivocation("beacon", signedBeacon(5), signedBeacon(5))],
+    ["two sequences", equivocation("beacon", signedBeacon(5), signedBeacon(6))],
     [
       "a beacon and a state of one beat",
       {
-        ...equivocation("beacon", said(5), said(5)),
+        ...equivocation("beacon", signedBeacon(5), signedBeacon(5)),
         records: [
-          { purpose: "beacon", sealed: said(4_321).sealed },
+          { purpose: "beacon", sealed: signedBeacon(4_321).sealed },
           { purpose: "state", sealed: verifiedState({ node: "n1" }).sealed },
         ],
       },
     ],
-    ["two keys", equivocation("beacon", said(5, { queueDepth: 1 }), said(5, { queueDepth: 2 }, 2))],
-    ["two nodes, as equivocation", equivocation("beacon", said(5, { node: "n2" }), said(5))],
-    ["a restart", duplicateProcess(said(5, { epoch: 11 }), said(1, { epoch: 12, issuedAtMs: NOW_MS + 1_000 }))],
+    ["two keys", equivocation("beacon", signedBeacon(5, { queueDepth: 1 }), signedBeacon(5, { queueDepth: 2 }, 2))],
+    ["two nodes, as equivocation", equivocation("beacon", signedBeacon(5, { node: "n2" }), signedBeacon(5))],
+    [
+      "a restart",
+      duplicateProcess(signedBeacon(5, { epoch: 11 }), signedBeacon(1, { epoch: 12, issuedAtMs: NOW_MS + 1_000 })),
+    ],
     ["one record alone", { ...twice, records: twice.records.slice(0, 1) }],
     ["nothing", { ...twice, records: [] }],
     ["another node's records", { ...twice, node: "n2" }],
-    ["a key with another ID", idCollision(keyHex(3), undefined, said(1, {}, 2))],
-    ["the pinned key itself", idCollision(keyHex(2), undefined, said(1, {}, 2))],
+    ["a key with another ID", idCollision(keyHex(3), undefined, signedBeacon(1, {}, 2))],
+    ["the pinned key itself", idCollision(keyHex(2), undefined, signedBeacon(1, {}, 2))],
     [
       "a third key as the pinned one's",
       { ...collision, records: [...twice.records.slice(0, 1), ...collision.records] },
@@ -92,10 +95,10 @@ describe("Registry: evidence", () => {
   test("reports both records of an equivocation of beacons or states, and marks the node", () => {
     const found: Contradiction[] = [];
     const registry = new Registry(firstUsePins(), (each) => found.push(each));
-    registry.admit(said(5, { queueDepth: 1 }), "meta", 0);
-    registry.admit(said(5, { queueDepth: 2 }), "event", 1);
+    registry.admit(signedBeacon(5, { queueDepth: 1 }), "meta", 0);
+    registry.admit(signedBeacon(5, { queueDepth: 2 }), "event", 1);
     expect(registry.trustOf("n1", 2).trust).toBe("equivocation");
-    registry.admit(said(1, { epoch: 13 }), "meta", 2);
+    registry.admit(signedBeacon(1, { epoch: 13 }), "meta", 2);
     expect(registry.trustOf("n1", 2).trust).toBe("first-use");
     registry.reportEquivocation(
       verifiedState({ node: "n1", epoch: 13 }),
@@ -108,30 +111,34 @@ describe("Registry: evidence", () => {
   test("reports the new record in an ID collision", () => {
     const found: Contradiction[] = [];
     const pins = firstUsePins();
-    pins.claimId("n9", namesake);
+    pins.claimId("n9", collidingKey);
     const registry = new Registry(pins, (each) => found.push(each));
-    expect(registry.admit(said(1, {}, 2), "event", 0)).toMatchObject({ reason: "id-collision" });
+    expect(registry.admit(signedBeacon(1, {}, 2), "event", 0)).toMatchObject({ reason: "id-collision" });
     expect(found).toEqual([collision]);
     expect(registry.byNode("n1")).toBeUndefined();
   });
 });
 
 describe("EvidenceStore", () => {
-  const told: string[] = [];
-  const logger = { error: (fields: object) => void told.push(Object.values(fields).join(" ")) };
+  const logged: string[] = [];
+  const logger = { error: (fields: object) => void logged.push(Object.values(fields).join(" ")) };
   const metrics = createMetrics({ defaults: false });
-  const book = (write: (all: readonly Evidence[]) => void, kept: readonly Evidence[] = []) =>
+  const newStore = (write: (all: readonly Evidence[]) => void, kept: readonly Evidence[] = []) =>
     new EvidenceStore({ kept, write, clock: { nowMs: () => NOW_MS }, metrics, logger });
   let dir: string;
   beforeEach(() => {
-    told.length = 0;
+    logged.length = 0;
     dir = mkdtempSync(join(tmpdir(), "ibrl-evidence-"));
   });
   afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
   test("stores evidence once per kind, node and key in a private file, also across a restart", () => {
-    const first = book((all) => writeEvidence(dir, all), readEvidence(dir));
-    for (const found of [twice, equivocation("beacon", said(6, { queueDepth: 1 }), said(6, { queueDepth: 2 })), twin])
+    const first = newStore((all) => writeEvidence(dir, all), readEvidence(dir));
+    for (const found of [
+      twice,
+      equivocation("beacon", signedBeacon(6, { queueDepth: 1 }), signedBeacon(6, { queueDepth: 2 })),
+      twin,
+    ])
       first.keep(found);
     const kept = readEvidence(dir);
     expect(kept).toHaveLength(2);
@@ -139,30 +146,30 @@ describe("EvidenceStore", () => {
       twice.records.map(({ sealed }) => Buffer.from(sealed)),
     );
     expect(statSync(join(dir, "evidence.json")).mode & 0o777).toBe(0o600);
-    book((all) => writeEvidence(dir, all), kept).keep(twice);
-    expect(told).toEqual(["equivocation n1", "duplicate-process n1"]);
+    newStore((all) => writeEvidence(dir, all), kept).keep(twice);
+    expect(logged).toEqual(["equivocation n1", "duplicate-process n1"]);
   });
 
   test("limits the number and size of entries, and keeps the first ones in a flood", () => {
     let all: readonly Evidence[] = [];
-    const flooded = book((written) => (all = [...written]));
+    const flooded = newStore((written) => (all = [...written]));
     flooded.keep(twice);
     for (let i = 0; i < 2_000; i += 1) flooded.keep({ ...twice, node: `n${String(i + 2)}` });
     expect(all).toHaveLength(256);
     expect(all[0]).toMatchObject(twice);
-    expect(told.at(-1)).toContain("move evidence.json away");
+    expect(logged.at(-1)).toContain("move evidence.json away");
     const large = { ...twice, records: [{ purpose: "state" as const, sealed: new Uint8Array(5 * 1024 * 1024) }] };
-    const small = book((written) => (all = [...written]));
+    const small = newStore((written) => (all = [...written]));
     small.keep(large);
     small.keep(twin);
     expect(all).toMatchObject([twin]);
   });
 
   test("logs the error if the evidence cannot be written", () => {
-    book(() => {
+    newStore(() => {
       throw new Error("no space");
     }).keep(twice);
-    expect(told).toEqual(["equivocation n1 no space"]);
+    expect(logged).toEqual(["equivocation n1 no space"]);
   });
 
   test("cannot be loaded from an invalid file", () => {

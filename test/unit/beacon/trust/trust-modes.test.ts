@@ -29,9 +29,9 @@ const pinOf = (node: string, by: typeof a): Pin => ({
 
 function reader(mode: TrustMode, pins: readonly Pin[] = []) {
   const clock = { wallMs: NOW_MS };
-  const book = firstUsePins(pins);
+  const pinStore = firstUsePins(pins);
   const lists = new AllowListStore(new Set([hex(operator.publicKey)]));
-  const policy = new TrustPolicy(mode, book, lists, () => clock.wallMs);
+  const policy = new TrustPolicy(mode, pinStore, lists, () => clock.wallMs);
   const registry = new Registry(policy);
   const allow = (serial: number, nodes: Record<string, typeof a>, more: Partial<AllowList> = {}) => {
     const record: AllowList = {
@@ -50,14 +50,14 @@ function reader(mode: TrustMode, pins: readonly Pin[] = []) {
     const standing = registry.trustOf("n1", monoMs);
     return [standing.trust, standing.detail];
   };
-  return { clock, book, lists, policy, registry, allow, trust };
+  return { clock, pinStore, lists, policy, registry, allow, trust };
 }
 
 describe("TrustPolicy: allow-list mode", () => {
   test("trusts the key that a listed key was rotated to, and rejects the old one", () => {
-    const { book, registry, allow, trust } = reader("allow-list", [pinOf("n1", a)]);
+    const { pinStore, registry, allow, trust } = reader("allow-list", [pinOf("n1", a)]);
     allow(1, { n1: a });
-    book.follow([rotation(1, 2, 13)]);
+    pinStore.follow([rotation(1, 2, 13)]);
     expect(registry.admit(verifiedBeacon({ node: "n1", epoch: 13 }, b), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["pinned", undefined]);
     expect(registry.admit(n1(99), "event", 0)).toMatchObject({ reason: "superseded-key" });
@@ -100,9 +100,9 @@ describe("TrustPolicy: allow-list mode", () => {
   });
 
   test("ignores a changed pin in KV for a listed node", () => {
-    const { registry, allow, book, trust } = reader("allow-list", [pinOf("n1", a)]);
+    const { registry, allow, pinStore, trust } = reader("allow-list", [pinOf("n1", a)]);
     allow(1, { n1: a });
-    book.compare("dc1", [pinOf("n1", b)]);
+    pinStore.compare("dc1", [pinOf("n1", b)]);
     registry.admit(n1(1), "meta", 0);
     expect(trust()[0]).toBe("pinned");
   });
@@ -120,16 +120,16 @@ describe("TrustPolicy: allow-list mode", () => {
   });
 
   test("pins no key on first use", () => {
-    const { registry, book, allow } = reader("allow-list");
+    const { registry, pinStore, allow } = reader("allow-list");
     allow(1, { n1: a });
     registry.admit(n1(1), "meta", 0);
-    expect(book.all()).toEqual([]);
+    expect(pinStore.all()).toEqual([]);
   });
 });
 
 describe("TrustPolicy: open mode", () => {
   test("shows any validly signed record as unverified, and trusts none", () => {
-    const { registry, book, trust } = reader("open", [pinOf("n1", b)]);
+    const { registry, pinStore, trust } = reader("open", [pinOf("n1", b)]);
     registry.admit(n1(1), "meta", 0);
     expect(trust()).toEqual(["unverified", expect.stringMatching(/^open mode: /)]);
     expect(trustedNodes(registry, 0)).toEqual([]);
@@ -140,12 +140,12 @@ describe("TrustPolicy: open mode", () => {
       nodes,
       knowsNodes: true,
       registry,
-      pins: book,
+      pins: pinStore,
       states: new Map(),
       clock: { nowMs: () => NOW_MS, monoMs: () => 0 },
     });
     expect(view).toMatchObject({ trust: "unverified", beacon: { record: { sequence: 1 } } });
-    expect(book.all()).toEqual([pinOf("n1", b)]);
+    expect(pinStore.all()).toEqual([pinOf("n1", b)]);
   });
 
   test("expires a record after its validity", () => {
@@ -167,38 +167,38 @@ describe("TrustPolicy: first-use mode", () => {
   });
 
   test("shows a conflict while a pin is deleted from KV, and trusts the node again when it is restored", () => {
-    const { registry, book, trust } = reader("first-use");
-    book.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
+    const { registry, pinStore, trust } = reader("first-use");
+    pinStore.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
     registry.admit(n1(1), "meta", 0);
-    book.compare("dc1", [pinOf("n2", b)]);
+    pinStore.compare("dc1", [pinOf("n2", b)]);
     registry.sweep(1);
     expect(trust()).toEqual(["pin-conflict", "its pin is gone from KV"]);
     // Deleting the pin does not bring back trust on first use.
     expect(registry.admit(n1(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" });
-    book.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
+    pinStore.compare("dc1", [pinOf("n1", a), pinOf("n2", b)]);
     registry.sweep(3);
     expect(trust()).toEqual(["pinned", undefined]);
   });
 
   test("sees no conflict if a first-use pin is missing from KV", () => {
-    const { registry, book, trust } = reader("first-use");
+    const { registry, pinStore, trust } = reader("first-use");
     registry.admit(n1(1), "meta", 0);
-    book.compare("dc1", []);
+    pinStore.compare("dc1", []);
     registry.sweep(1);
     expect(trust()[0]).toBe("first-use");
   });
 
   test("sees no conflict if a pin is missing from another datacenter's list", () => {
-    const book = new PinStore([pinOf("n1", a)]);
-    book.compare("dc2", []);
-    expect(book.dispute("n1", "dc1")).toBeUndefined();
+    const pinStore = new PinStore([pinOf("n1", a)]);
+    pinStore.compare("dc2", []);
+    expect(pinStore.dispute("n1", "dc1")).toBeUndefined();
   });
 
   test("accepts another key after the operator removed the pin", () => {
-    const { registry, book, trust } = reader("first-use", [pinOf("n1", a)]);
+    const { registry, pinStore, trust } = reader("first-use", [pinOf("n1", a)]);
     registry.admit(n1(1), "meta", 0);
     expect(registry.admit(n1(9, b), "meta", 1).ok).toBe(false);
-    book.replace([]);
+    pinStore.replace([]);
     expect(registry.admit(n1(10, b), "meta", 2).ok).toBe(true);
     expect(trust()[0]).toBe("first-use");
     expect(registry.byNode("n1")?.verified.key.hex).toBe(hex(b.publicKey));
@@ -208,7 +208,7 @@ describe("TrustPolicy: first-use mode", () => {
 
 describe("RecordIntake", () => {
   test("checks a rejected record again only after the pins or the allow-list change", () => {
-    const { registry, allow, book } = reader("first-use", [pinOf("n1", b)]);
+    const { registry, allow, pinStore } = reader("first-use", [pinOf("n1", b)]);
     const counted: string[] = [];
     const clock = { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() };
     const intake = new RecordIntake(registry, clock, {
@@ -223,9 +223,9 @@ describe("RecordIntake", () => {
     expect(counted).toEqual(["pin-conflict", "accepted"]);
     const other = signRecord(BEACON, beacon({ node: "n2" }), a);
     const offerOther = () => intake.accept(other, { carrier: "meta", datacenter: "dc1", node: "n2" })?.ok;
-    book.learn([pinOf("n2", b)]);
+    pinStore.learn([pinOf("n2", b)]);
     expect([offerOther(), offerOther()]).toEqual([false, false]);
-    book.replace([]); // Removing the last pins also counts as a change.
+    pinStore.replace([]); // Removing the last pins also counts as a change.
     expect(offerOther()).toBe(true);
   });
 });
