@@ -37,7 +37,7 @@ export function coarseKindOf(kind: FindingKind): CoarseKind {
  * else its five-minute window with the loss `windowLossRatio`. Returns undefined if that window includes a fault that
  * has ended and the other end signs current values.
  */
-export function derivePresent(
+export function deriveCurrentValues(
   { faults = [], startMs, rtt, jitterUs }: SignedLinkHalf,
   windowLossRatio: number,
   otherEnd: SignedLinkHalf | undefined,

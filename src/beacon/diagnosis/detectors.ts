@@ -62,7 +62,7 @@ export interface Interruption {
 }
 
 /** Returns true if no probe is lost and few are delayed. The caller can then skip the more expensive detectors. */
-export function isCalm(probes: readonly CountedProbe[], usualUs: number): boolean {
+export function isClearlyHealthy(probes: readonly CountedProbe[], usualUs: number): boolean {
   let delayed = 0;
   for (const probe of probes) {
     if (probe.outcome === "lost") return false;
@@ -71,7 +71,7 @@ export function isCalm(probes: readonly CountedProbe[], usualUs: number): boolea
   return delayed < TAIL_EPISODES;
 }
 
-export function silenceIn(probes: readonly CountedProbe[]): LinkFault | undefined {
+export function detectOutage(probes: readonly CountedProbe[]): LinkFault | undefined {
   const run = probes.slice(1 + probes.findLastIndex((probe) => !isLost(probe)));
   const [first, last] = [run[0], run.at(-1)];
   if (first === undefined || last === undefined || run.length < MIN_OUTAGE_PROBES) return undefined;
@@ -80,7 +80,7 @@ export function silenceIn(probes: readonly CountedProbe[]): LinkFault | undefine
 }
 
 /** Returns the first probe that got a reply after the outage, or undefined if the outage continues. */
-export function silenceEnd(probes: readonly CountedProbe[]): CountedProbe | undefined {
+export function outageEnd(probes: readonly CountedProbe[]): CountedProbe | undefined {
   return changePoint(probes, (probe) => (isLost(probe) ? -1 : 1)).since[0];
 }
 
@@ -88,7 +88,7 @@ export function silenceEnd(probes: readonly CountedProbe[]): CountedProbe | unde
  * Detects packet loss with a CUSUM. An interruption alone is not loss, so only its first two probes count. On a scanned
  * link none of them counts, because repeated interruptions are reported as flapping.
  */
-export function lossIn(probes: readonly CountedProbe[], isScanned: boolean): LinkFault | undefined {
+export function detectLoss(probes: readonly CountedProbe[], isScanned: boolean): LinkFault | undefined {
   const isThird = (i: number): boolean => i >= 2 && probes.slice(i - 2, i + 1).filter(isLost).length === 3;
   const isLeftOut = (i: number): boolean => isThird(i) || (isScanned && (isThird(i + 1) || isThird(i + 2)));
   const { since, sum } = changePoint(probes, (probe, i) => (!isLost(probe) ? -LOSS_DRIFT : isLeftOut(i) ? 0 : 1));
@@ -106,7 +106,7 @@ export function lossEnd(probes: readonly CountedProbe[]): CountedProbe | undefin
 }
 
 /** Returns the interruptions that have ended, oldest first. A run of lost probes on a lossy link does not count. */
-export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[] {
+export function detectInterruptions(probes: readonly CountedProbe[]): Interruption[] {
   const found: Interruption[] = [];
   let replies = 0;
   let run: CountedProbe[] = [];
@@ -133,7 +133,7 @@ export function interruptionsIn(probes: readonly CountedProbe[]): Interruption[]
 }
 
 /** Returns a `slow` fault if the median of the recent replies is slow and the delay is uniform. */
-export function slownessIn(probes: readonly CountedProbe[], usualUs: number): LinkFault | undefined {
+export function detectSlowness(probes: readonly CountedProbe[], usualUs: number): LinkFault | undefined {
   const rttUs = recentMedianUs(probes);
   if (rttUs === undefined || !isSlow(rttUs, usualUs)) return undefined;
   if (isScattered(recentReplies(probes), usualUs, 2) || hasBeenScattered(probes, usualUs)) return undefined;
@@ -171,7 +171,7 @@ export function slownessEnd(probes: readonly CountedProbe[], usualUs = 0): Count
 /**
  * Detects a delay that is too small for `slow`. If the fault is already active, lower thresholds keep it (hysteresis).
  */
-export function slightDelayIn(
+export function detectSlightDelay(
   probes: readonly CountedProbe[],
   usualUs: number,
   isActive: boolean,
@@ -192,7 +192,11 @@ export function slightDelayIn(
 }
 
 /** Detects replies that are repeatedly much later than the rest. An active fault needs fewer of them (hysteresis). */
-export function lateTailIn(probes: readonly CountedProbe[], usualUs: number, isActive: boolean): LinkFault | undefined {
+export function detectLateTail(
+  probes: readonly CountedProbe[],
+  usualUs: number,
+  isActive: boolean,
+): LinkFault | undefined {
   const replies = probes.filter(hasRtt).slice(-TAIL_PROBES);
   const isLate = (reply: ReceivedProbe | undefined): boolean =>
     reply !== undefined && reply.rttUs - usualUs >= Math.max(TAIL_US, usualUs / 2);

@@ -1,5 +1,5 @@
 /** An episode is one fault of one location over time, built from the faults that the ends of its links signed. Pure. */
-import type { Place } from "./places.js";
+import type { FaultLocation } from "./places.js";
 import type { SignedFault } from "./signed-faults.js";
 
 export interface TimeSpan {
@@ -8,7 +8,7 @@ export interface TimeSpan {
 }
 
 export interface Episode extends TimeSpan {
-  place: Omit<Place, "issues">;
+  place: Omit<FaultLocation, "issues">;
   /** These signed faults give the episode its figures. Outliers in time are left out. */
   faults: readonly SignedFault[];
   /** The set has the keys of all links that the episode explains, including the outliers. */

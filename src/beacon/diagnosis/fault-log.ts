@@ -12,20 +12,20 @@ import { type FaultCode, isPast, type LinkFault, type PeerFault, type ScanCovera
 import {
   type CountedProbe,
   type Interruption,
-  interruptionsIn,
-  isCalm,
+  detectInterruptions,
+  isClearlyHealthy,
   isLost,
   lastBadMs,
-  lateTailIn,
+  detectLateTail,
   lossEnd,
-  lossIn,
+  detectLoss,
   MIN_PROBES,
   recentMedianUs,
-  silenceEnd,
-  silenceIn,
-  slightDelayIn,
+  outageEnd,
+  detectOutage,
+  detectSlightDelay,
   slownessEnd,
-  slownessIn,
+  detectSlowness,
 } from "./detectors.js";
 import { MEANINGS } from "./kinds.js";
 import { cutShort } from "./signed-faults.js";
@@ -215,7 +215,7 @@ export class FaultLog {
     this.#links.set(peer, state);
     state.judgedMs = nowMs;
     state.minUs = Math.min(state.minUs, recentMedianUs(probes) ?? Infinity);
-    for (const next of interruptionsIn(probes)) {
+    for (const next of detectInterruptions(probes)) {
       const last = state.interruptions.at(-1);
       if (next.sinceMs <= (last?.sinceMs ?? 0)) continue;
       if (last === undefined || !isSameSeries(last, next)) state.interruptions = [];
@@ -247,12 +247,12 @@ function detectFaults(
 ): LinkFault[] {
   const isKindActive = (what: FaultCode): boolean => hasActive(known, what);
   const scanned = scan?.faults ?? [];
-  const outage = silenceIn(probes);
+  const outage = detectOutage(probes);
   // The TCP handshake shows that the peer is up, so this outage is reported even before there are MIN_PROBES probes.
   const blocked = outage && scan?.tcpPasses === true ? [{ ...outage, tcpPasses: true as const }] : [];
   if (probes.length < MIN_PROBES) return [...scanned, ...blocked];
-  if (interruptions.length === 0 && !known.some(isActive) && isCalm(probes, usualUs)) return [...scanned];
-  const slow = slownessIn(probes, usualUs);
+  if (interruptions.length === 0 && !known.some(isActive) && isClearlyHealthy(probes, usualUs)) return [...scanned];
+  const slow = detectSlowness(probes, usualUs);
   const isSlow = slow !== undefined || isKindActive("slow");
   // Probes from a fault that has ended are not evidence for a new one.
   const since = (what: FaultCode): CountedProbe[] => {
@@ -263,10 +263,10 @@ function detectFaults(
     scanned.some(({ what }) => what === "loss") || (scan?.isBursting === true && !isKindActive("loss"));
   const steady = [
     blocked[0] ?? outage,
-    isLossLeftToScan ? undefined : scan === undefined ? lossIn(probes, false) : lossIn(since("loss"), true),
+    isLossLeftToScan ? undefined : scan === undefined ? detectLoss(probes, false) : detectLoss(since("loss"), true),
     slow,
-    isSlow ? undefined : slightDelayIn(probes, usualUs, isKindActive("slight-delay")),
-    isSlow ? undefined : lateTailIn(since("slow"), usualUs, isKindActive("late-tail")),
+    isSlow ? undefined : detectSlightDelay(probes, usualUs, isKindActive("slight-delay")),
+    isSlow ? undefined : detectLateTail(since("slow"), usualUs, isKindActive("late-tail")),
     isKindActive("loss") && !isKindActive("flapping") ? undefined : detectFlapping(interruptions, nowMs),
     detectStall(interruptions, nowMs),
   ];
@@ -374,7 +374,7 @@ function endMsOf(fault: LinkFault, link: ProbedLink, isFound: boolean, nowMs: nu
   const since = link.probes.filter(({ sentAtMs }) => sentAtMs >= fault.sinceMs);
   switch (fault.what) {
     case "no-answer":
-      return silenceEnd(since)?.sentAtMs;
+      return outageEnd(since)?.sentAtMs;
     case "slow":
       return slownessEnd(since, fault.usualUs)?.sentAtMs;
     case "loss":

@@ -9,10 +9,18 @@ import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
 import { beginningOf } from "./episodes.js";
-import { type Ends, endsOf, isWitnessed, type LinkEvidence, type Place, placesOf, SCOPES } from "./places.js";
-import { compareTrouble, pairOf, type LinkIssue } from "./link-issue.js";
+import {
+  type LinkEndNames,
+  endsOf,
+  isWitnessed,
+  type LinkEvidence,
+  type FaultLocation,
+  locateFaults,
+  SCOPES,
+} from "./places.js";
+import { compareTrouble, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
-export interface Finding extends Omit<Place, "issues"> {
+export interface Finding extends Omit<FaultLocation, "issues"> {
   kind: FindingKind;
   level: Level;
   /** The fault began at this time, in Unix milliseconds. */
@@ -61,25 +69,25 @@ export function isDecided(link: LinkView): boolean {
 export function findingsOf(inputs: DiagnosisInputs): Finding[] {
   const { links, issues, nodes } = inputs;
   if (issues.length === 0) return [];
-  const byPair = new Map(issues.map((issue) => [pairOf(issue), issue]));
-  const placesFor = (faulty: readonly LinkIssue[]): Place[] => {
+  const byPair = new Map(issues.map((issue) => [linkKeyOf(issue), issue]));
+  const placesFor = (faulty: readonly LinkIssue[]): FaultLocation[] => {
     const [mildest] = faulty.toSorted(compareKinds).slice(-1);
     if (mildest === undefined) return [];
     // A link reports only its worst fault. A worse fault can hide this kind and a milder one cannot, so only links with
     // a milder fault are counter-evidence. A link without replies shows nothing.
     const others = links.filter(({ a, b }) => {
-      const issue = byPair.get(pairOf({ from: a, to: b }));
+      const issue = byPair.get(linkKeyOf({ from: a, to: b }));
       if (issue === undefined) return true;
       return issue.kind !== mildest.kind && issue.kind !== "no-answer" && compareKinds(issue, mildest) > 0;
     });
-    return placesOf(evidenceFor(faulty, others, nodes));
+    return locateFaults(evidenceFor(faulty, others, nodes));
   };
   // Each kind is located separately first, so that a cluster-wide fault does not hide a node's fault of another kind.
   const byKind = [...new Set(issues.map(({ kind }) => kind))].flatMap((kind) =>
     placesFor(issues.filter((issue) => issue.kind === kind)),
   );
   // One node's links can also be bad in different ways, such as some dead and some lossy.
-  const isSingle = ({ scope }: Place): boolean => scope === "link";
+  const isSingle = ({ scope }: FaultLocation): boolean => scope === "link";
   const single = byKind.filter(isSingle).flatMap((place) => place.issues);
   const mixed = placesFor(single.filter(isBad)).filter(({ scope }) => scope === "host");
   const wide = [...byKind.filter((place) => !isSingle(place)), ...mixed];
@@ -137,7 +145,7 @@ function evidenceFor(
       ),
     );
   const isGood = (link: LinkView): boolean => isDecided(link) && !hasJustRecovered(link);
-  const ends = ({ a, b }: LinkView): Ends => [a.name, b.name];
+  const ends = ({ a, b }: LinkView): LinkEndNames => [a.name, b.name];
   // The set has the directions ("FROM TO") in which no probes are sent.
   const unprobed = new Set(
     others.flatMap(({ a, b, probedBy }) =>
@@ -157,10 +165,10 @@ function evidenceFor(
 const SCANNED_KINDS: ReadonlySet<FindingKind> = new Set(["large-packets", "some-paths", "new-flows", "tcp"]);
 
 /** Keeps only the worst location of each node, and adds the node's links with other faults to it. */
-function worstPerNode(places: readonly Place[], issues: readonly LinkIssue[]): Place[] {
+function worstPerNode(places: readonly FaultLocation[], issues: readonly LinkIssue[]): FaultLocation[] {
   const taken = new Set(places.flatMap(({ scope, issues: own }) => (scope === "host" ? [] : own)));
-  const badLinks = ({ issues: own }: Place): number => own.filter(isBad).length;
-  const hosts = new Map<string | undefined, Place>();
+  const badLinks = ({ issues: own }: FaultLocation): number => own.filter(isBad).length;
+  const hosts = new Map<string | undefined, FaultLocation>();
   for (const place of places.filter(({ scope }) => scope === "host").sort((a, b) => badLinks(b) - badLinks(a))) {
     const [node = ""] = place.nodes;
     const more = issues.filter((one) => endsOf(one).includes(node) && !taken.has(one) && !place.issues.includes(one));
@@ -170,7 +178,7 @@ function worstPerNode(places: readonly Place[], issues: readonly LinkIssue[]): P
 }
 
 /** Builds the finding for a location. Its kind is that of the location's first link issue. */
-function findingOf({ issues, ...place }: Place, inputs: DiagnosisInputs): Finding {
+function findingOf({ issues, ...place }: FaultLocation, inputs: DiagnosisInputs): Finding {
   const alike = issues.filter(({ kind }) => kind === issues[0]?.kind).sort(compareTrouble);
   const worst = alike[0] as LinkIssue;
   const [node = ""] = place.nodes;
@@ -195,7 +203,7 @@ export function isFailedInConsul(view: NodeView | undefined): boolean {
 }
 
 function hintOf(
-  place: Omit<Place, "issues">,
+  place: Omit<FaultLocation, "issues">,
   kind: FindingKind,
   issues: readonly LinkIssue[],
   { links, nodes }: DiagnosisInputs,
@@ -206,9 +214,9 @@ function hintOf(
       const address = nodes.get(node)?.state?.record.unknownSender;
       if (address !== undefined) return { type: "unknown-sender", node, address };
     }
-    const signers = new Map(issues.map((issue) => [pairOf(issue), issue.signers.map(({ node }) => node)]));
+    const signers = new Map(issues.map((issue) => [linkKeyOf(issue), issue.signers.map(({ node }) => node)]));
     const isArriving = links.some(({ a, b, fromA, fromB }) =>
-      signers.get(pairOf({ from: a, to: b }))?.some((signer) => {
+      signers.get(linkKeyOf({ from: a, to: b }))?.some((signer) => {
         const { isReceiving, endMs = 0 } = (signer === a.name ? fromB : fromA)?.half ?? {};
         return isReceiving === true && endMs > sinceMs + MIN_REPORT_AFTER_OUTAGE_MS;
       }),

@@ -2,7 +2,7 @@
  * Determines the worst fault of one link from what its two ends signed. The web page, the commands and the alerts all
  * use this result. Pure.
  */
-import { isAccusation } from "../quality/join.js";
+import { provesFalseReport } from "../quality/join.js";
 import type { LinkEnd, LinkNode, LinkView } from "../quality/links.js";
 import type { LinkFault } from "../records/record.js";
 import { compareKinds, type FindingKind, type Level, MEANINGS } from "./kinds.js";
@@ -26,7 +26,7 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
 /** A claim is a fault as one end of the link reports it. */
 type ReportedFault = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
-export interface TroubleOptions {
+export interface LinkIssueOptions {
   /** This usual round-trip time is needed only if both ends run release 0.1, which signs no faults. */
   usualUs?: number | undefined;
   /** A fault that ended after this time still counts as active, because it may be intermittent. Outages are exempt. */
@@ -58,7 +58,7 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
  * Returns the link's worst fault, or undefined if it has none. If neither end's release signs faults, its values
  * decide.
  */
-export function troubleOf(link: LinkView, options: TroubleOptions = {}): LinkIssue | undefined {
+export function linkIssueOf(link: LinkView, options: LinkIssueOptions = {}): LinkIssue | undefined {
   const { a, b, fromA, fromB, rtt, lossRatio = 0, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return undefined;
   const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;
@@ -90,14 +90,14 @@ export function troubleOf(link: LinkView, options: TroubleOptions = {}): LinkIss
 }
 
 /** Converts a fault that `from` signed for its link with `to` into a link issue. */
-export function troubleSigned({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
+export function issueFromFault({ what, ...fault }: LinkFault, from: LinkNode, to: LinkNode): LinkIssue {
   const { kind, level } = MEANINGS[what];
   const signers = [{ node: from.name, level }];
   return { kind, level, what: coarseKindOf(kind), from, to, lossRatio: 0, ...fault, signers };
 }
 
 /** Drops outages and losses that overlap a bad-path fault. They only mean that the regular probes took the bad path. */
-export function withoutExplained(faults: readonly LinkFault[]): LinkFault[] {
+export function withoutPathSymptoms(faults: readonly LinkFault[]): LinkFault[] {
   const paths = faults.filter(({ what }) => MEANINGS[what].kind === "some-paths");
   const isExplained = ({ what, sinceMs, untilMs = Infinity }: LinkFault): boolean =>
     (what === "no-answer" || what === "loss") &&
@@ -108,14 +108,14 @@ export function withoutExplained(faults: readonly LinkFault[]): LinkFault[] {
 function worstClaim(
   end: LinkEnd | undefined,
   peer: LinkNode,
-  { badAfterMs = Infinity, hasRunSince }: TroubleOptions,
+  { badAfterMs = Infinity, hasRunSince }: LinkIssueOptions,
 ): ReportedFault | undefined {
   const active = (end?.half.faults ?? []).filter(
     ({ what, untilMs, becameUsual }) =>
       untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
   );
   if (active.length === 0) return undefined;
-  const claims = withoutExplained(active).map(({ what, ...fault }): ReportedFault => {
+  const claims = withoutPathSymptoms(active).map(({ what, ...fault }): ReportedFault => {
     const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
     return { ...fault, ...MEANINGS[what], ...(isBlocked && { kind: "probe-port" }) };
   });
@@ -130,7 +130,7 @@ function claimByValues({ rtt, lossRatio = 0 }: LinkView, usualUs: number | undef
 }
 
 function disputeOf({ reason }: LinkView): ReportedFault | undefined {
-  return isAccusation(reason) ? { kind: "disputed", level: "bad" } : undefined;
+  return provesFalseReport(reason) ? { kind: "disputed", level: "bad" } : undefined;
 }
 
 /** Sorts the worst issue first. */
@@ -145,6 +145,6 @@ export function compareTrouble(a: LinkIssue, b: LinkIssue): number {
 }
 
 /** Returns a key that is the same for both directions of a link. */
-export function pairOf({ from, to }: Pick<LinkIssue, "from" | "to">): string {
+export function linkKeyOf({ from, to }: Pick<LinkIssue, "from" | "to">): string {
   return from.name < to.name ? `${from.name} ${to.name}` : `${to.name} ${from.name}`;
 }

@@ -8,12 +8,14 @@ import { omitUndefined } from "../omit-undefined.js";
 import { beginningOf, type Episode, episodeOf, groupBy, mergeEpisodes, overlapMs } from "./episodes.js";
 import { compareKinds, LEVELS } from "./kinds.js";
 import { compareTrouble, type LinkIssue } from "./link-issue.js";
-import { endsOf, type Place } from "./places.js";
+import { endsOf, type FaultLocation } from "./places.js";
 import type { SignedFault, SignedFaults } from "./signed-faults.js";
 import { findWideEpisodes } from "./wide-episodes.js";
 
 export interface PastFault
-  extends Omit<LinkIssue, "from" | "to" | "signers" | "sinceMs" | "untilMs">, Pick<Place, "scope" | "nodes" | "sides"> {
+  extends
+    Omit<LinkIssue, "from" | "to" | "signers" | "sinceMs" | "untilMs">,
+    Pick<FaultLocation, "scope" | "nodes" | "sides"> {
   /** The field names the faulty node if the scope is `host`. */
   node?: string;
   /** `from` and `to` are the ends of the worst link. */
@@ -39,7 +41,7 @@ export function pastFaults(signed: SignedFaults, nowMs: number): PastFault[] {
 }
 
 /** Returns since when the node's peers have had no reply from it. The result is empty until a peer signs that. */
-export function silenceOf(node: string, { faults }: SignedFaults): { silentSinceMs?: number } {
+export function outageStartOf(node: string, { faults }: SignedFaults): { silentSinceMs?: number } {
   const outages = faults.filter(({ kind, to, isLasting }) => isLasting && kind === "no-answer" && to.name === node);
   return outages.length === 0 ? {} : { silentSinceMs: beginningOf(outages.map(({ sinceMs }) => sinceMs)) };
 }

@@ -16,20 +16,20 @@ export const SCOPES = ["link", "host", "boundary", "cluster"] as const;
 export type Scope = (typeof SCOPES)[number];
 
 /** These are the node names of a link's two ends. */
-export type Ends = readonly [string, string];
+export type LinkEndNames = readonly [string, string];
 
 export interface HostLabels {
   zone?: string | undefined;
   rack?: string | undefined;
 }
 
-export interface Side {
+export interface BoundarySide {
   /** All nodes of this side are in this zone or rack, and no node of the other side is. */
   label?: { type: keyof HostLabels; name: string };
   nodes: readonly string[];
 }
 
-export interface Place {
+export interface FaultLocation {
   scope: Scope;
   /**
    * The list has the faulty node, the link's two ends, or all ends of a boundary's faulty links. It is empty for the
@@ -37,15 +37,15 @@ export interface Place {
    */
   nodes: readonly string[];
   /** The smaller side of a boundary comes first. */
-  sides?: readonly [Side, Side];
+  sides?: readonly [BoundarySide, BoundarySide];
   /** This location explains these faulty links. */
   issues: readonly LinkIssue[];
 }
 
 export interface LinkEvidence {
   faulty: readonly LinkIssue[];
-  good: readonly Ends[];
-  undecided: readonly Ends[];
+  good: readonly LinkEndNames[];
+  undecided: readonly LinkEndNames[];
   labelsOf(node: string): HostLabels;
   /** Returns whether `node` probes its good link with `peer`. By default both ends probe every link. */
   probes?(node: string, peer: string): boolean;
@@ -56,8 +56,8 @@ const MIN_WITNESSES = 2;
 const MIN_SIDE_HOSTS = 2;
 const MIN_CLUSTER_LINKS = 3;
 
-export function placesOf(evidence: LinkEvidence): Place[] {
-  const places: Place[] = [];
+export function locateFaults(evidence: LinkEvidence): FaultLocation[] {
+  const places: FaultLocation[] = [];
   let left = evidence;
   for (let boundary = findBoundary(left); boundary !== undefined; boundary = findBoundary(left)) {
     places.push(boundary);
@@ -70,7 +70,7 @@ export function placesOf(evidence: LinkEvidence): Place[] {
   const { faulty, good, undecided } = left;
   if (faulty.length >= MIN_CLUSTER_LINKS && faulty.length > 2 * (good.length + undecided.length))
     return [...places, { scope: "cluster", nodes: [], issues: faulty }];
-  return [...places, ...faulty.map((link): Place => ({ scope: "link", nodes: endsOf(link), issues: [link] }))];
+  return [...places, ...faulty.map((link): FaultLocation => ({ scope: "link", nodes: endsOf(link), issues: [link] }))];
 }
 
 /**
@@ -86,17 +86,17 @@ export function isWitnessed(node: string, issues: readonly LinkIssue[], level: L
   return witnessesOf(node, issues, level).length >= MIN_WITNESSES;
 }
 
-export function endsOf({ from, to }: Pick<LinkIssue, "from" | "to">): Ends {
+export function endsOf({ from, to }: Pick<LinkIssue, "from" | "to">): LinkEndNames {
   return [from.name, to.name];
 }
 
-function withoutLocated(evidence: LinkEvidence, { issues }: Place): LinkEvidence {
+function withoutLocated(evidence: LinkEvidence, { issues }: FaultLocation): LinkEvidence {
   const explained = new Set(issues);
   return { ...evidence, faulty: evidence.faulty.filter((issue) => !explained.has(issue)) };
 }
 
 /** Finds the faulty nodes greedily, beginning with the node that has the most faulty links. */
-function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkEvidence): Place[] {
+function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkEvidence): FaultLocation[] {
   const peers = { faulty: adjacencyOf(faulty.map(endsOf)), good: adjacencyOf(good), undecided: adjacencyOf(undecided) };
   const suspects = new Set<string>();
   // A link to a suspect is not evidence about its other end.
@@ -118,7 +118,7 @@ function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkE
     !suspects.has(node) && count("good", node) > count("faulty", node) + count("undecided", node);
   const hosts = new Set([...peers.faulty.keys(), ...peers.good.keys(), ...peers.undecided.keys()]);
   if (suspects.size * 2 > hosts.size) return [];
-  return [...suspects].flatMap((node): Place[] => {
+  return [...suspects].flatMap((node): FaultLocation[] => {
     const issues = faulty.filter((issue) => endsOf(issue).includes(node));
     const isProven = witnessesOf(node, issues).filter(isSound).length >= MIN_WITNESSES;
     // The links between two faulty nodes must be faulty too. Otherwise the nodes form one side of a boundary.
@@ -129,7 +129,7 @@ function findFaultyNodes({ faulty, good, undecided, probes = () => true }: LinkE
 }
 
 /** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */
-function findBoundary(evidence: LinkEvidence): Place | undefined {
+function findBoundary(evidence: LinkEvidence): FaultLocation | undefined {
   if (evidence.faulty.length < 2 * MIN_SIDE_HOSTS - 1) return undefined;
   const hosts = [...adjacencyOf([...evidence.faulty.map(endsOf), ...evidence.good]).keys()];
   const found = [...labelledCuts(hosts, evidence), cutByLinks(evidence)].flatMap(
@@ -175,15 +175,19 @@ function cutByLinks({ faulty }: LinkEvidence): Cut {
 function scoreCut(
   cut: Cut,
   { faulty, good, undecided, labelsOf }: LinkEvidence,
-): { place: Place; score: number } | undefined {
+): { place: FaultLocation; score: number } | undefined {
   const [one, other] = cut;
-  const crosses = ([a, b]: Ends): boolean => (one.has(a) && other.has(b)) || (one.has(b) && other.has(a));
+  const crosses = ([a, b]: LinkEndNames): boolean => (one.has(a) && other.has(b)) || (one.has(b) && other.has(a));
   const issues = faulty.filter((issue) => crosses(endsOf(issue)));
   const score = issues.length - good.filter(crosses).length;
   const peers = adjacencyOf(issues.map(endsOf));
-  const sides = cut.map((hosts, i) => sideOf(hosts, cut[1 - i] as Set<string>, labelsOf)) as [Side, Side];
+  const sides = cut.map((hosts, i) => sideOf(hosts, cut[1 - i] as Set<string>, labelsOf)) as [
+    BoundarySide,
+    BoundarySide,
+  ];
   const isSound = (hosts: ReadonlySet<string>, i: number): boolean => {
-    const within = (links: readonly Ends[]): number => links.filter(([a, b]) => hosts.has(a) && hosts.has(b)).length;
+    const within = (links: readonly LinkEndNames[]): number =>
+      links.filter(([a, b]) => hosts.has(a) && hosts.has(b)).length;
     const [goodLinks, otherLinks] = [within(good), within(faulty.map(endsOf)) + within(undecided)];
     // In a large cluster, the few nodes of a rack may have no link with each other.
     const isWhole = goodLinks > otherLinks || (goodLinks + otherLinks === 0 && sides[i]?.label !== undefined);
@@ -196,7 +200,11 @@ function scoreCut(
   return { place: { scope: "boundary", nodes: [...peers.keys()].sort(), sides, issues }, score };
 }
 
-function sideOf(hosts: ReadonlySet<string>, others: ReadonlySet<string>, labelsOf: LinkEvidence["labelsOf"]): Side {
+function sideOf(
+  hosts: ReadonlySet<string>,
+  others: ReadonlySet<string>,
+  labelsOf: LinkEvidence["labelsOf"],
+): BoundarySide {
   const nodes = [...hosts].sort();
   for (const type of ["zone", "rack"] as const) {
     const name = labelsOf(nodes[0] ?? "")[type];
@@ -206,7 +214,7 @@ function sideOf(hosts: ReadonlySet<string>, others: ReadonlySet<string>, labelsO
   return { nodes };
 }
 
-function adjacencyOf(links: readonly Ends[]): Map<string, string[]> {
+function adjacencyOf(links: readonly LinkEndNames[]): Map<string, string[]> {
   const peers = new Map<string, string[]>();
   const add = (node: string, peer: string): void => void (peers.get(node)?.push(peer) ?? peers.set(node, [peer]));
   for (const [a, b] of links) {

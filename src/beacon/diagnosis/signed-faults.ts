@@ -4,8 +4,8 @@
  */
 import type { LinkFault, NodeState } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
-import type { Ends, HostLabels } from "./places.js";
-import { pairOf, type LinkIssue, troubleSigned, withoutExplained } from "./link-issue.js";
+import type { LinkEndNames, HostLabels } from "./places.js";
+import { linkKeyOf, type LinkIssue, issueFromFault, withoutPathSymptoms } from "./link-issue.js";
 
 /** The node `from` signed this fault. While the fault is active, `untilMs` is the current time. */
 export interface SignedFault extends LinkIssue {
@@ -17,7 +17,7 @@ export interface SignedFault extends LinkIssue {
 }
 
 export interface ProbedPair {
-  ends: Ends;
+  ends: LinkEndNames;
   /** At least one end has probed the link without a break since this time. */
   watchedSinceMs: number;
 }
@@ -55,12 +55,12 @@ export function signedFaultsOf(
         if (isDownPeerOutage && fault.isCutShort === true && fault === signed.find(isOutage)) return withoutEnd(fault);
         return !isDownPeerOutage && (isGone(signer) || isGone(peer)) ? cutShort(fault, state.issuedAtMs) : fault;
       };
-      return withCorrectedEnds(withoutExplained(signed))
+      return withCorrectedEnds(withoutPathSymptoms(signed))
         .map(ended)
         .filter(({ untilMs = nowMs }) => untilMs >= nowMs - DAY_MS)
         .map((fault): SignedFault => ({
-          pair: pairOf({ from, to }),
-          ...troubleSigned(fault, from, to),
+          pair: linkKeyOf({ from, to }),
+          ...issueFromFault(fault, from, to),
           sinceMs: fault.sinceMs,
           untilMs: fault.untilMs ?? Math.max(nowMs, fault.sinceMs),
           isLasting: fault.untilMs === undefined,
@@ -70,7 +70,7 @@ export function signedFaultsOf(
   const links = new Map<string, ProbedPair>();
   for (const [node, { links: reports = [] }] of faults.length === 0 ? [] : states)
     for (const { peer, sent, watchedSinceMs = 0 } of reports) {
-      const pair = pairOf({ from: nodeOf(node), to: nodeOf(peer) });
+      const pair = linkKeyOf({ from: nodeOf(node), to: nodeOf(peer) });
       if (sent > 0 && watchedSinceMs < (links.get(pair)?.watchedSinceMs ?? Infinity))
         links.set(pair, { ends: [node, peer], watchedSinceMs });
     }

@@ -16,7 +16,7 @@ export interface Tested {
 }
 
 /** Returns undefined if there is no link. */
-export function testedOf(links: readonly LinkView[]): Tested | undefined {
+export function testCoverageOf(links: readonly LinkView[]): Tested | undefined {
   if (links.length === 0) return undefined;
   const tested: Tested = { maxLossRatio: 0, unscanned: 0, tcp: true };
   let packetBytes = Infinity;

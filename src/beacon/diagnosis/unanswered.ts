@@ -4,7 +4,7 @@
  */
 import { linksOfNode, type LinkView, measuredLinks } from "../quality/links.js";
 import type { NodeView } from "../trust/node-view.js";
-import { pairOf } from "./link-issue.js";
+import { linkKeyOf } from "./link-issue.js";
 import type { Verdict } from "./verdict.js";
 
 type DownNodes = Pick<Verdict, "missed" | "known">;
@@ -29,11 +29,11 @@ export function listedLinks(
 ): LinkView[] {
   const unresponsive = unresponsiveNodes(nodes, verdict);
   if (unresponsive.length === 0) return [...links];
-  const byPair = new Map(links.map((link) => [pairOf({ from: link.a, to: link.b }), link]));
+  const byPair = new Map(links.map((link) => [linkKeyOf({ from: link.a, to: link.b }), link]));
   for (const host of unresponsive) {
     const peers = new Set(host.state?.record.links?.map(({ peer }) => peer));
     for (const link of linksOfNode(host, nodes, nowMs)) {
-      const pair = pairOf({ from: link.a, to: link.b });
+      const pair = linkKeyOf({ from: link.a, to: link.b });
       if (peers.has(link.b.name) && !byPair.has(pair)) byPair.set(pair, link);
     }
   }

@@ -10,11 +10,11 @@ import { isSettled, settlesInMs } from "../quality/judged.js";
 import { type LinkView, measuredLinks } from "../quality/links.js";
 import { compareFindings, type Finding, findingsOf, isDecided, isFailedInConsul } from "./findings.js";
 import type { FindingKind, Level } from "./kinds.js";
-import { type PastFault, pastFaults, silenceOf } from "./past.js";
-import { type Ends, endsOf } from "./places.js";
+import { type PastFault, pastFaults, outageStartOf } from "./past.js";
+import { type LinkEndNames, endsOf } from "./places.js";
 import { signedFaultsOf } from "./signed-faults.js";
-import { type Tested, testedOf } from "./tested.js";
-import { compareTrouble, pairOf, type LinkIssue, troubleOf } from "./link-issue.js";
+import { type Tested, testCoverageOf } from "./tested.js";
+import { compareTrouble, linkKeyOf, type LinkIssue, linkIssueOf } from "./link-issue.js";
 
 export type { PastFault };
 
@@ -32,7 +32,7 @@ export const VERDICTS = [
 ] as const;
 
 /** A node in one of these categories is counted, but does not affect the cluster's health. */
-export const ASIDE = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
+export const EXCLUSION_REASONS = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
 
 export interface Verdict {
   state: (typeof VERDICTS)[number];
@@ -78,8 +78,8 @@ export interface Verdict {
    */
   pastDegraded: readonly PastFault[];
   /** An operator has acknowledged these faults, so they do not affect the state until `untilMs`. */
-  known: readonly KnownTrouble[];
-  aside: Readonly<Record<(typeof ASIDE)[number], number>>;
+  known: readonly AcknowledgedFault[];
+  aside: Readonly<Record<(typeof EXCLUSION_REASONS)[number], number>>;
 }
 
 /** These details come from the node's last signed state. */
@@ -111,13 +111,13 @@ export interface SuspectHost extends HostDetails, Omit<Finding, "scope" | "level
   worst: LinkIssue;
 }
 
-export interface KnownTrouble {
+export interface AcknowledgedFault {
   node: string;
   untilMs: number;
   what: FindingKind | "down";
 }
 
-export interface VerdictInputs {
+export interface ClusterHealthInputs {
   nodes: readonly NodeView[];
   silent: readonly DependencyOutage[];
   nowMs: number;
@@ -145,11 +145,11 @@ export function verdictOf({
   nowMs,
   links = measuredLinks(nodes, nowMs),
   badAfterMs,
-}: VerdictInputs): Verdict {
+}: ClusterHealthInputs): Verdict {
   const outages = silent.filter((one) => one.source === "this-host" || hidesNodes(one, silent));
   const byName = new Map(nodes.map((view) => [view.name, view]));
   const aside = { left: 0, maintenance: 0, "no-sidecar": 0, "other-cluster": 0, "not-trusted": 0 };
-  const known = new Map<string, KnownTrouble>();
+  const known = new Map<string, AcknowledgedFault>();
   const missed: MissedHost[] = [];
   const refused: Verdict["refused"][number][] = [];
   /** Only the links between these nodes are diagnosed. */
@@ -168,12 +168,12 @@ export function verdictOf({
   // Consul can report a node as failed because of its network, so the links of such a node are diagnosed too.
   const failed = new Set(missed.filter(({ node }) => isFailedInConsul(byName.get(node))).map(({ node }) => node));
   const isCounted = (name: string): boolean => present.has(name) || failed.has(name);
-  const isOwn = ([a, b]: Ends): boolean => present.has(a) && present.has(b);
+  const isOwn = ([a, b]: LinkEndNames): boolean => present.has(a) && present.has(b);
   const counted = links.filter(({ a, b }) => isCounted(a.name) && isCounted(b.name));
   const hasRunSince = (node: string, sinceMs: number): boolean => hasRun(present.get(node), sinceMs, nowMs);
   const signed = counted
     .filter(isSettled)
-    .flatMap((link) => withCurrentValue(troubleOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
+    .flatMap((link) => withCurrentValue(linkIssueOf(link, { usualUs: link.estimateUs, badAfterMs, hasRunSince }), link))
     .sort(compareTrouble);
   const issues = signed.filter((issue) => {
     const ends = endsOf(issue).flatMap((node) => {
@@ -185,8 +185,8 @@ export function verdictOf({
   });
   const own = counted.filter(({ a, b }) => isOwn([a.name, b.name]));
   const ownIssues = issues.filter((issue) => isOwn(endsOf(issue)));
-  const faultyPairs = new Set(signed.map(pairOf));
-  const judged = own.filter((link) => isDecided(link) || faultyPairs.has(pairOf({ from: link.a, to: link.b })));
+  const faultyPairs = new Set(signed.map(linkKeyOf));
+  const judged = own.filter((link) => isDecided(link) || faultyPairs.has(linkKeyOf({ from: link.a, to: link.b })));
   const ofPresent = findingsOf({ links: own, issues: ownIssues, nodes: byName });
   const withFailed = failed.size === 0 ? [] : findingsOf({ links: counted, issues, nodes: byName });
   for (const host of missed) attachNetworkCause(host, withFailed, issues);
@@ -202,10 +202,10 @@ export function verdictOf({
     known.get(node)?.what === "down" ||
     missed.some((host) => host.node === node && host.cause === undefined && host.what !== "agent-down");
   const ofLastDay = signedFaultsOf(nodes, isDown, nowMs);
-  for (const host of missed) Object.assign(host, silenceOf(host.node, ofLastDay));
+  for (const host of missed) Object.assign(host, outageStartOf(host.node, ofLastDay));
   const ended = pastFaults(ofLastDay, nowMs);
   const past = ended.filter(({ level }) => level === "bad");
-  const tested = testedOf(judged.filter(({ a, b }) => !known.has(a.name) && !known.has(b.name)));
+  const tested = testCoverageOf(judged.filter(({ a, b }) => !known.has(a.name) && !known.has(b.name)));
   const state = stateOf({
     "consul-silent": outages.length > 0,
     "hosts-down": missed.length > 0,
@@ -255,8 +255,8 @@ export function troubledLinks({
   bad,
   degraded,
 }: Pick<Verdict, "bad" | "degraded">): (link: Pick<LinkView, "a" | "b">) => LinkIssue | undefined {
-  const issues = new Map([...bad, ...degraded].map((issue) => [pairOf(issue), issue]));
-  return ({ a, b }) => issues.get(pairOf({ from: a, to: b }));
+  const issues = new Map([...bad, ...degraded].map((issue) => [linkKeyOf(issue), issue]));
+  return ({ a, b }) => issues.get(linkKeyOf({ from: a, to: b }));
 }
 
 /**
@@ -274,7 +274,7 @@ function stateOf(applies: Partial<Record<Verdict["state"], boolean>>): Verdict["
   return order.find((state) => applies[state]) ?? "good";
 }
 
-function exclusionOf({ trust, fault, beacon }: NodeView): (typeof ASIDE)[number] | undefined {
+function exclusionOf({ trust, fault, beacon }: NodeView): (typeof EXCLUSION_REASONS)[number] | undefined {
   if (trust === "federated") return "other-cluster";
   // A dead server also has no sidecar, because Consul removes it from the catalog, but it must count as down.
   if (trust === "no-sidecar" && fault?.what !== "node-down" && fault?.what !== "agent-down")

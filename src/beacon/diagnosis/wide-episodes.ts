@@ -4,7 +4,7 @@
  */
 import { type Episode, episodeOf, groupBy, mergeEpisodes, overlapMs, type TimeSpan } from "./episodes.js";
 import type { LinkIssue } from "./link-issue.js";
-import { endsOf, type Place, placesOf } from "./places.js";
+import { endsOf, type FaultLocation, locateFaults } from "./places.js";
 import type { ProbedPair, SignedFault, SignedFaults } from "./signed-faults.js";
 
 /** One link can notice the beginning or the end of an episode this much later than the others. */
@@ -79,7 +79,7 @@ function episodesAt(atMs: number, faults: readonly SignedFault[], { links, label
   const down = downNodesIn(faults);
   const good = [...links].flatMap(([pair, link]) => (faultyPairs.has(pair) || touchesAny(link.ends, down) ? [] : link));
   const locate: Locate = (faulty, goodLinks) =>
-    placesOf({ faulty, good: goodLinks.map(({ ends }) => ends), undecided: [], labelsOf });
+    locateFaults({ faulty, good: goodLinks.map(({ ends }) => ends), undecided: [], labelsOf });
 
   const places = locateWithDownNodes([...faultsByIssue.keys()], good, down, locate);
   const singleLinks = places.flatMap(({ scope, issues }) => (scope === "link" ? issues : []));
@@ -91,7 +91,7 @@ function episodesAt(atMs: number, faults: readonly SignedFault[], { links, label
     });
 }
 
-type Locate = (faulty: readonly LinkIssue[], good: readonly ProbedPair[]) => Place[];
+type Locate = (faulty: readonly LinkIssue[], good: readonly ProbedPair[]) => FaultLocation[];
 
 /** Combines the faults of each link into one issue with all their signers, and maps that issue back to the faults. */
 function issuesOf(faults: readonly SignedFault[]): Map<LinkIssue, SignedFault[]> {
@@ -109,12 +109,12 @@ function locateWithDownNodes(
   good: readonly ProbedPair[],
   down: readonly string[],
   locate: Locate,
-): Place[] {
+): FaultLocation[] {
   if (down.length > 1) {
     const places = locate(faulty, good);
     if (places.some(({ sides }) => sides?.[0].label !== undefined)) return places;
   }
-  const outages = down.map((node): Place => {
+  const outages = down.map((node): FaultLocation => {
     return { scope: "host", nodes: [node], issues: faulty.filter((issue) => endsOf(issue).includes(node)) };
   });
   const betweenLiveNodes = faulty.filter((issue) => !touchesAny(endsOf(issue), down));
@@ -130,7 +130,7 @@ function locateWithoutLaterLinks(
   good: readonly ProbedPair[],
   atMs: number,
   locate: Locate,
-): Place[] {
+): FaultLocation[] {
   const byNode = groupBy(faulty.flatMap(endsOf), (node) => node);
   const suspects = new Set(byNode.filter((ends) => ends.length > 1).map(([node]) => node));
   const evidence = good.filter((link) => link.watchedSinceMs <= atMs || !link.ends.some((end) => suspects.has(end)));

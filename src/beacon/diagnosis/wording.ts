@@ -1,7 +1,7 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import type { Finding } from "./findings.js";
 import type { FindingKind } from "./kinds.js";
-import type { Place, Side } from "./places.js";
+import type { FaultLocation, BoundarySide } from "./places.js";
 import type { LinkIssue } from "./link-issue.js";
 
 interface KindWords {
@@ -38,7 +38,7 @@ export const KIND_WORDS: Readonly<Record<FindingKind, KindWords>> = {
 const MAX_LISTED_NODES = 3;
 
 /** Returns a text such as `node-3`, `node-1 → node-4`, `The line between zone a and zone b` or `The whole network`. */
-export function placeText({ scope, nodes, sides }: Pick<Place, "scope" | "nodes" | "sides">): string {
+export function placeText({ scope, nodes, sides }: Pick<FaultLocation, "scope" | "nodes" | "sides">): string {
   if (sides !== undefined) return `The line between ${sides.map(sideText).join(" and ")}`;
   return scope === "cluster" ? "The whole network" : nodes.join(" → ");
 }
@@ -131,7 +131,7 @@ function probePortAdvice({ scope, hint }: Finding, where: string): string {
   return `Open the probe port (UDP 8862 by default) ${scope === "cluster" ? "between all hosts" : `in the firewall ${where}`}.`;
 }
 
-function sideText({ label, nodes }: Side): string {
+function sideText({ label, nodes }: BoundarySide): string {
   if (label !== undefined) return `${label.type} ${label.name}`;
   const more = nodes.length - MAX_LISTED_NODES + 1;
   return `(${more > 1 ? `${nodes.slice(0, MAX_LISTED_NODES - 1).join(", ")} and ${more} more` : nodes.join(", ")})`;

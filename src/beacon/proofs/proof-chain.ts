@@ -36,7 +36,7 @@ export function nextSegment(
   };
 }
 
-export type ChainVerdict =
+export type ChainCheckResult =
   | {
       ok: true;
       totals: ProofTotals;
@@ -57,7 +57,7 @@ const SUBJECT_FIELDS = ["node", "datacenter", "allocation", "job", "namespace", 
 /**
  * Checks that the segments, oldest first, form one unbroken chain. The caller has verified their signatures and keys.
  */
-export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainVerdict {
+export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainCheckResult {
   const [first, final] = [segments[0], segments.at(-1)];
   if (first === undefined || final === undefined) return { ok: false, position: 1, detail: "no segment" };
   const gaps = new Map<string, number>();

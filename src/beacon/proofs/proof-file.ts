@@ -13,7 +13,7 @@ import { checkChain } from "./proof-chain.js";
 import { PROOF, PROOF_AGGREGATE, type ProofAggregate, type ProofSegment } from "./proof-record.js";
 import type { Beacon } from "../records/record.js";
 import { verifyRotation, ROTATION, type Rotation } from "../records/rotation.js";
-import { chainFrom, keysBefore } from "../trust/rotation-chain.js";
+import { followRotations, keysBefore } from "../trust/rotation-chain.js";
 
 /** This field accepts only canonical base64. */
 const base64: Field<string> = {
@@ -58,7 +58,7 @@ export const PROOF_FILE = message(fields);
  * Parses JSON content and restores the canonical order of its properties. Returns undefined if it has extra properties
  * or invalid values.
  */
-export function exactly<T>(field: Field<T>, content: unknown): T | undefined {
+export function parseStrictly<T>(field: Field<T>, content: unknown): T | undefined {
   try {
     const read = field.read(content);
     return isDeepStrictEqual(read, content) ? read : undefined;
@@ -90,10 +90,10 @@ export type DecisionOpener = (
   node: string,
 ) => { ok: true; decision: ProvedDecision } | { ok: false; detail: string };
 
-export type ProofFileVerdict = { ok: true; chains: VerifiedChain[] } | Broken;
+export type ProofFileVerdict = { ok: true; chains: VerifiedChain[] } | VerificationFailure;
 
 /** This describes the first verification failure. `chain` and `position` count from 1. */
-export interface Broken {
+export interface VerificationFailure {
   ok: false;
   step: "file" | "rotations" | "signature" | "key" | "chain" | "beacon" | "decision" | "root" | "aggregate";
   chain?: number;
@@ -102,11 +102,11 @@ export interface Broken {
 }
 
 /** This error aborts the verification of a proof file, and names the step that failed. */
-export class Fault extends Error {
+export class VerificationError extends Error {
   chain: number | undefined;
 
   constructor(
-    readonly step: Broken["step"],
+    readonly step: VerificationFailure["step"],
     detail: string,
     readonly position?: number,
   ) {
@@ -115,23 +115,23 @@ export class Fault extends Error {
 }
 
 /** Runs `verify` and returns its result. If it throws a VerificationError, returns that as a failure instead. */
-export function verdictOf<T extends object>(verify: () => T): ({ ok: true } & T) | Broken {
+export function catchFailure<T extends object>(verify: () => T): ({ ok: true } & T) | VerificationFailure {
   try {
     return { ok: true, ...verify() };
   } catch (error) {
-    if (!(error instanceof Fault)) throw error;
+    if (!(error instanceof VerificationError)) throw error;
     const { step, chain, position, message: detail } = error;
     return omitUndefined({ ok: false as const, step, chain, position, detail });
   }
 }
 
 /** Verifies each chain, and adds the chain's number to a VerificationError. */
-export function eachChain<C, V>(chains: readonly C[], verify: (chain: C, i: number) => V): V[] {
+export function verifyEachChain<C, V>(chains: readonly C[], verify: (chain: C, i: number) => V): V[] {
   return chains.map((chain, i) => {
     try {
       return verify(chain, i);
     } catch (error) {
-      if (error instanceof Fault) error.chain = i + 1;
+      if (error instanceof VerificationError) error.chain = i + 1;
       throw error;
     }
   });
@@ -150,29 +150,30 @@ export function verifyProofFile(
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionOpener,
 ): ProofFileVerdict {
-  return verdictOf(() => ({ chains: chainsIn(content, trusted, verifyDecision) }));
+  return catchFailure(() => ({ chains: verifiedChainsOf(content, trusted, verifyDecision) }));
 }
 
 /** Verifies the parsed JSON of a proof file and returns its chains. Throws VerificationError. */
-export function chainsIn(
+export function verifiedChainsOf(
   content: unknown,
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionOpener,
 ): VerifiedChain[] {
-  const file = exactly(PROOF_FILE, content);
-  if (file === undefined) throw new Fault("file", "is not a proof file");
-  if (file.chains.length === 0) throw new Fault("file", "holds no chain");
+  const file = parseStrictly(PROOF_FILE, content);
+  if (file === undefined) throw new VerificationError("file", "is not a proof file");
+  if (file.chains.length === 0) throw new VerificationError("file", "holds no chain");
   const { rotations, unreached } = verifyRotations(file.rotations, trusted);
   let before: string | undefined;
-  const chains = eachChain(file.chains, (one) => {
+  const chains = verifyEachChain(file.chains, (one) => {
     const verified = verifyChain(one, { trusted, rotations, verifyDecision });
     const { allocation } = verified.last.record;
     if (before !== undefined && before >= allocation)
-      throw new Fault("file", `allocation ${allocation} stands after ${before}`);
+      throw new VerificationError("file", `allocation ${allocation} stands after ${before}`);
     before = allocation;
     return verified;
   });
-  if (unreached !== undefined) throw new Fault("rotations", "it leads to none of the given keys", unreached);
+  if (unreached !== undefined)
+    throw new VerificationError("rotations", "it leads to none of the given keys", unreached);
   return chains;
 }
 
@@ -185,7 +186,7 @@ function verifyRotations(
   trusted: ReadonlySet<string>,
 ): { rotations: Rotation[]; unreached: number | undefined } {
   if (sealed.length > MAX_ROTATIONS)
-    throw new Fault("file", `holds ${sealed.length} rotations; at most ${MAX_ROTATIONS}`);
+    throw new VerificationError("file", `holds ${sealed.length} rotations; at most ${MAX_ROTATIONS}`);
   const reached = new Set(trusted);
   const rotations: Rotation[] = [];
   const waiting = new Map<number, { byOld: Buffer; byNew: Buffer; ends: string[] }>();
@@ -193,7 +194,7 @@ function verifyRotations(
     const [byOld, byNew] = [Buffer.from(old, "base64"), Buffer.from(next, "base64")];
     const ends = [byOld, byNew].map((seal) => Buffer.from(keyIn(ROTATION, seal) ?? "").toString("hex"));
     if (ends.includes("") || ends[0] === ends[1])
-      throw new Fault("rotations", "it is not sealed by an old and a new key", i + 1);
+      throw new VerificationError("rotations", "it is not sealed by an old and a new key", i + 1);
     waiting.set(i + 1, { byOld, byNew, ends });
   }
   for (;;) {
@@ -202,7 +203,7 @@ function verifyRotations(
     const [position, { ends, ...seals }] = next;
     const verifiedRecords = verifyRotation(seals);
     if (!verifiedRecords.ok)
-      throw new Fault("rotations", `${verifiedRecords.reason}: ${verifiedRecords.detail}`, position);
+      throw new VerificationError("rotations", `${verifiedRecords.reason}: ${verifiedRecords.detail}`, position);
     rotations.push(verifiedRecords.rotation);
     waiting.delete(position);
     for (const key of ends) reached.add(key);
@@ -229,13 +230,13 @@ function verifyNodeRecord<R extends SignedFor>(
   purpose: Purpose<R>,
   sealed: string,
   trust: KeyTrust,
-  steps: readonly [Broken["step"], Broken["step"]],
+  steps: readonly [VerificationFailure["step"], VerificationFailure["step"]],
   position?: number,
 ): Signed<R> {
   const one = verifyStatement(purpose, Buffer.from(sealed, "base64"));
-  if (!one.ok) throw new Fault(steps[0], `${one.reason}: ${one.detail}`, position);
+  if (!one.ok) throw new VerificationError(steps[0], `${one.reason}: ${one.detail}`, position);
   const fault = keyFaultOf(one.signed, trust);
-  if (fault !== undefined) throw new Fault(steps[1], fault, position);
+  if (fault !== undefined) throw new VerificationError(steps[1], fault, position);
   return one.signed;
 }
 
@@ -244,7 +245,7 @@ function verifyChain({ segments, beacons, decision, root }: Of<typeof chain>, tr
     verifyNodeRecord(PROOF, sealed, trust, ["signature", "key"], i + 1),
   );
   const verdict = checkChain(verifiedRecords);
-  if (!verdict.ok) throw new Fault("chain", verdict.detail, verdict.position);
+  if (!verdict.ok) throw new VerificationError("chain", verdict.detail, verdict.position);
   const last = verifiedRecords.at(-1) as Signed<ProofSegment>;
   return omitUndefined({
     last,
@@ -271,9 +272,9 @@ function verifyPlacementDecision(
   { verifyDecision }: ChainTrust,
 ): ProvedDecision {
   const found = verifyDecision(Buffer.from(sealed, "base64"), node);
-  if (!found.ok) throw new Fault("decision", found.detail);
+  if (!found.ok) throw new VerificationError("decision", found.detail);
   if (found.decision.id === decisionId) return found.decision;
-  throw new Fault("decision", `decision ${found.decision.id}; the chain names ${decisionId ?? "none"}`);
+  throw new VerificationError("decision", `decision ${found.decision.id}; the chain names ${decisionId ?? "none"}`);
 }
 
 /** Checks that the beacons are exactly those whose hashes the segments contain, and that the same node signed them. */
@@ -286,13 +287,14 @@ function verifyBeacons(
   const records = beacons.map((sealed, i) => {
     const { record, hash } = verifyNodeRecord(BEACON, sealed, trust, ["beacon", "beacon"], i + 1);
     const [expected, segment] = named[i] ?? [];
-    if (hash !== expected) throw new Fault("beacon", `sha256 ${hash}; the chain names ${expected ?? "no more"}`, i + 1);
+    if (hash !== expected)
+      throw new VerificationError("beacon", `sha256 ${hash}; the chain names ${expected ?? "no more"}`, i + 1);
     if (!isSameNode(record, segment))
-      throw new Fault("beacon", `a beacon of ${record.datacenter}/${record.node}`, i + 1);
+      throw new VerificationError("beacon", `a beacon of ${record.datacenter}/${record.node}`, i + 1);
     return record;
   });
   if (records.length === named.length) return records;
-  throw new Fault("beacon", `the chain names ${named.length} beacons`, records.length + 1);
+  throw new VerificationError("beacon", `the chain names ${named.length} beacons`, records.length + 1);
 }
 
 /** Checks that the signed Merkle root includes one of the segments, which was the newest when the root was signed. */
@@ -303,12 +305,12 @@ function verifyRoot(
 ): { aggregate: ProofAggregate; position: number } {
   const { record } = verifyNodeRecord(PROOF_AGGREGATE, sealed, trust, ["root", "root"]);
   if (!isSameNode(record, verifiedRecords[0]?.record))
-    throw new Fault("root", `a root of ${record.datacenter}/${record.node}`);
+    throw new VerificationError("root", `a root of ${record.datacenter}/${record.node}`);
   const path = hashes.map((hash) => Buffer.from(hash, "hex"));
   const at = verifiedRecords.findLastIndex(({ hash }) =>
     isIncluded(Buffer.from(hash, "hex"), index, record.count, path, Buffer.from(record.root, "hex")),
   );
-  if (at === -1) throw new Fault("root", "it holds none of the chain's segments");
+  if (at === -1) throw new VerificationError("root", "it holds none of the chain's segments");
   return { aggregate: record, position: at + 1 };
 }
 
@@ -324,7 +326,7 @@ export function keyFaultOf({ record, key }: Signed<SignedFor>, { trusted, rotati
   const own = rotations.filter(({ node, datacenter }) => node === record.node && datacenter === record.datacenter);
   for (const start of trusted) {
     const before = keysBefore(start, own);
-    const line = [...before, start, ...chainFrom(start, own, before).steps.map(({ newKey }) => newKey)];
+    const line = [...before, start, ...followRotations(start, own, before).steps.map(({ newKey }) => newKey)];
     const at = line.indexOf(key.hex);
     if (at === -1) continue;
     const step = (from: number) => own.find(({ oldKey, newKey }) => oldKey === line[from] && newKey === line[from + 1]);

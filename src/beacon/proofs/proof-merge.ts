@@ -11,18 +11,18 @@ import { createHash } from "node:crypto";
 import { int, list, message, type Of, text } from "../records/fields.js";
 import { isIncluded, merkleTree } from "../merkle.js";
 import {
-  type Broken,
-  chainsIn,
+  type VerificationFailure,
+  verifiedChainsOf,
   type DecisionOpener,
-  eachChain,
-  Fault,
-  exactly,
+  verifyEachChain,
+  VerificationError,
+  parseStrictly,
   hash,
   PROOF_FILE,
   type ProofFile,
   proofFileText,
   type VerifiedChain,
-  verdictOf,
+  catchFailure,
   verifyProofFile,
   version,
 } from "./proof-file.js";
@@ -45,7 +45,9 @@ const fields = {
 export interface MergedProofs extends Of<typeof fields> {}
 
 /** In a failure, `chain` is the position of the allocation in the merged file, counted from 1. */
-export type MergedVerdict = { ok: true; aggregate: MergedProofs["aggregate"]; chains: VerifiedChain[] } | Broken;
+export type MergedVerdict =
+  | { ok: true; aggregate: MergedProofs["aggregate"]; chains: VerifiedChain[] }
+  | VerificationFailure;
 
 /** Callers distinguish the causes of this error by `code`. */
 export class MergeError extends Error {
@@ -93,7 +95,7 @@ export function mergeProofs(
           : ` (chain ${verdict.chain}${verdict.position === undefined ? "" : `, entry ${verdict.position}`})`;
       throw new MergeError("unverified", `${name} does not verify: ${verdict.step}${at}: ${verdict.detail}`);
     }
-    const { chains, rotations } = exactly(PROOF_FILE, content) as ProofFile;
+    const { chains, rotations } = parseStrictly(PROOF_FILE, content) as ProofFile;
     for (const [i, chain] of chains.entries()) {
       const { allocation } = (verdict.chains[i] as VerifiedChain).last.record;
       const file: ProofFile = { v: 1, chains: [chain], rotations };
@@ -146,24 +148,25 @@ export function verifyMerged(
   trusted: ReadonlySet<string>,
   verifyDecision: DecisionOpener,
 ): MergedVerdict {
-  return verdictOf(() => {
+  return catchFailure(() => {
     const merged = parseMerged(content);
-    if (merged === undefined) throw new Fault("file", "is not a file of proofs under a root");
+    if (merged === undefined) throw new VerificationError("file", "is not a file of proofs under a root");
     const { aggregate, proofs } = merged;
     if (root !== undefined && root !== aggregate.root)
-      throw new Fault("aggregate", `root ${aggregate.root}; the one that you gave is ${root}`);
-    const chains = eachChain(proofs, (proof, i) => {
-      const [chain, ...more] = chainsIn(proof.file, trusted, verifyDecision);
-      if (chain === undefined || more.length > 0) throw new Fault("aggregate", "more than one allocation at one place");
+      throw new VerificationError("aggregate", `root ${aggregate.root}; the one that you gave is ${root}`);
+    const chains = verifyEachChain(proofs, (proof, i) => {
+      const [chain, ...more] = verifiedChainsOf(proof.file, trusted, verifyDecision);
+      if (chain === undefined || more.length > 0)
+        throw new VerificationError("aggregate", "more than one allocation at one place");
       const { allocation } = chain.last.record;
       if (allocation !== proof.allocation)
-        throw new Fault("aggregate", `named ${proof.allocation}; it is of ${allocation}`);
+        throw new VerificationError("aggregate", `named ${proof.allocation}; it is of ${allocation}`);
       const before = proofs[i - 1];
       if (before !== undefined && (before.allocation >= allocation || before.index >= proof.index))
-        throw new Fault("aggregate", `allocation ${allocation} stands after ${before.allocation}`);
+        throw new VerificationError("aggregate", `allocation ${allocation} stands after ${before.allocation}`);
       if (isUnderRoot(proof, aggregate)) return chain;
       const place = `number ${proof.index} of the ${aggregate.count}`;
-      throw new Fault("aggregate", `is not ${place} under root ${aggregate.root}`);
+      throw new VerificationError("aggregate", `is not ${place} under root ${aggregate.root}`);
     });
     return { aggregate, chains };
   });
@@ -182,7 +185,7 @@ function isUnderRoot(
 }
 
 function parseMerged(content: unknown): MergedProofs | undefined {
-  const merged = exactly(message(fields), content);
+  const merged = parseStrictly(message(fields), content);
   return merged?.proofs.length === 0 ? undefined : merged;
 }
 

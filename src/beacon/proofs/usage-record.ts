@@ -142,20 +142,20 @@ export function compareStatements(a: UsageStatement, b: UsageStatement): number 
 
 /** Defines the canonical order of rows, so that the same figures always have the same encoding. */
 export function compareRows(a: UsageRow, b: UsageRow): number {
-  return ordered(a.allocation, b.allocation) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
+  return compareStrings(a.allocation, b.allocation) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
 }
 export function comparePeers(a: UsagePeer, b: UsagePeer): number {
-  return ordered(a.key, b.key) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
+  return compareStrings(a.key, b.key) || (a.priceMicroUsdPerGb ?? -1) - (b.priceMicroUsdPerGb ?? -1);
 }
 export function compareSeen(a: UsageSeen, b: UsageSeen): number {
-  return comparePeers(a, b) || ordered(a.allocation, b.allocation);
+  return comparePeers(a, b) || compareStrings(a.allocation, b.allocation);
 }
 
 export function periodOf(ms: number, periodMs: number): number {
   return Math.floor(ms / periodMs) * periodMs;
 }
 
-export function ordered(a: string, b: string): number {
+export function compareStrings(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 

@@ -7,7 +7,7 @@ import {
   type Carried,
   compareStatements,
   isClosed,
-  ordered,
+  compareStrings,
   type UsagePeer,
   type UsageRow,
   type UsageStatement,
@@ -83,15 +83,15 @@ export function usageOf(statements: readonly Signed<UsageStatement>[]) {
         }),
       NO_BYTES,
     );
-    return { ...usage, peers: peers.sort((a, b) => ordered(a.key, b.key)), confirmed };
+    return { ...usage, peers: peers.sort((a, b) => compareStrings(a.key, b.key)), confirmed };
   });
   return usages.sort(
     (a, b) =>
       a.periodStartMs - b.periodStartMs ||
-      ordered(a.datacenter, b.datacenter) ||
-      ordered(a.node, b.node) ||
-      ordered(a.allocation, b.allocation) ||
-      ordered(a.key, b.key),
+      compareStrings(a.datacenter, b.datacenter) ||
+      compareStrings(a.node, b.node) ||
+      compareStrings(a.allocation, b.allocation) ||
+      compareStrings(a.key, b.key),
   );
 }
 

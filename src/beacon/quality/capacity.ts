@@ -33,7 +33,7 @@ type TestParticipant = Pick<NodeState, "node" | "issuedAtMs" | "bandwidthTests">
  * Returns the last test of `subject` by `tester`. Returns undefined if there was none in the last week, or if the
  * subject takes no part in tests.
  */
-export function testOf(subject: TestParticipant, tester: TestParticipant): TestedLink | undefined {
+export function lastTestOf(subject: TestParticipant, tester: TestParticipant): TestedLink | undefined {
   const sent = subject.bandwidthTests?.filter(({ hasSent }) => hasSent);
   if (sent === undefined || sent.length === 0) return undefined;
   const signed = new Map(sent.filter(({ peer }) => peer === tester.node).map((test) => [test.id, test]));
@@ -69,7 +69,7 @@ export function withCapacities(views: readonly NodeView[]): NodeView[] {
 
 /** Returns the highest rate that more than a third of the testers measured, or undefined if too few measured one. */
 export function capacityOf(subject: TestParticipant, testers: readonly TestParticipant[]): Capacity | undefined {
-  const tests = testers.flatMap((tester) => (tester.node === subject.node ? [] : (testOf(subject, tester) ?? [])));
+  const tests = testers.flatMap((tester) => (tester.node === subject.node ? [] : (lastTestOf(subject, tester) ?? [])));
   const counted = tests.map((test) =>
     test.state === "agreed" || test.state === "disputed" ? { ...test, kbit: test.kbit ?? 0 } : { ...test, kbit: 0 },
   );

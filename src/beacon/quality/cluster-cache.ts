@@ -5,7 +5,7 @@
 import type { NodeView } from "../trust/node-view.js";
 import { type LinkView, measuredLinks } from "./links.js";
 import { reputationHash } from "./reputation-document.js";
-import { type Reputations, reputationsFrom, RULES, type TrustedRecords } from "./reputation.js";
+import { type Reputations, reputationsFrom, SCORING_RULES_VERSION, type TrustedRecords } from "./reputation.js";
 
 interface CachedReputations {
   /** This text lists the rules' version and all records from which the reputations were computed. */
@@ -41,7 +41,7 @@ export class ClusterCache {
   }
 
   #entryFor(records: TrustedRecords): CachedReputations {
-    const { states, rotations, rules = RULES } = records;
+    const { states, rotations, rules = SCORING_RULES_VERSION } = records;
     const inputs = [
       rules,
       ...states.map(({ hash }) => hash),

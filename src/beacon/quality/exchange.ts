@@ -48,7 +48,7 @@ export interface JoinedLoss {
 }
 
 /** Counts the chunks that contain at least one exchange. */
-export function countFilled(record: ExchangeRecord): number {
+export function countNonEmptyChunks(record: ExchangeRecord): number {
   let filled = 0;
   for (let index = record.firstChunk; index <= record.lastChunk; index += 1)
     if (bitmapOf(record, index) !== 0) filled += 1;

@@ -28,7 +28,7 @@ export type DisputeReason =
   | "rtt-apart";
 
 /** Returns whether the reason proves that one of the ends reports false data. */
-export function isAccusation(reason: DisputeReason | undefined): boolean {
+export function provesFalseReport(reason: DisputeReason | undefined): boolean {
   return reason !== undefined && reason !== "rtt-apart";
 }
 

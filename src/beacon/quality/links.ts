@@ -11,13 +11,13 @@
  * the worse of its two ends' values, so that no end can make it look better than the other end reports.
  * docs/explain/measurements.md says what this cannot detect.
  */
-import { type TestedLink, testOf } from "./capacity.js";
+import { type TestedLink, lastTestOf } from "./capacity.js";
 import { signedDistanceUs } from "./coordinate.js";
-import { type DisputeReason, isAccusation, type JoinedLink, type JoinedLoss, joinHalves } from "./join.js";
+import { type DisputeReason, provesFalseReport, type JoinedLink, type JoinedLoss, joinHalves } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type LinkPresent, type SignedLinkHalf } from "../records/record.js";
-import { derivePresent } from "../earlier-releases.js";
+import { deriveCurrentValues } from "../earlier-releases.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;
 export type LinkState = (typeof LINK_STATES)[number];
@@ -130,7 +130,7 @@ export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<st
   const reporters = reportersOf(views, nowMs);
   const counts = new Map(reporters.map(({ node }) => [node.name, 0]));
   for (const { a, b, reason } of probedLinksBetween(reporters)) {
-    if (isAccusation(reason)) for (const { name } of [a, b]) counts.set(name, (counts.get(name) ?? 0) + 1);
+    if (provesFalseReport(reason)) for (const { name } of [a, b]) counts.set(name, (counts.get(name) ?? 0) + 1);
   }
   return counts;
 }
@@ -143,7 +143,7 @@ interface Reporter {
   coordinate?: Coordinate | undefined;
   /** The age is infinite if the node has no valid state. */
   stateAgeMs: number;
-  tests: Parameters<typeof testOf>[0];
+  tests: Parameters<typeof lastTestOf>[0];
   /**
    * The field is true if another node with the same key signed more recently. Reports about the key then belong to that
    * node.
@@ -219,8 +219,8 @@ function linkOf(a: Reporter, b: Reporter): LinkView {
     a.coordinate === undefined || b.coordinate === undefined ? undefined : signedDistanceUs(a.coordinate, b.coordinate);
   if (estimateUs !== undefined) link.estimateUs = estimateUs;
 
-  const aToBTest = testOf(a.tests, b.tests);
-  const bToATest = testOf(b.tests, a.tests);
+  const aToBTest = lastTestOf(a.tests, b.tests);
+  const bToATest = lastTestOf(b.tests, a.tests);
   if (aToBTest !== undefined) link.aToBTest = aToBTest;
   if (bToATest !== undefined) link.bToATest = bToATest;
 
@@ -241,7 +241,7 @@ function linkOf(a: Reporter, b: Reporter): LinkView {
 /** Returns the link's state for tables and policies. Differing round-trip times do not count as a dispute there. */
 export function plainState({ state, reason, fromA, fromB }: LinkView): Pick<LinkView, "state" | "reason"> {
   if (reason === undefined) return { state };
-  if (isAccusation(reason)) return { state, reason };
+  if (provesFalseReport(reason)) return { state, reason };
   return { state: (fromA?.joined?.compared ?? 0) + (fromB?.joined?.compared ?? 0) > 0 ? "agreed" : "unconfirmed" };
 }
 
@@ -284,7 +284,7 @@ function splitLoss(lossRatio: number, aToB: number, bToA: number): LinkValues {
 /** Returns an end's current values, or undefined if it sends no probes. */
 function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): LinkPresent | undefined {
   if (end?.loss === undefined) return undefined;
-  return end.half.present ?? derivePresent(end.half, end.loss.ratio, other?.half);
+  return end.half.present ?? deriveCurrentValues(end.half, end.loss.ratio, other?.half);
 }
 
 /**
@@ -310,7 +310,7 @@ function worseWindowValues(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   const bToA = maxDefined(fromA?.loss?.back, fromB?.loss?.out);
   // The one-way values can be too low: one end lost many probes in an unknown direction, and the other sent few and
   // lost none.
-  const isExplained = explains(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
+  const isExplained = explainsLoss(1 - (1 - (aToB ?? 0)) * (1 - (bToA ?? 0)), lossRatio ?? 0);
   return omitUndefined({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
     jitterUs: maxDefined(a?.jitterUs, b?.jitterUs),
@@ -348,7 +348,7 @@ const MAX_LOSS_EXTRAPOLATION = 2;
  * Returns whether one-way losses that add up to `explained` account for enough of the total loss `ratio`. They often do
  * not if they were counted over fewer or other probes.
  */
-export function explains(explained: number, ratio: number): boolean {
+export function explainsLoss(explained: number, ratio: number): boolean {
   return ratio <= explained * MAX_LOSS_EXTRAPOLATION;
 }
 
@@ -362,7 +362,7 @@ export function probeLoss(half: SignedLinkHalf, joined?: JoinedLoss): ProbeLoss 
   const explained = split.out + split.back;
   const ratio = Math.max(claimed, explained);
   if (ratio === 0) return { ratio, out: 0, back: 0 };
-  if (!explains(explained, ratio)) return { ratio };
+  if (!explainsLoss(explained, ratio)) return { ratio };
   const scale = ratio / explained;
   const out = Math.min(1, split.out * scale);
   // The return loss is relative to the probes that arrived, because only those got a reply.

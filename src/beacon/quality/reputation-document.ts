@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { verifyRecord, STATE } from "../records/envelope.js";
 import type { Rejection } from "../records/rejection.js";
-import { type Reputations, RULES, type TrustedRecords } from "./reputation.js";
+import { type Reputations, SCORING_RULES_VERSION, type TrustedRecords } from "./reputation.js";
 import { verifyRotation } from "../records/rotation.js";
 
 /** Returns the canonical JSON line, including its newline. */
@@ -50,7 +50,7 @@ export function exportOf(
     datacenter: at.datacenter,
     readAtMs: at.readAtMs,
     servedSha256: at.servedSha256 ?? null,
-    rules: RULES,
+    rules: SCORING_RULES_VERSION,
     records: states.map(({ record, sealed }) => ({ node: record.node, sealedState: base64(sealed) })),
     rotations: rotations.map(({ node, sealed }) => ({
       node,

@@ -11,7 +11,7 @@
  */
 import type { Verified } from "../records/envelope.js";
 import { isDrawn, OBSERVERS } from "./draw.js";
-import { countFilled } from "./exchange.js";
+import { countNonEmptyChunks } from "./exchange.js";
 import { joinHalves, rttsApart } from "./join.js";
 import { compareOrder, DEFAULT_SKEW_MS, type NodeState, type SignedLinkHalf } from "../records/record.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
@@ -40,7 +40,7 @@ export interface ReputationOptions {
 }
 
 /** This is the version of the current scoring rules. */
-export const RULES = 2;
+export const SCORING_RULES_VERSION = 2;
 /** Only version 1 of the rules counts differing round-trip times as a dispute. */
 const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsApart>> = {
   1: (a, b) => rttsApart(a, b, RELEASE_0_1_RTT_COMPARISON),
@@ -80,7 +80,7 @@ interface Reporter {
 type Votes = ReadonlyMap<string, number>;
 
 export function reputationsOf(states: readonly Verified<NodeState>[], options: ReputationOptions = {}): Reputations {
-  const { identityOf = (key) => key, rules = RULES } = options;
+  const { identityOf = (key) => key, rules = SCORING_RULES_VERSION } = options;
   const areApart = RTT_DISPUTE_BY_RULES_VERSION[rules] ?? (() => false);
   const reporters = reportersOf(states, identityOf);
   const byIdentity = new Map(reporters.map((reporter) => [reporter.identity, reporter]));
@@ -203,7 +203,7 @@ function linkScorePpm(report: SignedLinkHalf): number {
  */
 function uptimePpm({ outgoing, received }: SignedLinkHalf): number {
   if (outgoing === undefined) return received > 0 ? PPM : 0;
-  return sharePpm(countFilled(outgoing), outgoing.lastChunk - outgoing.firstChunk + 1);
+  return sharePpm(countNonEmptyChunks(outgoing), outgoing.lastChunk - outgoing.firstChunk + 1);
 }
 
 function workSuccessByPeer({ workOutcomes = [] }: NodeState, identityOf: (key: string) => string): Map<string, number> {
@@ -248,7 +248,7 @@ export function trustedRecords(views: readonly NodeView[]): TrustedRecords {
 }
 
 /** Computes the reputations. A node that rotated its key keeps what was observed under its old key. */
-export function reputationsFrom({ states, rotations, rules = RULES }: TrustedRecords): Reputations {
+export function reputationsFrom({ states, rotations, rules = SCORING_RULES_VERSION }: TrustedRecords): Reputations {
   return reputationsOf(states, { identityOf: lineageOf(rotations), rules });
 }
 

@@ -18,12 +18,12 @@ import {
   ratio,
   seconds,
   time,
-  together,
+  allOrNone,
 } from "./fields.js";
 
 /** A record is valid for at most a day. This is enough for three publish intervals with 100,000 nodes (9,375 s). */
 export const MAX_VALIDITY_MS = 86_400_000;
-export const MAX_US = 3_600_000_000; // No round trip takes longer than an hour.
+export const MAX_RTT_US = 3_600_000_000; // No round trip takes longer than an hour.
 export const MAX_PRICE = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
 const MAX_CAPABILITIES = 64;
 
@@ -63,8 +63,8 @@ export const beaconFields = {
   ...header,
   capabilities: { ...capabilities, wire: "" },
   /** The round-trip time is either measured by the node's probes or estimated from Consul's network coordinates. */
-  latency: together({ us: int(MAX_US), source: oneOf(["measured", "estimated"]) }, "latency_"),
-  jitterUs: { ...optional(int(MAX_US)), copy: "ibrl-jitter-us" },
+  latency: allOrNone({ us: int(MAX_RTT_US), source: oneOf(["measured", "estimated"]) }, "latency_"),
+  jitterUs: { ...optional(int(MAX_RTT_US)), copy: "ibrl-jitter-us" },
   /** The ratio is between 0 and 1, in steps of 1e-6. */
   lossRatio: { ...optional(ratio("loss_ppm")), copy: "ibrl-loss-ppm" },
   queueDepth: { ...optional(int(MAX_U32)), copy: "ibrl-queue" },

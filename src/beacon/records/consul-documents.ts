@@ -12,7 +12,7 @@ import {
   type VerifyResult,
   verifyStatement,
 } from "./envelope.js";
-import { copiesOf } from "./fields.js";
+import { readableCopiesOf } from "./fields.js";
 import { readJson, textOf } from "../read-json.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit, type NodeState, type Workload } from "./record.js";
 import { reject } from "./rejection.js";
@@ -155,7 +155,7 @@ function readableMeta({ record, sealed }: Verified<Beacon>): Record<string, stri
     [META_SEALED]: Buffer.from(sealed).toString("base64"),
     "ibrl-class": latencyClass(record),
     "ibrl-latency-us": text(record.latency?.us),
-    ...copiesOf(beaconFields, record),
+    ...readableCopiesOf(beaconFields, record),
     "ibrl-bandwidth-kbit": text(bandwidthKbit(record)),
     "ibrl-bandwidth-free-kbit": text(freeBandwidthKbit(record)),
   };

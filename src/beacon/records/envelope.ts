@@ -10,7 +10,7 @@ import { hash, type KeyObject, sign } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import { decodeBeacon, encodeBeacon } from "./beacon-codec.js";
 import { decodeState, encodeState } from "./state-codec.js";
-import { beaconId, isSigned, keyFault } from "./keys.js";
+import { beaconId, verifySignature, keyFault } from "./keys.js";
 import { type Beacon, compareOrder, DEFAULT_SKEW_MS, type NodeState, type RecordHeader } from "./record.js";
 import { reject, type Rejection } from "./rejection.js";
 
@@ -136,7 +136,7 @@ export function verifyStatement<S>(purpose: Purpose<S>, bytes: Uint8Array): Veri
   const { public_key: key, payload, signature } = envelope;
   const fault = keyFault(key);
   if (fault !== null) return reject("bad-key", fault);
-  if (!isSigned(signedBytes(purpose, key, payload), key, signature)) {
+  if (!verifySignature(signedBytes(purpose, key, payload), key, signature)) {
     return reject("bad-signature", `for ${purpose.domain} by key ${beaconId(key)}`);
   }
   let record: S;

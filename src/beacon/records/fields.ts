@@ -264,7 +264,7 @@ export function message<F extends Fields>(fields: F, check?: (record: Of<F>) => 
  * Groups fields of the enclosing message that must be all present or all absent. A field can be 0 or empty only if it
  * is `optional` in the proto file. Their protobuf names begin with `prefix`.
  */
-export function together<F extends Fields>(
+export function allOrNone<F extends Fields>(
   fields: F,
   prefix = "",
   check?: (record: Of<F>) => void,
@@ -284,7 +284,7 @@ export function together<F extends Fields>(
 }
 
 /** Returns the fields' readable copies for the service metadata. The copy of an absent field is undefined. */
-export function copiesOf<F extends Fields>(fields: F, record: Of<F>): Record<string, string | undefined> {
+export function readableCopiesOf<F extends Fields>(fields: F, record: Of<F>): Record<string, string | undefined> {
   const copies: Record<string, string | undefined> = {};
   for (const key in fields) {
     const field = fields[key];

@@ -67,7 +67,7 @@ const MAX_PARSED_KEYS = 10_000;
  * Verifies a signature by a key that was already validated. A signature whose point R has small order is rejected,
  * because no honest signer produces one.
  */
-export function isSigned(message: Uint8Array, publicKey: Uint8Array, signature: Uint8Array): boolean {
+export function verifySignature(message: Uint8Array, publicKey: Uint8Array, signature: Uint8Array): boolean {
   if (SMALL_ORDER_Y_COORDINATES.has(yCoordinateOf(signature))) return false;
   const x = Buffer.from(publicKey).toString("base64url");
   const verifier = parsedKeys.get(x) ?? createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });

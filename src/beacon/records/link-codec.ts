@@ -1,5 +1,5 @@
 /** Declares the parts of a node's state that describe links: its probe address, its link reports and its coordinate. */
-import { MAX_US } from "./beacon-codec.js";
+import { MAX_RTT_US } from "./beacon-codec.js";
 import { exchanges } from "./exchange-codec.js";
 import {
   as,
@@ -17,7 +17,7 @@ import {
   rounded,
   text,
   time,
-  together,
+  allOrNone,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
 import { FAULT_CODES, type FaultCode } from "./fault-codes.js";
@@ -30,7 +30,7 @@ export const MAX_FAULTS = 8;
 /** A node signs at most this many faults outside its link reports, which takes about 3 kB. */
 export const MAX_OTHER_FAULTS = 64;
 const count = int(MAX_U32);
-const us = rounded(MAX_US);
+const us = rounded(MAX_RTT_US);
 /** This field holds the size of an IP packet. */
 export const packetBytes = int(65_535);
 
@@ -41,7 +41,7 @@ const contactFields = {
   publicKey: { ...hex(KEY_BYTES), wire: "probe_key" },
 };
 export interface ProbeContact extends Of<typeof contactFields> {}
-export const probe = together(contactFields, "probe_", ({ address }) => {
+export const probe = allOrNone(contactFields, "probe_", ({ address }) => {
   if (address === "") throw new RecordError("probe_address", "is empty");
 });
 
@@ -125,13 +125,13 @@ export interface ScanCoverage extends Of<typeof coverageFields> {}
 const present = {
   lossRatio: ratio("loss_ppm"),
   /** The round-trip time is absent if no probe got a reply. */
-  rtt: together({ p50Us: us, p95Us: us }, "rtt_"),
+  rtt: allOrNone({ p50Us: us, p95Us: us }, "rtt_"),
   jitterUs: optional(us),
   /** While a loss is active, this counts the regular probes that were lost in each direction. */
-  direction: together({ forwardLost: count, backwardLost: count }),
+  direction: allOrNone({ forwardLost: count, backwardLost: count }),
 };
 /** One end of a link reports these current values (quality/present.ts). */
-export interface LinkPresent extends Of<typeof present> {}
+export interface CurrentLinkValues extends Of<typeof present> {}
 
 const reportFields = {
   /** `peerKey` is the peer's whole public key in lower-case hex, and `peer` is its node name. */
@@ -147,14 +147,14 @@ const reportFields = {
   /** This is the length of the longest run of lost probes. */
   longestBurst: count,
   /** The field is absent if the reflector does not number its replies itself. */
-  direction: together({ forwardLost: count, backwardLost: count }),
+  direction: allOrNone({ forwardLost: count, backwardLost: count }),
   /** The round-trip time is absent if no probe got a reply. */
-  rtt: together({ minUs: us, p50Us: us, p95Us: us, p99Us: us }, "rtt_", ({ minUs, p50Us, p95Us, p99Us }) => {
+  rtt: allOrNone({ minUs: us, p50Us: us, p95Us: us, p99Us: us }, "rtt_", ({ minUs, p50Us, p95Us, p99Us }) => {
     if (!(minUs <= p50Us && p50Us <= p95Us && p95Us <= p99Us))
       throw new RecordError("rtt_p50_us", "percentiles out of order");
   }),
   jitterUs: optional(us),
-  pdv: together({ p95Us: us, p99Us: us }, "pdv_"),
+  pdv: allOrNone({ p95Us: us, p99Us: us }, "pdv_"),
   outgoing: optional(exchanges),
   incoming: optional(exchanges),
   /** The last day's faults are listed newest first, unless the signer does not probe or runs release 0.1. */
@@ -175,8 +175,8 @@ const reportFields = {
 /**
  * A link report has one node's measurements of a link over a time window. quality/statistics.ts explains each value.
  */
-export interface SignedLinkHalf extends Of<typeof reportFields> {}
-export const linkHalf = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
+export interface SignedLinkReport extends Of<typeof reportFields> {}
+export const linkReport = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
   // The opposite case is valid: a reply has no round-trip time if the event loop stalled while it arrived.

@@ -8,11 +8,11 @@ export type { Beacon, RecordHeader };
 export type {
   Coordinate,
   LinkFault,
-  LinkPresent,
+  CurrentLinkValues as LinkPresent,
   PeerFault,
   ProbeContact,
   ScanCoverage,
-  SignedLinkHalf,
+  SignedLinkReport as SignedLinkHalf,
 } from "./link-codec.js";
 export type { BandwidthTest, NodeState, Observation, PolicyContext, WorkOutcome } from "./state-codec.js";
 export type {

@@ -22,7 +22,7 @@ import {
   word,
 } from "./fields.js";
 import { KEY_BYTES } from "./keys.js";
-import { coordinate, linkHalf, otherFaults, packetBytes, probe } from "./link-codec.js";
+import { coordinate, linkReport, otherFaults, packetBytes, probe } from "./link-codec.js";
 import { DESTINATIONS, type Prices } from "./prices.js";
 import { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
 import { batchesOf, batchNames, MAX_WORKLOADS, workload, workloadBatches } from "./workload-codec.js";
@@ -108,7 +108,7 @@ const fields = {
   batches: workloadBatches,
   /** Peers send their probes to this address. It is absent if the node does not reply to probes. */
   probe,
-  links: filled(list(linkHalf, MAX_LINKS)),
+  links: filled(list(linkReport, MAX_LINKS)),
   coordinate: optional(coordinate),
   /** The node applies this cluster policy. The field is absent if it has none. */
   policy: optional(policy),

@@ -19,7 +19,7 @@ import {
   RecordError,
   text,
   time,
-  together,
+  allOrNone,
 } from "./fields.js";
 import { HASH_BYTES } from "../merkle.js";
 
@@ -34,7 +34,7 @@ const port = int(65_535);
 const trafficFields = { bytesIn: int(), bytesOut: int(), meteredMs: int() };
 /** This counts an allocation's IP bytes in and out, including headers, and how long they were metered. */
 export interface Traffic extends Of<typeof trafficFields> {}
-export const traffic = together(trafficFields);
+export const traffic = allOrNone(trafficFields);
 
 const totalsFields = {
   watchedMs: int(),
@@ -115,7 +115,7 @@ export interface WorkloadBatches extends Of<typeof batchFields> {
   /** These are the encoded batches. The field is absent until they were fetched and added to the state. */
   bytes?: readonly Uint8Array[];
 }
-export const workloadBatches: Field<WorkloadBatches | undefined> = together(batchFields, "", (named) => {
+export const workloadBatches: Field<WorkloadBatches | undefined> = allOrNone(batchFields, "", (named) => {
   const { size } = new Set(named.hashes);
   if (size !== named.hashes.length || size !== Math.ceil(named.count / BATCH_SIZE))
     throw new RecordError("workload_batches", `${size} different ones for ${named.count} workloads`);

@@ -69,8 +69,8 @@ export function verifyAllowList(value: Uint8Array, datacenter: string | undefine
   return reject("wrong-node", `for datacenter ${result.signed.record.datacenter}; this is ${datacenter}`);
 }
 
-export type ListOffer = { ok: true; taken: boolean; signed: Signed<AllowList> } | ListRefusal;
-export interface ListRefusal {
+export type AllowListResult = { ok: true; taken: boolean; signed: Signed<AllowList> } | AllowListRejection;
+export interface AllowListRejection {
   ok: false;
   reason: RejectReason | "wrong-operator" | "unreadable";
   detail: string;
@@ -79,7 +79,7 @@ export interface ListRefusal {
 /** Keeps the newest valid allow-list that this reader has seen. */
 export class AllowListStore {
   #current: Signed<AllowList> | undefined;
-  #lastRejection: ListRefusal | undefined;
+  #lastRejection: AllowListRejection | undefined;
   #keys: ReadonlyMap<string, string> = new Map();
 
   constructor(
@@ -99,14 +99,14 @@ export class AllowListStore {
    * Stores the list if an operator signed it, it is for this datacenter, and it is newer than the stored one. Never
    * throws.
    */
-  offer(document: Uint8Array, datacenter: string): ListOffer {
+  offer(document: Uint8Array, datacenter: string): AllowListResult {
     const offer = this.#verify(document, datacenter);
     this.#lastRejection = offer.ok ? undefined : offer;
     return offer;
   }
 
   /** Returns why the last offered document was rejected, or undefined if it was accepted. */
-  get refusal(): ListRefusal | undefined {
+  get refusal(): AllowListRejection | undefined {
     return this.#lastRejection;
   }
 
@@ -114,7 +114,7 @@ export class AllowListStore {
     return this.#keys.get(node);
   }
 
-  #verify(document: Uint8Array, datacenter: string): ListOffer {
+  #verify(document: Uint8Array, datacenter: string): AllowListResult {
     const result = verifyAllowList(document, datacenter);
     if (!result.ok) return result;
     const { signed } = result;
@@ -126,7 +126,7 @@ export class AllowListStore {
     };
   }
 
-  #acceptIfNewer(signed: Signed<AllowList>): ListOffer | Rejection {
+  #acceptIfNewer(signed: Signed<AllowList>): AllowListResult | Rejection {
     const stored = this.#current?.record.datacenter === signed.record.datacenter ? this.#current : undefined;
     if (stored !== undefined) {
       if (stored.hash === signed.hash) return { ok: true, taken: false, signed: stored };

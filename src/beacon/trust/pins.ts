@@ -12,8 +12,8 @@ import { hasFields, int, matching, name } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
-import { type Standing, trustAfter } from "./trust-state.js";
-import { byPlace, chainFrom, forkAt, keysBefore } from "./rotation-chain.js";
+import { type TrustDecision, trustAfter } from "./trust-state.js";
+import { rotationsByNode, followRotations, forkAt, keysBefore } from "./rotation-chain.js";
 
 /** A `cluster` pin was read from KV. A `first-use` pin was taken from the first verified record of the node. */
 export type PinOrigin = "cluster" | "first-use";
@@ -36,7 +36,7 @@ export interface Followed {
 }
 
 /** This is a reader's decision on whether to trust a key for a node. */
-export interface KeyStanding extends Standing {
+export interface KeyStanding extends TrustDecision {
   /** New records by this key are rejected for this reason. The field is absent if they are accepted. */
   refused?: RejectReason;
   /** This source confirms that the key belongs to the node: a pin, or an operator's allow-list. */
@@ -48,13 +48,13 @@ export interface KeyStanding extends Standing {
 }
 
 /** A signed record claims that this key (in lower-case hex) belongs to this node. */
-export interface Claim {
+export interface KeyClaim {
   readonly record: { readonly node: string; readonly datacenter: string };
   readonly key: { readonly hex: string };
 }
 
 /** Returns the decision for a key that is not the expected one. `accept` is the command that would approve the key. */
-export function otherKey(expected: string, accept: string): KeyStanding {
+export function pinConflict(expected: string, accept: string): KeyStanding {
   const detail = `it has another key than ${expected.slice(0, 16)}, which is expected. If you reinstalled it, run ${accept}`;
   return { ...rejectedStanding("pin-conflict", detail), expected };
 }
@@ -100,7 +100,7 @@ export class PinStore {
   }
 
   /** Decides by the pins alone. TrustPolicy adds the allow-list and the trust mode. */
-  trustOf({ record, key }: Claim, accept = this.howToAccept(record.node, key.hex)): KeyStanding {
+  trustOf({ record, key }: KeyClaim, accept = this.howToAccept(record.node, key.hex)): KeyStanding {
     const { node, datacenter } = record;
     const { pin, fork, rotations = [] } = this.#entryOf(record) ?? {};
     if (pin?.formerKeys?.includes(key.hex) === true) {
@@ -120,7 +120,7 @@ export class PinStore {
         `key ${pin.publicKey} of ${node} was rotated to two keys, ${one.newKey} and ${other.newKey}`,
       );
     }
-    if (pin !== undefined && pin.publicKey !== key.hex) return otherKey(pin.publicKey, accept);
+    if (pin !== undefined && pin.publicKey !== key.hex) return pinConflict(pin.publicKey, accept);
     const idOwner = this.#byId.get(shortId(key.hex));
     if (idOwner !== undefined && idOwner.publicKey !== key.hex) {
       const detail = `key ${key.hex} has the 8-byte ID of ${idOwner.node}'s key ${idOwner.publicKey}`;
@@ -144,7 +144,7 @@ export class PinStore {
   }
 
   /** Pins the key of an accepted record. */
-  firstUse({ record: { node, datacenter }, key }: Claim): void {
+  firstUse({ record: { node, datacenter }, key }: KeyClaim): void {
     this.learn([{ node, datacenter, publicKey: key.hex, origin: "first-use" }]);
   }
 
@@ -184,7 +184,7 @@ export class PinStore {
     let corrected = false;
     for (const { node, publicKey } of named) {
       const entry = this.#entryOf({ node, datacenter });
-      if (entry === undefined || entry.pin.publicKey === publicKey || this.cameFrom(node, datacenter, publicKey))
+      if (entry === undefined || entry.pin.publicKey === publicKey || this.isFormerKey(node, datacenter, publicKey))
         continue;
       entry.fork = undefined;
       this.#store({ node, datacenter, publicKey, origin: "cluster" });
@@ -197,13 +197,13 @@ export class PinStore {
   follow(rotations: readonly Rotation[]): Followed {
     const followed: Followed = { moved: [], forks: [] };
     let changed = false;
-    for (const [at, own] of byPlace(rotations)) {
+    for (const [at, own] of rotationsByNode(rotations)) {
       const entry = this.#nodes.get(at);
       if (entry === undefined) continue;
       const { pin: storedPin, rotations: before } = entry;
       if (entry.followed === storedPin && before.length === own.length && own.every((each, i) => each === before[i]))
         continue;
-      const { steps, fork } = chainFrom(storedPin.publicKey, own, storedPin.formerKeys);
+      const { steps, fork } = followRotations(storedPin.publicKey, own, storedPin.formerKeys);
       const end = steps.at(-1)?.newKey ?? storedPin.publicKey;
       const formerKeys = [
         ...(storedPin.formerKeys ?? keysBefore(storedPin.publicKey, own)),
@@ -228,7 +228,7 @@ export class PinStore {
   }
 
   /** Returns whether the node used this key before it rotated to its current one. */
-  cameFrom(node: string, datacenter: string, publicKeyHex: string): boolean {
+  isFormerKey(node: string, datacenter: string, publicKeyHex: string): boolean {
     return this.#entryOf({ node, datacenter })?.pin.formerKeys?.includes(publicKeyHex) === true;
   }
 

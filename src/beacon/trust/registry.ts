@@ -12,15 +12,15 @@
 import { orderFault, type Signed, type Verified } from "../records/envelope.js";
 import { type Contradiction, equivocation, idCollision } from "./evidence.js";
 import { isShown, type NodeFault } from "./node-view.js";
-import type { Claim, KeyStanding } from "./pins.js";
+import type { KeyClaim, KeyStanding } from "./pins.js";
 import { type Beacon, isPast, type NodeState } from "../records/record.js";
 import { reject, type Rejection } from "../records/rejection.js";
-import { type Standing, trustAfter } from "./trust-state.js";
+import { type TrustDecision, trustAfter } from "./trust-state.js";
 
 /** A beacon comes from service metadata, KV, a user event, or the local sidecar itself. */
 export type Carrier = "meta" | "kv" | "event" | "self";
 
-export interface Entry {
+export interface RegistryEntry {
   verified: Verified<Beacon>;
   /** The record expires at this time on the monotonic clock. */
   expiresMs: number;
@@ -34,15 +34,15 @@ export interface Entry {
  */
 export type SidecarNodes = ReadonlyMap<string, NodeFault | undefined>;
 
-export type Admission = { ok: true; change: "new" | "newer" | "duplicate"; entry: Entry } | Rejection;
+export type Admission = { ok: true; change: "new" | "newer" | "duplicate"; entry: RegistryEntry } | Rejection;
 
 /** A record by the old key is still accepted for this long after a rotation. By then the new key has signed one. */
 const ROTATION_GRACE_MS = 60_000;
 
 /** The registry asks this source whether to trust a key. TrustPolicy implements it, and PinStore does for pins alone. */
 export interface KeyTrustSource {
-  trustOf(claim: Claim): KeyStanding;
-  firstUse(claim: Claim): void;
+  trustOf(claim: KeyClaim): KeyStanding;
+  firstUse(claim: KeyClaim): void;
   claimId(node: string, publicKeyHex: string): void;
   /** The version changes whenever a result of `trustOf` can change. */
   readonly version: string;
@@ -50,7 +50,7 @@ export interface KeyTrustSource {
 
 export class Registry {
   /** The map is keyed by node name. */
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, RegistryEntry>();
   #sidecars: SidecarNodes | undefined;
   /** This is the name of the reader's own node, if it has one. */
   #ownNode: string | undefined;
@@ -102,7 +102,7 @@ export class Registry {
 
     if (standing.trust === "first-use") this.trust.firstUse(verified);
     this.trust.claimId(record.node, key.hex);
-    const entry: Entry = {
+    const entry: RegistryEntry = {
       verified,
       // A record from a clock that is ahead of ours still lives no longer than its validity.
       expiresMs: monoMs + Math.min(record.validityMs, record.validityMs - verified.ageMs),
@@ -163,12 +163,12 @@ export class Registry {
     return { expired, forgotten };
   }
 
-  byNode(node: string): Entry | undefined {
+  byNode(node: string): RegistryEntry | undefined {
     return this.#entries.get(node);
   }
 
   /** Returns all entries, whether they are trusted or not. */
-  entries(): IterableIterator<Entry> {
+  entries(): IterableIterator<RegistryEntry> {
     return this.#entries.values();
   }
 
@@ -191,7 +191,11 @@ export class Registry {
    * A beacon by another key in the node's catalog entry is a conflict even if a valid beacon is stored here. A newly
    * started reader sees only the catalog, and all readers must agree.
    */
-  trustOf(node: string, monoMs: number, state?: { ok: true; verified: Verified<NodeState> } | Rejection): Standing {
+  trustOf(
+    node: string,
+    monoMs: number,
+    state?: { ok: true; verified: Verified<NodeState> } | Rejection,
+  ): TrustDecision {
     const entry = this.#entries.get(node);
     const runsSidecar = node === this.#ownNode || this.#sidecars?.has(node);
     if (runsSidecar === false) return { trust: "no-sidecar" };
@@ -254,7 +258,7 @@ export class Registry {
   }
 }
 
-function standingOf(refusal: Rejection): Standing {
+function standingOf(refusal: Rejection): TrustDecision {
   const trust = trustAfter(refusal.reason);
   return { trust, detail: trust === "unverified" || trust === "expired" ? describeRejection(refusal) : refusal.detail };
 }

@@ -8,7 +8,7 @@
  */
 import type { Rotation } from "../records/rotation.js";
 
-export interface Chain {
+export interface RotationChain {
   /** The rotations are in order, beginning at the trusted key. */
   steps: readonly Rotation[];
   /** The field is present if the chain's last key was rotated to two different keys. */
@@ -16,7 +16,11 @@ export interface Chain {
 }
 
 /** Follows the rotations from the trusted key `from` (in hex). It never returns to one of the node's former keys. */
-export function chainFrom(from: string, rotations: readonly Rotation[], formerKeys: readonly string[] = []): Chain {
+export function followRotations(
+  from: string,
+  rotations: readonly Rotation[],
+  formerKeys: readonly string[] = [],
+): RotationChain {
   const steps: Rotation[] = [];
   const seen = new Set([...formerKeys, from]);
   let at = from;
@@ -88,7 +92,7 @@ function keysBeforeIn(key: string, { into, forked }: RotationIndex): string[] {
  */
 export function lineageOf(rotations: readonly Rotation[]): (key: string) => string {
   const first = new Map<string, string>();
-  for (const own of byPlace(rotations).values()) {
+  for (const own of rotationsByNode(rotations).values()) {
     const steps = indexRotations(own);
     for (const { newKey } of own) {
       const root = keysBeforeIn(newKey, steps)[0] ?? newKey;
@@ -99,7 +103,7 @@ export function lineageOf(rotations: readonly Rotation[]): (key: string) => stri
 }
 
 /** Groups the rotations by `DATACENTER/NODE`. */
-export function byPlace(rotations: readonly Rotation[]): Map<string, Rotation[]> {
+export function rotationsByNode(rotations: readonly Rotation[]): Map<string, Rotation[]> {
   return groupRotations(rotations, ({ datacenter, node }) => `${datacenter}/${node}`);
 }
 

@@ -8,7 +8,7 @@
  * The clock is used only to check whether the allow-list has expired.
  */
 import type { AllowListStore } from "./allow-list.js";
-import { type Claim, type KeyStanding, otherKey, type PinStore } from "./pins.js";
+import { type KeyClaim, type KeyStanding, pinConflict, type PinStore } from "./pins.js";
 
 export const TRUST_MODES = ["first-use", "allow-list", "open"] as const;
 export type TrustMode = (typeof TRUST_MODES)[number];
@@ -23,7 +23,7 @@ export class TrustPolicy {
   ) {}
 
   /** Decides whether the key is trusted for the node. All trust in keys goes through this method. */
-  trustOf(claim: Claim): KeyStanding {
+  trustOf(claim: KeyClaim): KeyStanding {
     const { record, key } = claim;
     const { node, datacenter } = record;
     if (this.mode === "open")
@@ -34,12 +34,12 @@ export class TrustPolicy {
     if (listed === undefined)
       return this.mode === "allow-list" ? { trust: "unlisted", detail: this.#unlistedReason(node, datacenter) } : byPin;
     // The node may have rotated the listed key to another one. A different pin in KV does not matter for a listed node.
-    const hasRotated = this.pins.cameFrom(node, datacenter, listed);
+    const hasRotated = this.pins.isFormerKey(node, datacenter, listed);
     if (hasRotated ? byPin.by !== undefined : listed === key.hex) return { trust: "pinned", by: "operator" };
-    return hasRotated ? byPin : otherKey(listed, accept);
+    return hasRotated ? byPin : pinConflict(listed, accept);
   }
 
-  firstUse(claim: Claim): void {
+  firstUse(claim: KeyClaim): void {
     this.pins.firstUse(claim);
   }
 

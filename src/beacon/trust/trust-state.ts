@@ -23,7 +23,7 @@ export function trustAfter(reason: RejectReason): TrustState {
   return TRUST_STATES.find((trust) => trust === reason) ?? "unverified";
 }
 
-export interface Standing {
+export interface TrustDecision {
   trust: TrustState;
   /** This message says why the node is not trusted, or what is wrong with a trusted node's records. */
   detail?: string;

@@ -1,5 +1,5 @@
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { compareTrouble, type LinkIssue, troubleOf } from "../../../../src/beacon/diagnosis/link-issue.js";
+import { compareTrouble, type LinkIssue, linkIssueOf } from "../../../../src/beacon/diagnosis/link-issue.js";
 
 const end = (name: string) => ({ name, publicKey: name });
 const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => ({
@@ -48,7 +48,7 @@ describe("linkIssueOf", () => {
     ["only their medians differ", link("n1", "n2", { state: "disputed", reason: "rtt-apart" }), undefined, undefined],
     ["estimated: nobody measures it", { a: end("n1"), b: end("n2"), state: "estimated" }, 400, undefined],
   ])("judges a link without signed faults by its values: %s", (_name, given, usualUs, expected) => {
-    const found = troubleOf(given, { usualUs });
+    const found = linkIssueOf(given, { usualUs });
     if (expected === undefined) expect(found).toBeUndefined();
     else expect(found).toMatchObject(expected);
   });
@@ -89,9 +89,9 @@ describe("linkIssueOf: signed faults", () => {
     const ended = { half: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
     const now = { half: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
     const lossy = { lossRatio: 0.12, aToBLossRatio: 0.12 };
-    expect(troubleOf(link("n1", "n2", { ...lossy, fromA: ended } as never), { usualUs: 400 })).toBeUndefined();
+    expect(linkIssueOf(link("n1", "n2", { ...lossy, fromA: ended } as never), { usualUs: 400 })).toBeUndefined();
     expect(
-      troubleOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), { usualUs: 400 }),
+      linkIssueOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), { usualUs: 400 }),
     ).toMatchObject({
       what: "slow",
       sinceMs: 5_000,

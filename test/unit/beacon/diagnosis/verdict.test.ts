@@ -1,6 +1,6 @@
 /** Tests the assessment of the cluster's health and the status line that describes it. */
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
-import { type VerdictInputs, verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
+import { type ClusterHealthInputs, verdictOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
@@ -38,7 +38,13 @@ interface Cluster {
 }
 
 /** Builds a cluster in which every node has a link to every other node. */
-function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent = [] }: Cluster = {}): VerdictInputs {
+function cluster({
+  hosts = 5,
+  faults = {},
+  sent = () => 300,
+  nodes = {},
+  silent = [],
+}: Cluster = {}): ClusterHealthInputs {
   const numbers = Array.from({ length: hosts }, (_, i) => i + 1);
   const links = numbers.flatMap((a) =>
     numbers.slice(a).map((b) => {
@@ -75,7 +81,7 @@ function cluster({ hosts = 5, faults = {}, sent = () => 300, nodes = {}, silent 
   const views = numbers.map((i) => host(`node-${i}`, { ...(hasPast && stateOf(`node-${i}`)), ...nodes[i] }));
   return { nodes: views, links, silent, nowMs: NOW_MS };
 }
-const statusLineOf = (of: Cluster | VerdictInputs) => {
+const statusLineOf = (of: Cluster | ClusterHealthInputs) => {
   const inputs = "nowMs" in of ? of : cluster(of);
   return sentenceOf(verdictOf(inputs), inputs.nowMs);
 };

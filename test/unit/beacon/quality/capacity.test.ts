@@ -2,7 +2,7 @@
 import {
   capacityOf,
   ownCapacityOf,
-  testOf,
+  lastTestOf,
   TESTS_KEPT_MS,
   withCapacities,
 } from "../../../../src/beacon/quality/capacity.js";
@@ -49,20 +49,20 @@ describe("lastTestOf", () => {
   test("is agreed if both ends signed the same rate, and otherwise disputed, unconfirmed or refused", () => {
     const tester = node("t", bandwidthTest(1, "s", { kbit: 940_000 }));
     const sent = (kbit: number) => node("s", bandwidthTest(1, "t", { kbit, hasSent: true }));
-    expect(testOf(sent(940_000), tester)).toMatchObject({ state: "agreed", kbit: 940_000 });
-    expect(testOf(sent(300_000), tester)).toMatchObject({ state: "disputed", kbit: 300_000 });
-    expect(testOf(sent(2_000_000), tester)).toMatchObject({ state: "disputed", kbit: 940_000 });
+    expect(lastTestOf(sent(940_000), tester)).toMatchObject({ state: "agreed", kbit: 940_000 });
+    expect(lastTestOf(sent(300_000), tester)).toMatchObject({ state: "disputed", kbit: 300_000 });
+    expect(lastTestOf(sent(2_000_000), tester)).toMatchObject({ state: "disputed", kbit: 940_000 });
     const byOthers = node("s", bandwidthTest(7, "other", { kbit: 940_000, hasSent: true }));
-    expect(testOf(byOthers, tester)).toMatchObject({ state: "unconfirmed", kbit: 940_000 });
-    expect(testOf(byOthers, node("t", bandwidthTest(1, "s", {})))).toMatchObject({ state: "refused" });
-    expect(testOf(byOthers, node("t"))).toBeUndefined();
+    expect(lastTestOf(byOthers, tester)).toMatchObject({ state: "unconfirmed", kbit: 940_000 });
+    expect(lastTestOf(byOthers, node("t", bandwidthTest(1, "s", {})))).toMatchObject({ state: "refused" });
+    expect(lastTestOf(byOthers, node("t"))).toBeUndefined();
   });
 
   test("returns nothing for a node that never signed a test as the sender", () => {
     const testers = [node("t", bandwidthTest(1, "s", {})), node("u", bandwidthTest(2, "s", { kbit: 940_000 }))];
     for (const subject of [node("s"), node("s", bandwidthTest(3, "t", { kbit: 940_000 }))]) {
       // The second subject has tested others, which does not count.
-      expect(testers.map((tester) => testOf(subject, tester))).toEqual([undefined, undefined]);
+      expect(testers.map((tester) => lastTestOf(subject, tester))).toEqual([undefined, undefined]);
       expect(capacityOf(subject, testers)).toBeUndefined();
     }
   });
@@ -79,10 +79,10 @@ describe("lastTestOf", () => {
       bandwidthTest(1, "t", { kbit: 100, hasSent: true }),
       bandwidthTest(2, "t", { kbit: 200, hasSent: true }),
     );
-    expect(testOf(subject, tester)).toMatchObject({ state: "agreed", kbit: 200 });
-    expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS + TESTS_KEPT_MS })).toBeUndefined();
+    expect(lastTestOf(subject, tester)).toMatchObject({ state: "agreed", kbit: 200 });
+    expect(lastTestOf(subject, { ...tester, issuedAtMs: NOW_MS + TESTS_KEPT_MS })).toBeUndefined();
     // This state was signed before the test took place.
-    expect(testOf(subject, { ...tester, issuedAtMs: NOW_MS - DAY_MS })).toBeUndefined();
+    expect(lastTestOf(subject, { ...tester, issuedAtMs: NOW_MS - DAY_MS })).toBeUndefined();
   });
 });
 

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { hashes, Point, verify as nobleVerify } from "@noble/ed25519";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
-import { isSigned, type KeyFault, keyFault } from "../../../../src/beacon/records/keys.js";
+import { verifySignature, type KeyFault, keyFault } from "../../../../src/beacon/records/keys.js";
 import { namedKeyFault } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { context } from "../../../harness/records.js";
@@ -95,7 +95,7 @@ describe("verifySignature", () => {
     if (vector.nodeCrypto !== null) expect(acceptedByNode(vector)).toBe(vector.nodeCrypto);
     expect(acceptedByNoble(vector)).toBe(vector.nobleStrict);
 
-    const accepted = keyFault(key) === null && isSigned(message, key, signature);
+    const accepted = keyFault(key) === null && verifySignature(message, key, signature);
     expect(accepted).toBe(vector.accepted);
     expect(accepted).toBe(vector.libsodium);
     if (vector.published === "valid" || vector.published === "invalid")
@@ -120,7 +120,7 @@ describe("verifySignature", () => {
       expect(fitting.length).toBeGreaterThan(0);
       for (const { message, signature } of fitting.slice(0, 3)) {
         expect(nobleVerify(signature, message, key, { zip215: false })).toBe(true);
-        expect(isSigned(message, key, signature)).toBe(false);
+        expect(verifySignature(message, key, signature)).toBe(false);
       }
     }
   });

@@ -12,7 +12,7 @@ import {
   rotationDocument,
   signRotation,
 } from "../../../../src/beacon/records/rotation.js";
-import { chainFrom, forkAt, keysBefore, lineageOf } from "../../../../src/beacon/trust/rotation-chain.js";
+import { followRotations, forkAt, keysBefore, lineageOf } from "../../../../src/beacon/trust/rotation-chain.js";
 import { beacon, identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
@@ -102,7 +102,7 @@ describe("followRotations", () => {
   test("follows a chain from any of its keys to its end, in any input order", () => {
     fc.assert(
       fc.property(fc.shuffledSubarray(chain, { minLength: 3 }), fc.integer({ min: 0, max: 3 }), (read, from) => {
-        expect(chainFrom(keyHex(from + 1), read).steps).toEqual(chain.slice(from));
+        expect(followRotations(keyHex(from + 1), read).steps).toEqual(chain.slice(from));
         expect(keysBefore(keyHex(from + 1), read)).toEqual([1, 2, 3].slice(0, from).map(keyHex));
       }),
     );
@@ -111,7 +111,7 @@ describe("followRotations", () => {
   test("stops at a missing rotation", () => {
     fc.assert(
       fc.property(fc.subarray([0, 1, 2]), (present) => {
-        const steps = chainFrom(
+        const steps = followRotations(
           keyHex(1),
           present.map((i) => chain[i] as (typeof chain)[0]),
         ).steps;
@@ -122,27 +122,27 @@ describe("followRotations", () => {
   });
 
   test("stops if the epoch does not rise", () => {
-    expect(chainFrom(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 5)]).steps).toHaveLength(1);
-    expect(chainFrom(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 4)]).steps).toHaveLength(1);
+    expect(followRotations(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 5)]).steps).toHaveLength(1);
+    expect(followRotations(keyHex(1), [rotation(1, 2, 5), rotation(2, 3, 4)]).steps).toHaveLength(1);
     // This also holds for a reader that starts in the middle of the chain.
-    expect(chainFrom(keyHex(2), [rotation(1, 2, 5), rotation(2, 3, 4)], [keyHex(1)]).steps).toHaveLength(0);
+    expect(followRotations(keyHex(2), [rotation(1, 2, 5), rotation(2, 3, 4)], [keyHex(1)]).steps).toHaveLength(0);
     expect(keysBefore(keyHex(3), [rotation(1, 2, 5), rotation(2, 3, 5)])).toEqual([keyHex(2)]);
   });
 
   test("ignores a rotation from an unrelated key to the node's key, which a thief can sign", () => {
-    expect(chainFrom(keyHex(1), [rotation(9, 1, 1_000_000), ...chain]).steps).toEqual(chain);
+    expect(followRotations(keyHex(1), [rotation(9, 1, 1_000_000), ...chain]).steps).toEqual(chain);
   });
 
   test("stops before returning to a former key", () => {
-    expect(chainFrom(keyHex(1), [...chain.slice(0, 2), back]).steps).toEqual(chain.slice(0, 2));
-    expect(chainFrom(keyHex(3), [back], [keyHex(1), keyHex(2)]).steps).toEqual([]);
+    expect(followRotations(keyHex(1), [...chain.slice(0, 2), back]).steps).toEqual(chain.slice(0, 2));
+    expect(followRotations(keyHex(3), [back], [keyHex(1), keyHex(2)]).steps).toEqual([]);
     expect(keysBefore(keyHex(1), [...chain.slice(0, 2), back])).toEqual([keyHex(2), keyHex(3)]);
   });
 
   test("stops at a fork, and reports the same pair in any input order", () => {
     fc.assert(
       fc.property(fc.shuffledSubarray([...chain, branch], { minLength: 4 }), (read) => {
-        const { steps, fork } = chainFrom(keyHex(1), read);
+        const { steps, fork } = followRotations(keyHex(1), read);
         expect(steps).toEqual([chain[0]]);
         expect(new Set(fork)).toEqual(new Set([chain[1], branch]));
         expect(forkAt(keyHex(2), read)).toEqual(fork);
@@ -153,7 +153,7 @@ describe("followRotations", () => {
 
   test("does not treat the same rotation signed twice as a fork", () => {
     const twice = rotation(1, 2, 6);
-    expect(chainFrom(keyHex(1), [twice, ...chain])).toEqual({ steps: chain });
+    expect(followRotations(keyHex(1), [twice, ...chain])).toEqual({ steps: chain });
     expect(forkAt(keyHex(1), [twice, ...chain])).toBeUndefined();
   });
 });
