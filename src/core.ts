@@ -48,7 +48,7 @@ export async function createCore(
   let features: readonly Feature[] = [];
   const telemetry = new PublishTelemetry(runtime, agents.consulHealth.health);
   const attestor = new Attestor({ self, clock, onSigned: metrics.attested });
-  const watch = createWatch(context, { onDuplicateKey: telemetry.duplicate, signal });
+  const watch = createWatch(context, { onDuplicateKey: telemetry.onDuplicateKey, signal });
   const probe = createProbe(context, watch.peerRecords);
   const {
     view,
@@ -84,7 +84,7 @@ export async function createCore(
       contributions: features.flatMap((feature) => feature.publishes ?? []),
       formerKey,
     });
-    const reconcilers = { "state directory": () => lock.keep(), ...watch.reconcilers, ...publish.reconcilers };
+    const reconcilers = { "state directory": () => lock.reconcile(), ...watch.reconcilers, ...publish.reconcilers };
     const loops = [
       watch.loops,
       publish.loops,
@@ -96,7 +96,7 @@ export async function createCore(
     ];
     try {
       await servers.open();
-      await publish.first(signal);
+      await publish.publishFirst(signal);
       servers.serve();
       await runAll(Object.assign({}, ...loops), signal, logger);
     } finally {

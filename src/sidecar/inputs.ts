@@ -12,7 +12,7 @@ import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";
 import { capabilityProblem } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
-import { priceSourceFrom, pricesIn } from "./measure/price-source.js";
+import { priceSourceFrom, parseDestinationPrices } from "./measure/price-source.js";
 import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
 
@@ -59,7 +59,7 @@ export function readInputs(
   return {
     operatorKeys,
     probeKey: probeKeyIn(settings.probeKeyFile, logger),
-    prices: pricesIn(settings.beaconPriceTo),
+    prices: parseDestinationPrices(settings.beaconPriceTo),
     price: priceSourceFrom(settings, {
       clock,
       logger,

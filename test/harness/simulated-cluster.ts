@@ -30,7 +30,7 @@ import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
 import { Probing, type ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { seededRandom } from "./seeded-random.js";
 import { DEFAULT_LIMITS } from "../../src/sidecar/self/cadence.js";
-import { CopiedFolder } from "../../src/sidecar/watch/copied-folder.js";
+import { CopiedStateDirCheck } from "../../src/sidecar/watch/copied-folder.js";
 import { DuplicateKeyGuard } from "../../src/sidecar/watch/duplicate-key-guard.js";
 import { FIRST_WRITES_MS } from "../../src/sidecar/publish/first-write.js";
 import { OwnPin } from "../../src/sidecar/publish/own-key/own-pin.js";
@@ -39,7 +39,7 @@ import { RecordSigner } from "../../src/sidecar/publish/record-signer.js";
 import { Self, type SignedRecords } from "../../src/sidecar/self/self.js";
 import { ClusterView } from "../../src/sidecar/view/cluster-view.js";
 import { OnDemandWatch } from "../../src/sidecar/watch/on-demand-watch.js";
-import { learnPinOf } from "../../src/sidecar/watch/catalog.js";
+import { syncPinOf } from "../../src/sidecar/watch/catalog.js";
 import { SelfCheck } from "../../src/sidecar/watch/self-check.js";
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { RecordIntake } from "../../src/sidecar/watch/record-intake.js";
@@ -285,17 +285,17 @@ export class SimulatedCluster {
       clock,
       logger: silent,
       measureIntervalMs: limits.measureIntervalMs,
-      onLook: nothing,
+      onPoll: nothing,
       onError: nothing,
     });
     const states = new StateStore(reader, clock);
     const rotations = new RotationReader();
     const learnPin = async (of: { node: string; datacenter: string }) =>
-      void (await learnPinOf(reader, of, { pins, rotations }, { consistency: "stale" }));
+      void (await syncPinOf(reader, of, { pins, rotations }, { consistency: "stale" }));
     const peerRecords = new PeerRecords({ consul: reader, clock, self, states, trust: pins, learnPin });
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing });
     const ownPlace = new SelfCheck({ consul: reader, clock, self, peerRecords, intake, learnPin });
-    const lookAtOwnPlace = every(clock, limits.measureIntervalMs, (until) => ownPlace.look(until), {
+    const lookAtOwnPlace = every(clock, limits.measureIntervalMs, (until) => ownPlace.check(until), {
       onResult: nothing,
     });
     const probing: Probing = new Probing({
@@ -323,7 +323,7 @@ export class SimulatedCluster {
     });
     this.#names.set(self.key, agent.name);
     if (weight > 0) this.#probing.set(agent.name, probing);
-    const copied = new CopiedFolder({ consul, clock, self, peerRecords });
+    const copied = new CopiedStateDirCheck({ consul, clock, self, peerRecords });
     const publisher = new Publisher({
       consul,
       sources,
@@ -355,7 +355,7 @@ export class SimulatedCluster {
         },
       },
       signer: deferredSigner(self, clock),
-      links: async () => {
+      stateFields: async () => {
         await probing.port.bind();
         const links =
           weight > 0 ? (this.#links = probing.links.halves()) : clock.monoMs() < linksFromMs ? [] : this.#links;
@@ -377,7 +377,7 @@ export class SimulatedCluster {
             this.faultWrites += 2;
         },
         eventTooLarge: nothing,
-        waits: nothing,
+        startupDelayed: nothing,
       },
       standalone: { node: "", address: "127.0.0.1" },
       advertiseAddr: undefined,
@@ -425,7 +425,7 @@ export class SimulatedCluster {
         loops.push(
           every(
             clock,
-            () => sources.pauseMs,
+            () => sources.pollIntervalMs,
             (until) => sources.look(until),
           )(signal),
           clock

@@ -23,7 +23,7 @@ export type FileSystem = Pick<
 >;
 
 /** This advice does not suggest chown, because a running sidecar may be using the directory. */
-export const RUN_AS_OWNER =
+export const RUN_AS_OWNER_ADVICE =
   "Run this as the user that the directory belongs to. " +
   "If you tried the sidecar as another user before, `sudo hypercore identity adopt` gives that directory to the service.";
 
@@ -52,7 +52,7 @@ export function writeAtomically(
     }
     if (options.exclusive === true) placed = linkAsNew(temporary, path, fs);
     else fs.renameSync(temporary, path);
-    syncFolder(dirname(path), fs);
+    syncDirectory(dirname(path), fs);
     return placed;
   } catch (error) {
     throw unwritable(path, error);
@@ -66,17 +66,17 @@ export function writeAtomically(
 }
 
 /** A temporary file that is older than this cannot belong to a write in progress. */
-const LEFT_MS = 60_000;
+const STALE_TEMPORARY_MS = 60_000;
 
 /**
  * Deletes the temporary files that a crash left behind, because they can contain a private key. `nowMs` is Unix time.
  * Throws StateError and errors of node:fs.
  */
-export function removeLeftovers(folder: string, nowMs: number): void {
-  for (const name of namesIn(folder)) {
-    const path = join(folder, name);
+export function removeLeftovers(directory: string, nowMs: number): void {
+  for (const name of namesIn(directory)) {
+    const path = join(directory, name);
     const stat = /\.[0-9a-f]{12}\.tmp$/.test(name) ? nodeFs.lstatSync(path, { throwIfNoEntry: false }) : undefined;
-    if (stat?.isFile() === true && (nowMs - stat.mtimeMs > LEFT_MS || !isPast(stat.mtimeMs, nowMs)))
+    if (stat?.isFile() === true && (nowMs - stat.mtimeMs > STALE_TEMPORARY_MS || !isPast(stat.mtimeMs, nowMs)))
       nodeFs.rmSync(path, { force: true });
   }
 }
@@ -85,7 +85,7 @@ export function removeLeftovers(folder: string, nowMs: number): void {
 export function replaceAtomically(from: string, path: string): void {
   try {
     nodeFs.renameSync(from, path);
-    syncFolder(dirname(path), nodeFs);
+    syncDirectory(dirname(path), nodeFs);
   } catch (error) {
     throw unwritable(path, error);
   }
@@ -102,8 +102,8 @@ function linkAsNew(from: string, to: string, fs: FileSystem): boolean {
   }
 }
 
-function syncFolder(folder: string, fs: FileSystem): void {
-  const fd = fs.openSync(folder, O_RDONLY);
+function syncDirectory(directory: string, fs: FileSystem): void {
+  const fd = fs.openSync(directory, O_RDONLY);
   try {
     fs.fsyncSync(fd);
   } finally {
@@ -125,7 +125,7 @@ export function readPrivate(path: string, fs: FileSystem = nodeFs): string | nul
     if (code === "ELOOP") {
       throw new StateError("symlink", path, "is a symbolic link", "Replace it with the file itself.");
     }
-    throw new StateError("unreadable", path, message, RUN_AS_OWNER, { cause: error });
+    throw new StateError("unreadable", path, message, RUN_AS_OWNER_ADVICE, { cause: error });
   }
   try {
     const stat = fs.fstatSync(fd);
@@ -144,7 +144,7 @@ export function readPrivate(path: string, fs: FileSystem = nodeFs): string | nul
         "owner",
         path,
         `belongs to uid ${stat.uid}, not to uid ${uid}, which runs this`,
-        RUN_AS_OWNER,
+        RUN_AS_OWNER_ADVICE,
       );
     }
     return fs.readFileSync(fd, "utf8");
@@ -197,27 +197,27 @@ export function readDocument<T>(
 }
 
 /** Returns the sorted names in a directory, or none if it does not exist. Throws StateError. */
-export function namesIn(folder: string): string[] {
+export function namesIn(directory: string): string[] {
   try {
-    return nodeFs.readdirSync(folder).sort();
+    return nodeFs.readdirSync(directory).sort();
   } catch (error) {
     const { code, message: found } = error as NodeJS.ErrnoException;
     if (code === "ENOENT") return [];
-    throw new StateError("unreadable", folder, found, RUN_AS_OWNER, { cause: error });
+    throw new StateError("unreadable", directory, found, RUN_AS_OWNER_ADVICE, { cause: error });
   }
 }
 
 /** Creates the state directory (mode 0700). Throws StateError. */
 export function makeStateFolder(path: string): void {
   try {
-    makeFolder(resolve(path));
+    makeDirectory(resolve(path));
   } catch (error) {
     throw unwritable(path, error);
   }
 }
 
 /** Creates a directory and its parents. Node 20's `recursive` option hangs below a directory such as /proc. */
-function makeFolder(path: string): void {
+function makeDirectory(path: string): void {
   try {
     nodeFs.mkdirSync(path, { mode: 0o700 });
   } catch (error) {
@@ -225,8 +225,8 @@ function makeFolder(path: string): void {
     if (code === "EEXIST" && nodeFs.statSync(path).isDirectory()) return;
     const parent = dirname(path);
     if (code !== "ENOENT" || nodeFs.statSync(parent, { throwIfNoEntry: false }) !== undefined) throw error;
-    makeFolder(parent);
-    makeFolder(path);
+    makeDirectory(parent);
+    makeDirectory(path);
   }
 }
 
@@ -237,7 +237,7 @@ function unwritable(path: string, error: unknown): StateError {
       ? "Free space on that disk."
       : code === "EROFS"
         ? "The file system is read-only. Mount it writable, or choose another directory with --state-dir."
-        : `${RUN_AS_OWNER} Or choose another directory with --state-dir.`;
+        : `${RUN_AS_OWNER_ADVICE} Or choose another directory with --state-dir.`;
   return new StateError("unwritable", path, `cannot be written (${message})`, fix, { cause: error });
 }
 

@@ -16,11 +16,11 @@ export class EpochCounter {
    */
   constructor(
     private readonly stateDir: string,
-    private readonly onUnkept: (error: unknown) => void,
+    private readonly onSaveError: (error: unknown) => void,
     private readonly fs?: FileSystem,
   ) {
     this.#epoch = readEpoch(stateDir, fs) + 1;
-    this.#keep();
+    this.#save();
   }
 
   get epoch(): number {
@@ -45,14 +45,14 @@ export class EpochCounter {
     this.#epoch = epoch + 1;
     this.#sequence = 0;
     try {
-      this.#keep();
+      this.#save();
     } catch (error) {
-      this.onUnkept(error);
+      this.onSaveError(error);
     }
     return true;
   }
 
-  #keep(): void {
+  #save(): void {
     writeDocument(join(this.stateDir, EPOCH_FILE), { epoch: this.#epoch }, this.fs);
   }
 }

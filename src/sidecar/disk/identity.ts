@@ -39,7 +39,7 @@ export function loadOrCreateIdentity(stateDir: string, fs?: FileSystem, file: st
 }
 
 /** Restores the key file if it was deleted. Throws StateError, also if the file holds another key. */
-export function keepIdentity(stateDir: string, { privateKey, beaconId: inUse }: Identity): void {
+export function restoreIdentityFile(stateDir: string, { privateKey, beaconId: inUse }: Identity): void {
   const path = join(stateDir, IDENTITY_FILE);
   const stored = readIdentity(stateDir);
   if (stored === null) writeAtomically(path, pemOf(privateKey), { exclusive: true });
@@ -51,7 +51,7 @@ function pemOf(key: KeyObject): string {
   return key.export({ format: "pem", type: "pkcs8" }).toString();
 }
 
-const WITHOUT_BACKUP =
+const NO_BACKUP_ADVICE =
   " Without a backup, move it to another place: the node then gets a new key, and the others show pin-conflict until you accept it.";
 
 function identityOf(pem: string, path: string, created: boolean): Identity {
@@ -66,7 +66,7 @@ function identityOf(pem: string, path: string, created: boolean): Identity {
       "content",
       path,
       "is not an ed25519 private key (PKCS #8 PEM)",
-      `Restore it from a backup.${path.endsWith(IDENTITY_FILE) ? WITHOUT_BACKUP : ""}`,
+      `Restore it from a backup.${path.endsWith(IDENTITY_FILE) ? NO_BACKUP_ADVICE : ""}`,
       { cause: error },
     );
   }

@@ -15,10 +15,10 @@ const observation = {
   /** The observation was made at this Unix time. */
   atMs: int(),
 };
-export interface KeptObservation extends Of<typeof observation> {}
+export interface SavedObservation extends Of<typeof observation> {}
 
 export interface Observed {
-  observations: readonly KeptObservation[];
+  observations: readonly SavedObservation[];
   /** Only faults that have ended are stored. */
   faults: readonly PeerFault[];
 }
@@ -35,7 +35,7 @@ export function readObservations(stateDir: string): Observed {
     );
     return {
       observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
-      faults: (Array.isArray(faults) ? faults : ofRows).flatMap((row: unknown) => signable(row) ?? []),
+      faults: (Array.isArray(faults) ? faults : ofRows).flatMap((row: unknown) => parseFault(row) ?? []),
     };
   };
   return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
@@ -54,7 +54,7 @@ export function writeObservations(stateDir: string, { observations, faults }: Ob
 /**
  * Returns the fault if it has ended and fits in a record. One invalid fault would keep the node from signing at all.
  */
-function signable(row: unknown): PeerFault | undefined {
+function parseFault(row: unknown): PeerFault | undefined {
   try {
     const { peer, fault } = peerFault.read(peerFault.write(row as PeerFault));
     return fault.what === undefined || fault.untilMs === undefined

@@ -45,12 +45,12 @@ export class PinFile {
   }
 
   /** Returns true if the pins must be written again, because the last write failed or the file is gone. */
-  get isBehind(): boolean {
+  get needsRewrite(): boolean {
     return this.#hasFailed || this.#stampNow() === undefined;
   }
 
   /** Returns the pins if another process has changed the file, and otherwise undefined. Throws StateError. */
-  edited(): Pin[] | undefined {
+  readIfEdited(): Pin[] | undefined {
     const stamp = this.#stampNow();
     return stamp === undefined || stamp === this.#stamp ? undefined : this.read();
   }

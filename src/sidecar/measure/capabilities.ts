@@ -7,7 +7,7 @@ import type { Reading } from "./reading.js";
 const CONTAINER_DRIVERS: ReadonlySet<string> = new Set(["docker", "podman", "containerd-driver"]);
 const VM_DRIVERS: ReadonlySet<string> = new Set(["qemu"]);
 
-export interface Detected {
+export interface DetectedCapabilities {
   /** The names are sorted and unique. */
   names: string[];
   /** These healthy drivers were left out because their names are not valid in a beacon. */
@@ -18,7 +18,7 @@ export function capabilitiesOf(
   node: Reading<Pick<NomadNode, "drivers">>,
   host: HostFindings,
   extras: readonly string[],
-): Detected {
+): DetectedCapabilities {
   const names = new Set(extras);
   const unnameable: string[] = [];
   for (const [driver, { detected, healthy }] of node.value?.drivers ?? []) {

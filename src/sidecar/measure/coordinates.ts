@@ -9,12 +9,12 @@ import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 type Coordinate = Omit<NodeCoordinate, "node">;
 
 /** An estimate uses at most this many members. */
-const SAMPLE = 8;
+const SAMPLE_SIZE = 8;
 /**
  * A coordinate with a larger component is invalid. Serf ignores round trips above 10 s, but one wrong member can pull
  * the others' coordinates beyond what a record can hold.
  */
-const FARTHEST_S = 100;
+const MAX_COMPONENT_S = 100;
 
 export interface LatencyEstimate {
   /** This is the median of the estimated round-trip times to the peers, in whole microseconds. */
@@ -36,7 +36,7 @@ export function estimateRttUs(a: Coordinate, b: Coordinate): number | undefined 
 export function usableCoordinate(own: NodeCoordinate | null): Reading<NodeCoordinate> {
   if (own === null) return unmeasured("own-coordinate-missing");
   if (isInitial(own)) return unmeasured("own-coordinate-initial");
-  const isNear = [...own.vector, own.height, own.adjustment].every((seconds) => Math.abs(seconds) <= FARTHEST_S);
+  const isNear = [...own.vector, own.height, own.adjustment].every((seconds) => Math.abs(seconds) <= MAX_COMPONENT_S);
   return isUsable(own) && isNear ? measured(own) : unmeasured("own-coordinate-invalid");
 }
 
@@ -78,12 +78,12 @@ export async function readLatencyEstimate(
 ): Promise<Reading<LatencyEstimate>> {
   const members = await readingOf(consul.members(options));
   if (members.value === undefined) return members;
-  const asked = members.value
+  const sample = members.value
     .filter(({ name, status }) => status === "alive" && name !== own.node)
     .map(({ name }) => ({ name, at: random() }))
     .sort((a, b) => a.at - b.at)
-    .slice(0, SAMPLE);
-  const peers = await Promise.all(asked.map(({ name }) => readCoordinate(consul, name, options)));
+    .slice(0, SAMPLE_SIZE);
+  const peers = await Promise.all(sample.map(({ name }) => readCoordinate(consul, name, options)));
   return estimateLatency(
     own,
     peers.flatMap(({ value }) => value ?? []),

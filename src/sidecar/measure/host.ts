@@ -29,7 +29,7 @@ export function defaultHostPaths(runtimeDir?: string): HostPaths {
 export async function readHost(paths: HostPaths, connectTimeoutMs = 500): Promise<HostFindings> {
   const [kvm, ...engines] = await Promise.all([
     opensReadWrite(paths.kvm),
-    ...paths.engineSockets.map((path) => accepts(path, connectTimeoutMs)),
+    ...paths.engineSockets.map((path) => acceptsConnection(path, connectTimeoutMs)),
   ]);
   return { kvm, containerEngine: engines.includes(true) };
 }
@@ -45,12 +45,12 @@ async function opensReadWrite(path: string): Promise<boolean> {
   }
 }
 
-function accepts(socketPath: string, timeoutMs: number): Promise<boolean> {
+function acceptsConnection(socketPath: string, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createConnection({ path: socketPath, timeout: timeoutMs });
-    const settle = (answer: boolean) => (): void => {
+    const settle = (isAccepted: boolean) => (): void => {
       socket.destroy();
-      resolve(answer);
+      resolve(isAccepted);
     };
     socket.on("connect", settle(true)).on("error", settle(false)).on("timeout", settle(false));
   });

@@ -10,8 +10,8 @@ const PROC_NET_DEV = "/proc/net/dev";
 /** Loopback traffic is left out by default, because it uses no network bandwidth. */
 const LOOPBACK = "lo";
 /** Each line has eight receive columns and eight transmit columns, and both groups begin with bytes (proc(5)). */
-const RECEIVED_AT = 0;
-const SENT_AT = 8;
+const RECEIVED_BYTES_COLUMN = 0;
+const SENT_BYTES_COLUMN = 8;
 const COLUMNS = 16;
 
 /** Ignores lines that do not describe an interface. Names can contain anything except spaces and slashes. */
@@ -20,7 +20,7 @@ export function parseNetDev(text: string, { loopback = false } = {}): InterfaceC
     // The name runs to the last colon, because it can contain one, as in `eth0:1`.
     const [, name, numbers] = /^\s*(\S+):\s*([\d\s]+)$/.exec(line) ?? [];
     const columns = (numbers ?? "").trim().split(/\s+/).map(Number);
-    const [receiveBytes, transmitBytes] = [columns[RECEIVED_AT], columns[SENT_AT]];
+    const [receiveBytes, transmitBytes] = [columns[RECEIVED_BYTES_COLUMN], columns[SENT_BYTES_COLUMN]];
     if (name === undefined || columns.length < COLUMNS || receiveBytes === undefined || transmitBytes === undefined)
       return [];
     return name === LOOPBACK && !loopback ? [] : [{ name, receiveBytes, transmitBytes }];

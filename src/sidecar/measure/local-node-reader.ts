@@ -14,16 +14,16 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { NodeCoordinate } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostPaths, type HostFindings, readHost } from "./host.js";
-import { readLocalNomad, SparingNomad } from "./local-nomad.js";
+import { readLocalNomad, CachingNomad } from "./local-nomad.js";
 import type { PriceSource } from "./price.js";
-import { queueDepthOf, standingQueues, sumOf, workloadsOf } from "./workloads.js";
+import { queueDepthOf, sampleSerfBacklog, totalQueueLength, workloadsOf } from "./workloads.js";
 
 /** Slow readings are cached this long: Consul updates coordinates at most every 15 s, and devices rarely change. */
-const SLOW_MS = 15_000;
+const SLOW_READING_TTL_MS = 15_000;
 /** The coordinate is cached longer while probes measure the latency, because it is then needed only for the state. */
-const COORDINATE_MS = 60_000;
+const COORDINATE_TTL_MS = 60_000;
 /** This timeout is short, because the agent has just responded and the measurement must not wait for it. */
-const LOOK_MS = 1_000;
+const QUEUE_SAMPLE_TIMEOUT_MS = 1_000;
 
 /** Measures the values that a feature adds. `agent` is undefined while Consul does not respond. */
 export type ExtraReader = (
@@ -40,7 +40,7 @@ export interface LocalNodeReaderDeps {
   hostPaths: HostPaths;
   extraCapabilities: readonly string[];
   /** Returns the latency, jitter and loss that this node's probes measured, or undefined while no peer is probed. */
-  headline: () => NodeSummary | undefined;
+  probeSummary: () => NodeSummary | undefined;
   extraReaders: readonly ExtraReader[];
   clock: Clock;
   random: () => number;
@@ -48,19 +48,19 @@ export interface LocalNodeReaderDeps {
 }
 
 /** `own` is this node's Consul coordinate. `estimate` is set only while no peer is probed. */
-interface Distance {
+interface CoordinateReading {
   own: NodeCoordinate;
   estimate?: LatencyEstimate;
 }
 
 export class LocalNodeReader implements NodeReader {
-  #distance: { value: Distance; atMs: number } | undefined;
+  #coordinate: { value: CoordinateReading; atMs: number } | undefined;
   #host: { value: HostFindings; atMs: number } | undefined;
   #queues: { value: AgentSelf["serfQueues"]; atMs: number } | undefined;
-  readonly #nomad: SparingNomad;
+  readonly #nomad: CachingNomad;
 
   constructor(private readonly deps: LocalNodeReaderDeps) {
-    this.#nomad = new SparingNomad(deps.nomad, deps.clock);
+    this.#nomad = new CachingNomad(deps.nomad, deps.clock);
   }
 
   async read(self: AgentSelf | undefined, signal: AbortSignal): Promise<Readings> {
@@ -75,10 +75,10 @@ export class LocalNodeReader implements NodeReader {
   async #read(self: AgentSelf | undefined, signal: AbortSignal): Promise<Readings> {
     const { price, hostname, extraCapabilities, logger } = this.deps;
     const identity = self === undefined ? { hostname } : { hostname, consulNode: self.nodeName };
-    const [distance, local, host, serfQueues] = await Promise.all([
-      this.#readDistance(self, signal),
+    const [coordinate, local, host, serfQueues] = await Promise.all([
+      this.#readCoordinate(self, signal),
       readLocalNomad(this.#nomad, identity, { signal }),
-      this.#findings(),
+      this.#readHost(),
       self === undefined ? undefined : this.#readQueues(self, signal),
     ]);
     const microUsd = price.read();
@@ -88,7 +88,7 @@ export class LocalNodeReader implements NodeReader {
     const detected = capabilitiesOf(local.node, host, extraCapabilities);
     const zone = self?.zone ?? local.node.value?.zone;
     const all = {
-      coordinate: distance,
+      coordinate: coordinate,
       "queue depth": queue,
       workloads,
       price: microUsd,
@@ -97,7 +97,7 @@ export class LocalNodeReader implements NodeReader {
     logger.debug({ nomad: local.node.reason ?? "answers", ...detected }, "reading of capabilities");
     const readings: Readings = omitUndefined({
       capabilities: detected.names,
-      ...this.#network(distance.value),
+      ...this.#networkQuality(coordinate.value),
       queueDepth: queue.value?.total,
       serfQueueDepth: queue.value?.serf,
       nomadNodeId: local.node.value?.id,
@@ -115,11 +115,11 @@ export class LocalNodeReader implements NodeReader {
    * Returns the latency, jitter and loss from the probes. Consul's estimate is used only while no peer is probed, so a
    * node whose peers do not reply has no latency, even if its old coordinate looks good.
    */
-  #network({ own, estimate }: Partial<Distance> = {}): Pick<
+  #networkQuality({ own, estimate }: Partial<CoordinateReading> = {}): Pick<
     Readings,
     "latency" | "jitterUs" | "lossRatio" | "coordinate"
   > {
-    const headline = this.deps.headline();
+    const headline = this.deps.probeSummary();
     if (headline !== undefined) this.deps.logger.debug({ reading: "probes", value: headline }, "reading");
     const us = headline === undefined ? estimate?.rttUs : headline.latencyUs;
     const source = headline === undefined ? "estimated" : "measured";
@@ -131,41 +131,46 @@ export class LocalNodeReader implements NodeReader {
     });
   }
 
-  async #readDistance(self: AgentSelf | undefined, signal: AbortSignal): Promise<Reading<Distance>> {
+  async #readCoordinate(self: AgentSelf | undefined, signal: AbortSignal): Promise<Reading<CoordinateReading>> {
     if (self === undefined) return unmeasured("consul-absent");
-    const { clock, consul, random, headline } = this.deps;
+    const { clock, consul, random, probeSummary: headline } = this.deps;
     const isProbing = headline() !== undefined;
-    const held = this.#distance;
-    const ageMs = held === undefined ? Infinity : clock.monoMs() - held.atMs;
+    const cached = this.#coordinate;
+    const ageMs = cached === undefined ? Infinity : clock.monoMs() - cached.atMs;
     if (
-      held !== undefined &&
-      (isProbing ? ageMs < COORDINATE_MS : ageMs < SLOW_MS && held.value.estimate !== undefined)
+      cached !== undefined &&
+      (isProbing ? ageMs < COORDINATE_TTL_MS : ageMs < SLOW_READING_TTL_MS && cached.value.estimate !== undefined)
     )
-      return measured(held.value);
+      return measured(cached.value);
     const own = await readCoordinate(consul, self.nodeName, { signal });
-    this.#distance = undefined;
+    this.#coordinate = undefined;
     if (own.value === undefined) return own;
     const estimate = isProbing ? undefined : (await readLatencyEstimate(consul, own.value, random, { signal })).value;
-    this.#distance = { value: omitUndefined({ own: own.value, estimate }), atMs: clock.monoMs() };
-    return measured(this.#distance.value);
+    this.#coordinate = { value: omitUndefined({ own: own.value, estimate }), atMs: clock.monoMs() };
+    return measured(this.#coordinate.value);
   }
 
   /** Returns the lengths of the Serf queues. Non-empty ones take further requests, so that result is cached. */
   async #readQueues(self: AgentSelf, signal: AbortSignal): Promise<AgentSelf["serfQueues"]> {
     const { clock, consul } = this.deps;
-    if (sumOf(self.serfQueues) === 0) return self.serfQueues;
-    if (this.#queues === undefined || clock.monoMs() - this.#queues.atMs >= SLOW_MS) {
+    if (totalQueueLength(self.serfQueues) === 0) return self.serfQueues;
+    if (this.#queues === undefined || clock.monoMs() - this.#queues.atMs >= SLOW_READING_TTL_MS) {
       this.#queues = {
-        value: await standingQueues(self, () => consul.self({ signal, timeoutMs: LOOK_MS }), clock, signal),
+        value: await sampleSerfBacklog(
+          self,
+          () => consul.self({ signal, timeoutMs: QUEUE_SAMPLE_TIMEOUT_MS }),
+          clock,
+          signal,
+        ),
         atMs: clock.monoMs(),
       };
     }
     return this.#queues.value;
   }
 
-  async #findings(): Promise<HostFindings> {
+  async #readHost(): Promise<HostFindings> {
     const { clock, hostPaths } = this.deps;
-    if (this.#host === undefined || clock.monoMs() - this.#host.atMs >= SLOW_MS) {
+    if (this.#host === undefined || clock.monoMs() - this.#host.atMs >= SLOW_READING_TTL_MS) {
       this.#host = { value: await readHost(hostPaths), atMs: clock.monoMs() };
     }
     return this.#host.value;

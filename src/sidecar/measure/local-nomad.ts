@@ -15,7 +15,7 @@ import type { Clock } from "../../runtime/clock.js";
 import { WatchedList } from "../../runtime/watched-list.js";
 import { measured, type Reading, readingOf, unmeasured } from "./reading.js";
 
-export type LocalCalls = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
+export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
 
 type AllocationList = Awaited<ReturnType<NomadApi["allocations"]>>;
 
@@ -35,17 +35,18 @@ export interface LocalNomad {
 
 /** Rejects only if aborted. */
 export async function readLocalNomad(
-  nomad: LocalCalls,
+  nomad: LocalNomadApi,
   identity: LocalIdentity,
   options: NomadCallOptions = {},
 ): Promise<LocalNomad> {
   const self = await readingOf(nomad.self(options));
   if (self.value === undefined) return { node: self, allocations: self, evaluations: self };
-  if (!self.value.isClient) return neither("nomad-not-a-client");
+  if (!self.value.isClient) return allUnmeasured("nomad-not-a-client");
 
   const node = await readingOf(nomad.node(self.value.nodeId, { ...options, stale: true }));
   if (node.value === undefined) return { node, allocations: node, evaluations: node };
-  if (!isThisNode(node.value, identity)) return neither("nomad-other-node", `the agent's node is ${node.value.name}`);
+  if (!isThisNode(node.value, identity))
+    return allUnmeasured("nomad-other-node", `the agent's node is ${node.value.name}`);
 
   const [allocations, evaluations] = await Promise.all([
     readingOf(nomad.allocations(self.value.nodeId, options)),
@@ -53,7 +54,7 @@ export async function readLocalNomad(
   ]);
   return {
     node,
-    allocations: allocations.value === undefined ? allocations : complete(self.value, allocations.value),
+    allocations: allocations.value === undefined ? allocations : allocationsIfComplete(self.value, allocations.value),
     evaluations,
   };
 }
@@ -62,7 +63,7 @@ export async function readLocalNomad(
  * Returns the allocations only if the list is complete. Without `read-job`, Nomad silently omits some, which shows in
  * the client's own count. That count is read first, so that a newly placed allocation does not look hidden.
  */
-function complete(
+function allocationsIfComplete(
   self: NomadAgentSelf & { isClient: true },
   { value: shown, skipped = 0 }: AllocationList,
 ): Reading<NodeAllocation[]> {
@@ -76,17 +77,17 @@ function isThisNode(node: NomadNode, identity: LocalIdentity): boolean {
   return node.attributes.get("unique.hostname") === identity.hostname;
 }
 
-function neither(reason: string, detail?: string): LocalNomad {
+function allUnmeasured(reason: string, detail?: string): LocalNomad {
   const unknown = unmeasured(reason, detail);
   return { node: unknown, allocations: unknown, evaluations: unknown };
 }
 
 /** An empty list of evaluations is cached this long, because Nomad's servers scan all evaluations to find a node's. */
-const EVALUATIONS_MS = 60_000;
+const NO_EVALUATIONS_TTL_MS = 60_000;
 
-const UNENDING = new AbortController().signal;
+const NEVER_ABORTED = new AbortController().signal;
 
-interface Followed {
+interface NodeWatches {
   nodeId: string;
   node: WatchedList<NomadNode>;
   allocations: WatchedList<AllocationList>;
@@ -98,56 +99,56 @@ interface Followed {
  * Caches the reads that go to Nomad's servers, because every node makes them every few seconds. Blocking queries keep
  * the cache current. The local client is asked each time, and a change in its allocation count drops the cached list.
  */
-export class SparingNomad implements LocalCalls {
-  #followed: Followed | undefined;
+export class CachingNomad implements LocalNomadApi {
+  #watches: NodeWatches | undefined;
   #heldAllocations: number | undefined;
 
   constructor(
-    private readonly nomad: LocalCalls,
+    private readonly nomad: LocalNomadApi,
     private readonly clock: Pick<Clock, "monoMs" | "sleep">,
   ) {}
 
   async self(options?: NomadCallOptions): Promise<NomadAgentSelf> {
     const self = await this.nomad.self(options);
     const held = self.isClient ? self.heldAllocations : undefined;
-    if (held !== this.#heldAllocations) this.#followed?.allocations.forget();
+    if (held !== this.#heldAllocations) this.#watches?.allocations.forget();
     this.#heldAllocations = held;
     return self;
   }
 
-  node(nodeId: string, { signal = UNENDING }: NomadCallOptions = {}): Promise<NomadNode> {
-    return this.#follow(nodeId).node.read(signal);
+  node(nodeId: string, { signal = NEVER_ABORTED }: NomadCallOptions = {}): Promise<NomadNode> {
+    return this.#watchesFor(nodeId).node.read(signal);
   }
 
-  allocations(nodeId: string, { signal = UNENDING }: NomadCallOptions = {}): Promise<AllocationList> {
-    return this.#follow(nodeId).allocations.read(signal);
+  allocations(nodeId: string, { signal = NEVER_ABORTED }: NomadCallOptions = {}): Promise<AllocationList> {
+    return this.#watchesFor(nodeId).allocations.read(signal);
   }
 
   async waitingEvaluations(nodeId: string, options?: NomadCallOptions): Promise<NomadEvaluation[]> {
-    const followed = this.#follow(nodeId);
-    if (this.clock.monoMs() - (followed.noneWaitedAtMs ?? Number.NEGATIVE_INFINITY) < EVALUATIONS_MS) return [];
+    const watches = this.#watchesFor(nodeId);
+    if (this.clock.monoMs() - (watches.noneWaitedAtMs ?? Number.NEGATIVE_INFINITY) < NO_EVALUATIONS_TTL_MS) return [];
     const waiting = await this.nomad.waitingEvaluations(nodeId, options);
-    if (waiting.length === 0) followed.noneWaitedAtMs = this.clock.monoMs();
+    if (waiting.length === 0) watches.noneWaitedAtMs = this.clock.monoMs();
     return waiting;
   }
 
-  #follow(nodeId: string): Followed {
-    if (this.#followed?.nodeId === nodeId) return this.#followed;
-    this.#followed?.node.forget();
-    this.#followed?.allocations.forget();
-    const follow = <T extends { index: string }>(ask: (options: NomadCallOptions) => Promise<T>) =>
+  #watchesFor(nodeId: string): NodeWatches {
+    if (this.#watches?.nodeId === nodeId) return this.#watches;
+    this.#watches?.node.forget();
+    this.#watches?.allocations.forget();
+    const watch = <T extends { index: string }>(query: (options: NomadCallOptions) => Promise<T>) =>
       new WatchedList(
         async (options) => {
-          const value = await ask(options);
+          const value = await query(options);
           return { value, index: value.index };
         },
         this.clock,
         () => {},
       );
-    return (this.#followed = {
+    return (this.#watches = {
       nodeId,
-      node: follow((options) => this.nomad.node(nodeId, { ...options, stale: true })),
-      allocations: follow((options) => this.nomad.allocations(nodeId, options)),
+      node: watch((options) => this.nomad.node(nodeId, { ...options, stale: true })),
+      allocations: watch((options) => this.nomad.allocations(nodeId, options)),
     });
   }
 }

@@ -4,16 +4,16 @@
  * times.
  */
 import { SettingsError } from "../../agents/typed-text.js";
-import { type PriceSource, pricesOf } from "./price.js";
+import { type PriceSource, parsePriceList } from "./price.js";
 import { measured } from "./reading.js";
 
 /** Both ends are minutes of the day, from 0 to 1440, with `from` < `to`. A range across midnight is split in two. */
-interface Minutes {
+interface MinuteRange {
   from: number;
   to: number;
 }
 
-interface Span extends Minutes {
+interface PriceSpan extends MinuteRange {
   microUsdPerGb: number;
   /** Error messages quote this original text of the entry. */
   shown: string;
@@ -21,31 +21,31 @@ interface Span extends Minutes {
 
 export interface PriceSchedule {
   /** The spans are sorted by time and do not overlap. */
-  spans: readonly Span[];
+  spans: readonly PriceSpan[];
   /** The constant price applies in these ranges, such as `06:00-18:00`. */
   gaps: readonly string[];
   /** This is the first gap of exactly one minute, which is most likely a mistake. */
-  missed?: string | undefined;
+  oneMinuteGap?: string | undefined;
 }
 
-const DAY_MIN = 1_440;
+const MINUTES_PER_DAY = 1_440;
 const MINUTE_MS = 60_000;
 
 /** Throws a SettingsError that names the invalid range, or the two ranges that overlap. */
 export function parsePriceSchedule(text: string): PriceSchedule {
-  const refuse = (shown: string, why: string) =>
-    new SettingsError("--beacon-price-schedule", `${JSON.stringify(shown)} ${why}`);
-  const spans = pricesOf("--beacon-price-schedule", text).flatMap(({ name, ...rest }): Span[] => {
+  const refuse = (shown: string, problem: string) =>
+    new SettingsError("--beacon-price-schedule", `${JSON.stringify(shown)} ${problem}`);
+  const spans = parsePriceList("--beacon-price-schedule", text).flatMap(({ name, ...rest }): PriceSpan[] => {
     const times = name.split(/\s*[-–]\s*/);
     const [from, to] = times.map(minuteOf);
-    if (from === undefined || to === undefined || times.length > 2 || from === DAY_MIN)
+    if (from === undefined || to === undefined || times.length > 2 || from === MINUTES_PER_DAY)
       throw refuse(rest.shown, "is not HH:MM-HH:MM=PRICE in UTC, such as 00:00-06:00=0.005");
     if (from === to) throw refuse(rest.shown, "is empty. A whole day is 00:00-24:00");
     const pieces =
       from < to
         ? [{ from, to }]
         : [
-            { from, to: DAY_MIN },
+            { from, to: MINUTES_PER_DAY },
             { from: 0, to },
           ];
     return pieces.filter((piece) => piece.from < piece.to).map((piece) => ({ ...piece, ...rest }));
@@ -57,11 +57,11 @@ export function parsePriceSchedule(text: string): PriceSchedule {
       throw refuse(span.shown, `and ${JSON.stringify(next.shown)} overlap at ${timeOf(next.from)}`);
   }
   const ends = [0, ...spans.map(({ to }) => to)];
-  const gaps = [...spans.map(({ from }) => from), DAY_MIN]
+  const gaps = [...spans.map(({ from }) => from), MINUTES_PER_DAY]
     .map((to, i) => ({ from: ends[i] ?? 0, to }))
     .filter(({ from, to }) => from < to);
-  const textOf = ({ from, to }: Minutes): string => `${timeOf(from)}-${timeOf(to)}`;
-  return { spans, gaps: gaps.map(textOf), missed: gaps.filter(({ from, to }) => to - from === 1).map(textOf)[0] };
+  const textOf = ({ from, to }: MinuteRange): string => `${timeOf(from)}-${timeOf(to)}`;
+  return { spans, gaps: gaps.map(textOf), oneMinuteGap: gaps.filter(({ from, to }) => to - from === 1).map(textOf)[0] };
 }
 
 /** `constantMicroUsdPerGb` applies outside the ranges. */
@@ -72,7 +72,7 @@ export function scheduledPrice(
 ): PriceSource {
   return {
     read: () => {
-      const minute = Math.floor(clock.nowMs() / MINUTE_MS) % DAY_MIN;
+      const minute = Math.floor(clock.nowMs() / MINUTE_MS) % MINUTES_PER_DAY;
       const span = spans.find(({ from, to }) => from <= minute && minute < to);
       return measured(span?.microUsdPerGb ?? constantMicroUsdPerGb);
     },
@@ -82,7 +82,7 @@ export function scheduledPrice(
 function minuteOf(time: string): number | undefined {
   const [, hours, minutes] = /^(\d\d?):(\d\d)$/.exec(time) ?? [];
   const minute = Number(hours) * 60 + Number(minutes);
-  return minute <= DAY_MIN && Number(minutes) < 60 ? minute : undefined;
+  return minute <= MINUTES_PER_DAY && Number(minutes) < 60 ? minute : undefined;
 }
 
 function timeOf(minute: number): string {

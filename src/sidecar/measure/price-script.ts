@@ -4,14 +4,14 @@
  */
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
-import { priceOf, type PriceSource } from "./price.js";
+import { parsePrice, type PriceSource } from "./price.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 
-const PERIOD_MS = 60_000;
-const DEADLINE_MS = 10_000;
-export const LONGEST_PRICE_AGE_MS = 3_600_000;
+const RUN_INTERVAL_MS = 60_000;
+const RUN_TIMEOUT_MS = 10_000;
+export const MAX_PRICE_AGE_MS = 3_600_000;
 
 /** Receives the result of each run of the script. HealthLog implements it. */
 export interface ScriptHealth {
@@ -31,36 +31,36 @@ export interface PriceScriptDeps {
 }
 
 export class PriceScript implements PriceSource {
-  #good: { microUsdPerGb: number; atMs: number } | undefined;
+  #lastPrice: { microUsdPerGb: number; atMs: number } | undefined;
 
   constructor(private readonly deps: PriceScriptDeps) {}
 
   /** Runs the script every minute until the signal aborts, and then kills a running one. Never rejects. */
   run(signal: AbortSignal): Promise<void> {
     const { clock, health, onFailure } = this.deps;
-    const ask = async () => (this.#good = { microUsdPerGb: await this.#ask(signal), atMs: clock.monoMs() });
+    const update = async () => (this.#lastPrice = { microUsdPerGb: await this.#runOnce(signal), atMs: clock.monoMs() });
     const ended = (error: unknown) => {
       if (error === undefined) return health.up();
       onFailure();
       health.down(error);
     };
-    return every(clock, PERIOD_MS, ask, { onResult: ended })(signal);
+    return every(clock, RUN_INTERVAL_MS, update, { onResult: ended })(signal);
   }
 
   /** Returns the last price without running the script. */
   read(): Reading<number> {
-    if (this.#good === undefined) return unmeasured("price-script-no-value");
-    const ageMs = this.deps.clock.monoMs() - this.#good.atMs;
-    if (ageMs > LONGEST_PRICE_AGE_MS)
+    if (this.#lastPrice === undefined) return unmeasured("price-script-no-value");
+    const ageMs = this.deps.clock.monoMs() - this.#lastPrice.atMs;
+    if (ageMs > MAX_PRICE_AGE_MS)
       return unmeasured("price-script-stale", `last good ${Math.round(ageMs / 1_000)} s ago`);
-    return measured(this.#good.microUsdPerGb);
+    return measured(this.#lastPrice.microUsdPerGb);
   }
 
-  async #ask(signal: AbortSignal): Promise<number> {
+  async #runOnce(signal: AbortSignal): Promise<number> {
     const { path, env, run = runProgram } = this.deps;
-    const output = await run({ path, env, deadlineMs: DEADLINE_MS, signal });
+    const output = await run({ path, env, deadlineMs: RUN_TIMEOUT_MS, signal });
     try {
-      return priceOf("stdout", output, { isComputed: true });
+      return parsePrice("stdout", output, { isComputed: true });
     } catch (error) {
       throw new ProgramError("no-price", (error as Error).message);
     }
@@ -95,7 +95,7 @@ export interface ProgramOptions {
 
 const MAX_OUTPUT_BYTES = 1_024;
 /** An error message quotes at most this many characters of stderr. */
-const MAX_COMPLAINT = 300;
+const MAX_STDERR_CHARS = 300;
 
 /**
  * Runs a program without shell, input or arguments, and returns its stdout. Rejects with ProgramError, also for a
@@ -112,10 +112,10 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
     detached: process.platform !== "win32",
     stdio: ["ignore", "pipe", "pipe"],
   });
-  let [output, complaint] = ["", ""];
-  let verdict: ProgramError | undefined;
+  let [output, stderr] = ["", ""];
+  let failure: ProgramError | undefined;
   const end = (code: ProgramErrorCode, message: string): void => {
-    verdict ??= new ProgramError(code, message);
+    failure ??= new ProgramError(code, message);
     killGroup(child);
   };
   child.stdout?.setEncoding("utf8").on("data", (text: string) => {
@@ -124,7 +124,7 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
       end("too-much-output", `printed more than ${MAX_OUTPUT_BYTES} bytes`);
   });
   child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-    complaint = (complaint + text).slice(0, MAX_COMPLAINT);
+    stderr = (stderr + text).slice(0, MAX_STDERR_CHARS);
   });
   const onAbort = (): void => end("aborted", "stopped");
   signal.addEventListener("abort", onAbort, { once: true });
@@ -133,15 +133,15 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
     // The `close` event comes after the program has exited and its output streams have closed.
     const [code, by] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve, reject) => {
       child.once("error", (error: NodeJS.ErrnoException) => {
-        const hint = error.code === "ENOENT" ? hintFor(path) : "";
+        const hint = error.code === "ENOENT" ? notFoundHint(path) : "";
         reject(new ProgramError("not-started", `cannot run ${path}: ${error.message}${hint}`));
       });
       child.once("close", (...ended) => resolve(ended));
     });
-    if (verdict !== undefined) throw verdict;
-    const said = complaint.trim() === "" ? "" : `: ${complaint.trim()}`;
-    if (by !== null) throw new ProgramError("killed", `was ended by ${by}${said}`);
-    if (code !== 0) throw new ProgramError("exit", `exited with ${code}${said}`);
+    if (failure !== undefined) throw failure;
+    const detail = stderr.trim() === "" ? "" : `: ${stderr.trim()}`;
+    if (by !== null) throw new ProgramError("killed", `was ended by ${by}${detail}`);
+    if (code !== 0) throw new ProgramError("exit", `exited with ${code}${detail}`);
     return output;
   } finally {
     clearTimeout(deadline);
@@ -150,7 +150,7 @@ export async function runProgram({ path, env, deadlineMs, signal }: ProgramOptio
 }
 
 /** Explains an ENOENT that is caused by a missing interpreter, or by arguments in the path. */
-function hintFor(path: string): string {
+function notFoundHint(path: string): string {
   const [program = ""] = path.split(" ");
   if (existsSync(path)) return ". The file exists, but not the program that its first line names";
   return program !== path && existsSync(program) ? ". Arguments are not possible: write a script that has them" : "";

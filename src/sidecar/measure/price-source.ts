@@ -3,7 +3,7 @@ import { type Destination, DESTINATIONS, type Prices } from "../../beacon/record
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 import { SECRET_VARIABLES, SettingsError, type CoreSettings } from "../../runtime/settings.js";
-import { priceOf, type PriceSource, pricesOf } from "./price.js";
+import { parsePrice, type PriceSource, parsePriceList } from "./price.js";
 import { parsePriceSchedule, scheduledPrice } from "./price-schedule.js";
 import { PriceScript, type ScriptHealth } from "./price-script.js";
 
@@ -23,12 +23,12 @@ export function priceSourceFrom(
 ): PriceSource {
   const { beaconPrice, beaconPriceSchedule, beaconPriceScript } = settings;
   const { clock, logger, health, onScriptFailure: onFailure, env } = deps;
-  const constant = priceOf("--beacon-price", beaconPrice);
+  const constant = parsePrice("--beacon-price", beaconPrice);
   if (beaconPriceScript !== "")
     return new PriceScript({ path: beaconPriceScript, env: withoutSecrets(env), clock, health, onFailure });
   if (beaconPriceSchedule === "")
     return { ...scheduledPrice({ spans: [] }, constant, clock), isDefault: settings.defaults.has("beacon-price") };
-  const { missed, ...schedule } = parsePriceSchedule(beaconPriceSchedule);
+  const { oneMinuteGap: missed, ...schedule } = parsePriceSchedule(beaconPriceSchedule);
   logger.debug(
     { schedule: beaconPriceSchedule, outside: schedule.gaps, constant: beaconPrice },
     "using prices by time of day (UTC), and the constant price at other times",
@@ -39,10 +39,10 @@ export function priceSourceFrom(
 }
 
 /** Parses prices by destination, such as `same-zone=0,internet=0.09`. Throws SettingsError. */
-export function pricesIn(text: string): Prices {
+export function parseDestinationPrices(text: string): Prices {
   const where = "--beacon-price-to";
   const prices: Partial<Record<Destination, number>> = {};
-  for (const { shown, name, microUsdPerGb } of pricesOf(where, text)) {
+  for (const { shown, name, microUsdPerGb } of parsePriceList(where, text)) {
     const destination = DESTINATIONS.find((known) => known === name);
     if (destination === undefined)
       throw new SettingsError(

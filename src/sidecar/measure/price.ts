@@ -18,8 +18,8 @@ export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * 1_000_000;
  * Parses dollars into micro-dollars. A script's price (`isComputed`) is rounded, while an operator's may have at most
  * six decimals. Throws a SettingsError that names the setting `where` and quotes `shown`.
  */
-export function priceOf(where: string, text: string, { shown = text, isComputed = false } = {}): number {
-  const refuse = (why: string) => new SettingsError(where, `${JSON.stringify(shown)} ${why}`);
+export function parsePrice(where: string, text: string, { shown = text, isComputed = false } = {}): number {
+  const refuse = (problem: string) => new SettingsError(where, `${JSON.stringify(shown)} ${problem}`);
   const price = typed(text).replace(/^\$\s*|\s*\/\s*GB$/gi, ""); // Listings print prices as $0.02/GB.
   if (/^\d+,\d+$/.test(price)) throw refuse(`has a comma in the price. Write ${price.replace(",", ".")}`);
   if (!/^(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(price) || (!isComputed && /e/i.test(price)))
@@ -31,13 +31,13 @@ export function priceOf(where: string, text: string, { shown = text, isComputed 
 }
 
 /** Parses a list of the form `NAME=PRICE,NAME=PRICE`. Throws SettingsError. */
-export function pricesOf(where: string, text: string): { shown: string; name: string; microUsdPerGb: number }[] {
+export function parsePriceList(where: string, text: string): { shown: string; name: string; microUsdPerGb: number }[] {
   return text
     .split(/,(?!\s*\d+\s*(?:,|$))/) // A decimal comma does not split, so that priceOf can explain it.
     .map((item) => item.trim())
     .filter((item) => item !== "")
     .map((shown) => {
       const [, name = "", price = ""] = /^([^=]*)=?(.*)$/s.exec(shown) ?? [];
-      return { shown, name: name.trim(), microUsdPerGb: priceOf(where, price, { shown }) };
+      return { shown, name: name.trim(), microUsdPerGb: parsePrice(where, price, { shown }) };
     });
 }

@@ -15,7 +15,7 @@ const MAX_ENDPOINTS = 64;
  */
 export function workloadsOf(allocations: Reading<readonly NodeAllocation[]>): Reading<Workload[]> {
   if (allocations.value === undefined) return allocations;
-  const workloads = allocations.value.filter(isHere).map(workloadOf);
+  const workloads = allocations.value.filter(isRunningOrQueued).map(workloadOf);
   return measured(workloads.sort((a, b) => (a.id < b.id ? -1 : a.id > b.id ? 1 : 0)));
 }
 
@@ -25,14 +25,14 @@ export function promisesOf(allocations: Reading<readonly NodeAllocation[]>): Rea
   return measured(
     new Map(
       allocations.value
-        .filter(isHere)
+        .filter(isRunningOrQueued)
         .map(({ id, meta }) => [id, promisedKbit(meta)] as const)
         .filter(([, kbit]) => kbit > 0),
     ),
   );
 }
 
-function isHere(allocation: NodeAllocation): boolean {
+function isRunningOrQueued(allocation: NodeAllocation): boolean {
   return allocation.clientStatus === "running" || isQueued(allocation);
 }
 
@@ -68,31 +68,31 @@ export interface QueueDepth {
 }
 
 /** A non-empty queue is sampled this many more times. The samples span more time than an event stays in the queue. */
-const MORE_LOOKS = 2;
-const LOOK_AGAIN_MS = 400;
+const EXTRA_QUEUE_SAMPLES = 2;
+const QUEUE_SAMPLE_INTERVAL_MS = 400;
 
 /**
  * Returns the shortest of a few samples of Serf's queues, so that only a lasting backlog counts. Each sidecar's event
  * sits in every agent's queue for half a second, and all sidecars tick together, so a single sample could always be
  * non-empty. Never rejects.
  */
-export async function standingQueues(
+export async function sampleSerfBacklog(
   first: AgentSelf,
-  ask: () => Promise<AgentSelf>,
+  readAgent: () => Promise<AgentSelf>,
   clock: Pick<Clock, "sleep">,
   signal?: AbortSignal,
 ): Promise<AgentSelf["serfQueues"]> {
-  let least = first.serfQueues;
-  for (let look = 0; look < MORE_LOOKS && sumOf(least) > 0; look += 1) {
-    await clock.sleep(LOOK_AGAIN_MS, signal);
+  let shortest = first.serfQueues;
+  for (let sample = 0; sample < EXTRA_QUEUE_SAMPLES && totalQueueLength(shortest) > 0; sample += 1) {
+    await clock.sleep(QUEUE_SAMPLE_INTERVAL_MS, signal);
     try {
-      const { serfQueues } = await ask();
-      if (sumOf(serfQueues) < sumOf(least)) least = serfQueues;
+      const { serfQueues } = await readAgent();
+      if (totalQueueLength(serfQueues) < totalQueueLength(shortest)) shortest = serfQueues;
     } catch {
       break; // The samples so far are enough, and ConsulHealth reports the outage.
     }
   }
-  return least;
+  return shortest;
 }
 
 export function queueDepthOf(
@@ -100,12 +100,12 @@ export function queueDepthOf(
   { allocations, evaluations }: Pick<LocalNomad, "allocations" | "evaluations">,
 ): Reading<QueueDepth> {
   if (agent.value === undefined) return agent;
-  const serf = sumOf(agent.value.serfQueues);
+  const serf = totalQueueLength(agent.value.serfQueues);
   if (allocations.value === undefined || evaluations.value === undefined) return measured({ total: serf, serf });
   const nomadWaiting = allocations.value.filter(isQueued).length + evaluations.value.length;
   return measured({ total: serf + nomadWaiting, serf, nomadWaiting });
 }
 
-export function sumOf({ intent, event, query }: AgentSelf["serfQueues"]): number {
+export function totalQueueLength({ intent, event, query }: AgentSelf["serfQueues"]): number {
   return intent + event + query;
 }

@@ -30,7 +30,7 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
    * Returns the probing fields of the state record. The first call starts the reflector, so that the state has its
    * port.
    */
-  ownLinks: () => Promise<
+  stateFields: () => Promise<
     Pick<
       NodeState,
       "probe" | "links" | "observations" | "draws" | "scanMtu" | "stalledAtMs" | "unknownSender" | "otherFaults"
@@ -45,7 +45,7 @@ export interface Probe extends Pick<SignedLinks, "headline" | "reach" | "halves"
   loops: Loops;
 }
 
-const GREETING_PROBES = 17;
+const WARM_UP_PROBES = 17;
 
 /** Throws StateError. */
 export function createProbe(
@@ -57,7 +57,7 @@ export function createProbe(
   const { stateDir, probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
   const telemetry = new ProbeTelemetry({ ...runtime, sharesKey: inputs.probeKey !== undefined });
-  const faultLines = new FaultTelemetry(logger, clock.nowMs());
+  const faultTelemetry = new FaultTelemetry(logger, clock.nowMs());
   const keys = loadOrCreateProbeKeys(stateDir);
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");
   const prober = new Prober(
@@ -66,7 +66,7 @@ export function createProbe(
       intervalMs,
       ...windowsFor(intervalMs, settings.probeWindowMs),
       ...(sourcePorts && { sourcePorts }),
-      warmUpProbes: GREETING_PROBES,
+      warmUpProbes: WARM_UP_PROBES,
       reflector: reflectorSettings(settings),
     },
     {
@@ -102,7 +102,7 @@ export function createProbe(
     peers: settings.probePeers,
     usualUs: (peer) => history.usualUs(self.nodeRef?.node ?? "", peer),
     kept: { ...readObservations(stateDir), write: (all) => writeObservations(stateDir, all) },
-    onJudged: (faults, nowMs) => faultLines.judged(faults, nowMs),
+    onJudged: (faults, nowMs) => faultTelemetry.judged(faults, nowMs),
     portHealth: health("STAMP reflector"),
     recordsHealth: health("consul records of peers"),
     diskHealth: health("observations on disk"),
@@ -127,7 +127,7 @@ export function createProbe(
     headline: () => links.headline(),
     reach: () => links.reach(),
     halves: () => links.halves(),
-    ownLinks: async () => {
+    stateFields: async () => {
       if (isOn) await port.bind();
       const [halves, observations] = [links.halves(), links.observations()];
       const otherFaults = links.otherFaults(halves);

@@ -5,7 +5,7 @@ import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { every, type Loops, onTick } from "../../runtime/loops.js";
 import type { Reconcilers } from "../../runtime/reconcilers.js";
-import { keepIdentity, readIdentity } from "../disk/identity.js";
+import { restoreIdentityFile, readIdentity } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
 import { AddressWatch, isAgentOnThisHost } from "../probe/host-addresses.js";
 import type { SidecarContext } from "../inputs.js";
@@ -20,10 +20,10 @@ import { KeyRotator } from "./own-key/key-rotator.js";
 import { NodeMetadata } from "./node-metadata.js";
 import { OwnPin, type OwnPinDeps } from "./own-key/own-pin.js";
 import { Publisher } from "./publisher.js";
-import { type OwnLinks, RecordSigner } from "./record-signer.js";
+import { type ExtraStateFields, RecordSigner } from "./record-signer.js";
 
 /** This timeout leaves time for the rest of the shutdown, which must end within 10 s. */
-const LEAVE_MS = 4_000;
+const LEAVE_TIMEOUT_MS = 4_000;
 
 export interface PublishDeps {
   watch: Watch;
@@ -46,7 +46,7 @@ export interface FormerKey {
 
 export interface Publish {
   /** Measures, signs and publishes once, so that the node has records before the servers take requests. */
-  first(signal: AbortSignal): Promise<void>;
+  publishFirst(signal: AbortSignal): Promise<void>;
   /** Removes what this node published. Never rejects. */
   leave(): Promise<void>;
   reconcilers: Reconcilers;
@@ -69,7 +69,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
     hostname: hostname(),
     hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"]),
     extraCapabilities: [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])],
-    headline: probe.headline,
+    probeSummary: probe.headline,
     extraReaders: contributions.flatMap(({ read }) => read ?? []),
   });
   const recoverKey = async (publicKey: string): Promise<void> => {
@@ -85,7 +85,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
     awaitKey: formerKey.awaitKey,
     // A rebuilt machine's agent has another node ID, so its catalog entry is newer than the pin. This check decides
     // only whether the sidecar waits, never who is trusted.
-    isSameSince: async ({ node, nodeId }, index, signal) => {
+    isUnchangedSince: async ({ node, nodeId }, index, signal) => {
       if (settings.trustMode === "open") return false; // In open mode, peers expect no particular key.
       const entry = await unless("permission", consul.nodeEntry(node, { signal }));
       return entry?.nodeId === nodeId && entry.modifyIndex < Number(index);
@@ -95,8 +95,8 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
   const { address: consulAddress } = consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined });
   const ownAddress = new AddressWatch(self.problems);
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
-  const stateFields = async (): Promise<OwnLinks> => ({
-    ...(await probe.ownLinks()),
+  const stateFields = async (): Promise<ExtraStateFields> => ({
+    ...(await probe.stateFields()),
     ...omitUndefined({ version }),
     ...(Object.keys(prices).length > 0 && { prices }),
     ...Object.assign({}, ...contributions.map((each) => each.stateFields?.())),
@@ -112,7 +112,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
     diagnosis,
     grpcPort,
     signer: new RecordSigner(self, clock, settings.beaconReputation, proofOf),
-    links: stateFields,
+    stateFields: stateFields,
     limits: settings,
     observer: telemetry,
     standalone: { node: settings.nodeName, address: settings.advertiseAddr ?? "127.0.0.1" },
@@ -139,7 +139,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
       })
     : undefined;
   return {
-    first: async (signal) => {
+    publishFirst: async (signal) => {
       await publisher.publish(signal);
       if (self.joined || self.steppedDown) return;
       logger.info(
@@ -149,7 +149,7 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
     },
     leave: async () => {
       if (self.signing === undefined) return;
-      const left = publisher.writes.leave(AbortSignal.timeout(LEAVE_MS)).then(
+      const left = publisher.writes.leave(AbortSignal.timeout(LEAVE_TIMEOUT_MS)).then(
         () => logger.info({}, "left the cluster"),
         (error: unknown) =>
           logger.warn({ err: error }, "could not leave cleanly: Consul marks the sidecar critical when its TTL ends"),
@@ -157,16 +157,16 @@ export function createPublish({ settings, inputs, runtime, agents, self }: Sidec
       await Promise.all([left, metadata?.remove()]);
     },
     reconcilers: {
-      "published records": (until) => publisher.writes.compare(until),
+      "published records": (until) => publisher.writes.reconcile(until),
       "this host's key on disk": async () => {
-        keepIdentity(settings.stateDir, self.identity);
+        restoreIdentityFile(settings.stateDir, self.identity);
         if (readOwnRotations(settings.stateDir).length < self.rotations.length)
           writeOwnRotations(settings.stateDir, self.rotations);
       },
     },
     loops: {
       publisher: (until) => publisher.run(until),
-      "key rotation": onTick(clock, measureIntervalMs, (until) => rotator.look(until)),
+      "key rotation": onTick(clock, measureIntervalMs, (until) => rotator.poll(until)),
       "own address": onTick(clock, measureIntervalMs, () => ownAddress.check(self.memberAddress)),
       price: (until) => price.run?.(until),
       "node metadata": metadata && every(clock, measureIntervalMs, (until) => metadata.offer(until)),

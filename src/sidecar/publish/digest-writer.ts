@@ -8,11 +8,11 @@ export class DigestWriter {
   constructor(private readonly consul: Pick<ConsulApi, "kvKeys" | "kvTxn">) {}
 
   /** Returns the KV operations that bring the digest keys up to date with this state. Rejects with ConsulError. */
-  async due(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
+  async operationsFor(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
     const keys = [digestKey(state), faultsKey(state.record)].filter((key) => key !== undefined);
-    const there = await this.#keysOf(state.record.node, options);
-    const added = keys.filter((key) => !there.includes(key)).map((key) => ({ set: key, value: "" }));
-    return [...added, ...deletions(there.filter((old) => !keys.includes(old)))];
+    const stored = await this.#keysOf(state.record.node, options);
+    const added = keys.filter((key) => !stored.includes(key)).map((key) => ({ set: key, value: "" }));
+    return [...added, ...deletions(stored.filter((old) => !keys.includes(old)))];
   }
 
   async remove(node: string, options: CallOptions = {}): Promise<void> {
@@ -20,12 +20,12 @@ export class DigestWriter {
   }
 
   async #keysOf(node: string, options: CallOptions): Promise<string[]> {
-    return (await this.consul.kvKeys(digestPrefix(node), options)).value.slice(0, MOST);
+    return (await this.consul.kvKeys(digestPrefix(node), options)).value.slice(0, MAX_KEYS_PER_TXN);
   }
 }
 
 /** This limit keeps the deletions within one Consul transaction. Later writes delete any further keys. */
-const MOST = 60;
+const MAX_KEYS_PER_TXN = 60;
 
 function deletions(keys: readonly string[]): KvOperation[] {
   return keys.map((key) => ({ delete: key }));

@@ -14,12 +14,12 @@ import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
  */
 export const FIRST_WRITES = 4;
 /** Random start times form bursts, so the writes are spread over twice the time that the budget requires. */
-const SPREAD = 2;
+const SPREAD_FACTOR = 2;
 /** Each node adds this much to the period over which a cluster's first writes are spread. */
-export const FIRST_WRITES_MS = (FIRST_WRITES * SPREAD * 1_000) / CLUSTER_WRITES_PER_S;
+export const FIRST_WRITES_MS = (FIRST_WRITES * SPREAD_FACTOR * 1_000) / CLUSTER_WRITES_PER_S;
 /** The member count is capped because anyone with the gossip key can invent members. */
 const MAX_NODES = 10_000;
-const ASKED = 8;
+const SAMPLE_SIZE = 8;
 
 export interface FirstWriteDeps extends Pick<Runtime, "clock" | "random"> {
   consul: Pick<ConsulApi, "members" | "kvGet">;
@@ -33,8 +33,8 @@ export async function firstWriteDelayMs(
   signal: AbortSignal,
 ): Promise<number> {
   const others = (await consul.members({ signal })).filter(({ name, status }) => name !== own && status === "alive");
-  const allMs = Math.min(MAX_NODES, others.length + 1) * FIRST_WRITES_MS;
-  if (allMs <= 2_000) return 0;
+  const spreadMs = Math.min(MAX_NODES, others.length + 1) * FIRST_WRITES_MS;
+  if (spreadMs <= 2_000) return 0;
   const isCurrent = async (node: string): Promise<boolean> => {
     const { value } = await consul.kvGet(stateKey(node), { consistency: "stale", signal });
     const { issuedAt } = (documentFields(value?.value ?? new Uint8Array())["state"] ?? {}) as { issuedAt?: string };
@@ -42,9 +42,9 @@ export async function firstWriteDelayMs(
     const [issuedAtMs, nowMs] = [Date.parse(issuedAt ?? ""), clock.nowMs()];
     return nowMs - issuedAtMs < 1.2 * publishIntervalMs && isPast(issuedAtMs, nowMs);
   };
-  const asked = Array.from({ length: ASKED }, () =>
+  const sample = Array.from({ length: SAMPLE_SIZE }, () =>
     isCurrent(others[Math.floor(random() * others.length)]?.name ?? ""),
   );
-  const missing = (await Promise.all(asked)).filter((current) => !current).length;
-  return random() * allMs * (missing / ASKED);
+  const missing = (await Promise.all(sample)).filter((current) => !current).length;
+  return random() * spreadMs * (missing / SAMPLE_SIZE);
 }

@@ -2,7 +2,7 @@
 import { stateKey } from "../../beacon/records/consul-documents.js";
 import { type AgentSelf, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { Self } from "../self/self.js";
-import { readStored } from "../watch/received-records.js";
+import { verifyStoredState } from "../watch/received-records.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 
 export interface JoiningDeps {
@@ -29,30 +29,30 @@ export async function join(
   const { nodeName, nodeId, datacenter } = agent;
   const node = { node: nodeName, nodeId, datacenter, address: advertiseAddr ?? agent.address };
   const before = self.joined ? self.node : undefined;
-  const isKnown = before?.node === nodeName && before.nodeId === nodeId && before.datacenter === datacenter;
+  const isSameAgent = before?.node === nodeName && before.nodeId === nodeId && before.datacenter === datacenter;
   const isOtherHost =
-    !isKnown &&
+    !isSameAgent &&
     advertiseAddr === undefined &&
     (await isConsulHere?.(agent.address)) === false &&
     !(await pin.isOwn(node, signal));
   self.problems.set("other-host", isOtherHost ? nodeName : undefined, { address: agent.address });
   if (isOtherHost) return "other-host";
-  if (!isKnown || self.awaitsKey) self.awaitsKey = await pin.recover(node, self.awaitsKey, signal);
-  if (!isKnown) {
+  if (!isSameAgent || self.awaitsKey) self.awaitsKey = await pin.recover(node, self.awaitsKey, signal);
+  if (!isSameAgent) {
     // The epoch must exceed that of the node's last record in KV, however old. Otherwise peers would reject new records
     // as outdated after the disk was restored from a backup.
-    const stored = await ownState(consul, nodeName, signal);
-    const opened = readStored(stored, node);
+    const stored = await readOwnState(consul, nodeName, signal);
+    const opened = verifyStoredState(stored, node);
     if (opened.ok && self.isOwnKey(opened.verified.key.hex)) self.epoch.raiseAbove(opened.verified.record.epoch);
   }
   self.node = node;
   self.joined = true;
   self.memberAddress = agent.address;
-  if (!isKnown) return "cluster";
+  if (!isSameAgent) return "cluster";
   return before.address === node.address ? undefined : "address";
 }
 
-async function ownState(consul: JoiningDeps["consul"], node: string, signal: AbortSignal) {
+async function readOwnState(consul: JoiningDeps["consul"], node: string, signal: AbortSignal) {
   try {
     return (await consul.kvGet(stateKey(node), { signal })).value;
   } catch (error) {

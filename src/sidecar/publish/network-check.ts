@@ -19,11 +19,11 @@ const MAX_LINKS_SHOWN = 4;
 
 /** Returns the check to register. It keeps `shown`, Consul's current one, while that is true, to save a Raft write. */
 export function networkCheck(network: OwnNetwork | undefined, beacon: Beacon, shown?: NetworkCheck): NetworkCheck {
-  const check = checkOf(network, beacon);
-  return shown?.subject === check.subject && !haveMoved(shown.figures, check.figures) ? shown : check;
+  const check = buildCheck(network, beacon);
+  return shown?.subject === check.subject && !haveFiguresChanged(shown.figures, check.figures) ? shown : check;
 }
 
-function checkOf(network: OwnNetwork | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
+function buildCheck(network: OwnNetwork | undefined, { latency, lossRatio }: Beacon): NetworkCheck {
   if (network?.state === undefined)
     return { status: "passing", state: undefined, subject: "", output: "No link of this host is measured yet." };
   const { node, state, findings, troubles, isKnown, atMs } = network;
@@ -61,7 +61,7 @@ function linkText(trouble: LinkIssue): string {
 }
 
 /** Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. */
-function haveMoved(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
+function haveFiguresChanged(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
   if (before === undefined || now === undefined) return before !== now;
   return (
     Math.abs(now.latencyUs - before.latencyUs) > Math.max(500, before.latencyUs * 0.2) ||

@@ -13,12 +13,12 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { NodeMeta, NomadCallOptions } from "../../agents/nomad/api.js";
-import { beaconMovement } from "./significance.js";
+import { beaconChangeDetector } from "./significance.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 import { ThrottledWriter, type WriteOutcome } from "./throttled-writer.js";
 
 /** The timeout is short, so that a hanging write does not delay the shutdown. */
-const WRITE_MS = 2_000;
+const WRITE_TIMEOUT_MS = 2_000;
 
 class NoNomadNodeError extends Error {
   override readonly name = "NoNomadNodeError";
@@ -30,7 +30,7 @@ export class NodeMetadata {
   readonly #budget: TokenBucket;
   /** Metadata was last sent to the Nomad client with this ID, so `remove` must clear it there. */
   #nodeId: string | undefined;
-  #state: NetworkState | undefined;
+  #writtenState: NetworkState | undefined;
 
   constructor(
     private readonly deps: {
@@ -49,9 +49,10 @@ export class NodeMetadata {
     const { writesPerS, writeBurst } = deps.self.cadence;
     // The rate is the same as for Consul, but the bucket is separate because Nomad has its own Raft log.
     this.#budget = new TokenBucket(writesPerS, writeBurst);
-    const beaconMoved = beaconMovement();
+    const beaconChanged = beaconChangeDetector();
     this.#writer = new ThrottledWriter({
-      moved: (before, now, monoMs) => beaconMoved(before, now, monoMs) || deps.diagnosis.current?.state !== this.#state,
+      moved: (before, now, monoMs) =>
+        beaconChanged(before, now, monoMs) || deps.diagnosis.current?.state !== this.#writtenState,
       budget: this.#budget,
       backoff: deps.backoff,
       random: deps.random,
@@ -63,7 +64,7 @@ export class NodeMetadata {
   async remove(): Promise<void> {
     if (this.#nodeId === undefined) return;
     const none = Object.fromEntries(Object.keys(metaOf(undefined)).map((key) => [key, null]));
-    await this.deps.set(this.#nodeId, none, { timeoutMs: WRITE_MS }).then(
+    await this.deps.set(this.#nodeId, none, { timeoutMs: WRITE_TIMEOUT_MS }).then(
       () => this.deps.observer("removed"),
       (error: unknown) => this.deps.observer("failed", error),
     );
@@ -85,8 +86,8 @@ export class NodeMetadata {
           this.#nodeId = nodeId;
           const state = diagnosis.current?.state;
           // The signal does not abort this write, because an aborted write could still arrive after the removal.
-          await set(nodeId, metaOf(beacon, state), { timeoutMs: WRITE_MS });
-          this.#state = state;
+          await set(nodeId, metaOf(beacon, state), { timeoutMs: WRITE_TIMEOUT_MS });
+          this.#writtenState = state;
         }),
       );
     } catch (error) {

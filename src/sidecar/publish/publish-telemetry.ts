@@ -17,11 +17,11 @@ export class PublishTelemetry {
 
   /** `health` creates the health log of a dependency that is reached through Consul. */
   constructor(
-    private readonly base: Pick<Runtime, "metrics" | "logger">,
+    private readonly runtime: Pick<Runtime, "metrics" | "logger">,
     health: (dependency: string) => HealthLog,
   ) {
-    base.metrics.duplicateProcess.set(false);
-    base.metrics.publishingYielded.set(false);
+    runtime.metrics.duplicateProcess.set(false);
+    runtime.metrics.publishingYielded.set(false);
     this.#joining = health("joining the cluster");
     this.#targets = Object.fromEntries(
       WRITE_TARGETS.map((target) => [target, health(`publishing ${target}`)]),
@@ -30,7 +30,7 @@ export class PublishTelemetry {
   }
 
   measured(readings: Readings, { beacon, state }: SignedRecords, cadence: Cadence): void {
-    const { metrics, logger } = this.base;
+    const { metrics, logger } = this.runtime;
     const { epoch, sequence, latency } = beacon.record;
     metrics.epoch.set(epoch);
     metrics.sequence.set(sequence);
@@ -51,7 +51,7 @@ export class PublishTelemetry {
 
   joined({ nodeName, datacenter, version, address }: AgentSelf): void {
     if (this.#joining.state !== "unknown") this.#joining.up();
-    this.base.logger.info(
+    this.runtime.logger.info(
       { node: nodeName, datacenter, consulVersion: version, address },
       "joined the Consul agent's cluster",
     );
@@ -59,15 +59,15 @@ export class PublishTelemetry {
 
   /** Reports that the agent responds, but a read that is needed to join the cluster failed. */
   notJoined(error: unknown): void {
-    this.base.metrics.consulError(error);
+    this.runtime.metrics.consulError(error);
     this.#joining.down(error);
   }
 
   /** Reports the outcome of one write. `reason` is given only for the service and the KV state. */
-  wrote(target: WriteTarget, outcome: WriteOutcome, error?: unknown, why?: WriteReason): void {
-    const { metrics } = this.base;
+  wrote(target: WriteTarget, outcome: WriteOutcome, error?: unknown, reason?: WriteReason): void {
+    const { metrics } = this.runtime;
     if (outcome === "written") {
-      if (why !== undefined) this.base.logger.debug({ target, why }, "wrote a record to Consul");
+      if (reason !== undefined) this.runtime.logger.debug({ target, why: reason }, "wrote a record to Consul");
       metrics.targetWrite(target);
       this.#targets[target].up();
       if (target === "service" || target === "kv") metrics.stateChanges.inc();
@@ -84,7 +84,7 @@ export class PublishTelemetry {
 
   eventTooLarge(bytes: number, limit: number): void {
     if (!this.#isEventTooLarge)
-      this.base.logger.warn(
+      this.runtime.logger.warn(
         { bytes, limit },
         "this node's beacon is too large for Consul's user events: other nodes get new values later, through the catalog. " +
           "Shorten the node name or remove capability names",
@@ -92,29 +92,29 @@ export class PublishTelemetry {
     this.#isEventTooLarge = true;
   }
 
-  waits(ms: number): void {
-    this.base.logger.debug(
+  startupDelayed(ms: number): void {
+    this.runtime.logger.debug(
       { waitMs: Math.round(ms) },
       "other sidecars are starting too: this one waits before it writes to Consul",
     );
   }
 
   /** Reports that another process uses this node's key. It is called at most once for each outcome. */
-  readonly duplicate = (
+  readonly onDuplicateKey = (
     outcome: "stays" | "steps-down",
     { record: { node, epoch, sequence } }: { record: RecordHeader },
   ): void => {
-    this.base.metrics.duplicateProcess.set(true);
-    this.base.metrics.publishingYielded.set(outcome === "steps-down");
+    this.runtime.metrics.duplicateProcess.set(true);
+    this.runtime.metrics.publishingYielded.set(outcome === "steps-down");
     if (outcome === "stays")
-      this.base.logger.error(
+      this.runtime.logger.error(
         { node, epoch, sequence },
         "another process uses this node's key: the other one is to stop publishing, and this one continues",
       );
   };
 
   nodeMetadata = (outcome: WriteOutcome | "removed", error?: unknown): void => {
-    const { metrics } = this.base;
+    const { metrics } = this.runtime;
     if (outcome === "deferred") metrics.writeDeferred.inc();
     else if (error !== undefined) {
       metrics.nodeMetadataWriteFailures.inc();

@@ -19,7 +19,7 @@ import { cadenceFor } from "../self/cadence.js";
 import type { DuplicateKeyGuard } from "../watch/duplicate-key-guard.js";
 import { join, type JoiningDeps } from "./joining.js";
 import type { OwnPin } from "./own-key/own-pin.js";
-import type { OwnLinks, RecordSigner } from "./record-signer.js";
+import type { ExtraStateFields, RecordSigner } from "./record-signer.js";
 import { RecordWrites, type RecordWritesDeps } from "./record-writes.js";
 
 export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "advertiseAddr" | "isConsulHere"> {
@@ -31,8 +31,8 @@ export interface PublisherDeps extends RecordWritesDeps, Pick<JoiningDeps, "adve
   peerRecords: Pick<PeerRecords, "nodes">;
   reader: NodeReader;
   /** Returns the fields of the state record that do not come from the readings, such as links and prices. */
-  links: () => Promise<OwnLinks>;
-  observer: Omit<PublishTelemetry, "duplicate" | "nodeMetadata">;
+  stateFields: () => Promise<ExtraStateFields>;
+  observer: Omit<PublishTelemetry, "onDuplicateKey" | "nodeMetadata">;
   standalone: { node: string; address: string };
 }
 
@@ -53,12 +53,12 @@ export class Publisher {
       onTick(clock, limits.measureIntervalMs, (until) => this.publish(until))(signal),
       onTick(clock, limits.measureIntervalMs, (until) => this.writes.passTtl(until))(signal),
     ]);
-    await this.writes.ended();
+    await this.writes.idle();
   }
 
   /** Measures, signs, and offers the records once. */
   async publish(signal: AbortSignal): Promise<void> {
-    const { self, sources, reader, links, duplicates } = this.deps;
+    const { self, sources, reader, stateFields: links, duplicates } = this.deps;
     const agent = await this.#askAgent(signal);
     if (self.steppedDown) return;
     const readings = await reader.read(agent, signal);
@@ -66,7 +66,7 @@ export class Publisher {
     const records = this.#sign(readings, await links());
     if (records === undefined) return;
     // This check also runs while the agent is unreachable, because a pending write publishes the newest record.
-    if (await duplicates.signed(records.beacon, signal)) this.writes.again();
+    if (await duplicates.checkOwnBeacon(records.beacon, signal)) this.writes.republish();
     else if (self.steppedDown) return;
     // If the token may not read /v1/agent/self, the node keeps publishing under the name that it joined with.
     if (agent !== undefined || (sources.refused && self.joined)) this.writes.offer(records, signal);
@@ -78,9 +78,9 @@ export class Publisher {
     try {
       const news = agent && (await join(agent, this.deps, signal));
       if (agent !== undefined && news !== "other-host") {
-        if (news === "cluster") this.writes.anew();
+        if (news === "cluster") this.writes.resetForNewCluster();
         // Peers must learn a new address at once.
-        if (news === "address") this.writes.again();
+        if (news === "address") this.writes.republish();
         if (news !== undefined) observer.joined(agent);
         const { lanMembers } = agent;
         // Until the sidecars have been listed, the number of members is an upper bound for theirs.
@@ -95,12 +95,12 @@ export class Publisher {
     return undefined;
   }
 
-  #sign(readings: Readings, links: OwnLinks): SignedRecords | undefined {
+  #sign(readings: Readings, extraFields: ExtraStateFields): SignedRecords | undefined {
     const { self, signer, registry, clock, observer } = this.deps;
     if (self.node === undefined) return undefined;
     let records: SignedRecords;
     try {
-      records = signer.sign(self.node, readings, self.cadence.validityMs, links);
+      records = signer.sign(self.node, readings, self.cadence.validityMs, extraFields);
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       self.problems.set(

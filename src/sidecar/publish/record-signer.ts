@@ -13,7 +13,7 @@ import type { Readings } from "../measure/reading.js";
 import type { Self, SignedRecords } from "../self/self.js";
 
 /** Probing, features and settings add these fields to the state record, beside the node's readings. */
-export type OwnLinks = Pick<
+export type ExtraStateFields = Pick<
   NodeState,
   | "probe"
   | "links"
@@ -40,16 +40,16 @@ export class RecordSigner {
   ) {}
 
   /** Throws RecordSizeError if a record is too large, and RecordError if one of its fields is invalid. */
-  sign(who: CatalogNode, readings: Readings, validityMs: number, links: OwnLinks = {}): SignedRecords {
-    const { workloads, coordinate, nomadNodeId, zone, rack, serfQueueDepth: _, ...headline } = readings;
+  sign(node: CatalogNode, readings: Readings, validityMs: number, extraFields: ExtraStateFields = {}): SignedRecords {
+    const { workloads, coordinate, nomadNodeId, zone, rack, serfQueueDepth: _, ...summary } = readings;
     const header: RecordHeader = {
-      node: who.node,
-      datacenter: who.datacenter,
+      node: node.node,
+      datacenter: node.datacenter,
       ...this.self.epoch.next(),
       issuedAtMs: this.clock.nowMs(),
       validityMs,
     };
-    const { nodeId, address } = who;
+    const { nodeId, address } = node;
     const state: NodeState = omitUndefined({
       nodeId,
       address,
@@ -58,18 +58,18 @@ export class RecordSigner {
       rack,
       nomadNodeId,
       ...header,
-      ...links,
+      ...extraFields,
     });
-    const proved = workloads?.map((workload) => {
+    const withRunRecords = workloads?.map((workload) => {
       const proof = this.proofOf(workload.id);
       return proof === undefined ? workload : { ...workload, proof };
     });
-    const batches = batchesOf(proved ?? []);
-    const names = batchNames(batches, proved?.length ?? 0);
+    const batches = batchesOf(withRunRecords ?? []);
+    const names = batchNames(batches, withRunRecords?.length ?? 0);
     if (names !== undefined) state.batches = names;
-    else if (proved !== undefined) state.workloads = proved;
+    else if (withRunRecords !== undefined) state.workloads = withRunRecords;
     return {
-      beacon: this.#signOne(BEACON, { declaredReputation: this.declaredReputation, ...header, ...headline }),
+      beacon: this.#signOne(BEACON, { declaredReputation: this.declaredReputation, ...header, ...summary }),
       state: this.#withWorkloads(this.#signOne(STATE, state), batches),
     };
   }

@@ -18,7 +18,7 @@ import { DigestWriter } from "./digest-writer.js";
 import { FIRST_WRITES, firstWriteDelayMs } from "./first-write.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import { Registration } from "./registration.js";
-import { beaconMovement, type Moved, stateMoved } from "./significance.js";
+import { beaconChangeDetector, type ChangeDetector, stateMoved } from "./significance.js";
 import { StateWriter } from "./state-writer.js";
 import { ThrottledWriter, type WriteOutcome, type WriteReason } from "./throttled-writer.js";
 
@@ -29,7 +29,7 @@ export interface RecordWritesDeps extends Pick<Runtime, "clock" | "random" | "ba
   pins: Pick<PinStore, "learn">;
   diagnosis: Pick<OwnDiagnosis, "current">;
   limits: CadenceLimits;
-  observer: Pick<PublishTelemetry, "waits" | "wrote" | "eventTooLarge">;
+  observer: Pick<PublishTelemetry, "startupDelayed" | "wrote" | "eventTooLarge">;
   /** Returns the port to register: the gRPC port if peers can reach it over mTLS at `address`, and otherwise 0. */
   grpcPort: (address: string) => number;
 }
@@ -37,10 +37,10 @@ export interface RecordWritesDeps extends Pick<Runtime, "clock" | "random" | "ba
 /** Consul 1.22 and later refuse a larger user event, as do the last releases of 1.21 (agent/event_endpoint.go). */
 const MAX_EVENT_BYTES = 300;
 
-const PIN_AGAIN_MS = 60_000;
+const PIN_CHECK_INTERVAL_MS = 60_000;
 
 /** Each state write triggers a beacon write, so the beacon's own interval is longer and serves only as a fallback. */
-const BEACON_LATER = 1.25;
+const BEACON_INTERVAL_FACTOR = 1.25;
 
 export class RecordWrites {
   readonly #registration: Registration;
@@ -51,27 +51,28 @@ export class RecordWrites {
   /** Consul had this index for the node's state after the last write. Another index means that someone changed it. */
   #stateIndex: string | undefined;
   /** The promise resolves when the startup delay is over (first-write.ts). */
-  #firstWrite: Promise<void> | undefined;
+  #startupDelay: Promise<void> | undefined;
   /** This time and `#nextEventMs` are on the monotonic clock. */
-  #pinAtMs = 0;
-  #pinning: Promise<void> | undefined;
-  #eventAtMs: number;
+  #nextPinCheckMs = 0;
+  #pendingPinCheck: Promise<void> | undefined;
+  #nextEventMs: number;
   #eventBytes = TYPICAL_BEACON_BYTES;
-  readonly #underWay = new Map<WriteTarget, Promise<void>>();
+  readonly #inFlight = new Map<WriteTarget, Promise<void>>();
 
   constructor(private readonly deps: RecordWritesDeps) {
     const { consul, self, clock, random, backoff, limits, diagnosis } = deps;
-    const writer = <R>(moved: Moved<R>) =>
+    const writer = <R>(moved: ChangeDetector<R>) =>
       new ThrottledWriter({ moved, budget: self.writes, backoff: backoff(), random, monoMs: () => clock.monoMs() });
     this.#registration = new Registration(consul, limits.measureIntervalMs, deps.grpcPort);
-    const beaconMoved = beaconMovement();
+    const beaconChanged = beaconChangeDetector();
     this.#service = writer<Beacon>(
-      (before, now, monoMs) => beaconMoved(before, now, monoMs) || this.#registration.isBehind(diagnosis.current, now),
+      (before, now, monoMs) =>
+        beaconChanged(before, now, monoMs) || this.#registration.isNetworkCheckStale(diagnosis.current, now),
     );
     this.#kv = writer(stateMoved);
     this.#states = new StateWriter(consul);
     this.#digests = new DigestWriter(consul);
-    this.#eventAtMs = clock.monoMs();
+    this.#nextEventMs = clock.monoMs();
   }
 
   /** Returns the payload size of the last user event. */
@@ -80,8 +81,8 @@ export class RecordWrites {
   }
 
   /** Resolves when no write is in flight. */
-  async ended(): Promise<void> {
-    while (this.#underWay.size > 0) await Promise.all(this.#underWay.values());
+  async idle(): Promise<void> {
+    while (this.#inFlight.size > 0) await Promise.all(this.#inFlight.values());
   }
 
   /** Removes the service and the state from Consul; the pinned key stays. Rejects with ConsulError. */
@@ -95,14 +96,14 @@ export class RecordWrites {
   /**
    * Schedules a rewrite of the service or the state if Consul lost it or someone changed it. Rejects with ConsulError.
    */
-  async compare(signal: AbortSignal): Promise<void> {
+  async reconcile(signal: AbortSignal): Promise<void> {
     const { signing } = this.deps.self;
-    if (signing === undefined || this.#underWay.size > 0) return;
+    if (signing === undefined || this.#inFlight.size > 0) return;
     if (this.#service.last !== undefined && !(await this.#registration.isAsRegistered(signal))) this.#service.forget();
     const index = this.#stateIndex;
     if (index === undefined || this.#kv.last === undefined) return;
-    const there = await this.#indexOfState(signing.node, signal);
-    if (there === index || index !== this.#stateIndex) return; // The state is unchanged, or this process rewrote it.
+    const storedIndex = await this.#indexOfState(signing.node, signal);
+    if (storedIndex === index || index !== this.#stateIndex) return; // The state is unchanged, or this process rewrote it.
     this.#kv.forget();
     this.#states.forget();
   }
@@ -114,25 +115,25 @@ export class RecordWrites {
 
   /** Calls `change`, which replaces the key, when no write is in flight. Then it republishes all with the new key. */
   async rekey(change: () => void): Promise<void> {
-    await this.ended();
+    await this.idle();
     change();
-    this.#pinAtMs = 0;
+    this.#nextPinCheckMs = 0;
     // The event is delayed because it cannot explain a new key. Peers must see the key in the catalog first.
-    this.again(1.5 * this.deps.limits.measureIntervalMs);
+    this.republish(1.5 * this.deps.limits.measureIntervalMs);
   }
 
   /** Makes the next offer write the service and the state, and schedules an event after `eventInMs`. */
-  again(eventInMs = 0): void {
+  republish(eventInMs = 0): void {
     this.#service.forget();
     this.#kv.forget();
-    this.#eventAtMs = this.deps.clock.monoMs() + eventInMs;
+    this.#nextEventMs = this.deps.clock.monoMs() + eventInMs;
   }
 
   /** Forgets all that was written, because the node has joined a cluster that has none of its records. */
-  anew(): void {
-    this.again();
-    this.#pinAtMs = 0;
-    this.#firstWrite = undefined;
+  resetForNewCluster(): void {
+    this.republish();
+    this.#nextPinCheckMs = 0;
+    this.#startupDelay = undefined;
     this.#states.forget();
     this.deps.self.published = undefined;
   }
@@ -140,23 +141,23 @@ export class RecordWrites {
   /** Starts the writes that are due and returns at once. A write that has to wait uses the newest records by then. */
   offer(records: SignedRecords, signal: AbortSignal): void {
     const { self, diagnosis } = this.deps;
-    const mayWrite = (this.#firstWrite ??= this.#awaitFirstWrite(signal));
+    const mayWrite = (this.#startupDelay ??= this.#awaitStartupDelay(signal));
     const newest = () => mayWrite.then(() => self.newest ?? records);
     // The order is pin, state, beacon. Peers must find the key in KV before they see a record signed with it, and they
     // take a new beacon in the catalog as the sign that the state has changed too.
     const offerBeacon = () =>
-      this.#start("service", async () => {
-        if (this.#service.last === undefined) await this.#underWay.get("kv");
+      this.#startWrite("service", async () => {
+        if (this.#service.last === undefined) await this.#inFlight.get("kv");
         const { beacon } = await newest();
-        await this.#write("service", this.#service, beacon, BEACON_LATER, signal, async () => {
+        await this.#write("service", this.#service, beacon, BEACON_INTERVAL_FACTOR, signal, async () => {
           const address = self.node?.address ?? "";
           if (await this.#registration.register(beacon, diagnosis.current, address, signal)) self.writes.owe(1);
         });
       });
-    this.#start("kv", async () => {
+    this.#startWrite("kv", async () => {
       const { state } = await newest();
       const isWritten = await this.#write("kv", this.#kv, state, 1, signal, async () => {
-        await this.#states.write(state, { signal }, await this.#digests.due(state, { signal }));
+        await this.#states.write(state, { signal }, await this.#digests.operationsFor(state, { signal }));
         this.#stateIndex = await this.#indexOfState(state.record.node, signal).catch(() => "");
       });
       self.published = this.#kv.last;
@@ -165,7 +166,7 @@ export class RecordWrites {
       offerBeacon();
     });
     offerBeacon();
-    this.#start("event", async () => this.#fire((await newest()).beacon, signal));
+    this.#startWrite("event", async () => this.#fireEvent((await newest()).beacon, signal));
   }
 
   async passTtl(signal: AbortSignal): Promise<void> {
@@ -178,39 +179,39 @@ export class RecordWrites {
   }
 
   /** Never rejects: if Consul is unreachable, the delay is skipped, and the writes fail and back off. */
-  async #awaitFirstWrite(signal: AbortSignal): Promise<void> {
+  async #awaitStartupDelay(signal: AbortSignal): Promise<void> {
     const { clock, self, observer } = this.deps;
     const { publishIntervalMs } = self.cadence;
     const waitMs = await firstWriteDelayMs(this.deps, self.node?.node ?? "", publishIntervalMs, signal).catch(() => 0);
     if (waitMs === 0) return;
-    observer.waits(waitMs);
+    observer.startupDelayed(waitMs);
     self.writes.owe(FIRST_WRITES); // The debt keeps this node's later writes from adding to the first writes of others.
     await clock.sleep(waitMs, signal);
   }
 
   /** Starts a write unless the target has one in flight. Skipping is safe, because the next tick has a newer record. */
-  #start(target: WriteTarget, act: () => Promise<void>): void {
-    if (this.#underWay.has(target)) return;
-    this.#underWay.set(
+  #startWrite(target: WriteTarget, act: () => Promise<void>): void {
+    if (this.#inFlight.has(target)) return;
+    this.#inFlight.set(
       target,
-      act().finally(() => this.#underWay.delete(target)),
+      act().finally(() => this.#inFlight.delete(target)),
     );
   }
 
   /** Concurrent callers share one check of the pin. */
-  #pin(signal: AbortSignal): Promise<void> {
-    return (this.#pinning ??= this.#comparePin(signal).finally(() => (this.#pinning = undefined)));
+  #ensurePin(signal: AbortSignal): Promise<void> {
+    return (this.#pendingPinCheck ??= this.#checkPin(signal).finally(() => (this.#pendingPinCheck = undefined)));
   }
 
-  async #comparePin(signal: AbortSignal): Promise<void> {
+  async #checkPin(signal: AbortSignal): Promise<void> {
     const { self, clock, pin, pins } = this.deps;
     const { nodeRef: place } = self;
-    if (place === undefined || clock.monoMs() < this.#pinAtMs) return;
+    if (place === undefined || clock.monoMs() < this.#nextPinCheckMs) return;
     await this.#report("pin", signal, async () => {
       const own = await pin.publish(place, signal);
       if (own !== undefined) pins.learn([own]);
       // The pin is checked periodically, because an operator can accept a new key or restore Consul from a backup.
-      this.#pinAtMs = clock.monoMs() + Math.min(PIN_AGAIN_MS, self.cadence.publishIntervalMs);
+      this.#nextPinCheckMs = clock.monoMs() + Math.min(PIN_CHECK_INTERVAL_MS, self.cadence.publishIntervalMs);
       return own === undefined ? "not-due" : "written";
     });
   }
@@ -220,29 +221,29 @@ export class RecordWrites {
     target: WriteTarget,
     writer: ThrottledWriter<R>,
     { record }: Verified<R>,
-    later: number,
+    intervalFactor: number,
     signal: AbortSignal,
     write: () => Promise<void>,
   ): Promise<boolean> {
-    await this.#pin(signal);
-    let why: WriteReason | undefined;
-    const intervalMs = this.deps.self.cadence.publishIntervalMs * later;
+    await this.#ensurePin(signal);
+    let writeReason: WriteReason | undefined;
+    const intervalMs = this.deps.self.cadence.publishIntervalMs * intervalFactor;
     const offer = () =>
       writer.offer(record, intervalMs, (reason) => {
-        why = reason;
+        writeReason = reason;
         return write();
       });
-    return (await this.#report(target, signal, offer, () => why)) === "written";
+    return (await this.#report(target, signal, offer, () => writeReason)) === "written";
   }
 
-  async #fire({ sealed }: Verified<Beacon>, signal: AbortSignal): Promise<void> {
+  async #fireEvent({ sealed }: Verified<Beacon>, signal: AbortSignal): Promise<void> {
     const { self, clock, consul, limits, observer } = this.deps;
     const { eventMs } = self.cadence;
     const nowMs = clock.monoMs();
-    if (eventMs === null || nowMs < this.#eventAtMs) return;
+    if (eventMs === null || nowMs < this.#nextEventMs) return;
     if (sealed.length > MAX_EVENT_BYTES) return observer.eventTooLarge(sealed.length, MAX_EVENT_BYTES);
     // Events are sent only on ticks, so subtracting half a tick rounds to the nearest one.
-    this.#eventAtMs = nowMs + eventMs - limits.measureIntervalMs / 2;
+    this.#nextEventMs = nowMs + eventMs - limits.measureIntervalMs / 2;
     this.#eventBytes = sealed.length;
     await this.#report("event", signal, async () => {
       await consul.fireEvent(EVENT_NAME, sealed, { signal });
@@ -255,12 +256,12 @@ export class RecordWrites {
     target: WriteTarget,
     signal: AbortSignal,
     act: () => Promise<WriteOutcome>,
-    why: () => WriteReason | undefined = () => undefined,
+    writeReason: () => WriteReason | undefined = () => undefined,
   ): Promise<WriteOutcome> {
     const { observer } = this.deps;
     try {
       const outcome = await act();
-      observer.wrote(target, outcome, undefined, why());
+      observer.wrote(target, outcome, undefined, writeReason());
       return outcome;
     } catch (error) {
       if (!signal.aborted) observer.wrote(target, "failed", error);

@@ -33,8 +33,8 @@ const NETWORK_CHECK: TtlCheck = {
 
 export class Registration {
   /** The last registration had this signed beacon in its metadata. */
-  #sealed: string | undefined;
-  #shown: NetworkCheck | undefined;
+  #registeredBeacon: string | undefined;
+  #registeredCheck: NetworkCheck | undefined;
 
   constructor(
     private readonly consul: Pick<
@@ -49,8 +49,8 @@ export class Registration {
   /**
    * Returns true if the registered "Network" check reports another finding. A change of figures alone does not count.
    */
-  isBehind(network: OwnNetwork | undefined, beacon: Beacon): boolean {
-    return networkCheck(network, beacon).subject !== this.#shown?.subject;
+  isNetworkCheckStale(network: OwnNetwork | undefined, beacon: Beacon): boolean {
+    return networkCheck(network, beacon).subject !== this.#registeredCheck?.subject;
   }
 
   /** Returns whether the check "Network" changed, which can cost a further Raft write. Rejects with ConsulError. */
@@ -60,8 +60,8 @@ export class Registration {
     address: string,
     signal: AbortSignal,
   ): Promise<boolean> {
-    const shown = networkCheck(network, beacon.record, this.#shown);
-    const isChanged = this.#shown !== undefined && shown !== this.#shown;
+    const shown = networkCheck(network, beacon.record, this.#registeredCheck);
+    const isChanged = this.#registeredCheck !== undefined && shown !== this.#registeredCheck;
     const labels = networkLabels(beacon.record, shown.state);
     const service: ServiceRegistration = {
       id: SERVICE_NAME,
@@ -85,10 +85,10 @@ export class Registration {
     // output is set first.
     if (isChanged) await unless("not-found", show());
     await this.consul.registerService(service, { signal });
-    this.#sealed = service.meta[META_SEALED];
+    this.#registeredBeacon = service.meta[META_SEALED];
     await this.consul.passTtl(CHECK_ID, { signal });
     await show(); // The check may be new, or somebody may have changed it.
-    this.#shown = shown;
+    this.#registeredCheck = shown;
     return isChanged;
   }
 
@@ -105,7 +105,7 @@ export class Registration {
 
   /** Returns false if somebody removed or changed the service. Rejects with ConsulError. */
   async isAsRegistered(signal: AbortSignal): Promise<boolean> {
-    return (await this.consul.localService(SERVICE_NAME, { signal }))?.[META_SEALED] === this.#sealed;
+    return (await this.consul.localService(SERVICE_NAME, { signal }))?.[META_SEALED] === this.#registeredBeacon;
   }
 
   async deregister(signal: AbortSignal): Promise<void> {

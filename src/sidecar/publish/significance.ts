@@ -15,21 +15,21 @@ import type {
 import { DEFAULT_PEER_COUNT } from "../probe/choose-peers.js";
 
 /** Returns true if `now` differs significantly from `before`, the value that was written last. */
-export type Moved<R> = (before: R, now: R, monoMs: number) => boolean;
+export type ChangeDetector<R> = (before: R, now: R, monoMs: number) => boolean;
 
-const HOLD_MS = 10_000;
+const HOLD_DOWN_MS = 10_000;
 /** A new link triggers a write only if the last state is this old, unless the node still has few links. */
-const LINKS_WAIT_MS = 60_000;
+const NEW_LINK_DELAY_MS = 60_000;
 
 /** A change is ignored while it is within the larger of these two distances from the value that was written last. */
-interface Threshold {
+interface Deadband {
   /** This distance is in the unit of the value. */
   absolute: number;
   /** This distance is a share of the written value, from 0 to 1. */
   relative: number;
 }
 
-const NUMBERS: readonly (Threshold & { of: (beacon: Beacon) => number | undefined })[] = [
+const BEACON_DEADBANDS: readonly (Deadband & { of: (beacon: Beacon) => number | undefined })[] = [
   { of: ({ latency }) => latency?.us, absolute: 500, relative: 0.2 },
   { of: ({ jitterUs }) => jitterUs, absolute: 500, relative: 0.5 },
   { of: ({ lossRatio }) => lossRatio, absolute: 0.02, relative: 0.25 },
@@ -38,11 +38,11 @@ const NUMBERS: readonly (Threshold & { of: (beacon: Beacon) => number | undefine
 ];
 
 /** Creates a change detector for beacons. It keeps a hold-down timer for each number, so each writer needs its own. */
-export function beaconMovement(): Moved<Beacon> {
-  const numbers = NUMBERS.map(({ of, ...threshold }) => ({ of, moved: numberMovement(threshold) }));
+export function beaconChangeDetector(): ChangeDetector<Beacon> {
+  const numbers = BEACON_DEADBANDS.map(({ of, ...deadband }) => ({ of, moved: deadbandDetector(deadband) }));
   return (before, now, monoMs) => {
     const moved = numbers.filter((number) => number.moved(number.of(before), number.of(now), monoMs));
-    return moved.length > 0 || wasClockSet(before, now) || differ(before, now, BEACON_FACTS);
+    return moved.length > 0 || hasClockStepped(before, now) || anyFieldDiffers(before, now, BEACON_EXACT_FIELDS);
   };
 }
 
@@ -51,28 +51,28 @@ export function beaconMovement(): Moved<Beacon> {
  * `written ± max(absolute, relative × written)`, on the same side, for 10 s, and it remains so until it is written. A
  * value that becomes known or unknown is outside the band too.
  */
-export function numberMovement(threshold: Threshold): Moved<number | undefined> {
+export function deadbandDetector(deadband: Deadband): ChangeDetector<number | undefined> {
   let outside: { side: Side; before: number | undefined; sinceMs: number } | undefined;
   return (before, now, monoMs) => {
-    const side = sideOf(before, now, threshold);
+    const side = sideOf(before, now, deadband);
     if (side === undefined) outside = undefined;
     else if (outside?.side !== side || outside.before !== before) outside = { side, before, sinceMs: monoMs };
-    return outside !== undefined && monoMs - outside.sinceMs >= HOLD_MS;
+    return outside !== undefined && monoMs - outside.sinceMs >= HOLD_DOWN_MS;
   };
 }
 
 type Side = "above" | "below" | "appeared" | "vanished";
 
-function sideOf(before: number | undefined, now: number | undefined, threshold: Threshold): Side | undefined {
+function sideOf(before: number | undefined, now: number | undefined, deadband: Deadband): Side | undefined {
   if (before === undefined) return now === undefined ? undefined : "appeared";
   if (now === undefined) return "vanished";
-  const width = Math.max(threshold.absolute, Math.abs(before) * threshold.relative);
+  const width = Math.max(deadband.absolute, Math.abs(before) * deadband.relative);
   if (now > before + width) return "above";
   return now < before - width ? "below" : undefined;
 }
 
 /** Any change of these fields is significant at once. */
-const BEACON_FACTS: readonly (keyof Beacon)[] = [
+const BEACON_EXACT_FIELDS: readonly (keyof Beacon)[] = [
   "priceMicroUsdPerGb",
   "bandwidthLimitKbit",
   "bandwidthPromisedKbit",
@@ -83,7 +83,7 @@ const BEACON_FACTS: readonly (keyof Beacon)[] = [
   "validityMs",
   "capabilities",
 ];
-const STATE_FACTS: readonly (keyof NodeState)[] = [
+const STATE_EXACT_FIELDS: readonly (keyof NodeState)[] = [
   "node",
   "datacenter",
   "nodeId",
@@ -99,8 +99,8 @@ const STATE_FACTS: readonly (keyof NodeState)[] = [
   "unknownSender",
 ];
 
-function differ<R>(before: R, now: R, facts: readonly (keyof R)[]): boolean {
-  return facts.some((fact) => JSON.stringify(before[fact]) !== JSON.stringify(now[fact]));
+function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {
+  return fields.some((field) => JSON.stringify(before[field]) !== JSON.stringify(now[field]));
 }
 
 /**
@@ -111,63 +111,63 @@ function differ<R>(before: R, now: R, facts: readonly (keyof R)[]): boolean {
  * first minute. After that it counts a minute after the last write. A link that ends does not count. Link measurements
  * and the coordinate change constantly, so they wait for the next write.
  */
-export const stateMoved: Moved<NodeState> = (before, now) =>
-  wasClockSet(before, now) ||
-  ((!hasItsLinks(before) || now.issuedAtMs - before.issuedAtMs >= LINKS_WAIT_MS) && hasNewLink(before, now)) ||
-  hasTurnedLink(before, now) ||
-  hasOtherNews(before, now) ||
+export const stateMoved: ChangeDetector<NodeState> = (before, now) =>
+  hasClockStepped(before, now) ||
+  ((!hasEnoughLinks(before) || now.issuedAtMs - before.issuedAtMs >= NEW_LINK_DELAY_MS) && hasNewLink(before, now)) ||
+  haveLinkFaultsChanged(before, now) ||
+  havePeerFaultsChanged(before, now) ||
   hasPresentMoved(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
-  differ(before, now, STATE_FACTS) ||
-  workloadsIn(before) !== workloadsIn(now);
+  anyFieldDiffers(before, now, STATE_EXACT_FIELDS) ||
+  serializeWorkloads(before) !== serializeWorkloads(now);
 
 /** Returns true if the wall clock has stepped, so that peers reject the written record as future or expired. */
-function wasClockSet(before: RecordHeader, now: RecordHeader): boolean {
+function hasClockStepped(before: RecordHeader, now: RecordHeader): boolean {
   const laterMs = now.issuedAtMs - before.issuedAtMs;
   return laterMs < 0 || laterMs > before.validityMs;
 }
 
 /** Serializes the workloads for comparison, without their run records, which change constantly. */
-function workloadsIn({ workloads }: NodeState): string {
+function serializeWorkloads({ workloads }: NodeState): string {
   return JSON.stringify(workloads?.map((workload) => ({ ...workload, proof: undefined })));
 }
 
 /** Returns true if a current link has other open faults than before. A link that was dropped does not count. */
-function hasTurnedLink({ links = [] }: NodeState, now: NodeState): boolean {
-  const troublesOf = ({ faults = [], isUndecided }: SignedLinkHalf): string =>
+function haveLinkFaultsChanged({ links = [] }: NodeState, now: NodeState): boolean {
+  const openFaultsOf = ({ faults = [], isUndecided }: SignedLinkHalf): string =>
     faults
       .filter(({ untilMs }) => untilMs === undefined)
       .map(({ what, tcpPasses, packetBytes }) => [what, tcpPasses, packetBytes].join())
       .concat(isUndecided ? ["undecided"] : [])
       .join();
-  const before = new Map(links.map((half) => [half.peerKey, troublesOf(half)]));
-  return (now.links ?? []).some((half) => troublesOf(half) !== (before.get(half.peerKey) ?? ""));
+  const before = new Map(links.map((report) => [report.peerKey, openFaultsOf(report)]));
+  return (now.links ?? []).some((report) => openFaultsOf(report) !== (before.get(report.peerKey) ?? ""));
 }
 
 /** Returns true if a peer became or stopped being unresponsive, or if a link has a new interruption. */
-function hasOtherNews({ otherFaults: before = [] }: NodeState, { otherFaults: now = [] }: NodeState): boolean {
+function havePeerFaultsChanged({ otherFaults: before = [] }: NodeState, { otherFaults: now = [] }: NodeState): boolean {
   const keysOf = (faults: readonly PeerFault[], test: (fault: LinkFault) => boolean): string[] =>
     faults.filter(({ fault }) => test(fault)).map(({ peer, fault }) => `${peer} ${fault.sinceMs}`);
-  const isSilence = ({ what, untilMs }: LinkFault): boolean => what === "no-answer" && untilMs === undefined;
+  const isUnresponsive = ({ what, untilMs }: LinkFault): boolean => what === "no-answer" && untilMs === undefined;
   const isInterruption = ({ what }: LinkFault): boolean => what === "interruption";
   const written = new Set(keysOf(before, isInterruption));
   return (
-    keysOf(before, isSilence).join() !== keysOf(now, isSilence).join() ||
+    keysOf(before, isUnresponsive).join() !== keysOf(now, isUnresponsive).join() ||
     keysOf(now, isInterruption).some((key) => !written.has(key))
   );
 }
 
-function hasItsLinks({ links = [] }: NodeState): boolean {
+function hasEnoughLinks({ links = [] }: NodeState): boolean {
   return links.filter(({ outgoing }) => outgoing !== undefined).length >= DEFAULT_PEER_COUNT;
 }
 
 function hasNewLink(before: NodeState, now: NodeState): boolean {
-  const begun = new Set(linksBegun(before));
-  return linksBegun(now).some((each) => !begun.has(each));
+  const begun = new Set(measurementKeys(before));
+  return measurementKeys(now).some((each) => !begun.has(each));
 }
 
 /** Returns one key for each link and each of its measurements. A restart or a new address gives a new session key. */
-function linksBegun({ links = [] }: NodeState): string[] {
+function measurementKeys({ links = [] }: NodeState): string[] {
   return links.flatMap(({ peerKey, rtt, scanned, outgoing, incoming }) =>
     [
       "",

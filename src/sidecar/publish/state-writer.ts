@@ -12,39 +12,39 @@ import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 
 export class StateWriter {
   /** This node is known to have no batches in KV, which saves listing them before each write. */
-  #bare: string | undefined;
+  #nodeWithoutBatches: string | undefined;
 
   constructor(private readonly consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "kvList" | "kvTxn">) {}
 
   /** Makes the next write list the stored batches again. */
   forget(): void {
-    this.#bare = undefined;
+    this.#nodeWithoutBatches = undefined;
   }
 
   /** Writes the state, its batches and the operations in `more`. Rejects with ConsulError. */
   async write(state: Verified<NodeState>, options: CallOptions = {}, more: readonly KvOperation[] = []): Promise<void> {
     const { node } = state.record;
     const documents = batchDocuments(state);
-    const there = this.#bare === node ? new Map<string, string>() : await this.#batchesOf(node, options);
-    this.#bare = undefined;
+    const stored = this.#nodeWithoutBatches === node ? new Map<string, string>() : await this.#batchesOf(node, options);
+    this.#nodeWithoutBatches = undefined;
     await applyInOrder(
       this.consul,
       [
         ...[...documents]
-          .filter(([key, value]) => there.get(key) !== value)
+          .filter(([key, value]) => stored.get(key) !== value)
           .map(([key, value]): KvOperation => ({ set: key, value })),
         { set: stateKey(node), value: stateDocument(state) },
         ...more,
-        ...[...there.keys()].filter((key) => !documents.has(key)).map((key): KvOperation => ({ delete: key })),
+        ...[...stored.keys()].filter((key) => !documents.has(key)).map((key): KvOperation => ({ delete: key })),
       ],
       options,
     );
-    if (documents.size === 0) this.#bare = node;
+    if (documents.size === 0) this.#nodeWithoutBatches = node;
   }
 
   /** Deletes the state before its batches, so that no reader finds a state whose batches are missing. */
   async remove(node: string, options: CallOptions = {}): Promise<void> {
-    const batches = this.#bare === node ? [] : [...(await this.#batchesOf(node, options)).keys()];
+    const batches = this.#nodeWithoutBatches === node ? [] : [...(await this.#batchesOf(node, options)).keys()];
     await applyInOrder(
       this.consul,
       [stateKey(node), ...batches].map((key) => ({ delete: key })),

@@ -4,7 +4,7 @@
  * a single write of the newest record.
  */
 import type { Backoff } from "../../runtime/backoff.js";
-import type { Moved } from "./significance.js";
+import type { ChangeDetector } from "./significance.js";
 import type { TokenBucket } from "../../runtime/token-bucket.js";
 
 export type WriteOutcome = "written" | "not-due" | "deferred" | "failed";
@@ -18,7 +18,7 @@ export class ThrottledWriter<R> {
 
   constructor(
     private readonly deps: {
-      moved: Moved<R>;
+      moved: ChangeDetector<R>;
       /** Writers that write to the same Raft log share this token bucket. */
       budget: TokenBucket;
       backoff: Backoff;
@@ -45,16 +45,21 @@ export class ThrottledWriter<R> {
   /**
    * Calls `write` if the record is due. If `write` rejects, this starts the backoff and rejects with the same error.
    */
-  async offer(record: R, publishIntervalMs: number, write: (why: WriteReason) => Promise<void>): Promise<WriteOutcome> {
+  async offer(
+    record: R,
+    publishIntervalMs: number,
+    write: (reason: WriteReason) => Promise<void>,
+  ): Promise<WriteOutcome> {
     const nowMs = this.deps.monoMs();
     const moved = this.#last !== undefined && this.deps.moved(this.#last, record, nowMs);
     if (this.#last !== undefined && nowMs < this.#dueAtMs && !moved) return "not-due";
     if (nowMs < this.#notBeforeMs) return "failed";
-    const why = this.#last === undefined ? "first" : moved ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
+    const reason =
+      this.#last === undefined ? "first" : moved ? "changed" : this.#dueAtMs === 0 ? "hastened" : "interval";
     // A routine rewrite leaves one token in the bucket for a real change.
-    if (!this.deps.budget.tryTake(nowMs, why === "interval" ? 1 : 0)) return "deferred";
+    if (!this.deps.budget.tryTake(nowMs, reason === "interval" ? 1 : 0)) return "deferred";
     try {
-      await write(why);
+      await write(reason);
     } catch (error) {
       // The backoff starts after the attempt, which may have been slow.
       this.#notBeforeMs = this.deps.monoMs() + this.deps.backoff.next();

@@ -34,7 +34,7 @@ export function connectAgents(settings: CoreSettings, { clock, logger, metrics }
     clock,
     logger,
     measureIntervalMs: settings.measureIntervalMs,
-    onLook: (answers, staleMs) => {
+    onPoll: (answers, staleMs) => {
       metrics.consulUp.set(answers);
       metrics.catalogStaleness.set(staleMs / 1_000);
     },

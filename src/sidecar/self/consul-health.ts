@@ -15,24 +15,24 @@ import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
  * No service has this name, so a query for it is the cheapest way to learn whether a server knows a leader. It is an
  * ordinary read, so it also reveals a refused token.
  */
-const NO_SERVICE = "ibrl-is-there-a-leader";
+const LEADER_CHECK_SERVICE = "ibrl-is-there-a-leader";
 /** Consul serves both health requests from memory, but a busy machine can still take seconds. */
-const ANSWER_MS = 4_000;
+const POLL_TIMEOUT_MS = 4_000;
 /** A request that is pending for this long is reported as an outage, even before it times out. */
 const OVERDUE_MS = 1_500;
 /** During an outage Consul is polled at this interval, so that its recovery is noticed quickly. */
-const RETRY_MS = 1_000;
+const OUTAGE_POLL_INTERVAL_MS = 1_000;
 /** A server whose last contact with the leader is older than this counts as having no leader. */
-const MAX_BEHIND_MS = 10_000;
+const MAX_LEADER_LAG_MS = 10_000;
 
 /** Other loops make these reads and report their results. `list` is the read of nodes and states for a listing. */
 export type WatchedRead = "catalog" | "pins" | "events" | "list";
 
-interface Source {
+interface Dependency {
   health: HealthLog;
   /** The dependency last responded at this time. The initial value is the start of this process. */
-  heard: { monoMs: number; atMs: number };
-  askedMs: number | undefined;
+  lastSuccess: { monoMs: number; atMs: number };
+  pendingSinceMs: number | undefined;
   error: unknown;
 }
 
@@ -43,31 +43,31 @@ export interface ConsulHealthDeps {
   measureIntervalMs: number;
   problems?: Pick<OwnProblems, "list">;
   /** This callback runs after each poll. `staleMs` is the age of the newest data from Consul's servers. */
-  onLook: (consulAnswers: boolean, staleMs: number) => void;
+  onPoll: (consulAnswers: boolean, staleMs: number) => void;
   /** This callback gets the error of each failed request, and undefined for a successful read. */
   onError: (error: unknown) => void;
 }
 
 export class ConsulHealth {
-  readonly #agent: Source;
-  readonly #servers: Source;
-  readonly #reads: Record<WatchedRead, Source>;
-  #self: AgentSelf | undefined;
-  #looking: Promise<void> | undefined;
-  #lookedAtMs = Number.NEGATIVE_INFINITY;
-  #behindMs = 0;
+  readonly #agent: Dependency;
+  readonly #servers: Dependency;
+  readonly #reads: Record<WatchedRead, Dependency>;
+  #agentSelf: AgentSelf | undefined;
+  #pendingPoll: Promise<void> | undefined;
+  #polledAtMs = Number.NEGATIVE_INFINITY;
+  #leaderLagMs = 0;
   /** The agent last sent any response, even an error, at this monotonic time. */
-  #agentSpokeMs = Number.NEGATIVE_INFINITY;
+  #agentRespondedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: ConsulHealthDeps) {
     const { clock, logger } = deps;
-    const source = (health: HealthLog): Source => ({
+    const source = (health: HealthLog): Dependency => ({
       health,
-      heard: { monoMs: clock.monoMs(), atMs: clock.nowMs() },
-      askedMs: undefined,
+      lastSuccess: { monoMs: clock.monoMs(), atMs: clock.nowMs() },
+      pendingSinceMs: undefined,
       error: undefined,
     });
-    const read = (dependency: string): Source => source(this.health(dependency));
+    const read = (dependency: string): Dependency => source(this.health(dependency));
     this.#agent = source(new HealthLog({ dependency: "consul", logger, clock, advice: adviceOn }));
     this.#servers = source(new HealthLog({ dependency: "consul leader", logger, clock, advice: adviceOn }));
     this.#reads = {
@@ -83,18 +83,18 @@ export class ConsulHealth {
    */
   readonly health = (dependency: string): HealthLog => {
     const { logger, clock } = this.deps;
-    return new HealthLog({ dependency, logger, clock, explained: (error) => this.#explains(error) });
+    return new HealthLog({ dependency, logger, clock, explained: (error) => this.#isCausedByOutage(error) });
   };
 
   /** The agent counts as connected if it responds at all, even with an error. */
   get state(): "connecting" | "connected" | "unreachable" {
     if (this.#agent.health.state === "unknown") return "connecting";
-    return this.#silence("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
+    return this.#outageOf("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
   }
 
   /** Returns the domain under which Consul serves DNS names. */
   get dnsDomain(): string {
-    return this.#self?.dnsDomain ?? "consul";
+    return this.#agentSelf?.dnsDomain ?? "consul";
   }
 
   /** Returns true if the agent responds but does not let the token read /v1/agent/self. */
@@ -104,17 +104,17 @@ export class ConsulHealth {
 
   /** Returns this node's own problems and the current Consul outages, root cause first. It is empty if all is well. */
   silent(): DependencyOutage[] {
-    return [...(this.deps.problems?.list() ?? []), ...this.#silentOfConsul()];
+    return [...(this.deps.problems?.list() ?? []), ...this.#consulOutages()];
   }
 
-  #silentOfConsul(): DependencyOutage[] {
-    const agent = this.#silence("consul-agent", this.#agent);
+  #consulOutages(): DependencyOutage[] {
+    const agent = this.#outageOf("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
     // Only the first outage of each reason is kept. The agent comes last, because a refused read matters more.
     const all = [
-      this.#silence("consul-servers", this.#servers),
-      this.#silence("consul-catalog", this.#reads.catalog),
-      this.#silence("consul-catalog", this.#reads.list),
+      this.#outageOf("consul-servers", this.#servers),
+      this.#outageOf("consul-catalog", this.#reads.catalog),
+      this.#outageOf("consul-catalog", this.#reads.list),
       agent,
     ];
     return all
@@ -123,16 +123,16 @@ export class ConsulHealth {
   }
 
   /** Returns true if the catalog's data on nodes is current. A refusal of /v1/agent/self alone does not affect it. */
-  get knowsNodes(): boolean {
+  get isCatalogCurrent(): boolean {
     return (
       this.state === "connected" &&
-      this.#silence("consul-servers", this.#servers) === undefined &&
-      this.#silence("consul-catalog", this.#reads.catalog) === undefined
+      this.#outageOf("consul-servers", this.#servers) === undefined &&
+      this.#outageOf("consul-catalog", this.#reads.catalog) === undefined
     );
   }
 
-  get pauseMs(): number {
-    return Math.min(this.deps.measureIntervalMs, this.#silentOfConsul().length > 0 ? RETRY_MS : Infinity);
+  get pollIntervalMs(): number {
+    return Math.min(this.deps.measureIntervalMs, this.#consulOutages().length > 0 ? OUTAGE_POLL_INTERVAL_MS : Infinity);
   }
 
   /**
@@ -141,23 +141,23 @@ export class ConsulHealth {
    */
   async look(signal: AbortSignal): Promise<AgentSelf | undefined> {
     const { clock, measureIntervalMs } = this.deps;
-    if (this.#silentOfConsul().length > 0 || clock.monoMs() - this.#lookedAtMs >= measureIntervalMs / 2) {
-      this.#looking ??= this.#look(signal).finally(() => (this.#looking = undefined));
-      await this.#looking;
+    if (this.#consulOutages().length > 0 || clock.monoMs() - this.#polledAtMs >= measureIntervalMs / 2) {
+      this.#pendingPoll ??= this.#poll(signal).finally(() => (this.#pendingPoll = undefined));
+      await this.#pendingPoll;
     }
-    return this.#self;
+    return this.#agentSelf;
   }
 
   /** Records the result of a read that another loop made. `error` is undefined if the read succeeded. */
-  read(what: WatchedRead, error: unknown): void {
+  reportRead(what: WatchedRead, error: unknown): void {
     this.deps.onError(error);
     const source = this.#reads[what];
-    if (error === undefined) this.#answered(source);
-    else if (!this.#explains(error)) this.#failed(source, error);
+    if (error === undefined) this.#markUp(source);
+    else if (!this.#isCausedByOutage(error)) this.#markDown(source, error);
   }
 
   /** Returns true if the error is the result of an agent or server outage, which is logged separately. */
-  #explains(error: unknown): boolean {
+  #isCausedByOutage(error: unknown): boolean {
     if (!(error instanceof ConsulError)) return false;
     if (error.code === "unreachable" || error.code === "no-leader") return true;
     return error.transient && (this.#agent.health.state === "down" || this.#servers.health.state === "down");
@@ -167,30 +167,30 @@ export class ConsulHealth {
    * An agent without a leader can delay its response to /v1/agent/self for over a minute (seen on 1.16.1 under load;
    * see consul #3700 and #6184). A response to the leader query therefore also counts as proof that the agent is up.
    */
-  async #look(signal: AbortSignal): Promise<void> {
-    const { consul, clock, onLook, onError } = this.deps;
-    const options = { signal, timeoutMs: ANSWER_MS };
-    const ask = async <T>(source: Source, call: () => Promise<T>): Promise<{ value: T } | { error: unknown }> => {
-      source.askedMs = clock.monoMs();
+  async #poll(signal: AbortSignal): Promise<void> {
+    const { consul, clock, onPoll: onLook, onError } = this.deps;
+    const options = { signal, timeoutMs: POLL_TIMEOUT_MS };
+    const ask = async <T>(source: Dependency, call: () => Promise<T>): Promise<{ value: T } | { error: unknown }> => {
+      source.pendingSinceMs = clock.monoMs();
       try {
         const value = await call();
-        this.#agentSpokeMs = clock.monoMs();
+        this.#agentRespondedAtMs = clock.monoMs();
         return { value };
       } catch (error) {
-        if (isAnswer(error)) this.#agentSpokeMs = clock.monoMs();
+        if (isErrorResponse(error)) this.#agentRespondedAtMs = clock.monoMs();
         return { error };
       } finally {
-        source.askedMs = undefined;
+        source.pendingSinceMs = undefined;
       }
     };
     const [self, leader] = await Promise.all([
       ask(this.#agent, () => consul.self(options)),
       ask(this.#servers, async () => {
-        const { knownLeader, lastContactMs } = await consul.serviceInstances(NO_SERVICE, {
+        const { knownLeader, lastContactMs } = await consul.serviceInstances(LEADER_CHECK_SERVICE, {
           ...options,
           consistency: "stale",
         });
-        if (knownLeader && (lastContactMs ?? 0) <= MAX_BEHIND_MS) return lastContactMs ?? 0;
+        if (knownLeader && (lastContactMs ?? 0) <= MAX_LEADER_LAG_MS) return lastContactMs ?? 0;
         throw new ConsulError(
           "no-leader",
           "health.service",
@@ -199,40 +199,41 @@ export class ConsulHealth {
       }),
     ]);
     if (signal.aborted) return;
-    this.#lookedAtMs = clock.monoMs();
-    this.#self = "value" in self ? self.value : undefined;
+    this.#polledAtMs = clock.monoMs();
+    this.#agentSelf = "value" in self ? self.value : undefined;
     if ("error" in self) onError(self.error);
-    const isThere = "value" in leader || isAnswer(leader.error);
-    if ("value" in self || (isThere && !isRefusal(self.error))) this.#answered(this.#agent);
-    else this.#failed(this.#agent, self.error);
+    const agentResponded = "value" in leader || isErrorResponse(leader.error);
+    if ("value" in self || (agentResponded && !isRefusal(self.error))) this.#markUp(this.#agent);
+    else this.#markDown(this.#agent, self.error);
     if ("value" in leader) {
-      this.#behindMs = leader.value;
-      this.#answered(this.#servers);
+      this.#leaderLagMs = leader.value;
+      this.#markUp(this.#servers);
     } else if (this.#agent.health.state !== "down") {
       onError(leader.error);
-      this.#failed(this.#servers, leader.error);
+      this.#markDown(this.#servers, leader.error);
     }
     const isUp = "value" in leader && this.#agent.health.state !== "down";
-    onLook(isUp, this.#behindMs + clock.monoMs() - this.#servers.heard.monoMs);
+    onLook(isUp, this.#leaderLagMs + clock.monoMs() - this.#servers.lastSuccess.monoMs);
   }
 
-  #answered(source: Source): void {
+  #markUp(source: Dependency): void {
     const { clock } = this.deps;
-    source.heard = { monoMs: clock.monoMs(), atMs: clock.nowMs() };
+    source.lastSuccess = { monoMs: clock.monoMs(), atMs: clock.nowMs() };
     source.error = undefined;
     source.health.up();
   }
 
-  #failed(source: Source, error: unknown): void {
+  #markDown(source: Dependency, error: unknown): void {
     if (error instanceof ConsulError && error.code === "aborted") return;
     source.error = error;
     source.health.down(error);
   }
 
-  #silence(name: SourceName, { heard, askedMs, error }: Source): DependencyOutage | undefined {
+  #outageOf(name: SourceName, { lastSuccess, pendingSinceMs, error }: Dependency): DependencyOutage | undefined {
     const nowMs = this.deps.clock.monoMs();
-    const hasSpoken = name === "consul-agent" && askedMs !== undefined && this.#agentSpokeMs >= askedMs;
-    const isOverdue = askedMs !== undefined && !hasSpoken && nowMs - askedMs > OVERDUE_MS;
+    const hasResponded =
+      name === "consul-agent" && pendingSinceMs !== undefined && this.#agentRespondedAtMs >= pendingSinceMs;
+    const isOverdue = pendingSinceMs !== undefined && !hasResponded && nowMs - pendingSinceMs > OVERDUE_MS;
     if (error === undefined && !isOverdue) return undefined;
     // The catalog is read only after the agent has answered, so its address and TLS settings are right.
     const advice = name === "consul-catalog" ? undefined : adviceOn(error);
@@ -241,8 +242,8 @@ export class ConsulHealth {
       source: name,
       reason: reasonOf(error),
       ...(detail === "" ? {} : { detail }),
-      sinceMs: heard.atMs,
-      forMs: Math.round(nowMs - heard.monoMs),
+      sinceMs: lastSuccess.atMs,
+      forMs: Math.round(nowMs - lastSuccess.monoMs),
     };
   }
 }
@@ -252,7 +253,7 @@ function adviceOn(error: unknown): ConnectionAdvice | undefined {
 }
 
 /** Returns true if the error is a response from the agent, such as "no leader" or "permission denied". */
-function isAnswer(error: unknown): boolean {
+function isErrorResponse(error: unknown): boolean {
   return error instanceof ConsulError && !["unreachable", "timeout", "aborted"].includes(error.code);
 }
 

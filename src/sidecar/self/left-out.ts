@@ -16,7 +16,7 @@ export interface LeftOutItem {
 }
 
 /** An item expires if it has not failed for this long. The TTL exceeds the slowest loop's interval of 10 minutes. */
-const FORGET_MS = 900_000;
+const ITEM_TTL_MS = 900_000;
 /** Further items are neither logged nor counted, so that a flood of them cannot fill the memory or the log. */
 const MAX_ITEMS = 200;
 
@@ -58,7 +58,7 @@ export class LeftOut {
 
   #expire(): void {
     const nowMs = this.clock.monoMs();
-    for (const [key, { monoMs }] of this.#items) if (nowMs - monoMs > FORGET_MS) this.#items.delete(key);
+    for (const [key, { monoMs }] of this.#items) if (nowMs - monoMs > ITEM_TTL_MS) this.#items.delete(key);
   }
 }
 

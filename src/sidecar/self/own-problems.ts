@@ -5,40 +5,40 @@
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 
-const OUT = "This host is not in the cluster:";
-const UNMEASURED = "This host is not measured:";
-const IDLE = "This host places no workloads until you correct its cluster policy and restart the sidecar:";
+const NOT_IN_CLUSTER = "This host is not in the cluster:";
+const NOT_MEASURED = "This host is not measured:";
+const NOT_PLACING = "This host places no workloads until you correct its cluster policy and restart the sidecar:";
 
 /** Each function builds the message for one problem. Every message ends with what the operator should do. */
-const PROBLEMS = {
-  "other-process": () => `${OUT} another sidecar uses its key. Stop that one, then restart this one.`,
+const PROBLEM_MESSAGES = {
+  "other-process": () => `${NOT_IN_CLUSTER} another sidecar uses its key. Stop that one, then restart this one.`,
   "other-key": (howToAccept: string) =>
-    `${OUT} the others expect its former key. Stop this sidecar. If the host's service has that key, start the ` +
+    `${NOT_IN_CLUSTER} the others expect its former key. Stop this sidecar. If the host's service has that key, start the ` +
     `service. If a sidecar of another user has it, run \`sudo hypercore identity adopt --replace\`. ` +
     `If the host was reinstalled, run ${howToAccept}.`,
   "job-key": (howToAccept: string) =>
-    `${OUT} the others expect its former key. If a sidecar ran here before, run \`sudo hypercore identity adopt\` ` +
+    `${NOT_IN_CLUSTER} the others expect its former key. If a sidecar ran here before, run \`sudo hypercore identity adopt\` ` +
     `on this host: the job then continues with that key. If the key is gone, run ${howToAccept}.`,
   copied: (node: string) =>
-    `${OUT} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
+    `${NOT_IN_CLUSTER} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
   "other-host": (node: string) =>
-    `${OUT} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
+    `${NOT_IN_CLUSTER} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
     `CONSUL_HTTP_ADDR to an agent on this host. If the sidecar runs in a container on ${node}, set --advertise-addr ` +
     `to that host's address.`,
   address: (address: string) =>
     `This host has lost its address ${address}: look at its network interface, DHCP or VPN. ` +
     `If the host has a new address, restart its Consul agent with that one.`,
   clock: (offset: string) =>
-    `${OUT} this node's clock is wrong, ${offset} most others, which reject its records. Correct it, such as with \`timedatectl set-ntp true\`.`,
-  record: (reason: string) => `${OUT} ${reason}`,
-  port: (reason: string) => `${UNMEASURED} ${reason}`,
-  policy: (reason: string) => `${IDLE} ${reason}`,
+    `${NOT_IN_CLUSTER} this node's clock is wrong, ${offset} most others, which reject its records. Correct it, such as with \`timedatectl set-ntp true\`.`,
+  record: (reason: string) => `${NOT_IN_CLUSTER} ${reason}`,
+  port: (reason: string) => `${NOT_MEASURED} ${reason}`,
+  policy: (reason: string) => `${NOT_PLACING} ${reason}`,
 } as const;
 
-export type ProblemName = keyof typeof PROBLEMS;
+export type ProblemName = keyof typeof PROBLEM_MESSAGES;
 
 export class OwnProblems {
-  readonly #found = new Map<ProblemName, { text: string; atMs: number; monoMs: number }>();
+  readonly #active = new Map<ProblemName, { text: string; atMs: number; monoMs: number }>();
 
   constructor(
     private readonly logger: { error(fields: object, text: string): void; info(fields: object, text: string): void } = {
@@ -53,24 +53,24 @@ export class OwnProblems {
    * logged once, with `facts` as log fields.
    */
   set(name: ProblemName, detail: string | undefined, facts: object = {}): void {
-    const known = this.#found.get(name);
+    const known = this.#active.get(name);
     if (detail === undefined) {
-      if (this.#found.delete(name)) this.logger.info({ problem: name }, "This host's problem is over");
+      if (this.#active.delete(name)) this.logger.info({ problem: name }, "This host's problem is over");
       return;
     }
-    const text = PROBLEMS[name](detail);
+    const text = PROBLEM_MESSAGES[name](detail);
     if (known?.text === text) return;
-    this.#found.set(name, { atMs: this.clock.nowMs(), monoMs: this.clock.monoMs(), ...known, text });
+    this.#active.set(name, { atMs: this.clock.nowMs(), monoMs: this.clock.monoMs(), ...known, text });
     this.logger.error({ problem: name, ...facts }, text);
   }
 
   has(name: ProblemName): boolean {
-    return this.#found.has(name);
+    return this.#active.has(name);
   }
 
   list(): DependencyOutage[] {
     const nowMs = this.clock.monoMs();
-    return [...this.#found.values()].map(({ text, atMs, monoMs }) => ({
+    return [...this.#active.values()].map(({ text, atMs, monoMs }) => ({
       source: "this-host",
       reason: "refused",
       detail: text,

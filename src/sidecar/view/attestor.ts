@@ -47,19 +47,19 @@ export class Attestor {
   ) {}
 
   /** Signs an attestation with the caller's nonce. Throws AttestError. */
-  attest(question: AttestationQuestion): { nodeId: string; type: AttestationType; sealed: Uint8Array } {
+  attest(request: AttestationQuestion): { nodeId: string; type: AttestationType; sealed: Uint8Array } {
     const { self, clock, onSigned } = this.deps;
     const startedMs = clock.monoMs();
-    const type = ATTESTATION_TYPES.find((known) => known === question.type);
+    const type = ATTESTATION_TYPES.find((known) => known === request.type);
     if (type === undefined)
       throw new AttestError(
         "invalid",
-        `attestation_type ${JSON.stringify(question.type)} is none of ${ATTESTATION_TYPES.join(", ")}`,
+        `attestation_type ${JSON.stringify(request.type)} is none of ${ATTESTATION_TYPES.join(", ")}`,
       );
-    if (!isNonce(question.nonce))
+    if (!isNonce(request.nonce))
       throw new AttestError(
         "invalid",
-        `nonce: ${question.nonce.length} bytes; it takes ${NONCE_BYTES.least} to ${NONCE_BYTES.most}, random`,
+        `nonce: ${request.nonce.length} bytes; it takes ${NONCE_BYTES.least} to ${NONCE_BYTES.most}, random`,
       );
     const state = self.records?.state;
     if (state === undefined)
@@ -68,18 +68,18 @@ export class Attestor {
         "this sidecar is not publishing: it has not joined a cluster, or another process uses its key",
       );
     const { record } = state;
-    if (question.nodeId !== "" && question.nodeId !== record.nodeId)
+    if (request.nodeId !== "" && request.nodeId !== record.nodeId)
       throw new AttestError(
         "not-found",
         `this sidecar only attests for ${record.node}, Consul node ID ${record.nodeId}`,
       );
-    if ((type === "WORKLOAD") !== (question.workload !== ""))
+    if ((type === "WORKLOAD") !== (request.workload !== ""))
       throw new AttestError(
         "invalid",
         type === "WORKLOAD" ? "workload is missing: a Nomad allocation or job" : `workload does not go with ${type}`,
       );
     const { node, datacenter, epoch, sequence, nodeId } = record;
-    const workload = type === "WORKLOAD" ? { workload: workloadIn(record, question.workload) } : {};
+    const workload = type === "WORKLOAD" ? { workload: workloadIn(record, request.workload) } : {};
     const attestation = {
       node,
       datacenter,
@@ -90,9 +90,9 @@ export class Attestor {
       ...workload,
       issuedAtMs: clock.nowMs(),
       validityMs: VALIDITY_MS,
-      nonce: Buffer.from(question.nonce).toString("hex"),
+      nonce: Buffer.from(request.nonce).toString("hex"),
       stateHash: state.hash,
-      ...(question.audience === undefined ? {} : { audience: question.audience }),
+      ...(request.audience === undefined ? {} : { audience: request.audience }),
     };
     const signed = { nodeId, type, sealed: signRecord(ATTESTATION, attestation, self.identity) };
     onSigned(type, clock.monoMs() - startedMs);
@@ -101,13 +101,13 @@ export class Attestor {
 }
 
 /** Finds a workload by allocation ID or job. Among a job's allocations, it prefers a running one, then the newest. */
-function workloadIn({ node, workloads = [] }: NodeState, asked: string): AttestedWorkload {
+function workloadIn({ node, workloads = [] }: NodeState, wanted: string): AttestedWorkload {
   const found = workloads
-    .filter(({ id, job }) => id === asked || job === asked)
+    .filter(({ id, job }) => id === wanted || job === wanted)
     .sort(
       (a, b) => Number(b.status === "running") - Number(a.status === "running") || b.createdAtMs - a.createdAtMs,
     )[0];
   if (found === undefined)
-    throw new AttestError("not-found", `no workload ${JSON.stringify(asked)} is in the state of ${node}`);
+    throw new AttestError("not-found", `no workload ${JSON.stringify(wanted)} is in the state of ${node}`);
   return { allocation: found.id, job: found.job, namespace: found.namespace, status: found.status };
 }

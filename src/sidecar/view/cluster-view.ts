@@ -36,38 +36,38 @@ interface Snapshot {
 }
 
 /** A listing waits this long for Consul if it has a snapshot to fall back on. Clients time out after 10 s. */
-const WAIT_MS = 2_000;
-const FIRST_WAIT_MS = 8_000;
+const REFRESH_TIMEOUT_MS = 2_000;
+const FIRST_READ_TIMEOUT_MS = 8_000;
 /** A node that has left stays listed for this long, so that it can still be looked up by name. */
-const REMOVED_SHOWN_MS = 600_000;
+const REMOVED_NODE_TTL_MS = 600_000;
 
-const NOTHING: Snapshot = {
+const NO_SNAPSHOT: Snapshot = {
   nodes: [],
   removed: new Map(),
   sidecars: new Map(),
   atMs: Number.NEGATIVE_INFINITY,
 };
 /** If a larger share of the nodes has changed, one read of all states is cheaper than a read for each node. */
-const MANY = 1 / 3;
+const MAX_CHANGED_SHARE = 1 / 3;
 /** All states are also reread periodically, because a change made directly in KV does not show in the catalog. */
-const ALL_MIN_MS = 5_000;
-const ALL_PER_NODE_MS = 1_000;
-const READS_AT_ONCE = 8;
+const MIN_FULL_READ_INTERVAL_MS = 5_000;
+const FULL_READ_INTERVAL_PER_NODE_MS = 1_000;
+const READ_CONCURRENCY = 8;
 /** For this long, the peers' probes can overrule Consul's report that a sidecar is down. */
-const BELIEVED_MS = 60_000;
+const SIDECAR_DOWN_GRACE_MS = 60_000;
 
 export class ClusterView {
   /** Users of a listing get its links and reputations from this cache instead of computing them again. */
   readonly cache = new ClusterCache();
-  #snapshot = NOTHING;
+  #snapshot = NO_SNAPSHOT;
   readonly #former = new FormerStates();
-  #reading: Promise<void> | undefined;
+  #pendingRead: Promise<void> | undefined;
   /** All states were last read at this monotonic time. */
-  #allReadMs = Number.NEGATIVE_INFINITY;
+  #fullReadAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly deps: {
-      audience: Pick<OnDemandWatch, "ask">;
+      audience: Pick<OnDemandWatch, "keepAlive">;
       watcher: Pick<Watcher, "current" | "nodes" | "takeChanged">;
       peerRecords: Pick<PeerRecords, "records" | "servers">;
       registry: Registry;
@@ -75,7 +75,7 @@ export class ClusterView {
       states: StateStore;
       clock: Clock;
       self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
-      sources: Pick<ConsulHealth, "knowsNodes" | "look" | "silent">;
+      sources: Pick<ConsulHealth, "isCatalogCurrent" | "look" | "silent">;
       reach: () => ReadonlyMap<string, PeerReach>;
       /** The signal aborts when the sidecar stops. */
       signal: AbortSignal;
@@ -92,13 +92,13 @@ export class ClusterView {
 
   /** Lists all nodes, and starts the cluster watch if it is not running. Does not reject if Consul fails. */
   list(): Promise<NodeView[]> {
-    this.deps.audience.ask();
+    this.deps.audience.keepAlive();
     return this.#list();
   }
 
   /** Lists all nodes if the cluster watch is already running, without keeping it alive. Otherwise returns undefined. */
   async peek(): Promise<NodeView[] | undefined> {
-    return this.#snapshot === NOTHING ? undefined : this.#list();
+    return this.#snapshot === NO_SNAPSHOT ? undefined : this.#list();
   }
 
   async #list(): Promise<NodeView[]> {
@@ -107,9 +107,10 @@ export class ClusterView {
     if (joined) await this.#refresh(self.datacenter);
     const { registry, pins, clock, reach, peerRecords } = this.deps;
     const { removed } = this.#snapshot;
-    const nodes = this.#snapshot === NOTHING ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
+    const nodes =
+      this.#snapshot === NO_SNAPSHOT ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
-    const { knowsNodes } = this.deps.sources;
+    const { isCatalogCurrent: knowsNodes } = this.deps.sources;
     const views = viewsOf({
       own: self.node,
       nodes: [self, ...others],
@@ -131,8 +132,8 @@ export class ClusterView {
 
   /** Drops the snapshot. Call it when the cluster watch stops. */
   forget(): void {
-    this.#snapshot = NOTHING;
-    this.#allReadMs = Number.NEGATIVE_INFINITY;
+    this.#snapshot = NO_SNAPSHOT;
+    this.#fullReadAtMs = Number.NEGATIVE_INFINITY;
   }
 
   silent(): DependencyOutage[] {
@@ -142,16 +143,21 @@ export class ClusterView {
   async #refresh(datacenter: string): Promise<void> {
     const { clock, self, onRead } = this.deps;
     if (clock.monoMs() - this.#snapshot.atMs < self.cadence.catalogReadMs) return;
-    this.#reading ??= this.#read(datacenter)
+    this.#pendingRead ??= this.#read(datacenter)
       .then(() => onRead(undefined), onRead)
-      .finally(() => (this.#reading = undefined));
-    const over = new AbortController();
+      .finally(() => (this.#pendingRead = undefined));
+    const timer = new AbortController();
     const { sources, signal } = this.deps;
-    const waitMs = this.#snapshot.atMs === Number.NEGATIVE_INFINITY ? FIRST_WAIT_MS : sources.knowsNodes ? WAIT_MS : 0;
+    const waitMs =
+      this.#snapshot.atMs === Number.NEGATIVE_INFINITY
+        ? FIRST_READ_TIMEOUT_MS
+        : sources.isCatalogCurrent
+          ? REFRESH_TIMEOUT_MS
+          : 0;
     // The health check runs in parallel, so that a listing that times out can name the dependency that is down.
     void sources.look(signal);
-    await Promise.race([this.#reading, clock.sleep(waitMs, over.signal)]);
-    over.abort();
+    await Promise.race([this.#pendingRead, clock.sleep(waitMs, timer.signal)]);
+    timer.abort();
   }
 
   /** Returns a node's state. For this node it prefers the one in memory, which is newer and does not need Consul. */
@@ -172,17 +178,18 @@ export class ClusterView {
     const hasState = ({ node }: CatalogNode): boolean => states.get(node) !== undefined;
     const justGone = gone.filter((server) => hasState(server) && !before.removed.has(server.node));
     const changed = new Set([...watcher.takeChanged(), ...justGone.map(({ node }) => node)]);
-    const allReadMs = this.#allReadMs;
+    const fullReadAtMs = this.#fullReadAtMs;
     // If this read fails, the next one reads all states.
-    this.#allReadMs = Number.NEGATIVE_INFINITY;
+    this.#fullReadAtMs = Number.NEGATIVE_INFINITY;
     const options = { consistency: "stale" } as const;
-    const isFresh =
-      clock.monoMs() - allReadMs < Math.max(ALL_MIN_MS, nodes.length * ALL_PER_NODE_MS) &&
-      changed.size <= Math.max(1, nodes.length * MANY);
-    if (isFresh) await forEachOf(changed, READS_AT_ONCE, (node) => states.readNode(node, datacenter, options));
+    const isIncremental =
+      clock.monoMs() - fullReadAtMs <
+        Math.max(MIN_FULL_READ_INTERVAL_MS, nodes.length * FULL_READ_INTERVAL_PER_NODE_MS) &&
+      changed.size <= Math.max(1, nodes.length * MAX_CHANGED_SHARE);
+    if (isIncremental) await forEachOf(changed, READ_CONCURRENCY, (node) => states.readNode(node, datacenter, options));
     else await states.read(datacenter, { ...options, only: new Set(nodes.map(({ node }) => node)) });
     if (this.#snapshot !== before) return; // `forget` was called during the read.
-    this.#allReadMs = isFresh ? allReadMs : clock.monoMs();
+    this.#fullReadAtMs = isIncremental ? fullReadAtMs : clock.monoMs();
     this.#snapshot = {
       ...this.#withRemoved(listed, gone.filter(hasState)),
       sidecars: registry.sidecars ?? new Map(),
@@ -212,8 +219,8 @@ export class ClusterView {
   #withRemoved(listed: readonly CatalogNode[], dead: readonly CatalogNode[]): Pick<Snapshot, "nodes" | "removed"> {
     const { nodes, removed: before, sidecars } = this.#snapshot;
     const nowMs = this.deps.clock.nowMs();
-    const there = new Set([...listed, ...dead].map(({ node }) => node));
-    const left = nodes.filter(({ node }) => !there.has(node));
+    const present = new Set([...listed, ...dead].map(({ node }) => node));
+    const left = nodes.filter(({ node }) => !present.has(node));
     const faultOf = (node: string, now: NodeFault): [string, NodeFault] => {
       const known = before.get(node) ?? sidecars.get(node);
       return [node, known?.what === now.what ? known : now];
@@ -222,18 +229,18 @@ export class ClusterView {
       ...dead.map(({ node }) => faultOf(node, { what: "node-down" })),
       ...left.map(({ node }) => faultOf(node, { what: "removed", sinceMs: nowMs })),
     ]);
-    const news = nodes.filter(({ node }) => removed.has(node) && !before.has(node));
-    if (news.length > 0) this.deps.onRemoved(news.map(({ node }) => node));
+    const newlyRemoved = nodes.filter(({ node }) => removed.has(node) && !before.has(node));
+    if (newlyRemoved.length > 0) this.deps.onRemoved(newlyRemoved.map(({ node }) => node));
     const shown = left.filter(({ node }) => {
       const { sinceMs = 0 } = removed.get(node) ?? {};
-      return nowMs - sinceMs < REMOVED_SHOWN_MS && isPast(sinceMs, nowMs);
+      return nowMs - sinceMs < REMOVED_NODE_TTL_MS && isPast(sinceMs, nowMs);
     });
     return { nodes: [...listed, ...dead, ...shown], removed };
   }
 }
 
 /** `viewsOf` builds the views of the nodes from these inputs. Both the sidecar and the CLI supply them. */
-export interface ViewSources {
+export interface ViewInputs {
   /** This is the name of the local node. It is absent in the CLI. */
   own?: string;
   nodes: readonly CatalogNode[];
@@ -250,13 +257,13 @@ export interface ViewSources {
 }
 
 /** Returns one view for each Consul node, sorted by name. */
-export function viewsOf(sources: ViewSources): NodeView[] {
+export function viewsOf(sources: ViewInputs): NodeView[] {
   const views = [...sources.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => viewOfNode(node, sources));
   believeAnswers(views, sources.clock.nowMs());
   return views;
 }
 
-function viewOfNode(node: CatalogNode, sources: ViewSources): NodeView {
+function viewOfNode(node: CatalogNode, sources: ViewInputs): NodeView {
   const state = sources.states.get(node.node);
   const view: NodeView = {
     name: node.node,
@@ -281,7 +288,7 @@ function viewOfNode(node: CatalogNode, sources: ViewSources): NodeView {
 function presenceOf(
   node: string,
   key: string | undefined,
-  { own, registry: { sidecars }, removed, knowsNodes, reach }: ViewSources,
+  { own, registry: { sidecars }, removed, knowsNodes, reach }: ViewInputs,
 ): Pick<NodeView, "alive" | "fault"> {
   const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
   const found = sidecars?.get(node);
@@ -310,13 +317,14 @@ export function believeAnswers(views: readonly NodeView[], nowMs: number): void 
   let links: readonly LinkView[] | undefined;
   for (const view of views) {
     const { name, fault } = view;
-    if (fault?.what !== "sidecar-down" || fault.isSilent || nowMs - (fault.sinceMs ?? 0) > BELIEVED_MS) continue;
+    if (fault?.what !== "sidecar-down" || fault.isSilent || nowMs - (fault.sinceMs ?? 0) > SIDECAR_DOWN_GRACE_MS)
+      continue;
     links ??= measuredLinks(views, nowMs);
-    const halves = links.flatMap(({ a, b, fromA, fromB }) =>
+    const reports = links.flatMap(({ a, b, fromA, fromB }) =>
       a.name === name ? (fromB?.half ?? []) : b.name === name ? (fromA?.half ?? []) : [],
     );
-    const judging = halves.flatMap(({ sent, faults }) => (sent > 0 && faults !== undefined ? [faults] : []));
-    const isSilent = judging.flat().some(({ what, untilMs }) => what === "no-answer" && untilMs === undefined);
-    if (judging.length > 0 && !isSilent) view.fault = { ...fault, what: "unhealthy" };
+    const reportedFaults = reports.flatMap(({ sent, faults }) => (sent > 0 && faults !== undefined ? [faults] : []));
+    const isSilent = reportedFaults.flat().some(({ what, untilMs }) => what === "no-answer" && untilMs === undefined);
+    if (reportedFaults.length > 0 && !isSilent) view.fault = { ...fault, what: "unhealthy" };
   }
 }

@@ -41,7 +41,7 @@ export function createView(
 ): View {
   const { clock, logger, metrics } = runtime;
   const { consulHealth: sources } = agents;
-  const { registry, pins, states, watcher, audience } = watch;
+  const { registry, pins, states, watcher, demand: audience } = watch;
   const showOwn = (own: NodeView["reputation"]) => {
     metrics.reputation.set(own?.score);
     metrics.reputationObservers.set(own?.observers);
@@ -59,7 +59,7 @@ export function createView(
     peerRecords: watch.peerRecords,
     federated: remoteNodes,
     reach: probe.reach,
-    onRead: (error) => sources.read("list", error),
+    onRead: (error) => sources.reportRead("list", error),
     onRemoved: (nodes) =>
       logger.warn({ nodes }, "nodes are no longer in Consul's catalog: they left, or Consul removed them as dead"),
     score: (views) => {

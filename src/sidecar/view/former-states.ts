@@ -39,10 +39,16 @@ export class FormerStates {
 function faultsOnly(state: NodeState): NodeState {
   const { node, datacenter, epoch, sequence, issuedAtMs, validityMs, nodeId, address, zone, rack } = state;
   const header = { node, datacenter, epoch, sequence, issuedAtMs, validityMs, nodeId, address };
-  return omitUndefined({ zone, rack, links: state.links?.map(linkOf), otherFaults: state.otherFaults, ...header });
+  return omitUndefined({
+    zone,
+    rack,
+    links: state.links?.map(withoutMeasurements),
+    otherFaults: state.otherFaults,
+    ...header,
+  });
 }
 
-function linkOf({ peerKey, peer, sent, faults, watchedSinceMs }: SignedLinkHalf): SignedLinkHalf {
+function withoutMeasurements({ peerKey, peer, sent, faults, watchedSinceMs }: SignedLinkHalf): SignedLinkHalf {
   const unused = { startMs: 0, endMs: 0, received: 0, duplicates: 0, reordered: 0, longestBurst: 0 };
   return omitUndefined({ peerKey, peer, sent, faults, watchedSinceMs, ...unused });
 }

@@ -89,36 +89,36 @@ export interface LiveViewDeps {
   signal?: AbortSignal;
 }
 
-const LEAST_MS = 2_000;
-const PER_NODE_MS = 15;
+const MIN_CACHE_TTL_MS = 2_000;
+const CACHE_TTL_PER_NODE_MS = 15;
 
 export class LiveView {
   #latest: { atMs: number; state: Promise<LiveState> } | undefined;
-  #size = 0;
+  #nodeCount = 0;
 
   constructor(private readonly deps: LiveViewDeps) {}
 
   /** Returns how long a state is cached. The time grows with the cluster, as does the cost of building one. */
   get everyMs(): number {
-    return Math.max(LEAST_MS, this.#size * PER_NODE_MS);
+    return Math.max(MIN_CACHE_TTL_MS, this.#nodeCount * CACHE_TTL_PER_NODE_MS);
   }
 
   state(): Promise<LiveState> {
     const atMs = this.deps.clock.monoMs();
     const isDue = this.deps.signal?.aborted !== true && atMs - (this.#latest?.atMs ?? 0) >= this.everyMs;
     if (this.#latest === undefined || isDue) {
-      this.#latest = { atMs, state: this.#make() };
+      this.#latest = { atMs, state: this.#build() };
       this.#latest.state.catch(() => (this.#latest = undefined));
     }
     return this.#latest.state;
   }
 
-  async #make(): Promise<LiveState> {
+  async #build(): Promise<LiveState> {
     const { nodes, clock, self, evidence, history, cache = new ClusterCache() } = this.deps;
     const views = await nodes();
-    this.#size = views.length;
+    this.#nodeCount = views.length;
     const nowMs = clock.nowMs();
-    const places = new Map(views.map(({ name }, place) => [name, place]));
+    const indexes = new Map(views.map(({ name }, index) => [name, index]));
     const [silent, contradictions, measured] = [this.deps.silent(), evidence(), cache.links(views, nowMs)];
     // Unless a feature reads the whole cluster, the history of other nodes' links is recorded only while a page is
     // open.
@@ -138,12 +138,12 @@ export class LiveView {
           contradictions.filter(({ node }) => node === view.name),
         ),
       ),
-      links: listedLinks(views, verdict, nowMs, measured).map((link) => liveLink(link, places)),
+      links: listedLinks(views, verdict, nowMs, measured).map((link) => liveLink(link, indexes)),
     };
   }
 }
 
-function liveLink(link: LinkView, places: ReadonlyMap<string, number>): LiveLink {
+function liveLink(link: LinkView, indexes: ReadonlyMap<string, number>): LiveLink {
   return omitUndefined({
     ends: [link.fromA, link.fromB].map((end) => {
       const { sent = 0, received = 0, rtt } = end?.half ?? {};
@@ -153,8 +153,8 @@ function liveLink(link: LinkView, places: ReadonlyMap<string, number>): LiveLink
     reason: undefined,
     ...plainState(link),
     fiveMinutes: undefined,
-    a: places.get(link.a.name) ?? -1,
-    b: places.get(link.b.name) ?? -1,
+    a: indexes.get(link.a.name) ?? -1,
+    b: indexes.get(link.b.name) ?? -1,
     fromA: undefined,
     fromB: undefined,
     estimateUs: undefined,

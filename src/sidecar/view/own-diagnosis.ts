@@ -24,27 +24,27 @@ export interface OwnNetwork extends HostDiagnosis {
 export interface OwnDiagnosisDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: Pick<Self, "records"> & { cadence: Pick<Cadence, "publishIntervalMs"> };
-  peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "accusers" | "readAgain">;
+  peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "faultReporters" | "reread">;
 }
 
 /** Peers are read on every tick of 5 s while this node may be the cause of a fault. */
-const SUSPECT_READ_MS = 4_500;
+const SUSPECT_READ_INTERVAL_MS = 4_500;
 /** Otherwise the read interval grows with the cluster, because a network-wide fault makes all nodes read. */
-const READ_MIN_MS = 9_500;
-const READ_PER_NODE_MS = 250;
+const MIN_READ_INTERVAL_MS = 9_500;
+const READ_INTERVAL_PER_NODE_MS = 250;
 /** For this long after a restart or a stall, peers may still report this node as unresponsive. */
-const RETURN_MS = 30_000;
+const RESTART_GRACE_MS = 30_000;
 /** For this long after a widespread fault, no single node is blamed: the last bad links can share one by chance. */
-const RECOVERY_MS = 60_000;
+const RECOVERY_GRACE_MS = 60_000;
 
 export class OwnDiagnosis {
   /** The diagnosis is undefined while this sidecar publishes nothing. */
   current: OwnNetwork | undefined;
-  #read: Awaited<ReturnType<PeerRecords["readAgain"]>> | undefined;
+  #peerStates: Awaited<ReturnType<PeerRecords["reread"]>> | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
   #startedMs: number | undefined;
   /** The map has the monotonic time at which each kind of finding last affected many nodes. */
-  readonly #wideAtMs = new Map<FindingKind, number>();
+  readonly #widespreadAtMs = new Map<FindingKind, number>();
 
   constructor(private readonly deps: OwnDiagnosisDeps) {}
 
@@ -61,21 +61,21 @@ export class OwnDiagnosis {
   async #readIfDue(own: NodeState, signal: AbortSignal): Promise<void> {
     const { clock, self, peerRecords } = this.deps;
     const { links = [] } = own;
-    const [faulty, accusers] = [faultyPeers(own), peerRecords.accusers()];
+    const [faulty, accusers] = [faultyPeers(own), peerRecords.faultReporters()];
     const { findings = [], troubles = [] } = this.current ?? {};
     if (faulty.length + accusers.length + troubles.length === 0) {
-      this.#read = undefined;
+      this.#peerStates = undefined;
       return;
     }
     const isSuspect =
       findings.some(({ scope }) => scope === "host") ||
       (!findings.some(isWide) &&
         (accusers.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length));
-    const usualMs = Math.max(READ_MIN_MS, (peerRecords.nodes?.size ?? 0) * READ_PER_NODE_MS);
-    const pauseMs = isSuspect ? SUSPECT_READ_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
-    if (clock.monoMs() - this.#readAtMs < pauseMs) return;
+    const usualMs = Math.max(MIN_READ_INTERVAL_MS, (peerRecords.nodes?.size ?? 0) * READ_INTERVAL_PER_NODE_MS);
+    const intervalMs = isSuspect ? SUSPECT_READ_INTERVAL_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
+    if (clock.monoMs() - this.#readAtMs < intervalMs) return;
     this.#readAtMs = clock.monoMs();
-    this.#read = await peerRecords.readAgain([...links.map(({ peer }) => peer), ...accusers], signal);
+    this.#peerStates = await peerRecords.reread([...links.map(({ peer }) => peer), ...accusers], signal);
   }
 
   #diagnose(): OwnNetwork | undefined {
@@ -83,19 +83,19 @@ export class OwnDiagnosis {
     const state = self.records?.state;
     if (state === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const { records = [], knownUntilMs = 0 } = this.#read ?? {};
+    const { records = [], knownUntilMs = 0 } = this.#peerStates ?? {};
     const runsSinceMs = Math.max((this.#startedMs ??= nowMs), state.record.stalledAtMs ?? 0);
-    const hasReturned = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RETURN_MS;
+    const hasJustResumed = this.current?.state !== "bad" && Math.abs(nowMs - runsSinceMs) < RESTART_GRACE_MS;
     const diagnosis = diagnoseHost({
       own: viewOf(state),
       peers: records.filter(({ record }) => peerRecords.isAlive(record.node)).map(viewOf),
       isMember: (node) => peerRecords.nodes?.has(node) === true,
       isEnding: (kind) =>
-        (hasReturned && (kind === "no-answer" || kind === "probe-port")) ||
-        clock.monoMs() - (this.#wideAtMs.get(kind) ?? Number.NEGATIVE_INFINITY) < RECOVERY_MS,
+        (hasJustResumed && (kind === "no-answer" || kind === "probe-port")) ||
+        clock.monoMs() - (this.#widespreadAtMs.get(kind) ?? Number.NEGATIVE_INFINITY) < RECOVERY_GRACE_MS,
       nowMs,
     });
-    for (const { kind } of diagnosis.findings.filter(isWide)) this.#wideAtMs.set(kind, clock.monoMs());
+    for (const { kind } of diagnosis.findings.filter(isWide)) this.#widespreadAtMs.set(kind, clock.monoMs());
     return { node: state.record.node, atMs: nowMs, isKnown: knownUntilMs > nowMs, ...diagnosis };
   }
 }

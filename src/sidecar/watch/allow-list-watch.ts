@@ -20,7 +20,7 @@ type ListSource = "disk" | "file" | "kv";
 
 export class AllowListWatch {
   /** The map holds the last logged rejection of each source, so that it is not logged again. */
-  readonly #refused = new Map<ListSource, string>();
+  readonly #loggedRejections = new Map<ListSource, string>();
 
   constructor(
     private readonly deps: {
@@ -44,7 +44,7 @@ export class AllowListWatch {
   run(signal: AbortSignal): Promise<void> {
     const { consul, clock, backoff, disk, file, health, self } = this.deps;
     let datacenter = "";
-    const ask = (options: BlockingQueryOptions) => {
+    const query = (options: BlockingQueryOptions) => {
       const before = datacenter;
       datacenter = self.nodeRef?.datacenter ?? "";
       if (before !== datacenter) this.#offerRead("disk", () => textBytes(disk.read()), datacenter);
@@ -54,7 +54,7 @@ export class AllowListWatch {
     return watchBlocking(
       clock,
       () => self.cadence.catalogReadMs,
-      ask,
+      query,
       ({ value }) => this.#offer("kv", value?.value ?? null, datacenter),
       { backoff, onResult: health.onResult },
     )(signal);
@@ -64,7 +64,7 @@ export class AllowListWatch {
     try {
       this.#offer(source, read(), datacenter);
     } catch (error) {
-      this.#refuse(source, "unreadable", error instanceof Error ? error.message : String(error));
+      this.#logRejection(source, "unreadable", error instanceof Error ? error.message : String(error));
     }
   }
 
@@ -72,7 +72,7 @@ export class AllowListWatch {
     if (document === null) return;
     const { lists, metrics, logger, disk } = this.deps;
     const offer = lists.offer(document, datacenter);
-    if (!offer.ok) return this.#refuse(source, offer.reason, offer.detail);
+    if (!offer.ok) return this.#logRejection(source, offer.reason, offer.detail);
     if (!offer.taken) return;
     const { serial, expiresAtMs, nodes } = offer.signed.record;
     metrics.allowListSerial.set(serial);
@@ -90,11 +90,11 @@ export class AllowListWatch {
   }
 
   /** Logs each rejected list once. */
-  #refuse(source: ListSource, reason: string, detail: string): void {
+  #logRejection(source: ListSource, reason: string, detail: string): void {
     const { lists, logger } = this.deps;
-    const said = `${reason} ${detail}`;
-    if (said === this.#refused.get(source)) return;
-    this.#refused.set(source, said);
+    const rejection = `${reason} ${detail}`;
+    if (rejection === this.#loggedRejections.get(source)) return;
+    this.#loggedRejections.set(source, rejection);
     const fields = { source, reason, detail };
     if (lists.held === undefined) logger.error(fields, "rejected an allow-list: this sidecar has no valid one");
     else logger.warn(fields, "rejected an allow-list: still using the old one");

@@ -73,7 +73,7 @@ function isMaintenance({ id }: ServiceInstance["checks"][number]): boolean {
 }
 
 /** The event loop gets a turn after this many signature checks. */
-const BATCH = 32;
+const YIELD_EVERY = 32;
 
 /**
  * Passes the instances' health to the registry and their beacons to the intake. Invalid metadata affects only its own
@@ -88,7 +88,7 @@ export async function takeIn(
 ): Promise<void> {
   registry.sidecars = sidecarNodes(instances, registry.sidecars, nowMs);
   for (const [index, { node, meta, excessive }] of instances.entries()) {
-    if (index % BATCH === BATCH - 1) await nextTurn();
+    if (index % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
     if (excessive === true) {
       registry.noteResult(node, reject("oversized", "Consul's catalog has more instances of this node than are read"));
       continue;
@@ -124,7 +124,7 @@ export async function learnPins(
  * Updates the local pin of one node from KV. It reads the node's rotations only if the two pins differ. Rejects with
  * ConsulError.
  */
-export async function learnPinOf(
+export async function syncPinOf(
   consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
   { node, datacenter }: { node: string; datacenter: string },
   { pins, rotations }: { pins: PinStore; rotations: RotationReader },

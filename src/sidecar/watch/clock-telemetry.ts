@@ -6,8 +6,8 @@ import type { Metrics } from "../../runtime/metrics.js";
 
 export class ClockTelemetry {
   /** A result is reported only if it repeats, because the first one after a stall of this process can be wrong. */
-  #before = "";
-  #told = "";
+  #previousSummary = "";
+  #loggedSummary = "";
 
   constructor(
     private readonly deps: {
@@ -21,18 +21,18 @@ export class ClockTelemetry {
   check(): void {
     const { metrics, clocks } = this.deps;
     const faults = clocks.faults();
-    const now = JSON.stringify([faults.whose ?? null, [...faults.peers.keys()].sort()]);
-    const isSettled = now === this.#before;
-    this.#before = now;
+    const summary = JSON.stringify([faults.whose ?? null, [...faults.peers.keys()].sort()]);
+    const isSettled = summary === this.#previousSummary;
+    this.#previousSummary = summary;
     if (!isSettled) return;
     const { medianMs, whose, peers } = faults;
     metrics.clockOffset.set(medianMs === undefined ? undefined : medianMs / 1_000);
     metrics.clockFaults({ own: whose === "own" ? 1 : 0, fleet: whose === "fleet" ? 1 : 0, peer: peers.size });
-    if (now !== this.#told) this.#tell(faults);
-    this.#told = now;
+    if (summary !== this.#loggedSummary) this.#log(faults);
+    this.#loggedSummary = summary;
   }
 
-  #tell({ whose, medianMs = 0, peers }: ClockFaults): void {
+  #log({ whose, medianMs = 0, peers }: ClockFaults): void {
     const { logger, problems } = this.deps;
     const aheadMs = Object.fromEntries([...peers].map(([node, ms]) => [node, Math.round(ms)]));
     const offset = `${Math.round(Math.abs(medianMs) / 1_000)} s ${medianMs > 0 ? "behind" : "ahead of"}`;
@@ -44,9 +44,9 @@ export class ClockTelemetry {
       );
     if (peers.size > 0)
       logger.warn({ aheadMs }, "clocks of other nodes are wrong: rejecting their records until they are corrected");
-    else if (whose === undefined && this.#told !== "" && this.#told !== NONE)
+    else if (whose === undefined && this.#loggedSummary !== "" && this.#loggedSummary !== NO_FAULTS_SUMMARY)
       logger.info({}, "all clocks are correct again");
   }
 }
 
-const NONE = JSON.stringify([null, []]);
+const NO_FAULTS_SUMMARY = JSON.stringify([null, []]);

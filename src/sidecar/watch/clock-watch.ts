@@ -9,24 +9,24 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 
 /** A beacon that arrives sooner than this after the peer's previous one is part of a burst. */
-const APART_MS = 150;
+const MIN_ARRIVAL_GAP_MS = 150;
 /** A peer's offset is the maximum of this many samples, because a delay in transit can only lower a sample. */
-const KEPT = 3;
+const SAMPLES_PER_PEER = 3;
 /** A peer is dropped if no beacon has arrived from it for this long. */
-const SILENT_MS = 600_000;
+const PEER_TTL_MS = 600_000;
 /** This limit bounds the memory that a flood of node names can take. */
 const MAX_PEERS = 20_000;
 
 /** A clock that is further ahead is wrong, because peers reject its records. */
-const AHEAD_MS = 10_000;
+const MAX_AHEAD_MS = 10_000;
 /** The limit for a slow clock is wider, because a record that seems old may only have been delayed. */
-const BEHIND_MS = 60_000;
+const MAX_BEHIND_MS = 60_000;
 /** This node's wall clock has stepped if it moved by more than this against the monotonic clock. */
-const STEP_MS = 5_000;
+const CLOCK_STEP_MS = 5_000;
 /** With a single peer, nobody can tell which of the two clocks is wrong. */
 const MIN_PEERS = 2;
 
-interface Peer {
+interface PeerSamples {
   key: string;
   last: RecordHeader;
   atMs: number;
@@ -48,7 +48,7 @@ export interface ClockFaults {
 }
 
 export class ClockWatch {
-  readonly #peers = new Map<string, Peer>();
+  readonly #peers = new Map<string, PeerSamples>();
   /** The wall clock minus the monotonic clock had this value when most peers last agreed with this node. */
   #agreedMs: number | undefined;
 
@@ -64,22 +64,24 @@ export class ClockWatch {
     const before = this.#peers.get(record.node);
     if (before !== undefined && before.key === key.hex && compareOrder(record, before.last) <= 0) return;
     if (before === undefined && this.#peers.size >= MAX_PEERS) return;
-    const isAlone = before !== undefined && atMs - before.atMs >= APART_MS;
-    const aheadMs = [...(before?.aheadMs ?? []), ...(isAlone ? [record.issuedAtMs - atMs] : [])].slice(-KEPT);
+    const isOutsideBurst = before !== undefined && atMs - before.atMs >= MIN_ARRIVAL_GAP_MS;
+    const aheadMs = [...(before?.aheadMs ?? []), ...(isOutsideBurst ? [record.issuedAtMs - atMs] : [])].slice(
+      -SAMPLES_PER_PEER,
+    );
     this.#peers.set(record.node, { key: key.hex, last: record, atMs, aheadMs });
   }
 
   faults(): ClockFaults {
     const monoMs = this.clock.monoMs();
     const offsets = new Map<string, number>();
-    const wallLessMonoMs = this.clock.nowMs() - monoMs;
+    const wallMinusMonoMs = this.clock.nowMs() - monoMs;
     for (const [node, { atMs, aheadMs }] of this.#peers) {
-      if (monoMs - atMs > SILENT_MS) this.#peers.delete(node);
-      else if (aheadMs.length > 0) offsets.set(node, Math.max(...aheadMs) - wallLessMonoMs);
+      if (monoMs - atMs > PEER_TTL_MS) this.#peers.delete(node);
+      else if (aheadMs.length > 0) offsets.set(node, Math.max(...aheadMs) - wallMinusMonoMs);
     }
-    const faults = clockFaults(offsets, this.#agreedMs === undefined ? undefined : wallLessMonoMs - this.#agreedMs);
+    const faults = clockFaults(offsets, this.#agreedMs === undefined ? undefined : wallMinusMonoMs - this.#agreedMs);
     if (faults.medianMs !== undefined && faults.whose === undefined && faults.peers.size * 2 < offsets.size)
-      this.#agreedMs = wallLessMonoMs;
+      this.#agreedMs = wallMinusMonoMs;
     return faults;
   }
 }
@@ -95,16 +97,16 @@ export function clockFaults(offsets: ReadonlyMap<string, number>, movedMs: numbe
   const peers = new Map(
     [...offsets]
       .map(([node, offsetMs]): [string, number] => [node, offsetMs - medianMs])
-      .filter(([, fromMedianMs]) => isOff(fromMedianMs)),
+      .filter(([, fromMedianMs]) => isWrongOffset(fromMedianMs)),
   );
-  if (!isOff(medianMs)) return { medianMs, peers };
+  if (!isWrongOffset(medianMs)) return { medianMs, peers };
   // The median means nothing unless most peers are close to it.
   if (peers.size * 2 >= offsets.size) return { medianMs, peers };
-  return { medianMs, whose: movedMs === undefined || Math.abs(movedMs) > STEP_MS ? "own" : "fleet", peers };
+  return { medianMs, whose: movedMs === undefined || Math.abs(movedMs) > CLOCK_STEP_MS ? "own" : "fleet", peers };
 }
 
-function isOff(offsetMs: number): boolean {
-  return offsetMs > AHEAD_MS || offsetMs < -BEHIND_MS;
+function isWrongOffset(offsetMs: number): boolean {
+  return offsetMs > MAX_AHEAD_MS || offsetMs < -MAX_BEHIND_MS;
 }
 
 /** Returns the median. With an even count, it returns the middle value that is closer to zero, this node's clock. */

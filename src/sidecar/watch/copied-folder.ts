@@ -9,12 +9,12 @@ import type { NodeState } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
 import type { PeerRecords } from "./peer-records.js";
-import { readStored } from "./received-records.js";
+import { verifyStoredState } from "./received-records.js";
 import { RotationReader } from "./rotation-reader.js";
 
-export class CopiedFolder {
+export class CopiedStateDirCheck {
   /** The check has passed under this node name, and is repeated only if the name changes. */
-  #clearedAs: string | undefined;
+  #checkedAs: string | undefined;
 
   constructor(
     private readonly deps: {
@@ -29,26 +29,26 @@ export class CopiedFolder {
    * Returns the state of another live node that has or had this key, and makes this process step down. Returns
    * undefined if there is none. Never rejects.
    */
-  async original(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
+  async findOriginal(signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
     const { self, peerRecords } = this.deps;
-    const { nodeRef: place, identity, node: own } = self;
-    if (place === undefined || identity.created || this.#clearedAs === place.node) return undefined;
+    const { nodeRef: nodeRef, identity, node: own } = self;
+    if (nodeRef === undefined || identity.created || this.#checkedAs === nodeRef.node) return undefined;
     try {
       await peerRecords.list(signal);
-      const rotated = await this.#rotatedBy(place, signal);
+      const rotated = await this.#formerOwners(nodeRef, signal);
       for (const [node, { keyId }] of peerRecords.nodes ?? []) {
-        const hadIt = rotated.includes(node);
-        if (node === place.node || !(hadIt || keyId === identity.beaconId) || !peerRecords.isAlive(node)) continue;
-        const state = await this.#current({ node, datacenter: place.datacenter }, hadIt, signal);
+        const hadKey = rotated.includes(node);
+        if (node === nodeRef.node || !(hadKey || keyId === identity.beaconId) || !peerRecords.isAlive(node)) continue;
+        const state = await this.#unexpiredState({ node, datacenter: nodeRef.datacenter }, hadKey, signal);
         // A renamed host has the same node ID as before.
         if (state === undefined || state.record.nodeId === own?.nodeId) continue;
         self.problems.set("copied", node);
         return state;
       }
-      this.#clearedAs = place.node;
+      this.#checkedAs = nodeRef.node;
     } catch (error) {
       // If the token may not read these keys, DuplicateKeyGuard still detects the copy once both publish.
-      if (error instanceof ConsulError && !error.transient) this.#clearedAs = place.node;
+      if (error instanceof ConsulError && !error.transient) this.#checkedAs = nodeRef.node;
     }
     return undefined;
   }
@@ -57,7 +57,7 @@ export class CopiedFolder {
    * Returns the nodes that have rotated away from this key, which peers still attribute to them. Returns none if this
    * node has a pin.
    */
-  async #rotatedBy({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
+  async #formerOwners({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
     const { consul, self } = this.deps;
     if ((await consul.kvGet(pinKey(datacenter, node), { signal })).value !== null) return [];
     const key = Buffer.from(self.identity.publicKey).toString("hex");
@@ -66,14 +66,18 @@ export class CopiedFolder {
   }
 
   /**
-   * Returns the node's state if it has not expired and is signed with this sidecar's key, or with any if `byAny` is
+   * Returns the node's state if it has not expired and is signed with this sidecar's key, or with any if `anyKey` is
    * set.
    */
-  async #current(place: NodeRef, byAny: boolean, signal: AbortSignal): Promise<Verified<NodeState> | undefined> {
+  async #unexpiredState(
+    nodeRef: NodeRef,
+    anyKey: boolean,
+    signal: AbortSignal,
+  ): Promise<Verified<NodeState> | undefined> {
     const { consul, clock, self } = this.deps;
-    const { value } = await consul.kvGet(stateKey(place.node), { signal });
-    const opened = readStored(value, place, clock.nowMs());
-    return opened.ok && (byAny || Buffer.compare(opened.verified.key.bytes, self.identity.publicKey) === 0)
+    const { value } = await consul.kvGet(stateKey(nodeRef.node), { signal });
+    const opened = verifyStoredState(value, nodeRef, clock.nowMs());
+    return opened.ok && (anyKey || Buffer.compare(opened.verified.key.bytes, self.identity.publicKey) === 0)
       ? opened.verified
       : undefined;
   }

@@ -25,10 +25,10 @@ import { WatchTelemetry } from "./watch-telemetry.js";
 import { EvidenceStore } from "./evidence-store.js";
 import { ALLOW_LIST_FILE, AllowListWatch } from "./allow-list-watch.js";
 import { OnDemandWatch } from "./on-demand-watch.js";
-import { learnPinOf } from "./catalog.js";
+import { syncPinOf } from "./catalog.js";
 import { ClockWatch } from "./clock-watch.js";
-import { CopiedFolder } from "./copied-folder.js";
-import { eventFeed, tellingEvents } from "./event-feed.js";
+import { CopiedStateDirCheck } from "./copied-folder.js";
+import { eventFeed, essentialEvents } from "./event-feed.js";
 import { SelfCheck } from "./self-check.js";
 import { PeerRecords } from "./peer-records.js";
 import { RecordIntake } from "./record-intake.js";
@@ -41,7 +41,7 @@ export interface Watch {
   pins: PinStore;
   trust: TrustPolicy;
   states: StateStore;
-  audience: OnDemandWatch;
+  demand: OnDemandWatch;
   peerRecords: PeerRecords;
   duplicates: DuplicateKeyGuard;
   evidence: EvidenceStore;
@@ -107,7 +107,7 @@ export function createWatch(
   const rotations = new RotationReader();
   const learnPin = async (of: { node: string; datacenter: string }, until: AbortSignal) =>
     telemetry.watcher.followed(
-      await learnPinOf(consul, of, { pins, rotations }, { consistency: "stale", signal: until }),
+      await syncPinOf(consul, of, { pins, rotations }, { consistency: "stale", signal: until }),
     );
   const peerRecords = new PeerRecords({ consul, clock, self, states, trust, learnPin });
   const duplicates = new DuplicateKeyGuard(
@@ -115,7 +115,7 @@ export function createWatch(
       consul,
       random,
       self,
-      copied: new CopiedFolder({ consul, clock, self, peerRecords }),
+      copied: new CopiedStateDirCheck({ consul, clock, self, peerRecords }),
       keep: (found) => evidence.keep(found),
       found: onDuplicateKey,
     },
@@ -144,7 +144,7 @@ export function createWatch(
     backoff: backoff(),
     observer: telemetry.watcher,
   });
-  const resync = () => void watcher.resync(signal).catch((error: unknown) => sources.read("catalog", error));
+  const resync = () => void watcher.resync(signal).catch((error: unknown) => sources.reportRead("catalog", error));
   const events = eventFeed(
     {
       consul,
@@ -152,10 +152,10 @@ export function createWatch(
       backoff: backoff(),
       choose: (events) => {
         metrics.eventsReceived.inc(events.length);
-        return hasAudience ? events : tellingEvents(events, self.key);
+        return hasAudience ? events : essentialEvents(events, self.key);
       },
       onEvent: ({ payload }) => {
-        sources.read("events", undefined);
+        sources.reportRead("events", undefined);
         // An event has no owning node to check against, because any member of the gossip pool can send one.
         if (self.nodeRef !== undefined)
           intake.accept(payload, { carrier: "event", datacenter: self.nodeRef.datacenter });
@@ -164,7 +164,7 @@ export function createWatch(
         metrics.eventGaps.inc();
         if (hasAudience) resync();
       },
-      onError: (error) => sources.read("events", error),
+      onError: (error) => sources.reportRead("events", error),
       // Each read fetches the whole event buffer of 100 kB. Without the cluster watch, events serve only to detect
       // wrong clocks and duplicate keys, so they are read less often.
       intervalMs: () => (hasAudience ? EVENTS_MS : EVENTS_UNWATCHED_MS),
@@ -212,7 +212,7 @@ export function createWatch(
   };
   const hasEditedPins = (): boolean => {
     try {
-      const edited = pinFile.edited();
+      const edited = pinFile.readIfEdited();
       if (edited === undefined) return false;
       pins.replace(edited);
       logger.info({ pins: edited.length }, "pins were changed on disk: using them");
@@ -227,14 +227,14 @@ export function createWatch(
     pins,
     trust,
     states,
-    audience,
+    demand: audience,
     peerRecords,
     duplicates,
     evidence,
     watcher,
     reconcilers: {
       "pinned keys on disk": async () => {
-        if (pinFile.isBehind) pinFile.write(pins.all());
+        if (pinFile.needsRewrite) pinFile.write(pins.all());
       },
       "temporary files": async () => {
         removeLeftovers(stateDir, clock.nowMs());
@@ -244,10 +244,10 @@ export function createWatch(
     loops: {
       sources: onTick(
         clock,
-        () => sources.pauseMs,
+        () => sources.pollIntervalMs,
         (until) => sources.look(until),
       ),
-      "own place": onTick(clock, settings.measureIntervalMs, (until) => ownPlace.look(until), {
+      "own place": onTick(clock, settings.measureIntervalMs, (until) => ownPlace.check(until), {
         onResult: sources.health("consul own record").onResult,
       }),
       watcher: (until) =>

@@ -8,13 +8,13 @@ import { applyInOrder } from "../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
-import { readStored } from "./received-records.js";
+import { verifyStoredState } from "./received-records.js";
 
 export const GONE_DAYS = 7;
 /** One call deletes the records of at most this many nodes. */
 export const MOST_HOSTS = 100;
 
-type Kv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
+type ConsulKv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
 
 export interface DeadRecordsOptions extends ReadOptions {
   datacenter: string;
@@ -28,18 +28,18 @@ export interface DeadRecordsOptions extends ReadOptions {
  * names. Rejects with ConsulError.
  */
 export async function removeDeadRecords(
-  consul: Kv,
+  consul: ConsulKv,
   { nowMs, dryRun = false, ...options }: DeadRecordsOptions,
 ): Promise<string[]> {
   const consistent = { ...options, consistency: "consistent" } as const;
-  const folders = await folderNames(consul, NODES_PREFIX, consistent);
+  const storedNodes = await folderNames(consul, NODES_PREFIX, consistent);
   const { value: nodes } = await requireComplete(consul.nodes(consistent), "catalog.nodes", "node:read");
-  const there = new Set(nodes.map(({ node }) => node));
+  const inCatalog = new Set(nodes.map(({ node }) => node));
   const removed: string[] = [];
-  for (const node of folders.filter((name) => !there.has(name))) {
+  for (const node of storedNodes.filter((name) => !inCatalog.has(name))) {
     if (removed.length === MOST_HOSTS) break;
     const { value } = await consul.kvGet(stateKey(node), options);
-    const opened = readStored(value, { node, datacenter: options.datacenter });
+    const opened = verifyStoredState(value, { node, datacenter: options.datacenter });
     if (!opened.ok) continue;
     const { issuedAtMs, validityMs } = opened.verified.record;
     if (nowMs - issuedAtMs - validityMs <= GONE_DAYS * 86_400_000) continue;
@@ -64,7 +64,7 @@ export async function removeDeadRecords(
  */
 export async function removeAsLeader(
   deps: {
-    consul: Kv & Pick<ConsulApi, "self">;
+    consul: ConsulKv & Pick<ConsulApi, "self">;
     clock: Pick<Clock, "nowMs">;
     self: Pick<Self, "nodeRef" | "problems">;
     leader: { readonly isLeading: boolean };
@@ -73,11 +73,11 @@ export async function removeAsLeader(
   signal: AbortSignal,
 ): Promise<void> {
   const { consul, clock, self, leader, logger } = deps;
-  const { nodeRef: place, problems } = self;
-  if (place === undefined || !leader.isLeading || problems.has("clock")) return;
+  const { nodeRef: nodeRef, problems } = self;
+  if (nodeRef === undefined || !leader.isLeading || problems.has("clock")) return;
   try {
     if ((await consul.self({ signal })).hasAcls) return;
-    const { datacenter } = place;
+    const { datacenter } = nodeRef;
     const nodes = await removeDeadRecords(consul, { datacenter, nowMs: clock.nowMs(), signal });
     if (nodes.length > 0) logger.info({ nodes }, "deleted the records of hosts that left Consul long ago");
   } catch (error) {

@@ -17,22 +17,22 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { EpochCounter } from "../disk/epoch.js";
 import type { Self } from "../self/self.js";
-import type { CopiedFolder } from "./copied-folder.js";
+import type { CopiedStateDirCheck } from "./copied-folder.js";
 
 /** The listener learns whether this process keeps publishing, and gets a record of the other process with its key. */
 export type DuplicateKeyListener = (outcome: "stays" | "steps-down", other: { record: RecordHeader }) => void;
 
 /** Equal epochs are raised by a random step below this bound, so they almost always differ after one or two beacons. */
-const MAX_STEP = 16;
+const MAX_EPOCH_STEP = 16;
 /** This many beacons cover over an hour at 5 s each. The limit is a count and not an age, because clocks can step. */
-const MAX_SIGNED = 1_000;
+const MAX_REMEMBERED_BEACONS = 1_000;
 
 export class DuplicateKeyGuard {
   /** The map holds the beacons that this process signed last, by hash, oldest first. */
   readonly #signed = new Map<string, Verified<Beacon>>();
   /** The start time is monotonic, because the wall clock can be wrong at startup. */
   readonly #startedMs: number;
-  #other: Verified<Beacon> | undefined;
+  #otherBeacon: Verified<Beacon> | undefined;
   #reported: "stays" | "steps-down" | undefined;
 
   constructor(
@@ -40,7 +40,7 @@ export class DuplicateKeyGuard {
       consul: Pick<ConsulApi, "kvGet">;
       random: () => number;
       self: Pick<Self, "key" | "steppedDown"> & { epoch: Pick<EpochCounter, "epoch" | "raiseAbove"> };
-      copied: Pick<CopiedFolder, "original">;
+      copied: Pick<CopiedStateDirCheck, "findOriginal">;
       keep: (found: Contradiction) => void;
       found: DuplicateKeyListener;
     },
@@ -55,32 +55,33 @@ export class DuplicateKeyGuard {
     const startedAtMs = this.clock.nowMs() - (this.clock.monoMs() - this.#startedMs);
     // A beacon from before the start may come from this sidecar's previous run.
     if (key.hex !== this.deps.self.key || this.#signed.has(hash) || record.issuedAtMs <= startedAtMs) return;
-    if (this.#other === undefined || compareOrder(record, this.#other.record) > 0) this.#other = verified;
+    if (this.#otherBeacon === undefined || compareOrder(record, this.#otherBeacon.record) > 0)
+      this.#otherBeacon = verified;
   }
 
   /**
    * Records a beacon that this process has signed, and resolves any conflict. Call it before the beacon is published.
    * Returns true if another process uses this key, in which case the caller must republish.
    */
-  async signed(beacon: Verified<Beacon>, signal: AbortSignal): Promise<boolean> {
-    const original = await this.deps.copied.original(signal);
+  async checkOwnBeacon(beacon: Verified<Beacon>, signal: AbortSignal): Promise<boolean> {
+    const original = await this.deps.copied.findOriginal(signal);
     if (original !== undefined) {
       this.deps.found("steps-down", original);
       return false;
     }
     this.#signed.set(beacon.hash, beacon);
-    for (const hash of this.#signed.keys()) if (this.#signed.size > MAX_SIGNED) this.#signed.delete(hash);
-    const other = this.#other;
+    for (const hash of this.#signed.keys()) if (this.#signed.size > MAX_REMEMBERED_BEACONS) this.#signed.delete(hash);
+    const other = this.#otherBeacon;
     if (other === undefined) return false;
-    const atOneNode = other.record.node === beacon.record.node;
+    const isSameNode = other.record.node === beacon.record.node;
     let stepsDown: boolean;
     try {
-      stepsDown = atOneNode ? this.#isEarlier(other, beacon) : await this.#isPinnedLater(other, beacon, signal);
+      stepsDown = isSameNode ? this.#isEarlier(other, beacon) : await this.#isPinnedLater(other, beacon, signal);
     } catch {
       return false; // The pins cannot be read, so the next beacon tries again.
     }
-    this.#other = undefined;
-    const proof = atOneNode
+    this.#otherBeacon = undefined;
+    const proof = isSameNode
       ? [beacon, ...this.#signed.values()].find(
           (own) => own.record.node === other.record.node && isInverted(own, other),
         )
@@ -99,7 +100,7 @@ export class DuplicateKeyGuard {
       random,
     } = this.deps;
     if (other.record.epoch !== own.record.epoch) return other.record.epoch > own.record.epoch;
-    epoch.raiseAbove(epoch.epoch + Math.floor(random() * MAX_STEP));
+    epoch.raiseAbove(epoch.epoch + Math.floor(random() * MAX_EPOCH_STEP));
     return false;
   }
 

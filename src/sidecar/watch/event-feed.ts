@@ -13,7 +13,7 @@ import { watchBlocking, type Loop } from "../../runtime/loops.js";
 /** A Consul agent keeps this many events of all names in a ring buffer (agent/agent.go, eventBuf). */
 export const RING_SIZE = 256;
 /** The feed remembers this many event IDs to detect repeats, which takes about 200 kB. */
-const WINDOW = 8 * RING_SIZE;
+const MAX_SEEN_IDS = 8 * RING_SIZE;
 
 export interface EventFeedDeps {
   consul: Pick<ConsulApi, "events">;
@@ -65,7 +65,7 @@ export function eventFeed(
  * detect a duplicate process, and the newest of each other key, to check its clock. Verifying the rest would be a tenth
  * of the sidecar's work.
  */
-export function tellingEvents(events: readonly UserEvent[], own: string): UserEvent[] {
+export function essentialEvents(events: readonly UserEvent[], own: string): UserEvent[] {
   const keys = events.map(({ payload }) => Buffer.from(keyIn(BEACON, payload) ?? "").toString("hex"));
   return events.filter((_, i) => keys[i] === own || keys.lastIndexOf(keys[i] ?? "") === i);
 }
@@ -88,7 +88,7 @@ export class EventWindow {
    * Returns the events that were not seen before, oldest first, and whether there is a gap. The first read has none.
    */
   take(events: readonly UserEvent[]): { fresh: UserEvent[]; gap: boolean } {
-    const ring = events.slice(-WINDOW);
+    const ring = events.slice(-MAX_SEEN_IDS);
     const ids = new Set(ring.map(({ id }) => id));
     const gap = this.#hasMissed(ids);
     this.#ring = ids;
@@ -99,7 +99,7 @@ export class EventWindow {
       this.#seen.add(event.id);
     }
     for (const id of this.#seen) {
-      if (this.#seen.size <= WINDOW) break;
+      if (this.#seen.size <= MAX_SEEN_IDS) break;
       this.#seen.delete(id);
     }
     return { fresh, gap };

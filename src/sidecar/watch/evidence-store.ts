@@ -7,13 +7,13 @@ import type { Clock } from "../../runtime/clock.js";
 import type { HealthLogger } from "../../runtime/health-log.js";
 import type { Metrics } from "../../runtime/metrics.js";
 
-const MAX_KEPT = 256;
+const MAX_CASES = 256;
 /** This limit applies to all stored records together. A single state can have 320 KiB. */
 const MAX_BYTES = 4 * 1024 * 1024;
 
 export class EvidenceStore {
-  readonly #kept: Evidence[];
-  readonly #known: Set<string>;
+  readonly #cases: Evidence[];
+  readonly #seenIds: Set<string>;
   #sizeBytes: number;
 
   constructor(
@@ -27,40 +27,40 @@ export class EvidenceStore {
       logger: Pick<HealthLogger, "error">;
     },
   ) {
-    this.#kept = [...deps.kept];
-    this.#known = new Set(this.#kept.map(idOf));
-    this.#sizeBytes = this.#kept.reduce((sum, evidence) => sum + sizeOf(evidence), 0);
+    this.#cases = [...deps.kept];
+    this.#seenIds = new Set(this.#cases.map(idOf));
+    this.#sizeBytes = this.#cases.reduce((sum, evidence) => sum + sizeOf(evidence), 0);
   }
 
   all(): readonly Evidence[] {
-    return this.#kept;
+    return this.#cases;
   }
 
   keep(found: Contradiction): void {
     const { clock, metrics, logger, write } = this.deps;
     const { kind, node } = found;
     const id = idOf(found);
-    if (this.#known.has(id)) return;
-    this.#known.add(id);
-    const notKept = (reason: string) =>
+    if (this.#seenIds.has(id)) return;
+    this.#seenIds.add(id);
+    const logNotStored = (reason: string) =>
       logger.error({ kind, node, reason }, "found signed records that contradict each other, but could not store them");
-    if (this.#kept.length >= MAX_KEPT || this.#sizeBytes + sizeOf(found) > MAX_BYTES) {
-      notKept("the limit is reached: move evidence.json away");
+    if (this.#cases.length >= MAX_CASES || this.#sizeBytes + sizeOf(found) > MAX_BYTES) {
+      logNotStored("the limit is reached: move evidence.json away");
       // The set is bounded, at the cost of repeated log lines.
-      if (this.#known.size > 4 * MAX_KEPT) this.#known.delete(id);
+      if (this.#seenIds.size > 4 * MAX_CASES) this.#seenIds.delete(id);
       return;
     }
-    this.#kept.push({ ...found, seenAtMs: clock.nowMs() });
+    this.#cases.push({ ...found, seenAtMs: clock.nowMs() });
     this.#sizeBytes += sizeOf(found);
     try {
-      write(this.#kept);
+      write(this.#cases);
       metrics.evidenceKept(kind);
       logger.error(
         { kind, node },
         "found signed records that contradict each other: `hypercore trust evidence` shows them",
       );
     } catch (error) {
-      notKept(error instanceof Error ? error.message : String(error));
+      logNotStored(error instanceof Error ? error.message : String(error));
     }
   }
 }

@@ -5,17 +5,17 @@
 import { childController } from "../../runtime/child-signal.js";
 import type { Clock } from "../../runtime/clock.js";
 
-const STAYS_MS = 300_000;
+const IDLE_TIMEOUT_MS = 300_000;
 
 export class OnDemandWatch {
-  #askedMs = Number.NEGATIVE_INFINITY;
+  #lastDemandMs = Number.NEGATIVE_INFINITY;
   #waiting: (() => void)[] = [];
 
   constructor(private readonly clock: Pick<Clock, "monoMs" | "sleep">) {}
 
   /** Starts the watch if it is not running, and restarts the idle timeout. */
-  ask(): void {
-    this.#askedMs = this.clock.monoMs();
+  keepAlive(): void {
+    this.#lastDemandMs = this.clock.monoMs();
     for (const begin of this.#waiting.splice(0)) begin();
   }
 
@@ -23,21 +23,21 @@ export class OnDemandWatch {
    * Runs `watch` on each demand, and aborts it after the idle timeout. Resolves when the signal aborts, and rejects if
    * `watch` rejects.
    */
-  async serve(attend: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
-    signal.addEventListener("abort", () => this.ask(), { once: true });
+  async serve(watch: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
+    signal.addEventListener("abort", () => this.keepAlive(), { once: true });
     for (;;) {
-      if (this.#leavesInMs <= 0 && !signal.aborted) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+      if (this.#idleInMs <= 0 && !signal.aborted) await new Promise<void>((resolve) => this.#waiting.push(resolve));
       if (signal.aborted) return;
-      const attending = childController(signal);
-      await Promise.all([attend(attending.signal), this.#leaves(signal).then(() => attending.abort())]);
+      const running = childController(signal);
+      await Promise.all([watch(running.signal), this.#untilIdle(signal).then(() => running.abort())]);
     }
   }
 
-  async #leaves(signal: AbortSignal): Promise<void> {
-    while (this.#leavesInMs > 0 && !signal.aborted) await this.clock.sleep(this.#leavesInMs, signal);
+  async #untilIdle(signal: AbortSignal): Promise<void> {
+    while (this.#idleInMs > 0 && !signal.aborted) await this.clock.sleep(this.#idleInMs, signal);
   }
 
-  get #leavesInMs(): number {
-    return this.#askedMs + STAYS_MS - this.clock.monoMs();
+  get #idleInMs(): number {
+    return this.#lastDemandMs + IDLE_TIMEOUT_MS - this.clock.monoMs();
   }
 }

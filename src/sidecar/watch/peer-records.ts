@@ -17,7 +17,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { StateStore } from "./state-store.js";
 
-interface Held {
+interface PeerEntry {
   /** The node had this digest when its record was read. */
   digest: RecordDigest;
   /**
@@ -27,8 +27,8 @@ interface Held {
   /**
    * An unusable record or an unresponsive peer is reread at this monotonic time. `backoffMs` doubles with each read.
    */
-  againMs: number;
-  waitMs: number;
+  retryAtMs: number;
+  backoffMs: number;
 }
 
 export interface PeerRecordsDeps {
@@ -41,25 +41,25 @@ export interface PeerRecordsDeps {
   learnPin: (of: { node: string; datacenter: string }, signal: AbortSignal) => Promise<void>;
 }
 
-const READS_AT_ONCE = 4;
+const READ_CONCURRENCY = 4;
 /** The list of keys may have this many bytes per node. A node's keys normally have about 200. */
-const MAX_NODE_BYTES = 1_024;
-const MIN_ANSWER_BYTES = 64 * 1_024;
-const MANY_NODES = 10_000;
-const MEMBERS_MIN_MS = 5_000;
+const MAX_KEY_BYTES_PER_NODE = 1_024;
+const MIN_RESPONSE_LIMIT_BYTES = 64 * 1_024;
+const MAX_CLUSTER_SIZE = 10_000;
+const MIN_MEMBERS_INTERVAL_MS = 5_000;
 /** The member list is read less often in a large cluster, because it has 2 MB with 5,000 members. */
-const MEMBERS_PER_NODE_MS = 10;
+const MEMBERS_INTERVAL_PER_NODE_MS = 10;
 /** The first retry comes soon, because the node may be about to write a usable record. */
-const FIRST_WAIT_MS = 1_000;
-const MAX_WAIT_MS = 900_000;
-const AT_ONCE = { againMs: 0, waitMs: FIRST_WAIT_MS };
+const MIN_BACKOFF_MS = 1_000;
+const MAX_BACKOFF_MS = 900_000;
+const RETRY_NOW = { retryAtMs: 0, backoffMs: MIN_BACKOFF_MS };
 
 export class PeerRecords {
   #digests: ReadonlyMap<string, RecordDigest> | undefined;
   /** The map is keyed by node name. It is undefined if the token may not read the members. */
   #members: ReadonlyMap<string, Member> | undefined;
   #membersAtMs = Number.NEGATIVE_INFINITY;
-  readonly #held = new Map<string, Held>();
+  readonly #entries = new Map<string, PeerEntry>();
 
   constructor(private readonly deps: PeerRecordsDeps) {}
 
@@ -96,7 +96,10 @@ export class PeerRecords {
     const options = {
       consistency: "stale",
       signal,
-      maxAnswerBytes: Math.max(MIN_ANSWER_BYTES, (this.#members?.size ?? MANY_NODES) * MAX_NODE_BYTES),
+      maxAnswerBytes: Math.max(
+        MIN_RESPONSE_LIMIT_BYTES,
+        (this.#members?.size ?? MAX_CLUSTER_SIZE) * MAX_KEY_BYTES_PER_NODE,
+      ),
     } as const;
     const { value: keys } = await this.deps.consul
       .kvKeys(NODES_PREFIX, { ...options, separator: "/workloads/" })
@@ -121,31 +124,31 @@ export class PeerRecords {
     signal: AbortSignal,
   ): Promise<boolean> {
     const wanted = new Set(nodes);
-    const membersMs = Math.max(MEMBERS_MIN_MS, (this.#members?.size ?? 0) * MEMBERS_PER_NODE_MS);
-    let hasNews = this.deps.clock.monoMs() - this.#membersAtMs >= membersMs;
-    if (hasNews) await this.#readMembers(signal);
-    for (const node of this.#held.keys()) if (!wanted.has(node)) hasNews = this.#held.delete(node);
+    const membersMs = Math.max(MIN_MEMBERS_INTERVAL_MS, (this.#members?.size ?? 0) * MEMBERS_INTERVAL_PER_NODE_MS);
+    let hasChanges = this.deps.clock.monoMs() - this.#membersAtMs >= membersMs;
+    if (hasChanges) await this.#readMembers(signal);
+    for (const node of this.#entries.keys()) if (!wanted.has(node)) hasChanges = this.#entries.delete(node);
     const due = [...wanted].filter((node) => {
-      const [held, digest] = [this.#held.get(node), this.#digests?.get(node)];
-      if (held === undefined || digest === undefined) return digest !== undefined;
+      const [entry, digest] = [this.#entries.get(node), this.#digests?.get(node)];
+      if (entry === undefined || digest === undefined) return digest !== undefined;
       const hasChanged =
-        held.digest.keyId !== digest.keyId ||
-        held.digest.contact !== digest.contact ||
-        held.digest.draws.join() !== digest.draws.join();
+        entry.digest.keyId !== digest.keyId ||
+        entry.digest.contact !== digest.contact ||
+        entry.digest.draws.join() !== digest.draws.join();
       return (
         hasChanged ||
-        (linked(node) && held.digest.ports !== digest.ports) ||
-        ((this.#usable(node) === undefined || silent(node)) && this.deps.clock.monoMs() >= held.againMs)
+        (linked(node) && entry.digest.ports !== digest.ports) ||
+        ((this.#trustedState(node) === undefined || silent(node)) && this.deps.clock.monoMs() >= entry.retryAtMs)
       );
     });
-    await forEachOf(due, READS_AT_ONCE, (node) => this.#read(node, signal));
-    return hasNews || due.length > 0;
+    await forEachOf(due, READ_CONCURRENCY, (node) => this.#read(node, signal));
+    return hasChanges || due.length > 0;
   }
 
   /** Returns the live peers whose digests report a fault on their link to this node. */
-  accusers(): string[] {
+  faultReporters(): string[] {
     const own = peerId(this.deps.self.nodeRef?.node ?? "");
-    return [...this.#held.keys()].filter(
+    return [...this.#entries.keys()].filter(
       (node) => this.#digests?.get(node)?.faults?.includes(own) && this.isAlive(node),
     );
   }
@@ -154,41 +157,42 @@ export class PeerRecords {
    * Rereads the records of these peers even if their digests are unchanged, and returns the trusted ones.
    * `knownUntilMs` is the date until which an operator has marked this node's fault as known. Rejects with ConsulError.
    */
-  async readAgain(
+  async reread(
     nodes: Iterable<string>,
     signal: AbortSignal,
   ): Promise<{ records: Verified<NodeState>[]; knownUntilMs: number | undefined }> {
     const { self, states } = this.deps;
-    const { nodeRef: place } = self;
-    if (place === undefined) return { records: [], knownUntilMs: undefined };
-    const read = (node: string) => states.readNode(node, place.datacenter, { consistency: "stale", signal });
-    const peers = [...new Set(nodes)].filter((node) => this.#usable(node) !== undefined);
-    await forEachOf(peers, READS_AT_ONCE, read);
-    await read(place.node);
+    const { nodeRef: nodeRef } = self;
+    if (nodeRef === undefined) return { records: [], knownUntilMs: undefined };
+    const read = (node: string) => states.readNode(node, nodeRef.datacenter, { consistency: "stale", signal });
+    const peers = [...new Set(nodes)].filter((node) => this.#trustedState(node) !== undefined);
+    await forEachOf(peers, READ_CONCURRENCY, read);
+    await read(nodeRef.node);
     return {
-      records: peers.flatMap((node) => (states.get(node)?.ok === true ? (this.#usable(node) ?? []) : [])),
-      knownUntilMs: states.get(place.node)?.knownUntilMs,
+      records: peers.flatMap((node) => (states.get(node)?.ok === true ? (this.#trustedState(node) ?? []) : [])),
+      knownUntilMs: states.get(nodeRef.node)?.knownUntilMs,
     };
   }
 
   /** Resets the backoff of all unusable records, so that the next `read` tries them again. */
   retry(): void {
-    for (const [node, held] of this.#held) if (this.#usable(node) === undefined) Object.assign(held, AT_ONCE);
+    for (const [node, entry] of this.#entries)
+      if (this.#trustedState(node) === undefined) Object.assign(entry, RETRY_NOW);
   }
 
   /** Returns true if the node's record has been read and is still needed. */
   has(node: string): boolean {
-    return this.#held.has(node);
+    return this.#entries.has(node);
   }
 
   /** Returns the last valid state of each trusted peer. */
   records(): Verified<NodeState>[] {
-    return [...this.#held.keys()].flatMap((node) => this.#usable(node) ?? []);
+    return [...this.#entries.keys()].flatMap((node) => this.#trustedState(node) ?? []);
   }
 
   /** Returns the trust state of each peer whose record has been read. */
   trust(): TrustState[] {
-    return [...this.#held].map(([node, { refused }]) => {
+    return [...this.#entries].map(([node, { refused }]) => {
       const state = this.deps.states.lastGood(node);
       return refused ?? (state === undefined ? "unverified" : this.deps.trust.trustOf(state).trust);
     });
@@ -196,7 +200,7 @@ export class PeerRecords {
 
   /** Makes the next `read` fetch all records again. Call it after an operator has edited the local pins. */
   forget(): void {
-    this.#held.clear();
+    this.#entries.clear();
   }
 
   /** Reads the gossip members from the local agent, which puts no load on the servers. */
@@ -206,10 +210,10 @@ export class PeerRecords {
     try {
       const members = new Map((await consul.members({ signal })).map((member) => [member.name, member]));
       // A node that has come back or changed its address is about to publish a new probe address.
-      for (const [node, held] of this.#held) {
+      for (const [node, entry] of this.#entries) {
         const [before, now] = [this.#members?.get(node), members.get(node)];
         const isSame = before?.status === "alive" && before.address === now?.address;
-        if (now?.status === "alive" && !isSame) Object.assign(held, AT_ONCE);
+        if (now?.status === "alive" && !isSame) Object.assign(entry, RETRY_NOW);
       }
       this.#members = members;
     } catch (error) {
@@ -228,14 +232,14 @@ export class PeerRecords {
       await learnPin({ node, datacenter }, signal);
       if (trust.trustOf(state.verified).trust === "first-use") trust.firstUse(state.verified);
     }
-    const waitMs = Math.min(MAX_WAIT_MS, 2 * (this.#held.get(node)?.waitMs ?? FIRST_WAIT_MS / 2));
+    const backoffMs = Math.min(MAX_BACKOFF_MS, 2 * (this.#entries.get(node)?.backoffMs ?? MIN_BACKOFF_MS / 2));
     const refused = state === undefined ? "unverified" : state.ok ? undefined : trustAfter(state.reason);
-    this.#held.set(node, { digest, refused, againMs: clock.monoMs() + waitMs, waitMs });
+    this.#entries.set(node, { digest, refused, retryAtMs: clock.monoMs() + backoffMs, backoffMs });
   }
 
-  #usable(node: string): Verified<NodeState> | undefined {
+  #trustedState(node: string): Verified<NodeState> | undefined {
     const state = this.deps.states.lastGood(node);
-    if (state === undefined || this.#held.get(node)?.refused !== undefined) return undefined;
+    if (state === undefined || this.#entries.get(node)?.refused !== undefined) return undefined;
     const { trust, refused } = this.deps.trust.trustOf(state);
     return isShown(trust) && refused !== "unpinned" ? state : undefined;
   }

@@ -12,9 +12,9 @@ import type { Rejection, RejectReason } from "../../beacon/records/rejection.js"
 type Contents = readonly (string | Uint8Array)[];
 
 /** These rejections depend on the local clock, so they are never cached. */
-const BY_TIME: ReadonlySet<RejectReason> = new Set(["issued-in-future", "expired"]);
+const TIME_DEPENDENT: ReadonlySet<RejectReason> = new Set(["issued-in-future", "expired"]);
 /** These rejections are cached only until the pins or the allow-list change. */
-const BY_TRUST: ReadonlySet<RejectReason> = new Set([
+const TRUST_DEPENDENT: ReadonlySet<RejectReason> = new Set([
   "unpinned",
   "pin-conflict",
   "id-collision",
@@ -29,7 +29,7 @@ export class ReceivedRecords<T extends { ok: true }> {
 
   constructor(
     /** The cache evicts its least recently read entry above this size. A caller that uses `keepOnly` needs no limit. */
-    private readonly maxPlaces = Infinity,
+    private readonly maxEntries = Infinity,
     /** Returns a string that changes whenever the pins or the allow-list change. */
     private readonly trustVersion: () => string = () => "",
     /** Returns false if the caller has dropped an accepted record, which must then be verified again. */
@@ -40,30 +40,30 @@ export class ReceivedRecords<T extends { ok: true }> {
    * Returns the cached result, or calls `verify`. `contents` must include all that the result depends on. `isNew` is
    * false if the same contents had the same result before.
    */
-  read(place: string, contents: Contents, verify: () => T | Rejection): { result: T | Rejection; isNew: boolean } {
+  read(location: string, contents: Contents, verify: () => T | Rejection): { result: T | Rejection; isNew: boolean } {
     const now = { contents: contents.map((part) => hash("sha256", part, "base64")).join(), trust: this.trustVersion() };
-    const before = this.#results.get(place);
+    const before = this.#results.get(location);
     const isSame = before?.contents === now.contents;
     const result = isSame && !this.#canChange(before.result, before.trust !== now.trust) ? before.result : verify();
-    this.#results.delete(place);
-    this.#results.set(place, { result, ...now });
-    if (this.#results.size > this.maxPlaces) this.#results.delete(this.#results.keys().next().value ?? "");
+    this.#results.delete(location);
+    this.#results.set(location, { result, ...now });
+    if (this.#results.size > this.maxEntries) this.#results.delete(this.#results.keys().next().value ?? "");
     return { result, isNew: !isSame || reasonOf(before.result) !== reasonOf(result) };
   }
 
   /** Evicts the entries of all other locations. */
-  keepOnly(places: { has(place: string): boolean }): void {
-    for (const place of this.#results.keys()) if (!places.has(place)) this.#results.delete(place);
+  keepOnly(locations: { has(location: string): boolean }): void {
+    for (const location of this.#results.keys()) if (!locations.has(location)) this.#results.delete(location);
   }
 
   #canChange(result: T | Rejection, hasTrustChanged: boolean): boolean {
     if (result.ok) return !this.isHeld(result);
-    return BY_TIME.has(result.reason) || (hasTrustChanged && BY_TRUST.has(result.reason));
+    return TIME_DEPENDENT.has(result.reason) || (hasTrustChanged && TRUST_DEPENDENT.has(result.reason));
   }
 }
 
 /** Verifies the signature of a state from KV, without checking trust. Its age is checked only if `nowMs` is given. */
-export function readStored(
+export function verifyStoredState(
   entry: { value: Uint8Array } | null,
   { node, datacenter }: { node: string; datacenter: string },
   nowMs?: number,

@@ -35,11 +35,11 @@ export interface RecordOrigin {
 type Accepted = Extract<Admission, { ok: true }>;
 
 /** The cache has room for each node of the largest supported cluster. */
-const MAX_PLACES = 10_000;
+const MAX_CACHE_ENTRIES = 10_000;
 
 export class RecordIntake {
   /** Events have their own cache, so that a flood of invented keys cannot evict the catalog's results. */
-  readonly #records: Record<"catalog" | "events", ReceivedRecords<Accepted>>;
+  readonly #caches: Record<"catalog" | "events", ReceivedRecords<Accepted>>;
 
   constructor(
     private readonly registry: Registry,
@@ -47,18 +47,18 @@ export class RecordIntake {
     private readonly observer: RecordIntakeObserver,
   ) {
     const isHeld = ({ entry }: Accepted) => registry.byNode(entry.verified.record.node) !== undefined;
-    const records = () => new ReceivedRecords(MAX_PLACES, () => registry.trustVersion, isHeld);
-    this.#records = { catalog: records(), events: records() };
+    const records = () => new ReceivedRecords(MAX_CACHE_ENTRIES, () => registry.trustVersion, isHeld);
+    this.#caches = { catalog: records(), events: records() };
   }
 
   /** Verifies a beacon and offers it to the registry. Returns undefined if it was already accepted from this origin. */
-  accept(bytes: Uint8Array, place: RecordOrigin): Admission | undefined {
-    const { carrier, node, meta } = place;
+  accept(bytes: Uint8Array, origin: RecordOrigin): Admission | undefined {
+    const { carrier, node, meta } = origin;
     const [records, at] =
       node === undefined
-        ? [this.#records.events, Buffer.from(keyIn(BEACON, bytes) ?? "").toString("hex")]
-        : [this.#records.catalog, node];
-    const { result, isNew } = records.read(at, [bytes, JSON.stringify(meta ?? {})], () => this.#verify(bytes, place));
+        ? [this.#caches.events, Buffer.from(keyIn(BEACON, bytes) ?? "").toString("hex")]
+        : [this.#caches.catalog, node];
+    const { result, isNew } = records.read(at, [bytes, JSON.stringify(meta ?? {})], () => this.#verify(bytes, origin));
     if (result.ok && !isNew) return undefined;
     if (node !== undefined) this.registry.noteResult(node, result);
     if (result.ok) {
@@ -68,9 +68,9 @@ export class RecordIntake {
     return result;
   }
 
-  #verify(bytes: Uint8Array, place: RecordOrigin): Admission {
+  #verify(bytes: Uint8Array, origin: RecordOrigin): Admission {
     const { registry, clock, observer } = this;
-    const checked = verifyRecord(BEACON, bytes, { nowMs: clock.nowMs(), ...place });
+    const checked = verifyRecord(BEACON, bytes, { nowMs: clock.nowMs(), ...origin });
     if (!checked.ok) {
       if (checked.reason === "issued-in-future" || checked.reason === "expired") {
         const statement = verifyStatement(BEACON, bytes);
@@ -78,9 +78,9 @@ export class RecordIntake {
       }
       return checked;
     }
-    const mismatch = place.meta === undefined ? undefined : metaMismatch(place.meta, checked.verified);
+    const mismatch = origin.meta === undefined ? undefined : metaMismatch(origin.meta, checked.verified);
     if (mismatch !== undefined) return reject("readable-mismatch", mismatch);
     observer.verified?.(checked.verified);
-    return registry.admit(checked.verified, place.carrier, clock.monoMs());
+    return registry.admit(checked.verified, origin.carrier, clock.monoMs());
   }
 }

@@ -5,27 +5,27 @@
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 
-const QUIET_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 /** Further kinds share a single entry, which bounds the memory. */
 const MAX_KINDS = 1_000;
 
-interface Kind {
-  saidAtMs: number;
+interface SuppressedWarnings {
+  loggedAtMs: number;
   /** `count` is the number of warnings that were suppressed since the last log line, and `last` is the newest one. */
   count: number;
   last: { fields: object; message: string };
 }
 
 export class RefusalLog {
-  readonly #kinds = new Map<string, Kind>();
+  readonly #kinds = new Map<string, SuppressedWarnings>();
 
   constructor(private readonly deps: { logger: Pick<Logger, "warn">; clock: Pick<Clock, "monoMs"> }) {}
 
-  say(kind: string, fields: object, message: string): void {
+  warn(kind: string, fields: object, message: string): void {
     const name = this.#kinds.has(kind) || this.#kinds.size < MAX_KINDS ? kind : "";
     const known = this.#kinds.get(name);
     if (known === undefined) {
-      this.#kinds.set(name, { saidAtMs: this.deps.clock.monoMs(), count: 0, last: { fields, message } });
+      this.#kinds.set(name, { loggedAtMs: this.deps.clock.monoMs(), count: 0, last: { fields, message } });
       this.deps.logger.warn(fields, message);
     } else {
       known.count += 1;
@@ -37,16 +37,16 @@ export class RefusalLog {
   flush(): void {
     const nowMs = this.deps.clock.monoMs();
     for (const [name, kind] of this.#kinds) {
-      if (nowMs - kind.saidAtMs < QUIET_MS) continue;
+      if (nowMs - kind.loggedAtMs < LOG_INTERVAL_MS) continue;
       if (kind.count === 0) {
         this.#kinds.delete(name);
         continue;
       }
       this.deps.logger.warn(
-        { ...kind.last.fields, count: kind.count, seconds: Math.round((nowMs - kind.saidAtMs) / 1_000) },
+        { ...kind.last.fields, count: kind.count, seconds: Math.round((nowMs - kind.loggedAtMs) / 1_000) },
         kind.last.message,
       );
-      kind.saidAtMs = nowMs;
+      kind.loggedAtMs = nowMs;
       kind.count = 0;
     }
   }

@@ -13,9 +13,9 @@ import { ReceivedRecords } from "./received-records.js";
 /** A rotation has about 1,200 bytes; a larger value is not one. */
 const MAX_DOCUMENT_BYTES = 4_096;
 /** This limit allows one rotation a week for five years. */
-const MAX_PER_NODE = 256;
+const MAX_ROTATIONS_PER_NODE = 256;
 /** The event loop gets a turn after this many documents. */
-const BATCH = 16;
+const YIELD_EVERY = 16;
 
 export class RotationReader {
   readonly #records = new ReceivedRecords<{ ok: true; rotation: Rotation }>();
@@ -25,22 +25,22 @@ export class RotationReader {
     consul: Pick<ConsulApi, "kvList" | "kvKeys">,
     datacenter: string,
     options: ReadOptions = {},
-    of?: string,
+    onlyNode?: string,
   ): Promise<Rotation[]> {
     const prefix = rotationsPrefix(datacenter);
     const limited = { ...options, maxValueBytes: MAX_DOCUMENT_BYTES };
     /** The map is keyed by KV key. The value is null if the document is not a valid rotation. */
     const read = new Map<string, Rotation | null>();
-    const ofNode = new Map<string, number>();
-    for await (const { value: entries } of of === undefined
+    const countByNode = new Map<string, number>();
+    for await (const { value: entries } of onlyNode === undefined
       ? nodeFolders(consul, prefix, limited)
-      : [await readFolder(consul, prefix, of, limited)]) {
+      : [await readFolder(consul, prefix, onlyNode, limited)]) {
       for (const { key, value } of entries) {
         const node = key.slice(prefix.length, key.indexOf("/", prefix.length));
-        const count = (ofNode.get(node) ?? 0) + 1;
-        ofNode.set(node, count);
-        if (count > MAX_PER_NODE) continue;
-        if (read.size % BATCH === BATCH - 1) await nextTurn();
+        const count = (countByNode.get(node) ?? 0) + 1;
+        countByNode.set(node, count);
+        if (count > MAX_ROTATIONS_PER_NODE) continue;
+        if (read.size % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
         const { result } = this.#records.read(key, [value], () => {
           const signed = readRotationDocument(documentFields(value));
           return signed === null
@@ -50,7 +50,7 @@ export class RotationReader {
         read.set(key, result.ok ? result.rotation : null);
       }
     }
-    if (of === undefined) this.#records.keepOnly(read);
+    if (onlyNode === undefined) this.#records.keepOnly(read);
     return [...read.values()].filter((rotation) => rotation !== null);
   }
 }

@@ -10,7 +10,7 @@ import { readInstances } from "./catalog.js";
 import type { PeerRecords } from "./peer-records.js";
 import type { RecordIntake } from "./record-intake.js";
 
-export interface OwnPlaceDeps {
+export interface SelfCheckDeps {
   consul: Pick<ConsulApi, "localService" | "serviceInstances" | "nodes">;
   clock: Pick<Clock, "monoMs">;
   self: Pick<Self, "nodeRef" | "identity" | "cadence">;
@@ -20,29 +20,29 @@ export interface OwnPlaceDeps {
 }
 
 export class SelfCheck {
-  #askedServersMs = Number.NEGATIVE_INFINITY;
+  #serversReadAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: OwnPlaceDeps) {}
+  constructor(private readonly deps: SelfCheckDeps) {}
 
   /** Reads the local agent at each call, and the servers once per publish interval. Rejects with ConsulError. */
-  async look(signal: AbortSignal): Promise<void> {
+  async check(signal: AbortSignal): Promise<void> {
     const {
       consul,
       clock,
-      self: { nodeRef: place, identity, cadence },
+      self: { nodeRef: nodeRef, identity, cadence },
       peerRecords,
       intake,
       learnPin,
     } = this.deps;
-    if (place === undefined) return;
-    const { node, datacenter } = place;
+    if (nodeRef === undefined) return;
+    const { node, datacenter } = nodeRef;
     const accept = (at: string, meta: Readonly<Record<string, string>>) =>
       intake.accept(Buffer.from(meta[META_SEALED] ?? "", "base64"), { carrier: "meta", datacenter, node: at, meta });
     const own = await consul.localService(SERVICE_NAME, { signal });
     if (own !== null) accept(node, own);
-    if (clock.monoMs() - this.#askedServersMs < cadence.publishIntervalMs) return;
-    this.#askedServersMs = clock.monoMs();
-    await learnPin(place, signal);
+    if (clock.monoMs() - this.#serversReadAtMs < cadence.publishIntervalMs) return;
+    this.#serversReadAtMs = clock.monoMs();
+    await learnPin(nodeRef, signal);
     for (const [other, { keyId }] of peerRecords.nodes ?? []) {
       if (other === node || keyId !== identity.beaconId) continue;
       const { value } = await readInstances(consul, { node: other, consistency: "stale", signal });

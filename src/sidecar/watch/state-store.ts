@@ -30,9 +30,9 @@ import type { Clock } from "../../runtime/clock.js";
 import { ReceivedRecords } from "./received-records.js";
 
 /** The limit is Consul's default for a KV value, so no sidecar writes a larger one. */
-const LIMIT = { maxValueBytes: 512 * 1024 };
+const VALUE_LIMIT = { maxValueBytes: 512 * 1024 };
 /** The event loop gets a turn after this many signature checks. */
-const BATCH = 32;
+const YIELD_EVERY = 32;
 
 interface AcceptedState {
   ok: true;
@@ -45,7 +45,7 @@ export type StateResult = (AcceptedState | Rejection) & { knownUntilMs?: number 
 
 export class StateStore {
   /** The map is keyed by node name. `result` is undefined if KV had no state at the last read. */
-  readonly #held = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
+  readonly #entries = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
   readonly #records = new ReceivedRecords<AcceptedState>();
   /**
    * The map holds the newest accepted state of each node and key until it expires, to detect replays. `whole` is that
@@ -67,27 +67,27 @@ export class StateStore {
    * state.
    */
   get(node: string): StateResult | undefined {
-    const result = this.#held.get(node)?.result;
-    const over = result?.ok === true ? expiry(result.verified.record, this.clock.nowMs()) : undefined;
-    if (over === undefined || result?.ok !== true) return result;
-    return omitUndefined({ ...(result.fault ?? over), knownUntilMs: result.knownUntilMs });
+    const result = this.#entries.get(node)?.result;
+    const expired = result?.ok === true ? expiry(result.verified.record, this.clock.nowMs()) : undefined;
+    if (expired === undefined || result?.ok !== true) return result;
+    return omitUndefined({ ...(result.fault ?? expired), knownUntilMs: result.knownUntilMs });
   }
 
   /**
    * Returns the last valid state even if it has expired or left KV, so that probing continues during a Consul outage.
    */
   lastGood(node: string): Verified<NodeState> | undefined {
-    return this.#held.get(node)?.good;
+    return this.#entries.get(node)?.good;
   }
 
   /** Reads the states of all nodes, or of those in `only`. Rejects with ConsulError. */
   async read(datacenter: string, options: ReadOptions & { only?: ReadonlySet<string> } = {}): Promise<void> {
     const found = new Set<string>();
-    for await (const folders of nodeFolders(this.consul, NODES_PREFIX, { ...options, ...LIMIT }))
-      for (const node of await this.#take(folders, datacenter)) found.add(node);
-    for (const [node, { good }] of this.#held) {
+    for await (const response of nodeFolders(this.consul, NODES_PREFIX, { ...options, ...VALUE_LIMIT }))
+      for (const node of await this.#ingest(response, datacenter)) found.add(node);
+    for (const [node, { good }] of this.#entries) {
       if (found.has(node)) continue;
-      this.#hold(node, undefined);
+      this.#store(node, undefined);
       if (good !== undefined && expiry(good.record, this.clock.nowMs()) === undefined) found.add(node);
     }
     this.keepOnly(found);
@@ -98,48 +98,52 @@ export class StateStore {
    * ConsulError.
    */
   async readNode(node: string, datacenter: string, options: ReadOptions = {}): Promise<void> {
-    const folder = await readFolder(this.consul, NODES_PREFIX, node, { ...options, ...LIMIT });
-    const isThere = (await this.#take(folder, datacenter)).includes(node);
-    const result = isThere ? this.#held.get(node)?.result : undefined;
-    this.#held.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
+    const nodeEntries = await readFolder(this.consul, NODES_PREFIX, node, { ...options, ...VALUE_LIMIT });
+    const hasState = (await this.#ingest(nodeEntries, datacenter)).includes(node);
+    const result = hasState ? this.#entries.get(node)?.result : undefined;
+    this.#entries.set(node, { result, good: result?.ok === true ? result.verified : this.lastGood(node) });
   }
 
   /** Forgets all other nodes. Their newest states are kept until they expire, so that replays are still detected. */
   keepOnly(nodes: { has(node: string): boolean }): void {
     this.#records.keepOnly(nodes);
-    for (const node of this.#held.keys()) if (!nodes.has(node)) this.#held.delete(node);
-    for (const [of, { signed }] of this.#newest)
-      if (expiry(signed.record, this.clock.nowMs()) !== undefined) this.#newest.delete(of);
+    for (const node of this.#entries.keys()) if (!nodes.has(node)) this.#entries.delete(node);
+    for (const [nodeAndKey, { signed }] of this.#newest)
+      if (expiry(signed.record, this.clock.nowMs()) !== undefined) this.#newest.delete(nodeAndKey);
   }
 
-  #hold(node: string, result: StateResult | undefined): void {
+  #store(node: string, result: StateResult | undefined): void {
     const [read, good] = [result?.ok === true ? result.verified : undefined, this.lastGood(node)];
-    this.#held.set(node, { result, good: good === undefined || read?.key.hex === good.key.hex ? read : good });
+    this.#entries.set(node, { result, good: good === undefined || read?.key.hex === good.key.hex ? read : good });
   }
 
   /** Verifies and stores the states in one KV response, and returns the names of their nodes. */
-  async #take(folders: NodeFolders, datacenter: string): Promise<string[]> {
-    const { excessive } = folders;
+  async #ingest(response: NodeFolders, datacenter: string): Promise<string[]> {
+    const { excessive } = response;
     if (excessive !== undefined) {
       const detail = `more is stored below ${NODES_PREFIX}${excessive}/ than is read for one node`;
-      this.#hold(excessive, reject("oversized", detail));
+      this.#store(excessive, reject("oversized", detail));
       return [excessive];
     }
-    const { value: entries, oversized } = await requireComplete(folders, "kv.list", `key:read below "${NODES_PREFIX}"`);
-    const ofNode = new Map<string, Map<string, Stored>>();
+    const { value: entries, oversized } = await requireComplete(
+      response,
+      "kv.list",
+      `key:read below "${NODES_PREFIX}"`,
+    );
+    const entriesByNode = new Map<string, Map<string, Stored>>();
     const put = (key: string, value: Stored) => {
       const node = key.slice(NODES_PREFIX.length).split("/", 1)[0] ?? "";
-      ofNode.set(node, (ofNode.get(node) ?? new Map<string, Stored>()).set(key, value));
+      entriesByNode.set(node, (entriesByNode.get(node) ?? new Map<string, Stored>()).set(key, value));
     };
     for (const { key, value } of entries) put(key, value);
     for (const key of oversized) put(key, "oversized");
-    const stored = [...ofNode].filter(([node, folder]) => node !== "" && folder.has(stateKey(node)));
-    for (const [i, [node, folder]] of stored.entries()) {
-      if (i % BATCH === BATCH - 1) await nextTurn();
-      const result = withNote(this.#resultOf(node, datacenter, folder), folder.get(knownKey(node)));
-      if (result.knownUntilMs === NO_DATE && this.#held.get(node)?.result?.knownUntilMs !== NO_DATE)
+    const stored = [...entriesByNode].filter(([node, nodeEntries]) => node !== "" && nodeEntries.has(stateKey(node)));
+    for (const [i, [node, nodeEntries]] of stored.entries()) {
+      if (i % YIELD_EVERY === YIELD_EVERY - 1) await nextTurn();
+      const result = withKnownUntil(this.#resultOf(node, datacenter, nodeEntries), nodeEntries.get(knownKey(node)));
+      if (result.knownUntilMs === NO_DATE && this.#entries.get(node)?.result?.knownUntilMs !== NO_DATE)
         this.onUndated(knownKey(node));
-      this.#hold(node, result);
+      this.#store(node, result);
     }
     return stored.map(([node]) => node);
   }
@@ -148,7 +152,7 @@ export class StateStore {
   #resultOf(node: string, datacenter: string, stored: ReadonlyMap<string, Stored>): StateResult {
     const value = stored.get(stateKey(node));
     if (value === undefined || value === "oversized")
-      return reject("oversized", `${stateKey(node)} has more than ${LIMIT.maxValueBytes} bytes`);
+      return reject("oversized", `${stateKey(node)} has more than ${VALUE_LIMIT.maxValueBytes} bytes`);
     const contents = [...stored].filter(([key]) => key.startsWith(batchesPrefix(node))).flat();
     const { result, isNew } = this.#records.read(node, [value, ...contents], () =>
       this.#verify(value, node, datacenter, stored),
@@ -171,12 +175,12 @@ export class StateStore {
     const { verified } = checked;
     if (!stateAgrees(document, verified))
       return reject("readable-mismatch", "the readable state in KV differs from the signed one");
-    const of = `${node} ${verified.key.hex}`;
-    const newest = this.#newest.get(of);
+    const nodeAndKey = `${node} ${verified.key.hex}`;
+    const newest = this.#newest.get(nodeAndKey);
     const fault = newest === undefined ? undefined : orderFault(newest.signed, verified);
     if (newest === undefined || fault === undefined) {
       const whole = withStoredBatches(verified, (key) => stored.get(key));
-      this.#newest.set(of, { signed: verified, whole: whole.ok ? whole.verified : undefined });
+      this.#newest.set(nodeAndKey, { signed: verified, whole: whole.ok ? whole.verified : undefined });
       return whole;
     }
     if (fault.reason === "equivocation") this.onEquivocation(newest.signed, verified);
@@ -187,16 +191,16 @@ export class StateStore {
   }
 }
 
-function withNote(result: StateResult, note: Stored | undefined): StateResult {
+function withKnownUntil(result: StateResult, note: Stored | undefined): StateResult {
   if (note === undefined) return result;
-  return { ...result, knownUntilMs: note === "oversized" ? NO_DATE : dateIn(Buffer.from(note).toString().trim()) };
+  return { ...result, knownUntilMs: note === "oversized" ? NO_DATE : parseDate(Buffer.from(note).toString().trim()) };
 }
 
 /**
  * Parses a date that begins with its year, or has a year and a month name, and otherwise returns NO_DATE. Date.parse()
  * alone would read `05.01.2027` as 1 May, and `ticket 12` as a day in 2001.
  */
-function dateIn(text: string): number {
+function parseDate(text: string): number {
   const hasMonthName = /\b(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)/i.test(text) && /\b\d{4}\b/.test(text);
   const atMs = hasMonthName || /^\d{4}(?:$|[-/.]\d)/.test(text) ? Date.parse(text) : NaN;
   return Number.isNaN(atMs) ? NO_DATE : atMs;

@@ -8,7 +8,7 @@ import type { ConsulHealth } from "../self/consul-health.js";
 import { RefusalLog } from "./refusal-log.js";
 
 /** These rejections are logged as warnings, because an operator must act. The others are normal in an open network. */
-const ALARMING: ReadonlySet<RejectReason> = new Set([
+const ALARMING_REASONS: ReadonlySet<RejectReason> = new Set([
   "pin-conflict",
   "id-collision",
   "equivocation",
@@ -18,15 +18,15 @@ const ALARMING: ReadonlySet<RejectReason> = new Set([
 
 export class WatchTelemetry {
   /** The set holds the conflicting key rotations that have been logged, so that each is logged once. */
-  readonly #forks = new Set<string>();
+  readonly #loggedForks = new Set<string>();
   readonly #refusals: RefusalLog;
 
   constructor(
-    private readonly base: Runtime,
-    private readonly sources: Pick<ConsulHealth, "read">,
+    private readonly runtime: Runtime,
+    private readonly consulHealth: Pick<ConsulHealth, "reportRead">,
   ) {
-    this.#refusals = new RefusalLog(base);
-    base.metrics.keysWaiting.set(0);
+    this.#refusals = new RefusalLog(runtime);
+    runtime.metrics.keysWaiting.set(0);
   }
 
   /** Logs the rate-limited warnings that are due. */
@@ -35,7 +35,7 @@ export class WatchTelemetry {
   }
 
   swept({ expired, forgotten }: ReturnType<Registry["sweep"]>): void {
-    const { metrics, logger } = this.base;
+    const { metrics, logger } = this.runtime;
     metrics.registryExpired.inc(expired.length);
     metrics.registryForgotten.inc(forgotten.length);
     if (expired.length > 0) logger.debug({ nodes: expired }, "records expired");
@@ -44,18 +44,18 @@ export class WatchTelemetry {
 
   readonly watcher = {
     /** `error` is undefined if the read succeeded. */
-    catalogRead: (error: unknown): void => this.sources.read("catalog", error),
-    pinsRead: (error: unknown): void => this.sources.read("pins", error),
+    catalogRead: (error: unknown): void => this.consulHealth.reportRead("catalog", error),
+    pinsRead: (error: unknown): void => this.consulHealth.reportRead("pins", error),
     /** Logs the pins that moved to a new key, and the keys that were rotated twice. */
     followed: ({ moved, forks }: Followed): void => {
-      const { metrics, logger } = this.base;
+      const { metrics, logger } = this.runtime;
       for (const { node, publicKey, formerKeys } of moved) {
         metrics.rotationsFollowed.inc();
         logger.info({ node, from: formerKeys?.at(-1), to: publicKey }, "a node rotated its key: the new one is pinned");
       }
       for (const [{ node, oldKey, newKey }, other] of forks) {
-        if (this.#forks.has(`${newKey} ${other.newKey}`)) continue;
-        this.#forks.add(`${newKey} ${other.newKey}`);
+        if (this.#loggedForks.has(`${newKey} ${other.newKey}`)) continue;
+        this.#loggedForks.add(`${newKey} ${other.newKey}`);
         logger.error(
           { node, key: oldKey, to: [newKey, other.newKey] },
           "a node's key was rotated to two different keys: neither is pinned",
@@ -66,16 +66,17 @@ export class WatchTelemetry {
 
   readonly intake: RecordIntakeObserver = {
     accepted: (carrier, node, change) => {
-      this.base.metrics.recordAccepted(carrier);
-      if (change === "new") this.base.logger.debug({ node, carrier }, "first verified record of a node");
+      this.runtime.metrics.recordAccepted(carrier);
+      if (change === "new") this.runtime.logger.debug({ node, carrier }, "first verified record of a node");
     },
     rejected: (carrier, node, rejection) => this.rejected(carrier, node, rejection),
   };
 
   rejected(carrier: Carrier, node: string | undefined, { reason, detail }: Rejection): void {
-    this.base.metrics.recordRejected(reason, carrier);
+    this.runtime.metrics.recordRejected(reason, carrier);
     const fields = { carrier, node, reason, detail };
-    if (ALARMING.has(reason)) this.#refusals.say(`${carrier} ${reason} ${node ?? ""}`, fields, "record rejected");
-    else this.base.logger.debug(fields, "record rejected");
+    if (ALARMING_REASONS.has(reason))
+      this.#refusals.warn(`${carrier} ${reason} ${node ?? ""}`, fields, "record rejected");
+    else this.runtime.logger.debug(fields, "record rejected");
   }
 }

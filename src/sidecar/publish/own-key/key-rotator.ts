@@ -12,7 +12,7 @@ import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotatio
 import type { NodeRef, Self } from "../../self/self.js";
 
 export class KeyRotator {
-  #problem = "";
+  #loggedError = "";
 
   constructor(
     private readonly deps: Pick<Runtime, "clock" | "logger"> & {
@@ -28,41 +28,41 @@ export class KeyRotator {
   }
 
   /** Rotates the key if a new one has been prepared. Never rejects. */
-  async look(signal: AbortSignal): Promise<void> {
+  async poll(signal: AbortSignal): Promise<void> {
     const { signing } = this.deps.self;
     try {
-      if (signing !== undefined) await this.#step(signing, signal);
-      this.#problem = "";
+      if (signing !== undefined) await this.#rotateIfPrepared(signing, signal);
+      this.#loggedError = "";
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
-      if (!signal.aborted && reason !== this.#problem)
+      if (!signal.aborted && reason !== this.#loggedError)
         this.deps.logger.error({ reason }, "could not rotate the node's key: it keeps the old one and tries again");
-      this.#problem = reason;
+      this.#loggedError = reason;
     }
   }
 
-  async #step(place: NodeRef, signal: AbortSignal): Promise<void> {
+  async #rotateIfPrepared(nodeRef: NodeRef, signal: AbortSignal): Promise<void> {
     const { stateDir, self, pin, pins, rekey, logger } = this.deps;
     const { epoch } = self;
-    const renamed = this.#renamed();
-    const next = renamed ?? readNextKey(stateDir);
+    const installed = this.#installedKey();
+    const next = installed ?? readNextKey(stateDir);
     if (next === null) return;
-    const rotation = this.#signedFor(next) ?? this.#sign(next, place);
-    await pin.announce(rotation, signal);
+    const rotation = this.#signedRotationTo(next) ?? this.#sign(next, nodeRef);
+    await pin.publishRotation(rotation, signal);
     const from = self.identity.beaconId;
     await rekey(() => {
       epoch.raiseAbove(Math.max(epoch.epoch, rotation.epoch - 1));
-      if (renamed === null) adoptNextKey(stateDir);
+      if (installed === null) adoptNextKey(stateDir);
       self.identity = next;
       pins.follow([rotation]);
     });
-    logger.info({ from, to: next.beaconId, epoch: epoch.epoch, node: place.node }, "the node's key was rotated");
+    logger.info({ from, to: next.beaconId, epoch: epoch.epoch, node: nodeRef.node }, "the node's key was rotated");
   }
 
   /**
    * Returns the new key if a failed attempt has already moved it into place on disk, while the old one is still in use.
    */
-  #renamed(): Identity | null {
+  #installedKey(): Identity | null {
     const { self, stateDir } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
     const stored = signed === undefined ? null : readIdentity(stateDir);
@@ -70,7 +70,7 @@ export class KeyRotator {
   }
 
   /** Returns the rotation that an earlier attempt signed. It is reused, because two rotations of one key conflict. */
-  #signedFor(next: Identity): Rotation | undefined {
+  #signedRotationTo(next: Identity): Rotation | undefined {
     const { self } = this.deps;
     const signed = self.rotations.find(({ oldKey }) => oldKey === self.key);
     if (signed !== undefined && signed.newKey !== hex(next)) {

@@ -22,13 +22,13 @@ export interface OwnPinDeps {
     /** Tells `identity adopt` which key to hand over. Undefined withdraws the request. */
     awaitKey: (publicKeyHex: string | undefined) => void;
     /** Returns true if the node's catalog entry has not changed since this Consul index. */
-    isSameSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
+    isUnchangedSince: (node: CatalogNode, index: string, signal: AbortSignal) => Promise<boolean>;
   };
 }
 
 export class OwnPin {
   /** The rotations were last written for this KV key and public key, which are concatenated here. */
-  #announced = "";
+  #announcedFor = "";
 
   constructor(private readonly deps: OwnPinDeps) {}
 
@@ -39,22 +39,22 @@ export class OwnPin {
    */
   async recover(node: CatalogNode, waits: boolean, signal: AbortSignal): Promise<boolean> {
     const { self, recoverKey, job } = this.deps;
-    if (recoverKey === undefined || this.#confirmed(node) !== undefined) return false;
-    const { key, value, found } = await this.#read(node, signal).catch((error: unknown) => {
+    if (recoverKey === undefined || this.#confirmedBy(node) !== undefined) return false;
+    const { key, value, found } = await this.#readPin(node, signal).catch((error: unknown) => {
       if (error instanceof ConsulError && error.code === "permission") return { key: "", value: null, found: null };
       throw error;
     });
     if (value === null || found === null) return false;
     if (!self.isOwnKey(found.publicKey)) await recoverKey(found.publicKey);
     if (job === undefined || self.isOwnKey(found.publicKey)) return false;
-    this.#report(node.node, { key, pinned: found.publicKey });
-    return waits || job.isSameSince(node, value.modifyIndex, signal);
+    this.#reportConflict(node.node, { key, pinned: found.publicKey });
+    return waits || job.isUnchangedSince(node, value.modifyIndex, signal);
   }
 
   /** Returns true if this sidecar's key is already pinned for the node, locally or in KV. Rejects with ConsulError. */
   async isOwn(node: NodeRef, signal: AbortSignal): Promise<boolean> {
-    if (this.#confirmed(node) !== undefined) return true;
-    const pinned = (await unless("permission", this.#read(node, signal)))?.found?.publicKey;
+    if (this.#confirmedBy(node) !== undefined) return true;
+    const pinned = (await unless("permission", this.#readPin(node, signal)))?.found?.publicKey;
     return pinned !== undefined && this.deps.self.isOwnKey(pinned);
   }
 
@@ -65,21 +65,21 @@ export class OwnPin {
   async publish({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<Pin | undefined> {
     const { consul, self } = this.deps;
     const pin: Pin = { node, datacenter, publicKey: self.key, origin: "cluster" };
-    const { key, value, found } = await this.#read(pin, signal);
-    const isThere = found?.publicKey === self.key;
+    const { key, value, found } = await this.#readPin(pin, signal);
+    const isPinned = found?.publicKey === self.key;
     const own = self.rotations.filter((rotation) => rotation.node === node && rotation.datacenter === datacenter);
     const mayWrite =
-      value === null || own.some(({ oldKey }) => oldKey === found?.publicKey) || this.#confirmed(pin) === "operator";
-    if (this.#announced !== key + self.key || (!isThere && mayWrite))
-      for (const rotation of own) await this.announce(rotation, signal);
-    this.#announced = key + self.key;
-    this.#report(node, isThere || mayWrite ? undefined : { key, pinned: found?.publicKey });
-    if (isThere || !mayWrite) return undefined;
+      value === null || own.some(({ oldKey }) => oldKey === found?.publicKey) || this.#confirmedBy(pin) === "operator";
+    if (this.#announcedFor !== key + self.key || (!isPinned && mayWrite))
+      for (const rotation of own) await this.publishRotation(rotation, signal);
+    this.#announcedFor = key + self.key;
+    this.#reportConflict(node, isPinned || mayWrite ? undefined : { key, pinned: found?.publicKey });
+    if (isPinned || !mayWrite) return undefined;
     return (await consul.kvPut(key, formatPin(pin), { cas: value?.modifyIndex ?? "0", signal })) ? pin : undefined;
   }
 
   /** Raises the problem that KV pins another key for this node, or clears it if `other` is undefined. */
-  #report(node: string, other: { key: string; pinned: string | undefined } | undefined): void {
+  #reportConflict(node: string, other: { key: string; pinned: string | undefined } | undefined): void {
     const { self, trust, job } = this.deps;
     const facts = { ...other, pinned: other?.pinned ?? "not a pin" };
     self.problems.set(job ? "job-key" : "other-key", other && trust.howToAccept(node, self.key), facts);
@@ -89,19 +89,19 @@ export class OwnPin {
   /**
    * Returns what confirms this sidecar's key for the node, such as a pin or the operator, or undefined if nothing does.
    */
-  #confirmed(record: NodeRef): KeyStanding["by"] {
+  #confirmedBy(record: NodeRef): KeyStanding["by"] {
     const { self, trust } = this.deps;
     return trust.trustOf({ record, key: { hex: self.key } }).by;
   }
 
-  async #read({ node, datacenter }: NodeRef, signal: AbortSignal) {
+  async #readPin({ node, datacenter }: NodeRef, signal: AbortSignal) {
     const key = pinKey(datacenter, node);
     const { value } = await this.deps.consul.kvGet(key, { signal });
     return { key, value, found: value && parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter }) };
   }
 
   /** Writes a rotation to KV unless its key already exists there. Rejects with ConsulError. */
-  async announce(rotation: Rotation, signal: AbortSignal): Promise<void> {
+  async publishRotation(rotation: Rotation, signal: AbortSignal): Promise<void> {
     await this.deps.consul.kvPut(rotationKey(rotation), JSON.stringify(rotationDocument(rotation), null, 1), {
       cas: "0",
       signal,

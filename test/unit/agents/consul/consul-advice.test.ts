@@ -43,7 +43,7 @@ function sourcesOf(consul: ConsulHealthDeps["consul"]) {
   const logged: (string | undefined)[] = [];
   const log = ({ advice }: { advice?: string }) => void logged.push(advice);
   const logger = { info: log, warn: log, error: log };
-  const observers = { onLook: () => {}, onError: () => {} };
+  const observers = { onPoll: () => {}, onError: () => {} };
   return {
     logged,
     sources: new ConsulHealth({ consul, clock: systemClock, logger, measureIntervalMs: 0, ...observers }),

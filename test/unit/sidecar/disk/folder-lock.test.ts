@@ -44,13 +44,13 @@ test("a lock that somebody deleted is taken again, or the new owner is named", a
   const [first, second] = [new FolderLock(folder), new FolderLock(folder)];
   await first.take();
   rmSync(join(folder, "sidecar.sock"));
-  await first.keep();
+  await first.reconcile();
   await expect(second.take()).rejects.toMatchObject({ name: "SettingsError" });
   rmSync(join(folder, "sidecar.sock"));
   await second.take();
-  await expect(first.keep()).rejects.toThrow("another sidecar uses");
+  await expect(first.reconcile()).rejects.toThrow("another sidecar uses");
   first.release();
-  await second.keep();
+  await second.reconcile();
   await expect(first.take()).rejects.toMatchObject({ name: "SettingsError" });
   second.release();
 });

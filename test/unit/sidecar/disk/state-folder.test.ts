@@ -259,19 +259,19 @@ describe("the pins", () => {
   test("are known to be behind after a write that failed, and if the file is gone", () => {
     const disk = { ...nodeFs };
     const file = new PinFile(dir, disk);
-    expect(file.isBehind).toBe(true);
+    expect(file.needsRewrite).toBe(true);
     file.write([]);
-    expect(file.isBehind).toBe(false);
+    expect(file.needsRewrite).toBe(false);
     disk.openSync = () => {
       throw Object.assign(new Error("no space left"), { code: "ENOSPC" });
     };
     expect(() => file.write(pins)).toThrow("no space left");
-    expect([file.isBehind, file.edited()]).toEqual([true, undefined]);
+    expect([file.needsRewrite, file.readIfEdited()]).toEqual([true, undefined]);
     disk.openSync = nodeFs.openSync;
     file.write(pins);
-    expect([file.isBehind, readPins(dir)]).toEqual([false, pins]);
+    expect([file.needsRewrite, readPins(dir)]).toEqual([false, pins]);
     rmSync(join(dir, PIN_FILE));
-    expect(file.isBehind).toBe(true);
+    expect(file.needsRewrite).toBe(true);
   });
 
   test("that were damaged stop the start: forgetting them would be trusting anyone", () => {

@@ -10,12 +10,12 @@ import {
 } from "../../../../src/agents/nomad/api.js";
 import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
 import {
-  type LocalCalls,
+  type LocalNomadApi,
   type LocalIdentity,
   readLocalNomad,
-  SparingNomad,
+  CachingNomad,
 } from "../../../../src/sidecar/measure/local-nomad.js";
-import { queueDepthOf, standingQueues, workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
+import { queueDepthOf, sampleSerfBacklog, workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
 import { measured, readingOf, unmeasured } from "../../../../src/sidecar/measure/reading.js";
 
 const CLIENT: NomadAgentSelf = { isClient: true, nodeId: "n1", heldAllocations: 0, aclEnabled: false };
@@ -150,7 +150,7 @@ test("Nomad's servers are asked again only for what is new, and at once if the c
     asked.push(what);
     return Promise.resolve(value);
   };
-  const calls: LocalCalls = {
+  const calls: LocalNomadApi = {
     self: async () => ({ ...CLIENT, heldAllocations: held }),
     node: (_, options) => answer("node", options, node({ "unique.consul.name": "web-1" })),
     allocations: (_, options) =>
@@ -161,7 +161,7 @@ test("Nomad's servers are asked again only for what is new, and at once if the c
     waitingEvaluations: () => answer("evaluations", {}, waiting),
   };
   const end = new AbortController();
-  const nomadOf = new SparingNomad(calls, { monoMs: () => nowMs, sleep: async () => {} });
+  const nomadOf = new CachingNomad(calls, { monoMs: () => nowMs, sleep: async () => {} });
   const running = async () => (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.value?.length;
   for (; nowMs < 60_000; nowMs += 5_000) expect(await running()).toBe(0);
   expect(asked.sort()).toEqual(["allocations", "evaluations", "node"]);
@@ -250,12 +250,12 @@ describe("queue depth", () => {
     const readsOf = async (eventsAt: (ms: number) => number) => {
       let nowMs = 0;
       const clock = { sleep: async (ms: number) => void (nowMs += ms) };
-      return standingQueues(agentAt(eventsAt(0)), async () => agentAt(eventsAt(nowMs)), clock);
+      return sampleSerfBacklog(agentAt(eventsAt(0)), async () => agentAt(eventsAt(nowMs)), clock);
     };
     expect(await readsOf((ms) => (ms < 500 ? 2 : 0))).toEqual({ intent: 0, event: 0, query: 0 });
     expect(await readsOf((ms) => 900 - ms)).toMatchObject({ event: 100 });
     const gone = async () => Promise.reject(new Error("no Consul agent answers"));
-    expect(await standingQueues(agentAt(3), gone, { sleep: async () => {} })).toMatchObject({ event: 3 });
+    expect(await sampleSerfBacklog(agentAt(3), gone, { sleep: async () => {} })).toMatchObject({ event: 3 });
   });
 
   test("without Consul is unknown, whatever Nomad has queued", () => {

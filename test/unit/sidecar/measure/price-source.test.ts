@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { HealthLog } from "../../../../src/runtime/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
-import { priceSourceFrom, pricesIn } from "../../../../src/sidecar/measure/price-source.js";
+import { priceSourceFrom, parseDestinationPrices } from "../../../../src/sidecar/measure/price-source.js";
 import { type RawSettings, SettingsError } from "../../../../src/runtime/settings.js";
 import { resolveSettings } from "../../../../src/settings.js";
 
@@ -101,8 +101,8 @@ test.each<[RawSettings, Record<string, string>, string]>([
 });
 
 test("prices by destination: each once, and a wrong one is named", () => {
-  expect(pricesIn("")).toEqual({});
-  expect(pricesIn("same-zone = 0, internet=$0.09,")).toEqual({ "same-zone": 0, internet: 90_000 });
+  expect(parseDestinationPrices("")).toEqual({});
+  expect(parseDestinationPrices("same-zone = 0, internet=$0.09,")).toEqual({ "same-zone": 0, internet: 90_000 });
   for (const [text, why] of [
     ["internet", '"internet" has no valid price'],
     ["internet=0.09=1", '"internet=0.09=1" has no valid price'],
@@ -111,6 +111,6 @@ test("prices by destination: each once, and a wrong one is named", () => {
     ["internet=-1", "has no valid price"],
     ["internet=1,internet=2", "internet has two prices"],
   ] as const) {
-    expect(() => pricesIn(text)).toThrow(why);
+    expect(() => parseDestinationPrices(text)).toThrow(why);
   }
 });

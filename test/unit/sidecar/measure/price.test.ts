@@ -1,6 +1,6 @@
 /** Typed prices are exact and bounded. Those of a program are rounded. */
 import fc from "fast-check";
-import { MAX_PRICE_MICRO_USD_PER_GB, priceOf } from "../../../../src/sidecar/measure/price.js";
+import { MAX_PRICE_MICRO_USD_PER_GB, parsePrice } from "../../../../src/sidecar/measure/price.js";
 
 test.each([
   ["0.01", 10_000],
@@ -21,7 +21,7 @@ test.each([
   [".5", 500_000],
   ["5.", 5_000_000],
 ])("%j dollars are %d micro-dollars", (text, microUsdPerGb) => {
-  expect(priceOf("p", text)).toBe(microUsdPerGb);
+  expect(parsePrice("p", text)).toBe(microUsdPerGb);
 });
 
 test.each([
@@ -31,7 +31,7 @@ test.each([
   ["1E+1", 10_000_000],
   ["4e-7", 0],
 ])("a program that prints %j means %d micro-dollars", (text, microUsdPerGb) => {
-  expect(priceOf("stdout", text, { isComputed: true })).toBe(microUsdPerGb);
+  expect(parsePrice("stdout", text, { isComputed: true })).toBe(microUsdPerGb);
 });
 
 test.each([
@@ -53,7 +53,9 @@ test.each([
   "٣",
   "1.2.3",
 ])("%j is refused", (text) => {
-  expect(() => priceOf("--beacon-price", text)).toThrow(`--beacon-price: ${JSON.stringify(text)} has no valid price`);
+  expect(() => parsePrice("--beacon-price", text)).toThrow(
+    `--beacon-price: ${JSON.stringify(text)} has no valid price`,
+  );
 });
 
 test.each([
@@ -65,7 +67,7 @@ test.each([
   ["1000001", "more than 1000000 dollars"],
   ["9999999999999999", "more than 1000000 dollars"],
 ])("%s is refused: %s", (text, why) => {
-  expect(() => priceOf("--beacon-price", text)).toThrow(why);
+  expect(() => parsePrice("--beacon-price", text)).toThrow(why);
 });
 
 test("every amount within the bounds survives being written as decimals", () => {
@@ -73,7 +75,7 @@ test("every amount within the bounds survives being written as decimals", () => 
     fc.property(fc.integer({ min: 0, max: MAX_PRICE_MICRO_USD_PER_GB }), (micro) => {
       const digits = String(micro).padStart(7, "0");
       const text = `${digits.slice(0, -6)}.${digits.slice(-6)}`;
-      expect(priceOf("p", text)).toBe(micro);
+      expect(parsePrice("p", text)).toBe(micro);
     }),
   );
 });
@@ -83,7 +85,7 @@ test("any text gives an amount within the bounds, or a refusal that names its pl
     fc.property(fc.oneof(fc.string(), fc.double().map(String), fc.integer().map(String)), fc.boolean(), (text, is) => {
       let microUsdPerGb = 0;
       try {
-        microUsdPerGb = priceOf("p", text, { isComputed: is });
+        microUsdPerGb = parsePrice("p", text, { isComputed: is });
       } catch (error) {
         expect(error).toMatchObject({ where: "p" });
       }

@@ -1,12 +1,12 @@
 import fc from "fast-check";
-import { numberMovement } from "../../../../src/sidecar/publish/significance.js";
+import { deadbandDetector } from "../../../../src/sidecar/publish/significance.js";
 
 /** A reading each second; gives what was published at each and how often it changed. */
 function play(
   values: readonly (number | undefined)[],
   from: { published?: number } = {},
 ): { published: (number | undefined)[]; changes: number } {
-  const moved = numberMovement({ absolute: 100, relative: 0.1 });
+  const moved = deadbandDetector({ absolute: 100, relative: 0.1 });
   let now = from.published;
   let changes = 0;
   const published = values.map((value, second) => {

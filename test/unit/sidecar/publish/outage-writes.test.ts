@@ -57,7 +57,7 @@ class WritingNode {
     const pins = new PinStore([]);
     const registry = new Registry(pins);
     const found = (outcome: string) => void this.duplicates.push(outcome);
-    const copied = { original: async () => undefined };
+    const copied = { findOriginal: async () => undefined };
     const duplicates = new DuplicateKeyGuard({ consul, random, self, copied, keep: nothing, found }, clock);
     const verified = duplicates.observe.bind(duplicates);
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing, verified });
@@ -72,19 +72,19 @@ class WritingNode {
       pins,
       duplicates,
       backoff: () => new Backoff(random),
-      sources: new ConsulHealth({ consul, clock, logger, measureIntervalMs, onLook: nothing, onError: nothing }),
+      sources: new ConsulHealth({ consul, clock, logger, measureIntervalMs, onPoll: nothing, onError: nothing }),
       peerRecords: { nodes: undefined },
       pin: new OwnPin({ consul, self, trust: pins }),
       reader: { read: async () => ({ capabilities: [], priceMicroUsdPerGb: 10_000 }) },
       signer: new RecordSigner(self, clock, 1),
-      links: async () => ({ links: this.links }),
+      stateFields: async () => ({ links: this.links }),
       limits: DEFAULT_LIMITS,
       observer: {
         measured: nothing,
         joined: nothing,
         notJoined: nothing,
         eventTooLarge: nothing,
-        waits: nothing,
+        startupDelayed: nothing,
         wrote: (target, outcome, _, why) => {
           if (target === "kv" && outcome === "written") this.written.push(why ?? "");
         },
@@ -102,7 +102,7 @@ class WritingNode {
       learnPin: async () => {},
     });
     void publisher.run(signal);
-    void every(clock, measureIntervalMs, (until) => ownPlace.look(until), { onResult: nothing })(signal);
+    void every(clock, measureIntervalMs, (until) => ownPlace.check(until), { onResult: nothing })(signal);
   }
 
   /** Consul holds writes from now on. */

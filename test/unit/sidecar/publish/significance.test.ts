@@ -1,11 +1,11 @@
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
-import { beaconMovement, stateMoved } from "../../../../src/sidecar/publish/significance.js";
+import { beaconChangeDetector, stateMoved } from "../../../../src/sidecar/publish/significance.js";
 import { beacon, NOW_MS, state, workload } from "../../../harness/records.js";
 
 const at = (us: number) => beacon({ latency: { us, source: "measured" } });
 
 test("a number counts once it has been outside its band for ten seconds, not before", () => {
-  const moved = beaconMovement();
+  const moved = beaconChangeDetector();
   const before = at(10_000);
   expect(moved(before, at(12_100), 0)).toBe(false);
   expect(moved(before, at(12_100), 9_999)).toBe(false);
@@ -13,19 +13,19 @@ test("a number counts once it has been outside its band for ten seconds, not bef
 });
 
 test("within 20 % or half a millisecond nothing moved, however long", () => {
-  const moved = beaconMovement();
+  const moved = beaconChangeDetector();
   for (let s = 0; s < 100; s += 5) expect(moved(at(10_000), at(12_000), s * 1_000)).toBe(false);
-  const small = beaconMovement();
+  const small = beaconChangeDetector();
   for (let s = 0; s < 100; s += 5) expect(small(at(100), at(600), s * 1_000)).toBe(false);
 });
 
 test("a flapping link writes nothing", () => {
-  const moved = beaconMovement();
+  const moved = beaconChangeDetector();
   for (let s = 0; s < 600; s += 5) expect(moved(at(10_000), at(s % 10 === 0 ? 50_000 : 1_000), s * 1_000)).toBe(false);
 });
 
 test("becoming unmeasured counts like any move, and what counted goes on counting until it is written", () => {
-  const moved = beaconMovement();
+  const moved = beaconChangeDetector();
   const { latency: _, ...rest } = beacon();
   expect(moved(beacon(), rest, 0)).toBe(false);
   expect(moved(beacon(), rest, 10_000)).toBe(true);
@@ -110,12 +110,12 @@ test("a record that was signed with a wrong clock is replaced at once", () => {
   ] as const) {
     const issuedAtMs = NOW_MS + aheadMs;
     expect(stateMoved(state({ issuedAtMs }), state(), 0)).toBe(isReplaced);
-    expect(beaconMovement()(beacon({ issuedAtMs }), beacon(), 0)).toBe(isReplaced);
+    expect(beaconChangeDetector()(beacon({ issuedAtMs }), beacon(), 0)).toBe(isReplaced);
   }
 });
 
 test("what is no number counts at once", () => {
-  const moved = beaconMovement();
+  const moved = beaconChangeDetector();
   expect(moved(beacon(), beacon({ priceMicroUsdPerGb: 10_001 }), 0)).toBe(true);
   expect(moved(beacon(), beacon({ capabilities: ["vm"] }), 0)).toBe(true);
   expect(moved(beacon(), beacon({ bandwidthPromisedKbit: 1 }), 0)).toBe(true);

@@ -43,7 +43,7 @@ function fixture() {
     clock,
     measureIntervalMs: 5_000,
     logger: { info: log, warn: log, error: log },
-    onLook: (answers, staleMs) => void looks.push([answers, staleMs]),
+    onPoll: (answers, staleMs) => void looks.push([answers, staleMs]),
     onError: () => {},
   });
   const failing = (error: ConsulError) => Promise.reject(error);
@@ -53,9 +53,14 @@ function fixture() {
 test("a Consul that is heard is no silent source, and its word on nodes counts", async () => {
   const { sources, looks } = fixture();
   expect(sources.state).toBe("connecting");
-  expect(sources.knowsNodes).toBe(false);
+  expect(sources.isCatalogCurrent).toBe(false);
   expect(await sources.look(never)).toBe(SELF);
-  expect([sources.silent(), sources.knowsNodes, sources.state, looks]).toEqual([[], true, "connected", [[true, 0]]]);
+  expect([sources.silent(), sources.isCatalogCurrent, sources.state, looks]).toEqual([
+    [],
+    true,
+    "connected",
+    [[true, 0]],
+  ]);
 });
 
 test.each([
@@ -71,7 +76,7 @@ test.each([
   expect(sources.silent()).toMatchObject([
     { source: "consul-servers", reason: "no-leader", sinceMs: STARTED_AT_MS, forMs: 120_000 },
   ]);
-  expect([sources.knowsNodes, sources.state, looks.at(-1)]).toEqual([false, "connected", [false, 120_000]]);
+  expect([sources.isCatalogCurrent, sources.state, looks.at(-1)]).toEqual([false, "connected", [false, 120_000]]);
 });
 
 test("an agent that only holds back the answer about itself is there: what is named is the leader that it misses", async () => {
@@ -97,9 +102,9 @@ test("an agent that does not answer is the one cause that is named", async () =>
   agent.self = () => failing(fault("timeout"));
   agent.leader = fault("timeout");
   await sources.look(never);
-  sources.read("catalog", fault("timeout"));
+  sources.reportRead("catalog", fault("timeout"));
   expect(sources.silent()).toMatchObject([{ source: "consul-agent", reason: "no-answer", forMs: 60_000 }]);
-  expect([sources.knowsNodes, sources.state]).toEqual([false, "unreachable"]);
+  expect([sources.isCatalogCurrent, sources.state]).toEqual([false, "unreachable"]);
 });
 
 test("a question that waits is a silent source for whoever asks meanwhile, before its deadline", async () => {
@@ -121,7 +126,7 @@ test("a token that was deleted is a refusal, not an absence", async () => {
   agent.leader = refusal;
   await sources.look(never);
   expect(sources.silent()).toMatchObject([{ source: "consul-servers", reason: "refused", detail: refusal.message }]);
-  expect([sources.knowsNodes, sources.state, sources.refused]).toEqual([false, "connected", true]);
+  expect([sources.isCatalogCurrent, sources.state, sources.refused]).toEqual([false, "connected", true]);
   clock.ms = 60_000;
   await sources.look(never);
   expect(sources.silent()).toMatchObject([{ sinceMs: STARTED_AT_MS, forMs: 60_000 }]);
@@ -131,22 +136,22 @@ test("a token without agent:read alone takes nothing from what Consul says of no
   const { sources, agent, failing } = fixture();
   agent.self = () => failing(fault("permission"));
   await sources.look(never);
-  expect(sources.knowsNodes).toBe(true);
+  expect(sources.isCatalogCurrent).toBe(true);
   // Its policy taken away: the agent refuses too, and must not hide that the catalog is not known any more.
-  sources.read("catalog", fault("permission", "health.service: the ACL token lacks node:read"));
+  sources.reportRead("catalog", fault("permission", "health.service: the ACL token lacks node:read"));
   await sources.look(never);
-  expect([sources.silent().map(({ source }) => source), sources.knowsNodes]).toEqual([["consul-catalog"], false]);
+  expect([sources.silent().map(({ source }) => source), sources.isCatalogCurrent]).toEqual([["consul-catalog"], false]);
   agent.self = async () => SELF;
   await sources.look(never);
   expect(sources.silent()).toMatchObject([{ source: "consul-catalog", reason: "refused" }]);
-  expect(sources.knowsNodes).toBe(false);
+  expect(sources.isCatalogCurrent).toBe(false);
 });
 
 test("a listing that could not be read says nothing against what Consul knows of nodes", async () => {
   const { sources } = fixture();
   await sources.look(never);
-  sources.read("list", fault("timeout"));
-  expect([sources.silent().map(({ source }) => source), sources.knowsNodes]).toEqual([["consul-catalog"], true]);
+  sources.reportRead("list", fault("timeout"));
+  expect([sources.silent().map(({ source }) => source), sources.isCatalogCurrent]).toEqual([["consul-catalog"], true]);
 });
 
 test("an hour without a leader, with every loop failing each second: two lines, and the first look after it is whole", async () => {
@@ -166,12 +171,12 @@ test("an hour without a leader, with every loop failing each second: two lines, 
     // A call that was under way fails by its deadline, and by then the look has found the cause.
     for (const plane of planes) plane.down(new ConsulError(looks % 2 === 1 ? "no-leader" : "timeout", "kv.put", "why"));
     for (const read of ["catalog", "pins", "events", "list"] as const)
-      sources.read(read, new ConsulError(looks % 3 === 2 ? "server" : "no-leader", "kv.get", "why"));
+      sources.reportRead(read, new ConsulError(looks % 3 === 2 ? "server" : "no-leader", "kv.get", "why"));
     if (clock.ms >= hour) ending.abort();
   };
   await every(
     clock,
-    () => sources.pauseMs,
+    () => sources.pollIntervalMs,
     () => sources.look(never),
   )(ending.signal);
   expect(looks).toBeGreaterThan(3_000);

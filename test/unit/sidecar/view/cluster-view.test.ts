@@ -49,7 +49,7 @@ function fixture() {
   const removed: string[] = [];
   const kv = new KvStore();
   const view = new ClusterView({
-    audience: { ask: () => {} },
+    audience: { keepAlive: () => {} },
     watcher: {
       current: async () => {},
       nodes: () => state.answer(),
@@ -67,7 +67,7 @@ function fixture() {
     states: new StateStore(kv, clock),
     self: { node: node("n1"), joined: true, newest: undefined, steppedDown: false, cadence: { catalogReadMs: 1_000 } },
     sources: {
-      get knowsNodes() {
+      get isCatalogCurrent() {
         return state.knowsNodes;
       },
       look: async () => undefined,

@@ -50,13 +50,13 @@ class Diagnoses {
     const peerRecords: OwnDiagnosisDeps["peerRecords"] = {
       nodes: new Map(hosts.map(({ name }) => [name, { keyId: "", contact: "", ports: "", draws: [] }])),
       isAlive: (node) => hosts.find(({ name }) => name === node)?.isFailed === false,
-      accusers: () => {
+      faultReporters: () => {
         if (clock.monoMs() - listed.atMs < 15_000) return listed.accusers;
         const signing = probers.flatMap(stateOf).filter(({ record }) => faultyPeers(record).includes(host.name));
         listed = { atMs: clock.monoMs(), accusers: signing.map(({ record }) => record.node) };
         return listed.accusers;
       },
-      readAgain: async (nodes) => {
+      reread: async (nodes) => {
         this.reads += 1;
         const names = new Set(nodes);
         return {

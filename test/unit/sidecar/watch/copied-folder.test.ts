@@ -7,7 +7,7 @@ import { digestsIn, digestKey } from "../../../../src/beacon/records/record-dige
 import { type Rotation, rotationDocument } from "../../../../src/beacon/records/rotation.js";
 import type { Identity } from "../../../../src/sidecar/disk/identity.js";
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
-import { CopiedFolder } from "../../../../src/sidecar/watch/copied-folder.js";
+import { CopiedStateDirCheck } from "../../../../src/sidecar/watch/copied-folder.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
@@ -28,7 +28,7 @@ async function look(
   if (other.rotated) await kv.kvPut(rotationKey(other.rotated), JSON.stringify(rotationDocument(other.rotated)));
   const problems = new OwnProblems();
   const own = { node: "node-2", datacenter: "dc1" };
-  const folder = new CopiedFolder({
+  const folder = new CopiedStateDirCheck({
     consul: kv,
     clock: { nowMs: () => NOW_MS },
     self: {
@@ -43,7 +43,7 @@ async function look(
     },
     peerRecords: { list: async () => {}, nodes: digestsIn([digestKey(state)]), isAlive: () => isAlive },
   });
-  const found = (await folder.original(signal))?.record.node;
+  const found = (await folder.findOriginal(signal))?.record.node;
   expect(problems.has("copied")).toBe(found !== undefined);
   return found;
 }

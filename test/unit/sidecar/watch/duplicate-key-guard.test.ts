@@ -49,7 +49,7 @@ class Process {
         },
         random: () => random,
         self: this.self,
-        copied: { original: async () => undefined },
+        copied: { findOriginal: async () => undefined },
         keep: (found) => this.kept.push(found),
         found: (outcome) => void this.told.push(outcome),
       },
@@ -71,7 +71,7 @@ class Process {
       identity(1),
     );
     this.said.push(beacon);
-    await this.guard.signed(beacon, signal);
+    await this.guard.checkOwnBeacon(beacon, signal);
   }
 }
 

@@ -2,7 +2,7 @@
 import { Backoff } from "../../../../src/runtime/backoff.js";
 import type { Clock } from "../../../../src/runtime/clock.js";
 import type { UserEvent } from "../../../../src/agents/consul/api.js";
-import { eventFeed, tellingEvents } from "../../../../src/sidecar/watch/event-feed.js";
+import { eventFeed, essentialEvents } from "../../../../src/sidecar/watch/event-feed.js";
 import { identity, verifiedBeacon } from "../../../harness/records.js";
 import { type Behaviour, MisbehavingServer, answerJson, answerText } from "../../../harness/misbehaving-server.js";
 
@@ -183,7 +183,7 @@ test("without an audience, the newest event of each node counts, and each one by
   });
   const events = [by(1, "1"), by(2, "2"), by(3, "3"), by(1, "4"), by(2, "5")];
   const chosenBy = (own: number) =>
-    tellingEvents(events, Buffer.from(identity(own).publicKey).toString("hex")).map(({ id }) => id);
+    essentialEvents(events, Buffer.from(identity(own).publicKey).toString("hex")).map(({ id }) => id);
   expect(chosenBy(1)).toEqual(["1", "3", "4", "5"]);
   expect(chosenBy(2)).toEqual(["2", "3", "4", "5"]);
 });

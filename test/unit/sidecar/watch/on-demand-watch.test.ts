@@ -29,15 +29,15 @@ test("reading begins with a question, goes on while there are more, and ends som
   const serving = Promise.all([audience.serve(attend, ending.signal), audience.serve(attend, ending.signal)]);
   await pass(1_000);
   expect(log).toEqual([]);
-  audience.ask();
+  audience.keepAlive();
   await pass(200_000);
-  audience.ask();
+  audience.keepAlive();
   await pass(200_000);
   expect(log).toEqual(["begins 1000", "begins 1000"]);
   await pass(100_000);
   await nextTurn();
   expect(log.slice(2)).toEqual(["ends 501000", "ends 501000"]);
-  audience.ask();
+  audience.keepAlive();
   await nextTurn();
   expect(log).toHaveLength(6);
   ending.abort();

@@ -5,7 +5,7 @@ import { digestKey, digestPrefix, digestsIn } from "../../../../src/beacon/recor
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { DigestWriter } from "../../../../src/sidecar/publish/digest-writer.js";
-import { learnPinOf } from "../../../../src/sidecar/watch/catalog.js";
+import { syncPinOf } from "../../../../src/sidecar/watch/catalog.js";
 import { PeerRecords } from "../../../../src/sidecar/watch/peer-records.js";
 import { RotationReader } from "../../../../src/sidecar/watch/rotation-reader.js";
 import { StateStore } from "../../../../src/sidecar/watch/state-store.js";
@@ -40,7 +40,7 @@ function cluster() {
     self: { nodeRef: { node: "n0", datacenter: "dc1" } },
     states,
     trust: pins,
-    learnPin: async (of) => void (await learnPinOf(consul, of, { pins, rotations })),
+    learnPin: async (of) => void (await syncPinOf(consul, of, { pins, rotations })),
   });
   /** As its sidecar does, with the key of this seed. */
   const write = async (node: string, seed: number, more: Partial<NodeState> = {}): Promise<void> => {
@@ -55,7 +55,7 @@ function cluster() {
       { cas: "0" },
     );
     await store.kvPut(stateKey(node), stateDocument(state));
-    await store.kvTxn(await new DigestWriter(store).due(state));
+    await store.kvTxn(await new DigestWriter(store).operationsFor(state));
   };
   /** One look after so long, and whose records were read then. */
   const look = async ({ afterMs = 60_000, linked = [] as string[], silent = [] as string[] } = {}): Promise<
@@ -287,7 +287,7 @@ describe("a digest key", () => {
     await store.kvPut(`${digestPrefix("n1")}of-an-earlier-process`, "");
     const state = verifiedState({ node: "n1", probe });
     const write = async () => {
-      const due = await digests.due(state);
+      const due = await digests.operationsFor(state);
       if (due.length > 0) await store.kvTxn(due);
     };
     for (let i = 0; i < 3; i += 1) await write();

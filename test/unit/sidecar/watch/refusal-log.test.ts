@@ -8,12 +8,12 @@ test("a flood is one line at once and one a minute with its count; another kind 
     logger: { warn: (fields: object, message: string) => void lines.push([fields, message]) } as never,
   });
   const flood = (count: number) => {
-    for (let i = 0; i < count; i += 1) log.say("event pin-conflict", { detail: String(i) }, "record rejected");
+    for (let i = 0; i < count; i += 1) log.warn("event pin-conflict", { detail: String(i) }, "record rejected");
     log.flush();
   };
   flood(256);
   expect(lines.splice(0)).toEqual([[{ detail: "0" }, "record rejected"]]);
-  log.say("meta wrong-node n2", { node: "n2" }, "record rejected");
+  log.warn("meta wrong-node n2", { node: "n2" }, "record rejected");
   expect(lines.splice(0)).toHaveLength(1);
   clock.elapsedMs = 60_000;
   flood(10);
@@ -33,6 +33,6 @@ test("kinds that somebody invents are not told apart without end", () => {
     clock: { monoMs: () => 0 },
     logger: { warn: (_: object, message: string) => void lines.push(message) } as never,
   });
-  for (let i = 0; i < 10_000; i += 1) log.say(`kind ${String(i)}`, {}, "record rejected");
+  for (let i = 0; i < 10_000; i += 1) log.warn(`kind ${String(i)}`, {}, "record rejected");
   expect(lines).toHaveLength(1_001);
 });

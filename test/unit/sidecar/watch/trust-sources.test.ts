@@ -99,20 +99,20 @@ describe("pins on disk", () => {
     const file = new PinFile(state());
     expect(file.read()).toEqual([]);
     file.write([pin("n1", 1), pin("n2", 2)]);
-    expect(file.edited()).toBeUndefined();
+    expect(file.readIfEdited()).toBeUndefined();
     writePins(state(), [pin("n2", 2)]);
-    expect(file.edited()).toEqual([pin("n2", 2)]);
-    expect(file.edited()).toBeUndefined();
+    expect(file.readIfEdited()).toEqual([pin("n2", 2)]);
+    expect(file.readIfEdited()).toBeUndefined();
   });
 
   test("a file that is taken away forgets nothing, and a broken one is said once", () => {
     const file = new PinFile(state());
     file.write([pin("n1", 1)]);
     rmSync(join(state(), "pins.json"));
-    expect(file.edited()).toBeUndefined();
+    expect(file.readIfEdited()).toBeUndefined();
     writeFileSync(join(state(), "pins.json"), "{", { mode: 0o600 });
-    expect(() => file.edited()).toThrow(/is not a pin file/);
-    expect(file.edited()).toBeUndefined();
+    expect(() => file.readIfEdited()).toThrow(/is not a pin file/);
+    expect(file.readIfEdited()).toBeUndefined();
   });
 });
 

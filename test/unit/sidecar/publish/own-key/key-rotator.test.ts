@@ -62,8 +62,8 @@ async function start(kv: Kv, at: { announce?: () => void; before?: () => void; a
     sleep: async () => void (--looks > 0 ? (at = {}) : stop.abort()),
   };
   const pin = new OwnPin({ consul: kv, self, trust: pins });
-  const announce = pin.announce.bind(pin);
-  pin.announce = async (...args) => {
+  const announce = pin.publishRotation.bind(pin);
+  pin.publishRotation = async (...args) => {
     at.announce?.();
     await announce(...args);
   };
@@ -73,7 +73,7 @@ async function start(kv: Kv, at: { announce?: () => void; before?: () => void; a
     at.after?.();
   };
   const rotator = new KeyRotator({ stateDir: dir, self, pins, pin, rekey, clock, logger });
-  await every(clock, 1, (until) => rotator.look(until))(stop.signal);
+  await every(clock, 1, (until) => rotator.poll(until))(stop.signal);
   return { identity: self.identity, epoch, pins, self, pin, problems };
 }
 

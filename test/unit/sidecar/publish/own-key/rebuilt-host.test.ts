@@ -98,7 +98,7 @@ describe("its own pin in KV", () => {
       self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false },
       trust,
       recoverKey: async () => {},
-      job: { awaitKey: (key) => awaited.push(key), isSameSince: async () => isSame },
+      job: { awaitKey: (key) => awaited.push(key), isUnchangedSince: async () => isSame },
     });
     const node = { ...place, nodeId: "", address: "" };
     expect(await ownPin.recover(node, false, signal)).toBe(isSame);
