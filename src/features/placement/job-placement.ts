@@ -19,7 +19,7 @@ import type { Recheck } from "./choose/recheck.js";
 import type { ReservationStore } from "./choose/reservations.js";
 import type { Deadline } from "./deadline.js";
 import type { JobLocks } from "./job/job-locks.js";
-import { invalid, PlacementError } from "./placement-error.js";
+import { invalidFieldError, PlacementError } from "./placement-error.js";
 import { openPolicy } from "../../policy/open-policy.js";
 import { policyHash } from "../../policy/stored-policy.js";
 import { problemText } from "../../policy/wording.js";
@@ -61,7 +61,7 @@ export class JobPlacement {
     if (policy === undefined) return { warnings: [] };
     const opened = openPolicy(policy, `module-${policyHash(policy).slice(0, 8)}`, this.deps.wasm, isInUse);
     if (opened.ok) return { policy: opened.evaluator, warnings: opened.warnings.map(problemText) };
-    throw invalid(
+    throw invalidFieldError(
       "policy",
       opened.problems.map(({ path, message }) => (path === "" ? message : `${path}: ${message}`)).join("; "),
     );

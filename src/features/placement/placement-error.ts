@@ -24,7 +24,7 @@ export class PlacementError extends Error {
 }
 
 /** Creates the error for an invalid request field. `problem` completes the sentence and states the valid range. */
-export function invalid(field: string, problem: string): PlacementError {
+export function invalidFieldError(field: string, problem: string): PlacementError {
   return new PlacementError("invalid", `${field} ${problem}`);
 }
 

@@ -9,9 +9,9 @@ import type { Clock } from "../../runtime/clock.js";
 import type { JobPlacement } from "./job-placement.js";
 import type { JobLocks } from "./job/job-locks.js";
 import type { PlacementOutcomes } from "./move/placement-outcomes.js";
-import { invalid, PlacementError } from "./placement-error.js";
+import { invalidFieldError, PlacementError } from "./placement-error.js";
 import type { PlacementSettings } from "./settings.js";
-import { orderHash, type SpawnOrder } from "./spawn-order.js";
+import { orderHash, type SpawnSpec } from "./spawn-order.js";
 import { maxFailoverMs } from "./move/move-rules.js";
 import type { SpawnResult } from "./workloads.js";
 import type { Deadline } from "./deadline.js";
@@ -46,7 +46,7 @@ interface EarlierAttempt {
 }
 
 /** A batch program that ran and exited with an error has started successfully: the caller gets its exit code. */
-function hasFailed<S extends StartState>({ batch }: SpawnOrder, start: S): start is Extract<S, { state: "failed" }> {
+function hasFailed<S extends StartState>({ batch }: SpawnSpec, start: S): start is Extract<S, { state: "failed" }> {
   return start.state === "failed" && !(batch && start.exitCode !== undefined);
 }
 
@@ -64,13 +64,13 @@ export interface PlacerDeps {
 export class Placer {
   constructor(private readonly deps: PlacerDeps) {}
 
-  async spawn(order: SpawnOrder, deadline: Deadline): Promise<SpawnResult> {
+  async spawn(order: SpawnSpec, deadline: Deadline): Promise<SpawnResult> {
     const { nomad, placement, outcomes, settings, logger } = this.deps;
     const { requestId, dryRun } = order;
     const reference = readReference(order.imageRef);
     const { driver } = reference;
     if (!settings.jobDrivers.includes(driver))
-      throw invalid(
+      throw invalidFieldError(
         "image_ref",
         `the driver ${driver} is not allowed here; --job-drivers allows ${settings.jobDrivers.join(", ")}`,
       );
@@ -138,7 +138,7 @@ export class Placer {
     return this.#giveUp(id, dryRun ? 0 : index, rejected, ended.at(-1), deadline);
   }
 
-  async #readEarlierAttempt(job: NomadJob, order: SpawnOrder, deadline: Deadline): Promise<EarlierAttempt> {
+  async #readEarlierAttempt(job: NomadJob, order: SpawnSpec, deadline: Deadline): Promise<EarlierAttempt> {
     const { nomad } = this.deps;
     const { requestId } = order;
     const meta = readMeta(job.meta);
@@ -217,7 +217,7 @@ export class Placer {
   }
 
   #buildJob(
-    order: SpawnOrder,
+    order: SpawnSpec,
     reference: ImageReference,
     { node, nomadNodeId, sealed, stop }: NodeChoice,
     { generation, rejected }: Pick<EarlierAttempt, "generation" | "rejected">,
@@ -238,7 +238,7 @@ export class Placer {
   }
 
   async #describeStart(
-    { ports, dynamicPorts }: SpawnOrder,
+    { ports, dynamicPorts }: SpawnSpec,
     { state, allocation }: StartResult,
     node: string | undefined,
     deadline: Deadline,

@@ -7,10 +7,10 @@ import { typed } from "../../agents/typed-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { MAX_STORED_BYTES } from "../../policy/stored-policy.js";
 import { normalizeReference } from "./job/reference.js";
-import { invalid } from "./placement-error.js";
+import { invalidFieldError } from "./placement-error.js";
 
 /** A spawn request after validation, with defaults filled in. */
-export interface SpawnOrder extends ReturnType<typeof readSpawn> {}
+export interface SpawnSpec extends ReturnType<typeof readSpawn> {}
 
 const SPAWN_FIELDS = [
   "image_ref",
@@ -54,11 +54,11 @@ const RESERVED_ENV_NAMES: ReadonlySet<string> = new Set(["__proto__", "construct
 export function checkJsonFields(raw: Readonly<Record<string, unknown>>): void {
   const unknown = Object.keys(raw).find((name) => !SPAWN_FIELDS.some((field) => field === name));
   if (unknown !== undefined)
-    throw invalid(
+    throw invalidFieldError(
       JSON.stringify(unknown.slice(0, 80)),
       `is not a field of a spawn request. Fields: ${SPAWN_FIELDS.join(", ")}`,
     );
-  if (raw["request_id"] === "") throw invalid("request_id", "is empty. Leave it out to get a new one");
+  if (raw["request_id"] === "") throw invalidFieldError("request_id", "is empty. Leave it out to get a new one");
 }
 
 /**
@@ -98,7 +98,7 @@ export function readSpawn(raw: RawSpawnRequest, newId: () => string) {
   };
   const workloadPorts = [...order.ports.map(({ workload }) => workload), ...order.dynamicPorts];
   if (new Set(workloadPorts).size < workloadPorts.length)
-    throw invalid("ports", "have a workload port twice; each can have only one host port");
+    throw invalidFieldError("ports", "have a workload port twice; each can have only one host port");
   return omitUndefined({
     ...order,
     policy: parsePolicy(raw.policy),
@@ -120,7 +120,7 @@ export function orderHash({
   policy,
   allowOverlap,
   batch,
-}: SpawnOrder): string {
+}: SpawnSpec): string {
   const policyText = policy === undefined ? "" : Buffer.from(policy).toString("base64");
   return createHash("sha256")
     .update(
@@ -144,31 +144,32 @@ export function orderHash({
 
 function parseImageRef(value: unknown): string {
   if (typeof value !== "string" || value === "")
-    throw invalid(
+    throw invalidFieldError(
       "image_ref",
       "is missing. Use an image such as nginx:1.27, or a program such as exec:///usr/bin/python3?arg=-V",
     );
   const reference = normalizeReference(typed(value));
   if (/\s/.test(reference))
-    throw invalid(
+    throw invalidFieldError(
       "image_ref",
       "has a space. Write each argument as in raw_exec:///bin/sleep?arg=300, and a space in a path as %20",
     );
   if (!IMAGE_REF.test(reference))
-    throw invalid("image_ref", "must have 1 to 1024 ASCII characters. Write other characters as %XX");
+    throw invalidFieldError("image_ref", "must have 1 to 1024 ASCII characters. Write other characters as %XX");
   return reference;
 }
 
 function parseRequestId(value: unknown, newId: () => string): string {
   if ((value ?? "") === "") return newId();
-  if (typeof value !== "string" || !REQUEST_ID.test(value)) throw invalid("request_id", `must match ${REQUEST_ID}`);
+  if (typeof value !== "string" || !REQUEST_ID.test(value))
+    throw invalidFieldError("request_id", `must match ${REQUEST_ID}`);
   return value;
 }
 
 function parseWorkloadName(value: unknown): string | undefined {
   if ((value ?? "") === "") return undefined;
   if (typeof value === "string" && WORKLOAD_NAME.test(value)) return value;
-  throw invalid(
+  throw invalidFieldError(
     "name",
     `${describeValue(value)} is not a name for a workload. Use 1 to 64 letters, digits, ".", "_" and "-", and not the form of an ID`,
   );
@@ -178,9 +179,10 @@ function parseWorkloadName(value: unknown): string | undefined {
 function parsePorts(value: unknown) {
   const ports = value ?? {};
   if (typeof ports !== "object" || Array.isArray(ports))
-    throw invalid("ports", 'must be an object of host port to workload port, such as {"8080": 80}');
+    throw invalidFieldError("ports", 'must be an object of host port to workload port, such as {"8080": 80}');
   const entries = Object.entries(ports);
-  if (entries.length > SPAWN_LIMITS.ports) throw invalid("ports", `can have at most ${SPAWN_LIMITS.ports} entries`);
+  if (entries.length > SPAWN_LIMITS.ports)
+    throw invalidFieldError("ports", `can have at most ${SPAWN_LIMITS.ports} entries`);
   return entries
     .map(([host, workload]) => ({
       host: parseInteger("ports: the host port", /^-?\d{1,15}$/.test(host) ? Number(host) : host, 1, 65_535),
@@ -199,7 +201,7 @@ function parseEnv(value: unknown): string[] {
       RESERVED_ENV_NAMES.has(name) ||
       entry.includes("\0")
     ) {
-      throw invalid(
+      throw invalidFieldError(
         "env",
         `${JSON.stringify(name)}: write NAME=value. A name has letters, digits and _, does not begin with a digit, and is none of ${[...RESERVED_ENV_NAMES].join(", ")}`,
       );
@@ -207,7 +209,7 @@ function parseEnv(value: unknown): string[] {
     return entry;
   });
   if (Buffer.byteLength(env.join("\0")) > SPAWN_LIMITS.envBytes)
-    throw invalid("env", `can have at most ${SPAWN_LIMITS.envBytes} bytes in total`);
+    throw invalidFieldError("env", `can have at most ${SPAWN_LIMITS.envBytes} bytes in total`);
   return env;
 }
 
@@ -215,9 +217,12 @@ function parsePolicy(value: unknown): Uint8Array | undefined {
   if ((value ?? "") === "") return undefined;
   const bytes = typeof value === "string" ? decodePolicyText(value) : value;
   if (!(bytes instanceof Uint8Array))
-    throw invalid("policy", "must be a policy file: its text, or its bytes as base64. A name is not possible here");
+    throw invalidFieldError(
+      "policy",
+      "must be a policy file: its text, or its bytes as base64. A name is not possible here",
+    );
   if (bytes.length > SPAWN_LIMITS.policyBytes)
-    throw invalid("policy", `can have at most ${SPAWN_LIMITS.policyBytes} bytes`);
+    throw invalidFieldError("policy", `can have at most ${SPAWN_LIMITS.policyBytes} bytes`);
   return bytes.length === 0 ? undefined : bytes;
 }
 
@@ -233,21 +238,21 @@ function decodePolicyText(text: string): Uint8Array | undefined {
 
 function parseInteger(field: string, value: unknown, min: number, max: number, unit = ""): number {
   if (typeof value !== "number" || !Number.isInteger(value) || value < min || value > max) {
-    throw invalid(field, `${describeValue(value)} is not an integer from ${min} to ${max}${unit}`);
+    throw invalidFieldError(field, `${describeValue(value)} is not an integer from ${min} to ${max}${unit}`);
   }
   return value;
 }
 
 function parseList(field: string, value: unknown, maxEntries: number): unknown[] {
   const all = value ?? [];
-  if (!Array.isArray(all)) throw invalid(field, "must be a list");
-  if (all.length > maxEntries) throw invalid(field, `can have at most ${maxEntries} entries`);
+  if (!Array.isArray(all)) throw invalidFieldError(field, "must be a list");
+  if (all.length > maxEntries) throw invalidFieldError(field, `can have at most ${maxEntries} entries`);
   return all as unknown[];
 }
 
 function parseBoolean(field: string, value: unknown): boolean {
   const isSet = value ?? false;
-  if (typeof isSet !== "boolean") throw invalid(field, "must be true or false");
+  if (typeof isSet !== "boolean") throw invalidFieldError(field, "must be true or false");
   return isSet;
 }
 

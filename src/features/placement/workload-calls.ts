@@ -13,7 +13,7 @@ import type { JobLocks } from "./job/job-locks.js";
 import { PlacementError, toPlacementError } from "./placement-error.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
 import { SharedReadQueue } from "./choose/stored-records.js";
-import type { SpawnOrder } from "./spawn-order.js";
+import type { SpawnSpec } from "./spawn-order.js";
 import { needsAttention, listNotRunning, workloadStatusOf, type WorkloadStatus } from "./workload-status.js";
 import type { LogPart, LogQuery, SpawnResult, WorkloadCall, WorkloadNode, Workloads } from "./workloads.js";
 import { followLogs, readLogs } from "./log-reading.js";
@@ -51,7 +51,7 @@ export class WorkloadCalls implements Workloads {
 
   constructor(private readonly deps: WorkloadCallsDeps) {}
 
-  spawn(order: SpawnOrder, call: WorkloadCall): Promise<SpawnResult> {
+  spawn(order: SpawnSpec, call: WorkloadCall): Promise<SpawnResult> {
     return this.#withCallDeadline(call, async (deadline) => (await this.#requirePlacer()).spawn(order, deadline));
   }
 

@@ -4,7 +4,7 @@
  */
 import type { PassedOver } from "../../agents/nomad/job-meta.js";
 import type { NodeRoom } from "../../policy/evaluate/candidates.js";
-import type { SpawnOrder } from "./spawn-order.js";
+import type { SpawnSpec } from "./spawn-order.js";
 import type { WorkloadStatus } from "./workload-status.js";
 
 export interface WorkloadCall {
@@ -70,7 +70,7 @@ export interface LogPart {
 }
 
 export interface Workloads {
-  spawn(order: SpawnOrder, call: WorkloadCall): Promise<SpawnResult>;
+  spawn(order: SpawnSpec, call: WorkloadCall): Promise<SpawnResult>;
   /** Stops the workload and resolves with the node that it ran on, even if it was already stopped. */
   stop(id: string, call: WorkloadCall): Promise<WorkloadNode>;
   /** Returns the tail of the log. */

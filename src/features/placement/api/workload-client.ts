@@ -15,9 +15,9 @@ import { GrpcConnection } from "../../../api/client/grpc-call.js";
 const { Spawn, Stop, Logs, Workloads, FollowLogs } = ClusterServiceDefinition;
 export type SpawnAnswer = cluster.services.api.VmSpawnResponse.$Properties;
 export type SpawnRequest = cluster.services.api.VmSpawnRequest.$Properties;
-export type NodeAnswer = cluster.services.api.Node.$Properties;
+export type StopResponse = cluster.services.api.Node.$Properties;
 export type LogsRequest = cluster.services.api.VmLogsRequest.$Properties;
-export type LogsAnswer = cluster.services.api.VmLogsResponse.$Properties;
+export type LogsResponse = cluster.services.api.VmLogsResponse.$Properties;
 export type LogChunk = cluster.services.api.LogChunk.$Properties;
 
 /** If the sidecar is busy, the call is retried after a random delay of up to this long. */
@@ -47,11 +47,11 @@ export class WorkloadClient extends GrpcConnection {
     return this.#callWithRetry(Spawn, request, timeoutMs);
   }
 
-  stop(id: string, timeoutMs: number): Promise<NodeAnswer> {
+  stop(id: string, timeoutMs: number): Promise<StopResponse> {
     return this.#callWithRetry(Stop, { id }, timeoutMs);
   }
 
-  logs(request: LogsRequest, timeoutMs: number): Promise<LogsAnswer> {
+  logs(request: LogsRequest, timeoutMs: number): Promise<LogsResponse> {
     return this.#callWithRetry(Logs, request, timeoutMs);
   }
 

@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";
 import type { Handlers } from "../../../api/server/calls.js";
 import type { cluster } from "../../../proto/messages.js";
-import { invalid, PlacementError } from "../placement-error.js";
+import { invalidFieldError, PlacementError } from "../placement-error.js";
 import { readSpawn } from "../spawn-order.js";
 import type { LogPart, LogQuery, SpawnResult, Workloads } from "../workloads.js";
 import { WORKLOAD_STATUSES_CODEC } from "./status-messages.js";
@@ -69,7 +69,7 @@ function spawnedMessage(spawned: SpawnResult): cluster.services.api.VmSpawnRespo
 /** Throws PlacementError `invalid` unless the value can be a workload ID or name. */
 function parseWorkloadId(id: unknown): string {
   if (typeof id !== "string" || !/^[\x21-\x7e]{1,256}$/.test(id))
-    throw invalid("id", "is missing, or is not 1 to 256 ASCII characters");
+    throw invalidFieldError("id", "is missing, or is not 1 to 256 ASCII characters");
   return id;
 }
 
@@ -80,7 +80,7 @@ function parseLogQuery({ id, task, stream, whole }: { [name in keyof LogQuery]?:
   if (typeof task === "string" && task !== "") query.task = task;
   if (stream === "stdout" || stream === "stderr") query.stream = stream;
   else if (stream !== undefined && stream !== null && stream !== "")
-    throw invalid("stream", "must be stdout, stderr, or empty for both");
+    throw invalidFieldError("stream", "must be stdout, stderr, or empty for both");
   return query;
 }
 

@@ -5,14 +5,14 @@
 import { createHash } from "node:crypto";
 import { DEFAULT_KILL_MS, type JobMeta, JOB_PREFIX, metaOf, type Placed } from "../../../agents/nomad/job-meta.js";
 import type { JobDocument } from "../../../agents/nomad/api.js";
-import type { SpawnOrder } from "../spawn-order.js";
+import type { SpawnSpec } from "../spawn-order.js";
 import { fillTemplate, type Json, type JsonObject, type TemplateValues } from "./job-template.js";
 import type { ImageReference } from "./reference.js";
 
 export interface JobSpec {
   template: JsonObject;
   reference: ImageReference;
-  order: SpawnOrder;
+  order: SpawnSpec;
   meta: JobMeta;
   /**
    * The job is pinned to this Nomad client ID. A client can choose its name and its claims about Consul, but not its
@@ -63,7 +63,7 @@ export function jobOf({ template, reference, order, meta, nomadNodeId, stop = {}
  * Returns the registered job, changed to run on another node. If `atOnce` is true, Nomad starts the new allocation
  * without waiting for the old one to end.
  */
-export function movedJob(
+export function buildMovedJob(
   current: JobDocument,
   meta: JobMeta & { placed: Placed },
   nomadNodeId: string,
@@ -113,7 +113,7 @@ function groupName({ source }: JobMeta): string {
 
 function templateValues(
   { target, args, jvmArgs, artifacts }: ImageReference,
-  { cores, cpuMhz, memoryMb, ports, dynamicPorts, env }: SpawnOrder,
+  { cores, cpuMhz, memoryMb, ports, dynamicPorts, env }: SpawnSpec,
 ): TemplateValues {
   const labels = [...ports.map(({ workload }) => workload), ...dynamicPorts];
   return {

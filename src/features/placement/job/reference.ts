@@ -8,7 +8,7 @@
  * java:///app.jar?artifact=https://host/app.jar                            (Nomad downloads it into the task's
  * directory)
  */
-import { invalid } from "../placement-error.js";
+import { invalidFieldError } from "../placement-error.js";
 
 export const DRIVERS = ["docker", "exec", "raw_exec", "java", "podman", "qemu"] as const;
 export type Driver = (typeof DRIVERS)[number];
@@ -39,7 +39,7 @@ export function readReference(imageRef: string): ImageReference {
   const [, scheme = "docker", rest = imageRef] = /^([a-z][a-z0-9_+.-]*):\/\/(.*)$/.exec(imageRef) ?? [];
   const driver = DRIVERS.find((name) => name === scheme);
   if (driver === undefined)
-    throw invalid(
+    throw invalidFieldError(
       "image_ref",
       `has the unknown driver ${scheme}://. Use ${DRIVERS.map((name) => `${name}://`).join(", ")}, or only the name of a Docker image`,
     );
@@ -47,14 +47,14 @@ export function readReference(imageRef: string): ImageReference {
   const parameters = [...new URLSearchParams(query.join("?"))];
   const unknown = parameters.find(([name]) => !QUERY_PARAMETERS.has(name));
   if (unknown !== undefined)
-    throw invalid(
+    throw invalidFieldError(
       "image_ref",
       `has the unknown parameter ${JSON.stringify(unknown[0])}. Use ${[...QUERY_PARAMETERS].join(", ")}`,
     );
   const all = (...names: string[]) => parameters.filter(([name]) => names.includes(name)).map(([, value]) => value);
   const artifacts = all("artifact");
   if (artifacts.some((source) => !/^https?:\/\//.test(source)))
-    throw invalid("image_ref", "has an artifact that is not an http or https URL");
+    throw invalidFieldError("image_ref", "has an artifact that is not an http or https URL");
   return {
     driver,
     target: CONTAINER_DRIVERS.has(driver) ? parseImageName(path, driver) : parsePath(path, artifacts.length > 0),
@@ -76,7 +76,7 @@ const IMAGE_ARCHIVE = /^[a-z-]+:\/[\w.:/@-]+$/;
 
 function parseImageName(name: string, driver: Driver): string {
   if (IMAGE_NAME.test(name) || (driver === "podman" && IMAGE_ARCHIVE.test(name))) return name;
-  throw invalid(
+  throw invalidFieldError(
     "image_ref",
     `${JSON.stringify(name)} is not a valid image name. Write it in lower case, with a tag if you want one, such as nginx:1.27`,
   );
@@ -90,10 +90,13 @@ function parsePath(path: string, isArtifact: boolean): string {
   try {
     decoded = decodeURIComponent(path);
   } catch {
-    throw invalid("image_ref", "has a % that does not begin a valid escape such as %20");
+    throw invalidFieldError("image_ref", "has a % that does not begin a valid escape such as %20");
   }
   if (!decoded.startsWith("/") || decoded === "/" || decoded.includes("\0") || decoded.split("/").includes("..")) {
-    throw invalid("image_ref", "must have an absolute path without .. after the scheme, such as exec:///usr/bin/env");
+    throw invalidFieldError(
+      "image_ref",
+      "must have an absolute path without .. after the scheme, such as exec:///usr/bin/env",
+    );
   }
   return isArtifact ? `local${decoded}` : decoded;
 }

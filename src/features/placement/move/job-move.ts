@@ -10,7 +10,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { Deadline } from "../deadline.js";
 import type { JobPlacement } from "../job-placement.js";
 import { stopClause } from "../job/client-stops.js";
-import { movedJob } from "../job/job.js";
+import { buildMovedJob } from "../job/job.js";
 import { readReference } from "../job/reference.js";
 import type { PlacementMetrics } from "../metrics.js";
 import { PlacementError } from "../placement-error.js";
@@ -127,7 +127,7 @@ export class JobMoves {
           ]),
         };
         const next = { ...meta, source: { ...source, decisionId, generation }, placed: to };
-        const document = movedJob(current.document, next, choice.nomadNodeId, atOnce, choice.stop?.clause);
+        const document = buildMovedJob(current.document, next, choice.nomadNodeId, atOnce, choice.stop?.clause);
         if ((await placement.plan(wanted, choice, document, deadline)) === undefined) continue;
         if (!(await lock.stillHeld(signal))) return undefined;
         const index = await placement.register(choice, document, current.job.modifyIndex, deadline);
@@ -173,6 +173,10 @@ export class JobMoves {
     const clause = stopClause([attributes.get("nomad.version") ?? "", ...servers], stopAfterMs);
     if (clause === undefined || !(await lock.stillHeld(signal))) return;
     const placed = { ...meta.placed, again: { version: version + 1, stopAfterMs } };
-    await nomad.register(movedJob(document, { ...meta, placed }, nodeId, false, clause), job.modifyIndex, deadline);
+    await nomad.register(
+      buildMovedJob(document, { ...meta, placed }, nodeId, false, clause),
+      job.modifyIndex,
+      deadline,
+    );
   }
 }

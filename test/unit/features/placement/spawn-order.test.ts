@@ -22,7 +22,7 @@ function problemOf(raw: RawSpawnRequest): string {
   return "none";
 }
 
-describe("readSpawn", () => {
+describe("parseSpawnRequest", () => {
   test("reads every field, and generates an ID if the request has none", () => {
     const raw = {
       ...GOOD,
@@ -104,7 +104,7 @@ describe("readSpawn", () => {
     expect(problemOf({ ...GOOD, ...wrong })).toMatch(problem);
   });
 
-  test("accepts a policy as text or base64, and checkFields rejects a mistyped field or an empty ID", () => {
+  test("accepts a policy as text or base64, and checkJsonFields rejects a mistyped field or an empty ID", () => {
     for (const policy of ['{"version":2}', Buffer.from('{"version":2}').toString("base64")])
       expect(Buffer.from(read({ ...GOOD, policy }).policy ?? []).toString()).toBe('{"version":2}');
     expect(() => checkJsonFields({ ...GOOD, polcy: "x" })).toThrow(/^"polcy" is not a field of a spawn request/);

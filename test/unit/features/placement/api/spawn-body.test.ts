@@ -1,16 +1,14 @@
 /** Tests the request body of HTTP POST /spawn, and the policy warnings in its response. */
 import { respondInJson } from "../../../../../src/features/placement/api/calls.js";
 import { workloadHandlers } from "../../../../../src/features/placement/api/workload-handlers.js";
-import type { SpawnOrder } from "../../../../../src/features/placement/spawn-order.js";
+import type { SpawnSpec } from "../../../../../src/features/placement/spawn-order.js";
 import { someWorkloads } from "../../../../harness/some-workloads.js";
 
 const ORDER = { image_ref: "nginx", cores: 1, memory: 64 };
 
 /** Sends the body to the route's handler, with a fake in place of the placement. */
-async function post(
-  body: string | Buffer,
-): Promise<{ status: number; answer: unknown; order: SpawnOrder | undefined }> {
-  let order: SpawnOrder | undefined;
+async function post(body: string | Buffer): Promise<{ status: number; answer: unknown; order: SpawnSpec | undefined }> {
+  let order: SpawnSpec | undefined;
   const workloads = someWorkloads({
     spawn: async (given) => {
       order = given;
@@ -26,7 +24,7 @@ async function post(
 describe("POST /spawn", () => {
   test("accepts a body in UTF-16 or with a byte order mark, and names the line of a syntax error", async () => {
     const text = JSON.stringify(ORDER);
-    const { requestId: _, ...order } = (await post(text)).order as SpawnOrder;
+    const { requestId: _, ...order } = (await post(text)).order as SpawnSpec;
     for (const body of [`\ufeff${text}`, Buffer.from(text, "utf16le")])
       expect(await post(body)).toMatchObject({ status: 200, order });
     expect(await post('{\n"image_ref": "nginx",\n}')).toMatchObject({

@@ -16,7 +16,7 @@ const entry = (node: string, value: string) => ({
   ModifyIndex: 7,
 });
 
-describe("storedIn", () => {
+describe("storedRecordsInConsul", () => {
   test("shares one read among equal calls, runs different reads one at a time, and decodes only requested entries", async () => {
     const skipped: string[] = [];
     const stored = storedIn(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));

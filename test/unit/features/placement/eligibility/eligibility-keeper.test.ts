@@ -478,7 +478,7 @@ describe("EligibilityKeeper: moving allocations", () => {
   );
 });
 
-describe("conditionsOf", () => {
+describe("classifyNodes", () => {
   let network: SimulatedNetwork;
   const conditions = (change: Partial<NodeView> = {}, silent: DependencyOutage[] = []) => {
     const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));

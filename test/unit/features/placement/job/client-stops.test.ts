@@ -11,7 +11,7 @@ import {
 const OLD = { StopAfterClientDisconnect: 30e9 };
 const NEW = { Disconnect: { StopOnClientAfter: 30e9, Replace: false } };
 
-describe("stopClause", () => {
+describe("stopTimeoutFields", () => {
   test.each<[string, string[], object | undefined]>([
     ["Nomad 1.6", ["1.6.1"], OLD],
     ["a mix of 1.7 and 1.9", ["1.7.7", "1.9.7"], OLD],

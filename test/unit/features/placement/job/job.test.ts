@@ -14,7 +14,7 @@ import {
   loadTemplates,
   type TemplateValues,
 } from "../../../../../src/features/placement/job/job-template.js";
-import { jobIdOf, jobOf, shutdownTimeoutMs, movedJob } from "../../../../../src/features/placement/job/job.js";
+import { jobIdOf, jobOf, shutdownTimeoutMs, buildMovedJob } from "../../../../../src/features/placement/job/job.js";
 import { DRIVERS, readReference } from "../../../../../src/features/placement/job/reference.js";
 import { SettingsError } from "../../../../../src/runtime/setting-values.js";
 import { readSpawn } from "../../../../../src/features/placement/spawn-order.js";
@@ -63,7 +63,7 @@ const jobWith = (imageRef: string, allowOverlap = false, template?: JsonObject) 
   });
 };
 
-describe("readReference", () => {
+describe("parseImageReference", () => {
   test.each([
     ["nginx:1.27", { driver: "docker", target: "nginx:1.27" }],
     ["registry:5000/a/b@sha256:0123", { driver: "docker", target: "registry:5000/a/b@sha256:0123" }],
@@ -99,7 +99,7 @@ describe("readReference", () => {
   });
 });
 
-describe("jobOf", () => {
+describe("buildJob", () => {
   test("makes a batch program run once, whatever the template says", () => {
     const reference = readReference("raw_exec:///bin/true");
     const job = jobOf({
@@ -151,7 +151,7 @@ describe("jobOf", () => {
   });
 });
 
-describe("movedJob", () => {
+describe("buildMovedJob", () => {
   test("changes the node and the meta, and also the group's name if Nomad must not wait for the old allocation", () => {
     const registered = {
       ...jobWith("nginx"),
@@ -163,13 +163,13 @@ describe("movedJob", () => {
       source: { ...META.source, generation: 3 },
       placed: { ...(META.placed as Placed), node: "node-9", moves: 2 },
     };
-    const waiting = movedJob(registered, meta, "other", false);
+    const waiting = buildMovedJob(registered, meta, "other", false);
     expect(waiting).toEqual({
       ...registered,
       Meta: { owner: "me", ...metaOf(meta) },
       Constraints: [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: "other" }],
     });
-    expect(movedJob(registered, meta, "other", true)).toMatchObject({
+    expect(buildMovedJob(registered, meta, "other", true)).toMatchObject({
       TaskGroups: [{ Name: "work-3", Tasks: [{ Env: { A: "b=c" } }] }],
     });
   });
