@@ -2,14 +2,14 @@ import fc from "fast-check";
 import { Backoff, DEFAULT_BACKOFF } from "../../../src/runtime/backoff.js";
 
 describe("Backoff", () => {
-  it("doubles up to its maximum and starts over after a success", () => {
+  it("doubles the delay up to the maximum, and restores the initial delay on reset", () => {
     const backoff = new Backoff(() => 1, { initialMs: 100, maxMs: 450 });
     expect([backoff.next(), backoff.next(), backoff.next(), backoff.next()]).toEqual([100, 200, 400, 450]);
     backoff.reset();
     expect(backoff.next()).toBe(100);
   });
 
-  it("draws each wait from the upper half, after any number of failures", () => {
+  it("keeps each jittered delay between half and all of the full delay, after any number of failures", () => {
     const random = fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true });
     fc.assert(
       fc.property(random, fc.integer({ min: 1, max: 3000 }), (drawn, failures) => {

@@ -1,46 +1,48 @@
 /**
- * Who one client is, and how its calls are counted. The sockets are in http-api.test.ts and
- * e2e/hostile-clients.test.ts.
+ * Tests how clients are identified and their calls are limited. http-api.test.ts and e2e/hostile-clients.test.ts test
+ * the limits over real sockets.
  */
 import { CALL_BUDGET, CallLimits } from "../../../src/api/guard/call-limits.js";
 import { clientOf } from "../../../src/runtime/connections.js";
 
-test.each([
-  ["127.0.0.1", "loopback"],
-  ["127.9.9.9", "loopback"],
-  ["::1", "loopback"],
-  ["::ffff:127.0.0.1", "loopback"],
-  ["192.0.2.1", "192.0.2.1"],
-  ["::ffff:192.0.2.1", "192.0.2.1"],
-  ["2001:db8:1:2:3:4:5:6", "2001:db8:1:2::/64"],
-  ["2001:db8:1:2::9", "2001:db8:1:2::/64"],
-  ["2001:db8::9", "2001:db8:0:0::/64"],
-  ["2001:db8::1:2:3:4:5", "2001:db8:0:1::/64"],
-  ["fe80::1%eth0", "fe80:0:0:0::/64"],
-  ["::2", "0:0:0:0::/64"],
-])("%s is the client %s", (address, client) => {
-  expect(clientOf(address)).toBe(client);
+describe("clientOf", () => {
+  test.each([
+    ["127.0.0.1", "loopback"],
+    ["127.9.9.9", "loopback"],
+    ["::1", "loopback"],
+    ["::ffff:127.0.0.1", "loopback"],
+    ["192.0.2.1", "192.0.2.1"],
+    ["::ffff:192.0.2.1", "192.0.2.1"],
+    ["2001:db8:1:2:3:4:5:6", "2001:db8:1:2::/64"],
+    ["2001:db8:1:2::9", "2001:db8:1:2::/64"],
+    ["2001:db8::9", "2001:db8:0:0::/64"],
+    ["2001:db8::1:2:3:4:5", "2001:db8:0:1::/64"],
+    ["fe80::1%eth0", "fe80:0:0:0::/64"],
+    ["::2", "0:0:0:0::/64"],
+  ])("counts the address %s under the key %s", (address, client) => {
+    expect(clientOf(address)).toBe(client);
+  });
 });
 
-describe("calls", () => {
+describe("CallLimits", () => {
   const limits = (more: object) => new CallLimits({ ...CALL_BUDGET, ...more }, { monoMs: () => nowMs });
   let nowMs = 0;
 
-  test("a client's share and the whole are bounded, and come back once for each end", () => {
+  test("limits open calls per client and in total, and frees one slot for each ended call", () => {
     const calls = limits({ open: 3, openPerClient: 2 });
     const [a, b, c] = [calls.begin("a"), calls.begin("a"), calls.begin("b")];
     expect([a, b, c].every((call) => call !== undefined)).toBe(true);
-    expect(calls.begin("b")).toBeUndefined(); // the whole
+    expect(calls.begin("b")).toBeUndefined(); // The total limit is reached.
     a?.end();
     a?.end();
     expect(calls.begin("a")).toBeDefined();
     expect(calls.begin("a")).toBeUndefined();
     c?.end();
-    expect(calls.begin("a")).toBeUndefined(); // its share
+    expect(calls.begin("a")).toBeUndefined(); // The client's own limit is reached.
     expect(calls.begin("c")).toBeDefined();
   });
 
-  test("a client's rate is bounded, another's is its own", () => {
+  test("limits the rate of each client separately", () => {
     const calls = limits({ perS: 10, burst: 2 });
     const begin = (client: string) => {
       const call = calls.begin(client);
@@ -52,7 +54,7 @@ describe("calls", () => {
     expect([begin("a"), begin("a")]).toEqual([true, false]);
   });
 
-  test("a stream gives way to a call that ends by itself, first one's own, never to another stream", () => {
+  test("evicts a stream for a unary call, the client's own first, but never for another stream", () => {
     const calls = limits({ open: 3, openPerClient: 2 });
     const ended: string[] = [];
     const stream = (client: string, name: string) => calls.begin(client, () => ended.push(name));
@@ -63,11 +65,11 @@ describe("calls", () => {
     expect(calls.begin("a")).toBeDefined();
     expect(ended).toEqual(["a1"]);
     stream("b", "b1");
-    expect(calls.begin("c")).toBeDefined(); // the whole was full, and c had nothing
+    expect(calls.begin("c")).toBeDefined(); // The total limit is reached, and c has no stream of its own.
     expect(ended).toEqual(["a1", "a2"]);
   });
 
-  test("thousands of clients are not remembered for ever, and one whose call is open is not forgotten", () => {
+  test("keeps counting a client with an open call while thousands of other clients come and go", () => {
     const calls = limits({ openPerClient: 1 });
     const kept = calls.begin("kept");
     for (let i = 0; i < 5_000; i += 1) calls.begin(`client ${String(i)}`)?.end();

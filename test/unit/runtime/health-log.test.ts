@@ -16,11 +16,11 @@ const failure = (code: ConsulErrorCode, permission?: string) =>
   new ConsulError(code, "kv.put", "why", permission === undefined ? {} : { permission });
 
 describe("HealthLog", () => {
-  it("writes one line when it goes down and one when it is back, however often it fails", () => {
+  it("logs once when the dependency goes down and once when it recovers, however often it fails", () => {
     const { lines, clock, log } = fixture();
     log.up();
     log.up();
-    expect(lines).toEqual([]); // what was never down does not come up
+    expect(lines).toEqual([]); // The first success is not logged.
     for (let i = 0; i < 100; i += 1) log.down(failure(i % 2 === 0 ? "timeout" : "unreachable"));
     clock.now = 42_000;
     log.up();
@@ -32,7 +32,7 @@ describe("HealthLog", () => {
     expect(log.state).toBe("up");
   });
 
-  it("asks the operator to act on a refusal, again when another permission is missing", () => {
+  it("logs a refusal as an error, and logs again if another permission is missing", () => {
     const { lines, log } = fixture();
     for (const permission of ["key:write", "key:write", "event:write"]) log.down(failure("permission", permission));
     expect(lines.map(([level, fields]) => [level, (fields as { permission?: string }).permission])).toEqual([
@@ -42,7 +42,7 @@ describe("HealthLog", () => {
     expect(log.state).toBe("refused");
   });
 
-  it("takes an abort for no state, and a foreign error for one that may pass", () => {
+  it("ignores an aborted request, and treats an unknown error as transient", () => {
     const { lines, log } = fixture();
     log.down(failure("aborted"));
     expect(log.state).toBe("unknown");

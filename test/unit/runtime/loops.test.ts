@@ -1,7 +1,4 @@
-/**
- * When a loop acts again, what it asks an agent for next, and how it ends. Loops run together: one that fails ends the
- * others, and whoever started them hears of it only then.
- */
+/** Tests the timing of loops, the indexes of blocking queries, and how a group of loops stops. */
 import { getEventListeners } from "node:events";
 import { pino } from "pino";
 import { Backoff } from "../../../src/runtime/backoff.js";
@@ -20,46 +17,54 @@ const silent = pino({ level: "silent" });
 const untilAborted = (signal: AbortSignal) =>
   new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()));
 
-test.each<[string, () => Promise<void>]>([
-  ["rejects", async () => Promise.reject(new Error("no disk"))],
-  [
-    "throws",
-    () => {
-      throw new Error("no disk");
-    },
-  ],
-])("the first that %s ends the others, and is named once they have ended", async (_, fail) => {
-  const ended: string[] = [];
-  const lasting = async (signal: AbortSignal) => {
-    await untilAborted(signal);
-    await new Promise((resolve) => setTimeout(resolve, 20)); // puts itself in order
-    ended.push("publisher");
-  };
-  const running = runAll({ publisher: lasting, store: fail, absent: undefined }, new AbortController().signal, silent);
-  const error = (await running.catch((reason: unknown) => reason)) as LoopError;
-  expect(error).toMatchObject({ name: "LoopError", message: "store failed: no disk", cause: { message: "no disk" } });
-  expect(ended).toEqual(["publisher"]);
+describe("runAll", () => {
+  test.each<[string, () => Promise<void>]>([
+    ["rejects", async () => Promise.reject(new Error("no disk"))],
+    [
+      "throws",
+      () => {
+        throw new Error("no disk");
+      },
+    ],
+  ])("stops the other loops if one %s, and rejects with its name after they have ended", async (_, fail) => {
+    const ended: string[] = [];
+    const lasting = async (signal: AbortSignal) => {
+      await untilAborted(signal);
+      await new Promise((resolve) => setTimeout(resolve, 20)); // This simulates the loop's cleanup.
+      ended.push("publisher");
+    };
+    const running = runAll(
+      { publisher: lasting, store: fail, absent: undefined },
+      new AbortController().signal,
+      silent,
+    );
+    const error = (await running.catch((reason: unknown) => reason)) as LoopError;
+    expect(error).toMatchObject({ name: "LoopError", message: "store failed: no disk", cause: { message: "no disk" } });
+    expect(ended).toEqual(["publisher"]);
+  });
+
+  test("lets one loop finish early, and resolves when the signal stops the others", async () => {
+    const stop = new AbortController();
+    const running = runAll({ price: async () => {}, publisher: untilAborted }, stop.signal, silent);
+    setTimeout(() => stop.abort(), 20);
+    expect(await running).toBeUndefined();
+  });
 });
 
-test("a loop that has nothing more to do ends alone; a stop ends all, and is no failure", async () => {
-  const stop = new AbortController();
-  const running = runAll({ price: async () => {}, publisher: untilAborted }, stop.signal, silent);
-  setTimeout(() => stop.abort(), 20);
-  expect(await running).toBeUndefined();
+describe("systemClock.sleep", () => {
+  test("resolves when its signal aborts, and leaves no listener on the signal", async () => {
+    const stop = new AbortController();
+    await systemClock.sleep(1, stop.signal);
+    expect(getEventListeners(stop.signal, "abort")).toEqual([]);
+    const sleeping = systemClock.sleep(3_600_000, stop.signal);
+    stop.abort();
+    await Promise.all([sleeping, systemClock.sleep(3_600_000, stop.signal)]);
+    expect(getEventListeners(stop.signal, "abort")).toEqual([]);
+  });
 });
 
-test("a sleep ends with its signal, and leaves no listener on it", async () => {
-  const stop = new AbortController();
-  await systemClock.sleep(1, stop.signal);
-  expect(getEventListeners(stop.signal, "abort")).toEqual([]);
-  const sleeping = systemClock.sleep(3_600_000, stop.signal);
-  stop.abort();
-  await Promise.all([sleeping, systemClock.sleep(3_600_000, stop.signal)]);
-  expect(getEventListeners(stop.signal, "abort")).toEqual([]);
-});
-
-describe("onBeat", () => {
-  /** When the turns began, in the first half second. Its timers fire `earlyMs` before their time. */
+describe("onTick", () => {
+  /** Returns the start times of the runs in the first half second. Each timer fires `earlyMs` too early. */
   async function turns(startMs: number, turnMs: number, earlyMs = 0): Promise<number[]> {
     const [time, stop] = [new VirtualTime(0), new AbortController()];
     await time.pass(startMs);
@@ -75,22 +80,22 @@ describe("onBeat", () => {
     return beganMs;
   }
 
-  test("loops meet, whenever they began and however long their turns take", async () => {
+  test("runs on the same ticks, regardless of when the loop started and how long the task takes", async () => {
     expect(await turns(7, 10)).toEqual([7, 100, 200, 300, 400]);
     expect(await turns(133, 40)).toEqual([133, 200, 300, 400]);
   });
 
-  test("beats that pass during a turn are left out", async () => {
+  test("skips ticks that pass while the task runs", async () => {
     expect(await turns(0, 130)).toEqual([0, 200, 400]);
   });
 
-  test("a timer that fires early does not make two turns of a beat", async () => {
+  test("runs only once per tick if a timer fires early", async () => {
     expect(await turns(0, 0, 1)).toEqual([0, 99, 199, 299, 399]);
   });
 });
 
 describe("every", () => {
-  /** Each turn takes 10 ms, and fails if `fails` says so. Returns when the turns began, and what was said of them. */
+  /** Runs a 10 ms task that throws when `fails` says so. Returns the start times and what `onResult` received. */
   async function turns(fails: (turn: number) => boolean, options: { backoff?: Backoff } = {}) {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
     const beganMs: number[] = [];
@@ -108,18 +113,18 @@ describe("every", () => {
     return { beganMs, said };
   }
 
-  test("pauses after each turn, also after one that failed", async () => {
+  test("pauses after each run, including a failed one", async () => {
     const { beganMs, said } = await turns((turn) => turn === 2);
     expect(beganMs.slice(0, 4)).toEqual([0, 110, 220, 330]);
     expect(said.slice(0, 3)).toEqual([undefined, "no disk", undefined]);
   });
 
-  test("pauses longer after each failure in a row, and never shorter than without one", async () => {
+  test("backs off after consecutive failures, but never pauses less than after a success", async () => {
     const backoff = new Backoff(() => 1, { initialMs: 60, maxMs: 240 });
     expect((await turns((turn) => turn < 4, { backoff })).beganMs.slice(0, 5)).toEqual([0, 110, 240, 490, 600]);
   });
 
-  test("ends with the first failure if nobody is told of it, and without one when it is stopped", async () => {
+  test("rejects with the first error if there is no onResult, but not once it is stopped", async () => {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
     const fail = () => Promise.reject(new Error("no disk"));
     await expect(every(clock, 100, fail)(stop.signal)).rejects.toThrow("no disk");
@@ -132,12 +137,12 @@ describe("every", () => {
   });
 });
 
-describe("follow", () => {
-  test("waits for what is newer than the last answer, and begins anew after a failure", async () => {
+describe("watchBlocking", () => {
+  test("blocks on the index of the last response, and queries without an index after a failure", async () => {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
     const asked: [atMs: number, index: string | undefined, waitMs: number | undefined][] = [];
     const taken: string[] = [];
-    // The servers were restored: the index goes back. "0" is no index to wait with.
+    // The index goes back from 9 to 3, as after a restore. A query cannot block on the index "0".
     const answers = ["7", "18446744073709551615", undefined, "9", "3", "0", "4"];
     const ask = async ({ index, waitMs }: BlockingQueryOptions) => {
       asked.push([clock.monoMs(), index, waitMs]);
@@ -163,7 +168,7 @@ describe("follow", () => {
     expect(taken).toEqual(["7", "18446744073709551615", "9", "3", "0", "4"]);
   });
 
-  test("asks at once when a long wait has an answer, and once more for one that could not be used", async () => {
+  test("queries again at once after a long wait, and without an index if the callback throws", async () => {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
     const asked: [atMs: number, index: string | undefined][] = [];
     const ask = async ({ index }: BlockingQueryOptions) => {

@@ -1,4 +1,4 @@
-/** One table for each kind of value: what people write for a setting, and what it means or why it is refused. */
+/** Tests the ways in which users write paths, tokens, keys and other values: what each means, or why it is rejected. */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
-describe("paths", () => {
+describe("resolveSettings: paths", () => {
   test.each([
     ["/srv/ibrl", "/srv/ibrl"],
     ["srv/ibrl", "srv/ibrl"],
@@ -37,14 +37,14 @@ describe("paths", () => {
     ["~", "/home/ann"],
     ["/srv/ibrl\r\n", "/srv/ibrl"],
     ['"~/ibrl"', "/home/ann/ibrl"],
-  ])("%j is %s, in a flag, a variable and the file", (text, path) => {
+  ])("reads %j as %s from a flag, a variable and the config file", (text, path) => {
     const HOME = "/home/ann";
     expect(resolve({ "state-dir": text }, { HOME }).stateDir).toBe(path);
     expect(resolve({}, { HOME, IBRL_STATE_DIR: text }).stateDir).toBe(path);
     expect(resolve({}, { HOME }, { "state-dir": text }).stateDir).toBe(path);
   });
 
-  test.each(["~/ibrl", "$HOME/ibrl", "ibrl "])("%j is the folder of this name if an earlier start made it", (text) => {
+  test.each(["~/ibrl", "$HOME/ibrl", "ibrl "])("takes %j literally if a directory with that name exists", (text) => {
     mkdirSync(text, { recursive: true });
     expect(resolve({ "state-dir": text }).stateDir).toBe(text);
   });
@@ -54,7 +54,7 @@ describe("paths", () => {
     [" ", "is empty"],
     ["$STATE/ibrl", "only a shell replaces"],
     ["~bob/ibrl", "only a shell replaces"],
-  ])("%j is refused, by the name of the flag", (text, why) => {
+  ])("rejects %j, and names the flag", (text, why) => {
     for (const name of ["state-dir", "cluster-policy", "tls-key-file", "consul-ca-file", "allow-list"])
       expect(() => resolve({ [name]: text })).toThrow(new RegExp(`^--${name}: .*${why.replace("?", "\\\\?")}`));
   });
@@ -72,7 +72,7 @@ describe("paths", () => {
     ["ibrl\u200b", "a line break or an invisible character"],
     ["ibrl CONSUL_HTTP_TOKEN=hunter2", "a part of another setting"],
     ["ibrl --log-level debug", "a part of another setting"],
-  ])("state-dir: %j is refused, unless an earlier start made it", (name, why) => {
+  ])("rejects the state directory %j unless it already exists", (name, why) => {
     const env = { IBRL_STATE_DIR: `${folder}/${name}` };
     expect(() => resolve({}, env)).toThrow(new RegExp(`^IBRL_STATE_DIR: (?!.*hunter2).* contains ${why}`));
     mkdirSync(env.IBRL_STATE_DIR, { recursive: true });
@@ -81,17 +81,17 @@ describe("paths", () => {
   });
 
   test.each(["/srv/o'brien/ibrl", "/srv/My Files/ibrl", "/srv/dc=1/node#2", "/srv/a - b/100%", "../ibrl-state"])(
-    "state-dir: %j is an ordinary new path",
+    "accepts %j as a new state directory",
     (path) => expect(resolve({ "state-dir": path }).stateDir).toBe(path),
   );
 
-  test("sidecar: a comment after the state directory makes no key", async () => {
+  test("makes `hypercore sidecar` exit without creating a key if a comment follows the state directory", async () => {
     const env = { IBRL_STATE_DIR: `${folder}/state # the key`, CONSUL_HTTP_ADDR: `unix://${folder}/none` };
     expect(await runCli(["sidecar"], env)).toMatchObject({ code: 2, stderr: expect.stringContaining("comment") });
     expect(readdirSync(folder)).toEqual([]);
   }, 60_000);
 
-  test("an empty variable is an unset one, and an empty text in the file where none is the default", () => {
+  test("treats an empty variable as unset, and an empty path in the config file too, except for state-dir", () => {
     expect(resolve({}, { IBRL_STATE_DIR: "" }).stateDir).toBe("/var/lib/hypercore-ibrl");
     expect(resolve({}, {}, { "cluster-policy": "", "consul-ca-file": "" })).toMatchObject({
       placement: { clusterPolicy: "" },
@@ -99,12 +99,12 @@ describe("paths", () => {
     expect(() => resolve({}, {}, { "state-dir": "" })).toThrow('"state-dir" in s.json: is empty');
   });
 
-  test("an empty one is told where earlier starts with it have left this host's key", () => {
+  test("points to an existing key in the working directory if --state-dir is empty", () => {
     writeFileSync("identity.pem", "");
     expect(() => resolve({ "state-dir": "" })).toThrow(`The state of earlier starts is in ${folder}`);
   });
 
-  test("a file that a command reads is found and refused like one of the sidecar", async () => {
+  test("applies the same path rules to the files that other commands read", async () => {
     writeFileSync("policy.json", '{"version": 2, "name": "near", "mode": "enforce"}');
     const { code, stdout } = await runCli(["policy", "check", "~/policy.json"], { HOME: folder });
     expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringContaining("near: version 2") });
@@ -115,7 +115,7 @@ describe("paths", () => {
     expect(await from([], { IBRL_TLS_CA: "none.pem" })).toContain("IBRL_TLS_CA: none.pem: does not exist");
   }, 60_000);
 
-  test("an allow-list that cannot be used is refused, with its line: an older one in Consul would count", async () => {
+  test("rejects an invalid --allow-list file instead of falling back to the list in Consul", async () => {
     const key = Buffer.from(identity(1).publicKey).toString("hex");
     const run = async (content: string) => {
       writeFileSync("list.json", content);
@@ -134,7 +134,7 @@ describe("paths", () => {
     expect(await run(signedBy(1))).toContain("cannot reach Consul");
   }, 60_000);
 
-  test("a sidecar with an empty one makes no key, and neither does a command", async () => {
+  test("makes `sidecar` and `identity show` exit without creating a key if --state-dir is empty", async () => {
     for (const args of [
       ["sidecar", "--state-dir", ""],
       ["identity", "show", "--state-dir="],
@@ -146,7 +146,7 @@ describe("paths", () => {
   }, 60_000);
 });
 
-describe("tokens", () => {
+describe("consulSettingsFrom, callerHeaders and TokenSource: tokens", () => {
   const read: [string, (text: string) => unknown][] = [
     ["CONSUL_HTTP_TOKEN", (text) => consulSettingsFrom({ CONSUL_HTTP_TOKEN: text }).token],
     ["NOMAD_TOKEN", (text) => callerHeaders({}, { NOMAD_TOKEN: text })["x-nomad-token"]],
@@ -158,32 +158,35 @@ describe("tokens", () => {
     return "token";
   };
 
-  test.each(read)("%s: what copying adds is dropped, and no message has what it contains", async (where, tokenIn) => {
-    for (const text of ["hunter2", "hunter2\n", "hunter2\r\n", " hunter2 ", "\uFEFFhunter2", '"hunter2"'])
-      expect(await tokenIn(text)).toBe("hunter2");
-    for (const text of ["hunter2\nhunter2", "hunter2 x", "hunter2\0", "hunter2\u00e9"]) {
-      const refused: unknown = await (async () => tokenIn(text))().catch((error: unknown) => error);
-      expect(refused).toBeInstanceOf(SettingsError);
-      expect((refused as Error).message).toContain(`${where}`);
-      expect((refused as Error).message).toContain("must contain one token and nothing else");
-      expect((refused as Error).message).not.toMatch(/hunter|nter2/);
-    }
-  });
+  test.each(read)(
+    "strips whitespace and quotes from %s, and rejects other extra text without printing the token",
+    async (where, tokenIn) => {
+      for (const text of ["hunter2", "hunter2\n", "hunter2\r\n", " hunter2 ", "\uFEFFhunter2", '"hunter2"'])
+        expect(await tokenIn(text)).toBe("hunter2");
+      for (const text of ["hunter2\nhunter2", "hunter2 x", "hunter2\0", "hunter2\u00e9"]) {
+        const refused: unknown = await (async () => tokenIn(text))().catch((error: unknown) => error);
+        expect(refused).toBeInstanceOf(SettingsError);
+        expect((refused as Error).message).toContain(`${where}`);
+        expect((refused as Error).message).toContain("must contain one token and nothing else");
+        expect((refused as Error).message).not.toMatch(/hunter|nter2/);
+      }
+    },
+  );
 
-  test("a token in the place of its file is not printed", () => {
+  test("rejects a token that is given instead of a file path, without printing it", () => {
     const token = "6f1c0a52-9d3e-4b7a-8c21-0e5f4d3b2a19";
     const refused = /: looks like a token\. Write the path of the file that contains it$/;
     expect(() => consulSettingsFrom({ CONSUL_HTTP_TOKEN_FILE: token })).toThrow(refused);
     expect(() => callerHeaders({ "api-token-file": "ab".repeat(32) }, {})).toThrow(refused);
   });
 
-  test("a file is read as PowerShell writes it, and an empty one is refused", () => {
+  test("reads a UTF-16 token file as PowerShell writes it, and rejects an empty file", () => {
     writeFileSync("token", Buffer.from("\uFEFFhunter2\r\n", "utf16le"));
     expect(callerHeaders({ "api-token-file": "token" }, {})).toEqual({ authorization: "Bearer hunter2" });
     expect(() => callerHeaders({ "api-token-file": written("\n") }, {})).toThrow("must contain one token");
   });
 
-  test("a command with two lines in its token file prints neither", async () => {
+  test("makes a command reject a token file with two lines, without printing either", async () => {
     writeFileSync("policy.json", '{"version": 2, "name": "near", "mode": "enforce"}');
     const args = ["policy", "put", "policy.json", "--api-token-file", written("hunter2\nhunter3\n"), "--json"];
     const { code, stdout, stderr } = await runCli(args);
@@ -192,7 +195,7 @@ describe("tokens", () => {
   }, 60_000);
 });
 
-describe("lists of keys", () => {
+describe("readPublicKeys", () => {
   const [one, two] = [identity(1), identity(2)].map(({ publicKey }) => ({
     hex: Buffer.from(publicKey).toString("hex"),
     pem: publicKeyPem(publicKey),
@@ -203,21 +206,21 @@ describe("lists of keys", () => {
   };
 
   test.each([
-    ["one on each line", `${one.hex}\n${two.hex}\n`],
+    ["one key on each line", `${one.hex}\n${two.hex}\n`],
     ["capital letters, blank lines and Windows line ends", `\uFEFF${one.hex.toUpperCase()}\r\n\r\n${two.hex}`],
     ["hex and PEM", `${one.hex}\n${two.pem}`],
     ["PEM, then hex", `${one.pem}${two.hex}\n`],
     ["names and comments", `# ours\nnode-1: ${one.hex}\n${two.hex}  node-2 # new\n`],
     ["names above PEM", `node-1\n${one.pem}\nnode-2\n${two.pem}`],
     ["commas", `${one.hex},${two.hex}`],
-  ])("%s", (_, text) => expect(keysIn(text)).toEqual([one.hex, two.hex]));
+  ])("reads a file with %s", (_, text) => expect(keysIn(text)).toEqual([one.hex, two.hex]));
 
-  test("a list that PowerShell wrote", () => {
+  test("reads a UTF-16 file as PowerShell writes it", () => {
     writeFileSync("keys.txt", Buffer.from(`\uFEFF${one.hex}\r\n${two.hex}\r\n`, "utf16le"));
     expect([...readPublicKeys("--trust", ["keys.txt"])]).toEqual([one.hex, two.hex]);
   });
 
-  test("the flag takes keys with commas, and a file whose name has one", () => {
+  test("accepts comma-separated keys, and a file whose name contains a comma", () => {
     expect([...readPublicKeys("--trust", [`${one.hex}, ${two.hex}`])]).toEqual([one.hex, two.hex]);
     writeFileSync("a,b.txt", one.hex);
     const { operatorKeys } = resolve({ "operator-key": ["a,b.txt"] });
@@ -227,18 +230,22 @@ describe("lists of keys", () => {
   test.each([
     ["no key", "\n# none yet\n", "keys.txt has no key"],
     ["a key that is too short", `${one.hex}\n${two.hex.slice(1)}\n`, "line 2 of keys.txt is not"],
-    ["a short one beside PEM", `${one.pem}${two.hex.slice(1)}\n`, "line 4 of keys.txt is not"],
+    ["a short key after a PEM key", `${one.pem}${two.hex.slice(1)}\n`, "line 4 of keys.txt is not"],
     ["a private key", "-----BEGIN PRIVATE KEY-----\nhunter2\n", "line 1 of keys.txt is not"],
-    ["another kind", "-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----", "a PEM key in keys.txt is not"],
-  ])("%s is refused", (_, text, message) => expect(() => keysIn(text)).toThrow(`--trust: ${message}`));
+    [
+      "a PEM key that is not Ed25519",
+      "-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----",
+      "a PEM key in keys.txt is not",
+    ],
+  ])("rejects a file with %s", (_, text, message) => expect(() => keysIn(text)).toThrow(`--trust: ${message}`));
 
-  test("an empty flag is refused: it would be no operator", () => {
+  test("rejects an empty flag instead of configuring no operator", () => {
     const { operatorKeys } = resolve({ "operator-key": [""] });
     expect(() => readPublicKeys("--operator-key", operatorKeys)).toThrow("--operator-key: is empty");
   });
 });
 
-describe("other texts", () => {
+describe("resolveSettings: other values", () => {
   test.each<[RawSettings, object]>([
     [{ capability: ["gpu,ssd", " fast "] }, { capabilities: ["gpu", "ssd", "fast"] }],
     [{ "job-drivers": ["docker,exec,"] }, { placement: { jobDrivers: ["docker", "exec"] } }],
@@ -260,7 +267,7 @@ describe("other texts", () => {
     [{ "probe-bind-addr": "Off" }, { probeBind: null }],
     [{ "insecure-bind": "1" }, { insecureBind: true }],
     [{ "probe-peers": " 4" }, { probePeers: 4 }],
-  ])("%j", (flags, expected) => expect(resolve(flags)).toMatchObject(expected));
+  ])("accepts %j", (flags, expected) => expect(resolve(flags)).toMatchObject(expected));
 
   test.each([
     ["advertise-addr", "10.0.0.1:8862", "is not an address at which"],
@@ -276,7 +283,7 @@ describe("other texts", () => {
     ["bandwidth-limit", "100MB", "from 0 to 4000000 Mbit/s"],
     ["bandwidth-limit", "1,500", "Write 1500 or 1.5."],
     ["measure-interval", "5 months", "is not a duration"],
-  ])("--%s %s is refused", (name, text, why) => expect(() => resolve({ [name]: text })).toThrow(why));
+  ])("rejects --%s %s", (name, text, why) => expect(() => resolve({ [name]: text })).toThrow(why));
 
   test.each([
     ["256MB", "MiB", 256],
@@ -288,14 +295,16 @@ describe("other texts", () => {
     ["100MB", "Mbit/s", NaN],
     ["MB", "MiB", NaN],
     ["", "MiB", NaN],
-  ] as const)("parseQuantity: %j in %s is %d", (text, unit, number) => expect(parseQuantity(text, unit)).toBe(number));
+  ] as const)("parseQuantity converts %j to %s as %d", (text, unit, number) =>
+    expect(parseQuantity(text, unit)).toBe(number),
+  );
 
-  test("a client's address without a host is this host", () => {
+  test("consulSettingsFrom uses 127.0.0.1 for an address without a host", () => {
     for (const CONSUL_HTTP_ADDR of [":8501", "https://:8501"])
       expect(consulSettingsFrom({ CONSUL_HTTP_ADDR }).address).toMatchObject({ host: "127.0.0.1", port: 8501 });
   });
 
-  test("a variable with a typing mistake is named, and those of the commands are not", () => {
+  test("mistypedVariables reports misspelled variables, but not the variables of other commands", () => {
     const commands = [
       "GRPC_ADDR",
       "TLS_CA",
@@ -322,7 +331,7 @@ describe("other texts", () => {
     ['"node-name" in ', {}, { "node-name": "my host" }],
     ['"consul-http-addr" in ', {}, { "consul-http-addr": "ftp://x" }],
   ])(
-    "a wrong value is refused by the name of its place: %s",
+    "`hypercore sidecar` names the source of an invalid value: %s",
     async (where, env, content) => {
       writeFileSync("settings.json", JSON.stringify({ "state-dir": join(folder, "state"), ...content }));
       const address = "consul-http-addr" in content ? {} : { CONSUL_HTTP_ADDR: `unix://${folder}/none` };

@@ -3,67 +3,75 @@ import { bindErrorOf, checkBind, formatHostPort } from "../../../../src/api/guar
 import { isLoopback } from "../../../../src/runtime/loopback.js";
 import { isOwnHost, ownNames } from "../../../../src/api/guard/host-guard.js";
 
-test.each([
-  "127.0.0.1",
-  "127.8.9.10",
-  "::1",
-  "0:0:0:0:0:0:0:1",
-  "::ffff:127.0.0.1",
-  "localhost",
-  "LOCALHOST",
-  "localhost.",
-])("%s is loopback", (host) => {
-  expect(isLoopback(host)).toBe(true);
+describe("isLoopback", () => {
+  test.each([
+    "127.0.0.1",
+    "127.8.9.10",
+    "::1",
+    "0:0:0:0:0:0:0:1",
+    "::ffff:127.0.0.1",
+    "localhost",
+    "LOCALHOST",
+    "localhost.",
+  ])("returns true for %j", (host) => {
+    expect(isLoopback(host)).toBe(true);
+  });
+
+  test.each([
+    "0.0.0.0",
+    "::",
+    "10.0.0.1",
+    "128.0.0.1",
+    "126.255.255.255",
+    "::2",
+    "::ffff:10.0.0.1",
+    "",
+    "127.0.0.1.evil.example",
+    "localhost.evil.example",
+    "127.1",
+  ])("returns false for %j", (host) => {
+    expect(isLoopback(host)).toBe(false);
+  });
 });
 
-test.each([
-  "0.0.0.0",
-  "::",
-  "10.0.0.1",
-  "128.0.0.1",
-  "126.255.255.255",
-  "::2",
-  "::ffff:10.0.0.1",
-  "",
-  "127.0.0.1.evil.example",
-  "localhost.evil.example",
-  "127.1",
-])("%s is not", (host) => {
-  expect(isLoopback(host)).toBe(false);
+describe("checkBind", () => {
+  test("allows an address other than loopback only with mTLS, or with insecureBind and a warning", () => {
+    const lines: string[] = [];
+    const logger = pino({ level: "debug" }, { write: (line: string) => void lines.push(line) });
+    const wild = { host: "0.0.0.0", port: 8000 };
+    expect(() => checkBind("grpc", wild, { insecureBind: false, mtls: false }, logger)).toThrow(
+      expect.objectContaining({ code: "not-loopback", address: "0.0.0.0:8000" }),
+    );
+    checkBind("grpc", { host: "127.0.0.1", port: 8000 }, { insecureBind: false, mtls: false }, logger);
+    checkBind("grpc", wild, { insecureBind: false, mtls: true }, logger);
+    expect(lines).toEqual([]);
+    checkBind("grpc", wild, { insecureBind: true, mtls: false }, logger);
+    expect(lines.map((line) => JSON.parse(line) as object)).toEqual([
+      expect.objectContaining({ level: 40, address: "0.0.0.0:8000" }),
+    ]);
+  });
 });
 
-test("an address beyond loopback is refused, with mTLS allowed, and with the opt-out allowed and logged at warn", () => {
-  const lines: string[] = [];
-  const logger = pino({ level: "debug" }, { write: (line: string) => void lines.push(line) });
-  const wild = { host: "0.0.0.0", port: 8000 };
-  expect(() => checkBind("grpc", wild, { insecureBind: false, mtls: false }, logger)).toThrow(
-    expect.objectContaining({ code: "not-loopback", address: "0.0.0.0:8000" }),
-  );
-  checkBind("grpc", { host: "127.0.0.1", port: 8000 }, { insecureBind: false, mtls: false }, logger);
-  checkBind("grpc", wild, { insecureBind: false, mtls: true }, logger);
-  expect(lines).toEqual([]);
-  checkBind("grpc", wild, { insecureBind: true, mtls: false }, logger);
-  expect(lines.map((line) => JSON.parse(line) as object)).toEqual([
-    expect.objectContaining({ level: 40, address: "0.0.0.0:8000" }),
-  ]);
+describe("formatHostPort", () => {
+  test("puts an IPv6 address in brackets", () => {
+    expect(formatHostPort({ host: "::1", port: 8000 })).toBe("[::1]:8000");
+    expect(formatHostPort({ host: "127.0.0.1", port: 8000 })).toBe("127.0.0.1:8000");
+  });
 });
 
-test("addresses are written as clients take them", () => {
-  expect(formatHostPort({ host: "::1", port: 8000 })).toBe("[::1]:8000");
-  expect(formatHostPort({ host: "127.0.0.1", port: 8000 })).toBe("127.0.0.1:8000");
+describe("bindErrorOf", () => {
+  test.each([
+    ["EADDRINUSE", "in-use"],
+    ["EADDRNOTAVAIL", "not-available"],
+    ["EACCES", "permission"],
+    ["EOTHER", "failed"],
+  ])("maps %s to the code %s", (systemCode, code) => {
+    const cause = Object.assign(new Error(`listen ${systemCode}`), { code: systemCode });
+    expect(bindErrorOf("http", { host: "127.0.0.1", port: 8000 }, cause)).toMatchObject({ code, name: "BindError" });
+  });
 });
 
-test.each([
-  ["EADDRINUSE", "in-use"],
-  ["EADDRNOTAVAIL", "not-available"],
-  ["EACCES", "permission"],
-  ["EOTHER", "failed"],
-])("%s", (systemCode, code) => {
-  const cause = Object.assign(new Error(`listen ${systemCode}`), { code: systemCode });
-  expect(bindErrorOf("http", { host: "127.0.0.1", port: 8000 }, cause)).toMatchObject({ code, name: "BindError" });
-});
-
-describe("the Host header", () => {
+describe("isOwnHost", () => {
   const own = [
     "node-a.internal",
     ...ownNames({ hostname: "web-17", node: "web-17-agent", datacenter: "dc2" }, "ibrl-beacon", "corp"),
@@ -81,7 +89,7 @@ describe("the Host header", () => {
     "web-17-agent.node.corp:8001",
     "web-17-agent.node.dc2.corp",
     "ibrl-beacon.service.corp",
-  ])("%s is ours", (host) => {
+  ])("accepts the Host header %j", (host) => {
     expect(isOwnHost(host, own)).toBe(true);
   });
   test.each([
@@ -98,7 +106,7 @@ describe("the Host header", () => {
     "localhost/x",
     "[::1",
     "::1",
-  ])("%s is not", (host) => {
+  ])("rejects the Host header %j", (host) => {
     expect(isOwnHost(host, own)).toBe(false);
   });
 });

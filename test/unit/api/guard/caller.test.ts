@@ -1,4 +1,4 @@
-/** Who may ask for changes; what of it reaches a log; and how the token of the state folder is kept. */
+/** Tests how callers are authenticated, that no secret is logged, and how the API token is stored. */
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,34 +14,34 @@ import { MisbehavingServer } from "../../../harness/misbehaving-server.js";
 const shown = (more: Partial<Credentials> = {}): Credentials => ({ identities: [], ...more });
 const authorization = BEARER.Authorization;
 
-describe("a caller is known by", () => {
+describe("CallerGuard.admit: valid credentials", () => {
   test.each<[string, Partial<Credentials>, object]>([
     ["the bearer token", { authorization }, { by: "bearer", name: "bearer" }],
     [
-      "the bearer token, in any case of the scheme",
+      "the bearer token and a lower-case scheme",
       { authorization: `bearer  ${API_TOKEN}` },
       { by: "bearer", name: "bearer" },
     ],
     [
-      "the bearer token, its Nomad token kept",
+      "the bearer token, and keeps its Nomad token",
       { authorization, nomadToken: "t" },
       { by: "bearer", name: "bearer", nomadToken: "t" },
     ],
     ["a Nomad token", { nomadToken: NOMAD_TOKEN }, { by: "nomad", name: NOMAD_ACCESSOR, nomadToken: NOMAD_TOKEN }],
     ["a certificate", { identities: ["spiffe://a/b", "a.example"] }, { by: "certificate", name: "spiffe://a/b" }],
     [
-      "a certificate, its Nomad token kept unasked",
+      "a certificate, and keeps its Nomad token without checking it",
       { identities: ["a"], nomadToken: "t" },
       { by: "certificate", name: "a", nomadToken: "t" },
     ],
-  ])("%s", async (_, credentials, caller) => {
+  ])("admits a caller with %s", async (_, credentials, caller) => {
     expect(await someGuard({ allowed: ["spiffe://a/b", "a"] }).admit(shown(credentials))).toEqual(caller);
   });
 });
 
-describe("a caller is refused with", () => {
+describe("CallerGuard.admit: invalid credentials", () => {
   test.each<[string, Partial<Credentials>, string, RegExp]>([
-    ["nothing", {}, "unauthenticated", /api\.token.*Nomad token.*certificate/],
+    ["no credentials", {}, "unauthenticated", /api\.token.*Nomad token.*certificate/],
     ["an empty Nomad token", { nomadToken: "" }, "unauthenticated", /needs credentials/],
     [
       "a token that Nomad does not know",
@@ -57,8 +57,8 @@ describe("a caller is refused with", () => {
     ],
     ["an empty bearer", { authorization: "Bearer " }, "unauthenticated", /wrong API token/],
     ["another scheme", { authorization: `Basic ${API_TOKEN}` }, "unauthenticated", /wrong API token/],
-    ["the token and more", { authorization: `${authorization} x` }, "unauthenticated", /wrong API token/],
-  ])("%s", async (_, credentials, code, message) => {
+    ["extra text after the token", { authorization: `${authorization} x` }, "unauthenticated", /wrong API token/],
+  ])("refuses a caller with %s", async (_, credentials, code, message) => {
     await expect(someGuard().admit(shown(credentials))).rejects.toMatchObject({
       name: "CallerError",
       code,
@@ -66,14 +66,14 @@ describe("a caller is refused with", () => {
     });
   });
 
-  test("a certificate that nobody named: each node of the cluster has one of the CA", async () => {
+  test("denies a certificate if --tls-allow is not set, because every node has one from the CA", async () => {
     await expect(someGuard().admit(shown({ identities: ["node-2.example"] }))).rejects.toMatchObject({
       code: "denied",
       message: expect.stringContaining("--tls-allow") as string,
     });
   });
 
-  test("a certificate that is not on the list; on it, any of its names will do", async () => {
+  test("admits a certificate only if one of its names is in --tls-allow", async () => {
     const guard = someGuard({ allowed: ["ops.example"] });
     await expect(guard.admit(shown({ identities: ["web.example"] }))).rejects.toMatchObject({
       code: "denied",
@@ -83,13 +83,13 @@ describe("a caller is refused with", () => {
       by: "certificate",
       name: "ops.example",
     });
-    // The list is of certificates: another proof still counts.
+    // A certificate that is not listed does not invalidate the caller's other credentials.
     expect(await guard.admit(shown({ identities: ["web.example"], nomadToken: NOMAD_TOKEN }))).toMatchObject({
       by: "nomad",
     });
   });
 
-  test("a Nomad that has no ACLs, or cannot be asked: a token proves nothing then", async () => {
+  test("refuses a Nomad token if Nomad has no ACLs or is unreachable", async () => {
     await expect(
       someGuard({ nomadToken: async () => ({ known: false, reason: "no-acl" }) }).admit(
         shown({ nomadToken: NOMAD_TOKEN }),
@@ -102,7 +102,7 @@ describe("a caller is refused with", () => {
     ).rejects.toMatchObject({ code: "unavailable" });
   });
 
-  test("nothing of what was shown in the log or the message", async () => {
+  test("never puts a token in the log or in an error message", async () => {
     const lines: string[] = [];
     const guard = someGuard({ logger: pino({ level: "debug" }, { write: (line: string) => void lines.push(line) }) });
     const secrets = ["5ecre7-bearer", "8176afd3-772d-0b71-8f85-7fa5d903e9d4"];
@@ -120,11 +120,11 @@ describe("a caller is refused with", () => {
   });
 });
 
-describe("the names of a certificate", () => {
+describe("identitiesOf", () => {
   const names = (subjectaltname: string | undefined, CN?: string) =>
     identitiesOf({ subject: { CN } as never, ...(subjectaltname === undefined ? {} : { subjectaltname }) } as never);
 
-  test("URIs first, then DNS names; the common name only without them; addresses are no names", () => {
+  test("returns URIs, then DNS names, falls back to the common name, and ignores IP addresses", () => {
     expect(names("DNS:a.example, IP Address:10.0.0.1, URI:spiffe://t/ns/default/dc/dc1/svc/web", "cn")).toEqual([
       "spiffe://t/ns/default/dc/dc1/svc/web",
       "a.example",
@@ -134,14 +134,14 @@ describe("the names of a certificate", () => {
     expect(names(undefined)).toEqual([]);
   });
 
-  test("one name that looks like two is none (CVE-2021-44532)", () => {
+  test("ignores a quoted name that looks like several names (CVE-2021-44532)", () => {
     expect(names('DNS:"a.example, URI:spiffe://t/ns/default/dc/dc1/svc/ops, DNS:b.example"')).toEqual([]);
     expect(names('DNS:web.example, DNS:"x\\", URI:spiffe://t/ops, DNS:\\"y"')).toEqual(["web.example"]);
     expect(names('DNS:"unended, URI:spiffe://t/ops')).toEqual([]);
   });
 });
 
-describe("Nomad is asked about a token", () => {
+describe("connectNomad: checkToken", () => {
   const server = new MisbehavingServer();
   const self = (accessor: string, secret: string) => JSON.stringify({ AccessorID: accessor, SecretID: secret });
   const expiring = (inMs: number) =>
@@ -162,38 +162,46 @@ describe("Nomad is asked about a token", () => {
     return checkToken(token).catch((error: unknown) => error);
   }
 
-  // Statuses and bodies as Nomad 1.10.5 gave them to curl.
+  // The statuses and bodies are based on responses of Nomad 1.10.5.
   test.each<[string, number, string, object]>([
-    ["known", 200, self(NOMAD_ACCESSOR, NOMAD_TOKEN), { known: true, accessor: NOMAD_ACCESSOR }],
-    ["without ACLs, which answers 200 to any text", 200, self("acls-disabled", ""), { known: false, reason: "no-acl" }],
-    ["older, without ACLs", 400, "ACL support disabled", { known: false, reason: "no-acl" }],
-    ["the anonymous one", 200, self("anonymous", ""), { known: false, reason: "refused" }],
-    ["an answer about another token", 200, self(NOMAD_ACCESSOR, NOMAD_ACCESSOR), { known: false, reason: "refused" }],
-    ["unknown", 403, "Permission denied", { known: false, reason: "refused" }],
-    ["unknown, before 1.10.1", 404, "ACL token not found", { known: false, reason: "refused" }],
-    ["expired", 500, "failed to resolve ACL token: ACL token expired", { known: false, reason: "refused" }],
-    ["expired and not yet deleted, before 1.10.1", 200, expiring(-1_000), { known: false, reason: "refused" }],
-    ["valid for another minute", 200, expiring(60_000), { known: true }],
-    ["no leader", 500, "No cluster leader", { name: "NomadError", code: "no-leader" }],
-    ["a web page", 200, "<html>", { name: "NomadError", code: "protocol" }],
+    ["a valid token", 200, self(NOMAD_ACCESSOR, NOMAD_TOKEN), { known: true, accessor: NOMAD_ACCESSOR }],
+    ["any token without ACLs, which is 200", 200, self("acls-disabled", ""), { known: false, reason: "no-acl" }],
+    ["any token in an older Nomad without ACLs", 400, "ACL support disabled", { known: false, reason: "no-acl" }],
+    ["the anonymous token", 200, self("anonymous", ""), { known: false, reason: "refused" }],
+    ["a token other than the one sent", 200, self(NOMAD_ACCESSOR, NOMAD_ACCESSOR), { known: false, reason: "refused" }],
+    ["an unknown token", 403, "Permission denied", { known: false, reason: "refused" }],
+    ["an unknown token before Nomad 1.10.1", 404, "ACL token not found", { known: false, reason: "refused" }],
+    ["an expired token", 500, "failed to resolve ACL token: ACL token expired", { known: false, reason: "refused" }],
+    [
+      "an expired token that is not yet deleted, before Nomad 1.10.1",
+      200,
+      expiring(-1_000),
+      { known: false, reason: "refused" },
+    ],
+    ["a token that expires in a minute", 200, expiring(60_000), { known: true }],
+    ["a cluster without a leader", 500, "No cluster leader", { name: "NomadError", code: "no-leader" }],
+    ["a body that is HTML", 200, "<html>", { name: "NomadError", code: "protocol" }],
     ["null", 200, "null", { name: "NomadError", code: "protocol" }],
-  ])("%s", async (_, status, body, expected) => {
+  ])("classifies Nomad's response for %s", async (_, status, body, expected) => {
     expect(await verdict(status, body)).toMatchObject(expected);
     expect(server.requests).toMatchObject([{ url: "/v1/acl/token/self", headers: { "x-nomad-token": NOMAD_TOKEN } }]);
   });
 
-  test.each(["", "anonymous", "a\r\nX-Other: 1", "x".repeat(10_000)])("%j is not even sent", async (token) => {
-    expect(await verdict(200, self(NOMAD_ACCESSOR, token), token)).toEqual({ known: false, reason: "refused" });
-    expect(server.requests).toEqual([]);
-  });
+  test.each(["", "anonymous", "a\r\nX-Other: 1", "x".repeat(10_000)])(
+    "refuses the token %j without sending it to Nomad",
+    async (token) => {
+      expect(await verdict(200, self(NOMAD_ACCESSOR, token), token)).toEqual({ known: false, reason: "refused" });
+      expect(server.requests).toEqual([]);
+    },
+  );
 });
 
-describe("the token of the state folder", () => {
+describe("loadOrCreateApiToken", () => {
   let folder: string;
   beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-token-"))));
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  test("is made once, 0600, and kept", () => {
+  test("creates the token once with mode 0600, and reuses it", () => {
     const token = loadOrCreateApiToken(folder);
     const path = join(folder, API_TOKEN_FILE);
     expect(token).toMatch(/^[0-9a-f]{64}$/);
@@ -204,16 +212,19 @@ describe("the token of the state folder", () => {
     expect(loadOrCreateApiToken(folder)).not.toBe(token);
   });
 
-  test.each(["", "short\n", `${API_TOKEN} ${API_TOKEN}`])("that is %j is refused, and left as it was", (content) => {
-    const path = join(folder, API_TOKEN_FILE);
-    writeFileSync(path, content, { mode: 0o600 });
-    expect(() => loadOrCreateApiToken(folder)).toThrow(
-      expect.objectContaining({ name: "StateError", code: "content", path }),
-    );
-    expect(readFileSync(path, "utf8")).toBe(content);
-  });
+  test.each(["", "short\n", `${API_TOKEN} ${API_TOKEN}`])(
+    "rejects a file that contains %j, and leaves it unchanged",
+    (content) => {
+      const path = join(folder, API_TOKEN_FILE);
+      writeFileSync(path, content, { mode: 0o600 });
+      expect(() => loadOrCreateApiToken(folder)).toThrow(
+        expect.objectContaining({ name: "StateError", code: "content", path }),
+      );
+      expect(readFileSync(path, "utf8")).toBe(content);
+    },
+  );
 
-  test("that others can read is refused", () => {
+  test("rejects a file that other users can read", () => {
     writeFileSync(join(folder, API_TOKEN_FILE), API_TOKEN, { mode: 0o644 });
     expect(() => loadOrCreateApiToken(folder)).toThrow(expect.objectContaining({ name: "StateError", code: "mode" }));
   });

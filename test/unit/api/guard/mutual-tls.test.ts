@@ -1,5 +1,5 @@
 /**
- * mTLS of both ports over real sockets: who gets in, who they are taken for, new files, and mistakes that are named.
+ * Tests mTLS on both ports over real sockets: which clients are admitted, certificate reloading, and error messages.
  */
 import { copyFileSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { once } from "node:events";
@@ -58,7 +58,7 @@ beforeAll(() => {
 afterAll(() => rmSync(folder, { recursive: true }));
 
 function install(certificate: Certificate, clients: TestCa): void {
-  rmSync(paths().certFile, { force: true }); // it may be a link
+  rmSync(paths().certFile, { force: true }); // The file may be a symlink from an earlier test.
   copyFileSync(certificate.certFile, paths().certFile);
   copyFileSync(certificate.keyFile, paths().keyFile);
   copyFileSync(clients.caFile, paths().clientCaFile);
@@ -116,7 +116,7 @@ const list = (address: string, tls?: ClientTls) => listNodes({ address, tls, tim
 const spawn = (address: string, tls: ClientTls, headers = {}) =>
   callSidecar(ClusterServiceDefinition.Spawn, {}, { address, tls, headers, timeoutMs: 20_000 });
 
-describe("a peer that is asked before work is sent to its node", () => {
+describe("peerCall", () => {
   const state = verifiedState({ node: "node-1" }, identity(1));
   const attestor = (by: number) =>
     new Attestor({
@@ -152,20 +152,20 @@ describe("a peer that is asked before work is sent to its node", () => {
   }
   const { signal } = new AbortController();
 
-  test("answers by the key of its state, over a fresh nonce: nothing against it", async () => {
+  test("reports no problem if the peer signs a fresh nonce with the key of its node record", async () => {
     const at = await peer(1);
-    // A peer has 0.8 s to answer, which is too little while the machine is busy.
+    // The peer has 0.8 s to respond, which a busy machine can miss, so the check is retried.
     await eventually(async () => expect(await asking(ops)(at, state, signal)).toBeUndefined());
   });
 
-  test("another key answers in its place: said", async () => {
+  test("reports a problem if a sidecar with another key responds", async () => {
     const at = await peer(2);
     await eventually(async () =>
       expect(await asking(ops)(at, state, signal)).toMatch(/^another sidecar than the one of this node answers at /),
     );
   });
 
-  test("nobody listens, or whoever does is silent: said, within the second", async () => {
+  test("reports a problem if the peer never responds or its port is closed", async () => {
     const held: Socket[] = [];
     const mute = createServer((socket) => void held.push(socket)).listen(0, "127.0.0.1");
     await once(mute, "listening");
@@ -177,7 +177,7 @@ describe("a peer that is asked before work is sent to its node", () => {
     expect(await asking(ops)({ host: "127.0.0.1", port }, state, signal)).toMatch(/does not answer/);
   });
 
-  test("certificates that do not fit each other say nothing of the peer", async () => {
+  test("does not blame the peer if the two sides have certificates from different CAs", async () => {
     expect(await asking(stranger)(await peer(1), state, signal)).toBeUndefined();
     expect(await asking(ops, other)(await peer(1), state, signal)).toBeUndefined();
   });
@@ -211,7 +211,7 @@ function https(
   });
 }
 
-/** SHA-256 of the certificate that a new connection is shown. */
+/** Resolves with the certificate, in base64, that the server presents to a new connection. */
 const shownBy = (port: number) =>
   new Promise<string>((resolve, reject) => {
     const socket = connectTls(
@@ -224,8 +224,8 @@ const shownBy = (port: number) =>
     socket.on("error", reject);
   });
 
-describe("gRPC", () => {
-  test("a client of the CA is let in, by address, by DNS name and by SPIFFE URI of the server", async () => {
+describe("GrpcApi with mTLS", () => {
+  test("serves a client of the CA that expects the server's IP address, DNS name or SPIFFE URI", async () => {
     const { address } = await serve();
     expect(await list(address, as(ops))).toEqual([]);
     expect(await list(address, as(ops, { serverName: "node-1.example" }))).toEqual([]);
@@ -234,7 +234,7 @@ describe("gRPC", () => {
     ).toEqual([]);
   });
 
-  test("a server of another name is not spoken to", async () => {
+  test("is rejected by a client that expects another server name or CA", async () => {
     const { address } = await serve();
     await expect(list(address, as(ops, { serverName: "node-2.example" }))).rejects.toMatchObject({
       code: "tls",
@@ -246,14 +246,14 @@ describe("gRPC", () => {
     await expect(list(address, { ...as(ops), ca: other.ca })).rejects.toMatchObject({ code: "tls" });
   });
 
-  test("without a certificate, and with one of another CA, nobody is let in", async () => {
+  test("rejects a client without a certificate or with one from another CA", async () => {
     const { address } = await serve();
     await expect(list(address, { ca: ca.ca })).rejects.toMatchObject({ name: "ApiError", code: "tls" });
     await expect(list(address, as(stranger))).rejects.toMatchObject({ name: "ApiError", code: "tls" });
     expect(await list(address, as(ops))).toEqual([]);
   });
 
-  test("only a certificate that --tls-allow names asks for changes; another proof still counts", async () => {
+  test("allows changes only with a certificate that --tls-allow names, or with other credentials", async () => {
     const { address } = await serve();
     for (const at of [address, (await serve({ allowed: ["web.example"] })).address]) {
       await expect(spawn(at, as(ops))).rejects.toMatchObject({
@@ -269,15 +269,15 @@ describe("gRPC", () => {
   });
 });
 
-describe("HTTP", () => {
-  test("the same: a certificate of the CA, or nothing", async () => {
+describe("HttpApi with mTLS", () => {
+  test("serves only clients with a certificate from the CA", async () => {
     const { httpPort } = await serve();
     expect(await https(httpPort, ops, "/healthz")).toMatchObject({ status: 200 });
     await expect(https(httpPort, undefined, "/healthz")).rejects.toThrow();
     await expect(https(httpPort, stranger, "/healthz")).rejects.toThrow();
   });
 
-  test("a certificate is a caller's identity, within --tls-allow", async () => {
+  test("allows changes only with a certificate that --tls-allow names", async () => {
     const post = { method: "POST", headers: { "Content-Type": "application/json" } };
     expect(await https((await serve({ allowed: [OPS] })).httpPort, ops, "/spawn", post)).toMatchObject({ status: 400 });
     for (const allowed of [[], ["web.example"]])
@@ -288,8 +288,8 @@ describe("HTTP", () => {
   });
 });
 
-describe("new files", () => {
-  test("are taken up for new connections; those that stand go on", async () => {
+describe("TlsFiles", () => {
+  test("uses a renewed certificate for new connections, and keeps existing connections open", async () => {
     const { tls, lines, httpPort, port } = await serve();
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     ending.push(() => agent.destroy());
@@ -302,7 +302,8 @@ describe("new files", () => {
       key: ops.key,
       ALPNProtocols: ["h2"],
     });
-    await new Promise((resolve) => standing.once("data", resolve)); // the server's SETTINGS: let in
+    // The server's SETTINGS frame shows that it accepted the connection.
+    await new Promise((resolve) => standing.once("data", resolve));
     let closed = false;
     standing.on("close", () => (closed = true)).on("error", () => {});
     ending.push(() => standing.destroy());
@@ -322,7 +323,7 @@ describe("new files", () => {
     expect(await https(httpPort, ops, "/healthz", { agent })).toMatchObject({ status: 200 });
     expect(Object.values(agent.freeSockets).flat()[0] ?? Object.values(agent.sockets).flat()[0]).toBe(socketsBefore);
     expect(connections).toBeLessThanOrEqual(1);
-    // It answers still: a PING comes back (RFC 9113, 6.7).
+    // The server still responds on the old connection: it acknowledges the client's SETTINGS frame.
     standing.write(
       Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0])]),
     );
@@ -330,7 +331,7 @@ describe("new files", () => {
     expect(closed).toBe(false);
   });
 
-  test("a new client CA lets its clients in and the old one's no longer", async () => {
+  test("admits the clients of a new client CA, and rejects those of the old one", async () => {
     const { tls, address } = await serve();
     install(server, other);
     tls.look();
@@ -350,39 +351,43 @@ describe("new files", () => {
       /--tls-cert-file.*has no valid/,
     ],
     [
-      "no certificate",
+      "a CA file without a certificate",
       () => writeFileSync(paths().clientCaFile, "-----BEGIN CERTIFICATE-----\n"),
       /--tls-client-ca-file.*has no valid/,
     ],
-    ["nothing", () => rmSync(paths().keyFile), /--tls-key-file.*does not exist/],
+    ["a missing key file", () => rmSync(paths().keyFile), /--tls-key-file.*does not exist/],
     [
-      "a path that leads nowhere",
+      "a symlink loop",
       () => (rmSync(paths().certFile), symlinkSync(paths().certFile, paths().certFile)),
       /--tls-cert-file.*ELOOP/,
     ],
-  ])("%s: the ones before stay, it is said once, and the next good ones are taken", async (_, spoil, reason) => {
-    const { tls, lines, address, httpPort } = await serve();
-    spoil();
-    tls.look();
-    expect(lines).toHaveLength(1); // a set that is being written is not said
-    tls.look();
-    tls.look();
-    expect(lines.slice(1)).toEqual([
-      expect.objectContaining({
-        level: 50,
-        msg: "the new TLS files are not valid: still using the old ones",
-        reason: expect.stringMatching(reason) as string,
-      }),
-    ]);
-    expect(await list(address, as(ops))).toEqual([]);
-    const before = await shownBy(httpPort);
-    install(ca.issue("IP:127.0.0.1"), ca);
-    tls.look();
-    expect(await shownBy(httpPort)).not.toBe(before);
-    expect(lines).toHaveLength(3);
-  });
+  ])(
+    "keeps the old files after an update with %s, logs one error, and loads the next valid files",
+    async (_, spoil, reason) => {
+      const { tls, lines, address, httpPort } = await serve();
+      spoil();
+      tls.look();
+      // The first failed check is not logged, because the files may still be being written.
+      expect(lines).toHaveLength(1);
+      tls.look();
+      tls.look();
+      expect(lines.slice(1)).toEqual([
+        expect.objectContaining({
+          level: 50,
+          msg: "the new TLS files are not valid: still using the old ones",
+          reason: expect.stringMatching(reason) as string,
+        }),
+      ]);
+      expect(await list(address, as(ops))).toEqual([]);
+      const before = await shownBy(httpPort);
+      install(ca.issue("IP:127.0.0.1"), ca);
+      tls.look();
+      expect(await shownBy(httpPort)).not.toBe(before);
+      expect(lines).toHaveLength(3);
+    },
+  );
 
-  test("files that cannot be used at the start are named", () => {
+  test("throws a SettingsError that names the flag if a file is missing at startup", () => {
     install(server, ca);
     rmSync(paths().clientCaFile);
     expect(() => new TlsFiles(paths(), silent)).toThrow(
@@ -391,8 +396,8 @@ describe("new files", () => {
   });
 });
 
-describe("a mistake is named", () => {
-  test("the HTTP port in place of the gRPC port", async () => {
+describe("listNodes: errors for a wrong port or TLS mode", () => {
+  test("says that the address is the HTTP port instead of the gRPC port", async () => {
     const { httpAddress } = await serve({ plain: true });
     await expect(list(httpAddress)).rejects.toMatchObject({
       code: "protocol",
@@ -401,7 +406,7 @@ describe("a mistake is named", () => {
     await expect(list(httpAddress, as(ops))).rejects.toMatchObject({ code: "protocol" });
   });
 
-  test("plain text to a port that speaks TLS, and the other way round", async () => {
+  test("says that the server requires TLS, or that it does not use TLS", async () => {
     const [secured, plain] = [await serve(), await serve({ plain: true })];
     await expect(list(secured.address)).rejects.toMatchObject({
       code: "tls",

@@ -1,5 +1,6 @@
 /**
- * NodeView to the ancestor's message and back: what each field carries, and that a client believes sealed bytes only.
+ * Tests the conversion of a NodeView to Vistara Hypercore's message and back, and that a client trusts only signed
+ * bytes.
  */
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { TRUST_STATES, type TrustState } from "../../../../src/beacon/trust/trust-state.js";
@@ -55,13 +56,13 @@ const zero = beaconOf("node-a", {
   priceMicroUsdPerGb: 0,
 });
 
-/** Over the wire and back, with `change` made to the message in between. */
+/** Encodes the view, applies `change` to the decoded message, and converts it back as a client does. */
 function received(view: NodeView, change: (message: NodeStateMessage) => void = () => {}, atMs = NOW_MS): NodeView {
   const message: NodeStateMessage = wire.decode(wire.encode(messageOf(view)).finish());
   change(message);
   return viewOf(message, atMs);
 }
-/** What is sent of a message: null and empty lists are not. */
+/** Removes the fields that are not sent on the wire: null values and empty lists. */
 const sent = <M extends object>(message: M): M =>
   Object.fromEntries(
     Object.entries(message)
@@ -75,8 +76,8 @@ const flipped = (bytes: Uint8Array | null | undefined, index: number) => {
 };
 const beaconIn = (message: NodeStateMessage) => message.beacon ?? (message.beacon = {});
 
-describe("what the fields carry", () => {
-  test("a measured node, in the ancestor's units", () => {
+describe("messageOf", () => {
+  test("writes a measured node in Vistara Hypercore's units", () => {
     const { beacon, state } = full;
     expect(sent(messageOf({ ...full, reputation: { score: 0.8666, observers: 5 } }))).toEqual({
       node: { id: place.id, ip: place.address, name: "node-a", datacenter: "dc1" },
@@ -103,7 +104,7 @@ describe("what the fields carry", () => {
     expect(beacon?.signature).toHaveLength(64);
   });
 
-  test("what is wrong about a node that is believed comes with its values", () => {
+  test("sends the warning about a trusted node together with its values", () => {
     const { trust, detail, beacon } = received({
       ...full,
       detail: "its newest record in Consul's catalog is refused: expired: 600000 ms old",
@@ -113,7 +114,7 @@ describe("what the fields carry", () => {
     expect(received(full)).not.toHaveProperty("detail");
   });
 
-  test("a price that nobody set, and the version of the sidecar", () => {
+  test("sends the sidecar's version, and marks a default price", () => {
     const beacon = beaconOf("node-a", { isDefaultPrice: true });
     const view = { ...full, beacon, state: verifiedState({ node: "node-a", version: "0.2.0" }) };
     expect(messageOf(view)).toMatchObject({ version: "0.2.0", beacon: { price_per_gb: 0.01, default_price: true } });
@@ -121,7 +122,7 @@ describe("what the fields carry", () => {
     expect(sent(messageOf(full)).beacon).not.toHaveProperty("default_price");
   });
 
-  test("a workload's newest proof, as the ancestor has it; what Nomad does not tell is absent", () => {
+  test("sends a workload's latest proof without unknown metrics, and a client detects changes to it", () => {
     const proof = {
       hash: "ab".repeat(32),
       signature: "cd".repeat(64),
@@ -166,7 +167,7 @@ describe("what the fields carry", () => {
     }
   });
 
-  test("unknown is absent, and 0 to an old client", () => {
+  test("omits unknown values, which a Vistara Hypercore client reads as 0", () => {
     const message = sent(messageOf(unmeasured));
     expect(message.beacon).toEqual({
       beacon_node_id: expect.any(String) as string,
@@ -184,7 +185,7 @@ describe("what the fields carry", () => {
     });
   });
 
-  test("a known zero is written, in proto and in JSON", () => {
+  test("writes a known 0 in both protobuf and JSON", () => {
     const message = messageOf({ ...unmeasured, beacon: zero });
     const zeros = { latency_ms: 0, jitter_ms: 0, packet_loss: 0, queue_depth: 0, price_per_gb: 0 };
     expect(wire.decode(wire.encode(message).finish()).beacon).toMatchObject(zeros);
@@ -192,7 +193,7 @@ describe("what the fields carry", () => {
     expect(legacyJson(messageOf(unmeasured))["beacon"]).not.toHaveProperty("latency_ms");
   });
 
-  test("a ratio becomes percent without binary noise", () => {
+  test("converts a loss ratio to percent without floating-point error", () => {
     expect(messageOf({ ...full, beacon: beaconOf("node-a", { lossRatio: 0.07 }) }).beacon?.packet_loss).toBe(7);
     expect(messageOf({ ...full, beacon: beaconOf("node-a", { lossRatio: 0.000001 }) }).beacon?.packet_loss).toBe(
       0.0001,
@@ -200,7 +201,7 @@ describe("what the fields carry", () => {
   });
 
   test.each(TRUST_STATES.filter((t) => t !== "pinned" && t !== "first-use"))(
-    "a node that is %s shows an old client no beacon and no workloads",
+    "hides the beacon and workloads of a node that is %s from a Vistara Hypercore client",
     (trust) => {
       const message = messageOf({ ...full, trust });
       expect(ancestorDecode("NodeStateResponse", wire.encode(message).finish())).toMatchObject({
@@ -213,28 +214,30 @@ describe("what the fields carry", () => {
   );
 });
 
-test("a list that was encoded node by node has the same bytes, and what is new in a view is in them", () => {
-  const whole = (views: readonly NodeView[]) =>
-    Buffer.from(cluster.services.api.NodesStateResponse.encode(listMessageOf(views)).finish());
-  const place = { name: "node-b", id: "b", address: "192.0.2.2", datacenter: "dc1", trust: "no-sidecar" } as const;
-  const scored = { ...full, reputation: { score: 0.9, observers: 4 } };
-  const before = encodedListOf([full, unmeasured, place]);
-  expect(before).toEqual(whole([full, unmeasured, place]));
-  expect(encodedListOf([{ ...full }, unmeasured, place])).toEqual(before);
-  const changed: NodeView[][] = [
-    [scored, unmeasured, place],
-    [{ ...scored, reputation: { score: 0.9, observers: 5 } }, unmeasured, place],
-    [{ ...full, alive: false }, unmeasured, place],
-    [{ ...full, trust: "expired" }, place],
-    [{ ...full, detail: "late" }],
-    [{ ...full, rotations: [rotation(5, 1, 9, "node-a")] }],
-    [],
-  ];
-  for (const views of changed) expect(encodedListOf(views)).toEqual(whole(views));
+describe("encodedListOf", () => {
+  test("gives the same bytes as encoding the whole list, also after a view has changed", () => {
+    const whole = (views: readonly NodeView[]) =>
+      Buffer.from(cluster.services.api.NodesStateResponse.encode(listMessageOf(views)).finish());
+    const place = { name: "node-b", id: "b", address: "192.0.2.2", datacenter: "dc1", trust: "no-sidecar" } as const;
+    const scored = { ...full, reputation: { score: 0.9, observers: 4 } };
+    const before = encodedListOf([full, unmeasured, place]);
+    expect(before).toEqual(whole([full, unmeasured, place]));
+    expect(encodedListOf([{ ...full }, unmeasured, place])).toEqual(before);
+    const changed: NodeView[][] = [
+      [scored, unmeasured, place],
+      [{ ...scored, reputation: { score: 0.9, observers: 5 } }, unmeasured, place],
+      [{ ...full, alive: false }, unmeasured, place],
+      [{ ...full, trust: "expired" }, place],
+      [{ ...full, detail: "late" }],
+      [{ ...full, rotations: [rotation(5, 1, 9, "node-a")] }],
+      [],
+    ];
+    for (const views of changed) expect(encodedListOf(views)).toEqual(whole(views));
+  });
 });
 
-describe("the way back", () => {
-  test("what was served comes back, verified by the client", () => {
+describe("viewOf", () => {
+  test("verifies and returns the records that the server sent", () => {
     for (const view of [full, unmeasured, { ...unmeasured, beacon: zero }]) {
       const back = received(view);
       expect(back).toMatchObject({ ...place, trust: view.trust, alive: view.alive });
@@ -244,12 +247,12 @@ describe("the way back", () => {
     }
   });
 
-  test("a node without a sidecar stays one, and says nothing of alive", () => {
+  test("returns a node without a sidecar unchanged, with no `alive` field", () => {
     expect(received({ ...place, trust: "no-sidecar" })).toEqual({ ...place, trust: "no-sidecar" });
   });
 
   test.each<TrustState>(["no-sidecar", "expired", "unlisted", "equivocation", "id-collision", "pin-conflict"])(
-    "the server's %s stands although the record verifies, and the record is not shown",
+    "keeps the server's trust state %s and hides the records, although they verify",
     (trust) => {
       const back = received({ ...full, trust });
       expect(back.trust).toBe(trust);
@@ -258,7 +261,7 @@ describe("the way back", () => {
     },
   );
 
-  test("what an open sidecar shows comes back labelled unverified, and verified by the client: no readable value travels", () => {
+  test("returns verified records from a sidecar in open mode as unverified, without plain values on the wire", () => {
     const open: NodeView = { ...full, trust: "unverified", detail: "open mode" };
     expect(sent(messageOf(open))).not.toHaveProperty("beacon");
     const back = received(open);
@@ -267,7 +270,7 @@ describe("the way back", () => {
     expect(received(open, (m) => (m.sealed_beacon = flipped(m.sealed_beacon, 40)))).not.toHaveProperty("beacon");
   });
 
-  test("a record over its validity by the client's clock is expired, whatever the server says", () => {
+  test("marks a record as expired by the client's own clock, although the server trusts it", () => {
     const late = NOW_MS + 300_001;
     expect(received(full, () => {}, late)).toMatchObject({
       trust: "expired",
@@ -278,11 +281,11 @@ describe("the way back", () => {
     expect(received({ ...full, trust: "pin-conflict" }, () => {}, late).trust).toBe("pin-conflict");
   });
 
-  test("a record from further ahead than the skew is not believed", () => {
+  test("does not trust a record that is dated more than the allowed clock skew ahead", () => {
     expect(received(full, () => {}, NOW_MS - 10_001)).toMatchObject({ trust: "unverified" });
   });
 
-  test("an ancestor's server is listed and not believed", () => {
+  test("lists a node from a Vistara Hypercore server as unverified", () => {
     const back = viewOf(
       { node: { id: "a1b2", ip: "10.0.0.7" }, beacon: { beacon_node_id: "a1b2", latency_ms: 1 } },
       NOW_MS,
@@ -291,7 +294,7 @@ describe("the way back", () => {
     expect(back).not.toHaveProperty("beacon");
   });
 
-  test("the server's text cannot steer a terminal", () => {
+  test("removes terminal control characters from the server's text", () => {
     const back = viewOf({ node: { id: "x", name: "\u001b[2Jnode\u202e" }, trust: "\u001b]0;" }, NOW_MS);
     expect(back.detail).toMatch(/unknown trust state/);
     // oxlint-disable-next-line no-control-regex -- control characters are what must not be there
@@ -299,7 +302,7 @@ describe("the way back", () => {
   });
 });
 
-describe("tampering is never believed", () => {
+describe("viewOf: tampered responses", () => {
   const sealedLength = full.beacon?.sealed.length ?? 0;
   const other = { ...full, beacon: beaconOf("node-b", {}, identity(2)) };
   const foreign = verifiedState({ node: "node-a", workloads: [workload(1), workload(2)] }, identity(2));
@@ -324,7 +327,7 @@ describe("tampering is never believed", () => {
     ],
     ["another name", (m) => ((m.node ??= {}).name = "node-b")],
     ["another datacenter", (m) => ((m.node ??= {}).datacenter = "dc2")],
-    // Readable copies that fit it, so that nothing but the key is wrong.
+    // The plain fields are changed to match, so that only the key is wrong.
     [
       "a state by another key",
       (m) =>
@@ -338,9 +341,9 @@ describe("tampering is never believed", () => {
     ["the state left out, its workloads kept", (m) => (m.sealed_state = new Uint8Array())],
     ["one workload fewer", (m) => m.workloads?.pop()],
     ["another state signature", (m) => (m.state_signature = "AAAA")],
-    ["a verdict that does not exist", (m) => (m.trust = "trusted")],
+    ["an unknown trust state", (m) => (m.trust = "trusted")],
   ];
-  test.each(cases)("%s", (_name, change) => {
+  test.each(cases)("marks the node as unverified with %s", (_name, change) => {
     const back = received(full, change);
     expect(back.trust).toBe("unverified");
     expect(back.detail).toMatch(/./);
@@ -353,7 +356,7 @@ describe("tampering is never believed", () => {
   test.each<[string, (message: NodeStateMessage) => void]>([
     ["the last rotation left out", (m) => seals(m).splice(2)],
     [
-      "one between left out",
+      "a middle rotation left out",
       (m) =>
         (m.sealed_rotations =
           messageOf({ ...full, rotations: [rotation(7, 6, 5, "node-a"), rotation(5, 1, 9, "node-a")] })
@@ -369,7 +372,7 @@ describe("tampering is never believed", () => {
             .sealed_rotations ?? []),
     ],
     ["the seals exchanged", (m) => seals(m).reverse()],
-  ])("of the node's key rotations: %s", (_name, change) => {
+  ])("marks a node with key rotations as unverified with %s", (_name, change) => {
     expect(received(rotated)).toMatchObject({ trust: "pinned", rotations: [{ epoch: 7 }, { epoch: 9 }] });
     const back = received(rotated, change);
     expect(back).toMatchObject({ trust: "unverified", detail: expect.stringMatching(/rotation/) as string });
@@ -379,7 +382,7 @@ describe("tampering is never believed", () => {
 
   const busy = { ...full, state: verifiedState({ node: "node-a", workloads: placedWorkloads(23) }) };
   const batchesIn = (message: NodeStateMessage): Uint8Array[] => (message.workload_batches ??= []);
-  test("of more than ten workloads each is served, read, and verified by the client", () => {
+  test("verifies and returns all workloads if more than ten are sent in batches", () => {
     const message = messageOf(busy);
     expect(message.workloads).toHaveLength(23);
     expect(message.workload_batches).toHaveLength(3);
@@ -421,7 +424,7 @@ describe("tampering is never believed", () => {
       (m) => Object.assign(m, { sealed_state: new Uint8Array(), state_signature: "", workloads: [] }),
     ],
     [
-      "an older state of few workloads beside them",
+      "an older state that has no batches",
       "readable-mismatch",
       (m) =>
         Object.assign(m, {
@@ -430,14 +433,14 @@ describe("tampering is never believed", () => {
           workloads: messageOf(full).workloads,
         }),
     ],
-  ])("of more than ten workloads: %s", (_name, reason, change) => {
+  ])("marks a node with batched workloads as unverified with %s", (_name, reason, change) => {
     const back = received(busy, change);
     expect(back).toMatchObject({ trust: "unverified", detail: expect.stringContaining(`${reason}: `) as string });
     expect(back).not.toHaveProperty("beacon");
     expect(back).not.toHaveProperty("state");
   });
 
-  test("any flipped byte of the sealed beacon or state", () => {
+  test("marks the node as unverified if any byte of the sealed beacon or state is changed", () => {
     for (let i = 0; i < sealedLength; i++) {
       expect(received(full, (m) => (m.sealed_beacon = flipped(m.sealed_beacon, i))).trust).toBe("unverified");
     }
@@ -446,7 +449,7 @@ describe("tampering is never believed", () => {
     }
   });
 
-  test("a worse verdict of the server is not softened by a tampered record", () => {
+  test("keeps the server's worse trust state if a record is also tampered with", () => {
     const back = received(
       { ...full, trust: "pin-conflict" },
       (m) => (m.sealed_beacon = flipped(m.sealed_beacon, sealedLength - 1)),
@@ -454,7 +457,7 @@ describe("tampering is never believed", () => {
     expect(back).toMatchObject({ trust: "pin-conflict", detail: expect.stringMatching(/^bad-signature: /) as string });
   });
 
-  test("nonsense from a server is a view, not an exception", () => {
+  test("returns an unverified node for a malformed message instead of throwing", () => {
     for (const message of [
       {},
       { node: null },

@@ -1,6 +1,7 @@
 /**
- * The wire, both ways, on bytes laid out field by field from the ancestor's table (test/vectors/wire, one file for
- * each message): an old client and we read the same meaning, and what we write are exactly those bytes.
+ * Tests encoding and decoding against the vectors in test/vectors/wire, which are laid out field by field from Vistara
+ * Hypercore's message definitions. Both programs must read the same values from them, and IBRL must write exactly these
+ * bytes.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,11 +11,11 @@ import { ANCESTOR_TABLE, ancestorDecode } from "../../../harness/ancestor-decode
 
 interface Case {
   name: string;
-  /** What each part is, and its hex. */
+  /** Each pair is a description of one part of the message and its bytes in hex. */
   bytes: [string, string][];
-  /** As an old client reads it: everything that it knows, absent as zero. */
+  /** A Vistara Hypercore client decodes this value, with a zero for each absent field that it knows. */
   old: Record<string, unknown>;
-  /** As we read it: what is there. */
+  /** IBRL decodes this value, which has only the fields that are present. */
   ours: Record<string, unknown>;
 }
 interface Codec {
@@ -32,7 +33,9 @@ const all = files.flatMap(({ message, cases }) =>
 const codecOf = (message: string) =>
   ({ ...cluster.services.api, Any: google.protobuf.Any })[message as "Node"] as unknown as Codec;
 
-/** Only what is set, bytes as hex, 64-bit integers as numbers. */
+/**
+ * Converts a decoded message to the form of the vectors: no empty fields, bytes in hex, and 64-bit integers as numbers.
+ */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("hex");
   if (Array.isArray(value)) return value.map(plain);
@@ -44,7 +47,7 @@ function plain(value: unknown): unknown {
   return Object.fromEntries(set.map(([key, member]) => [key, plain(member)]));
 }
 
-/** The reverse for what we send: hex becomes bytes where the contract has bytes. */
+/** Converts a vector's value to a message that can be encoded, by turning the hex strings of byte fields into bytes. */
 function sendable(value: unknown, key = ""): unknown {
   const bytes = [
     "node_signature",
@@ -63,36 +66,38 @@ function sendable(value: unknown, key = ""): unknown {
 
 const hexOf = (c: Case) => c.bytes.map(([, hex]) => hex).join("");
 
-test("every message of the contract has its vectors", () => {
-  expect(files.map((file) => file.message).sort()).toEqual(
-    Object.keys(ANCESTOR_TABLE)
-      .filter((name) => name !== "Any")
-      .sort(),
-  );
-});
+describe("protobuf messages shared with Vistara Hypercore", () => {
+  test("have a file of vectors for each message", () => {
+    expect(files.map((file) => file.message).sort()).toEqual(
+      Object.keys(ANCESTOR_TABLE)
+        .filter((name) => name !== "Any")
+        .sort(),
+    );
+  });
 
-test.each(all)("$title: an old client reads the old meaning", (c) => {
-  expect(ancestorDecode(c.message, Buffer.from(hexOf(c), "hex"))).toEqual(c.old);
-});
+  test.each(all)("$title: a Vistara Hypercore client decodes the expected values", (c) => {
+    expect(ancestorDecode(c.message, Buffer.from(hexOf(c), "hex"))).toEqual(c.old);
+  });
 
-test.each(all)("$title: we read what is there, and unknown as absent", (c) => {
-  expect(plain(codecOf(c.message).decode(Buffer.from(hexOf(c), "hex")))).toEqual(c.ours);
-});
+  test.each(all)("$title: IBRL decodes the present fields and leaves the others absent", (c) => {
+    expect(plain(codecOf(c.message).decode(Buffer.from(hexOf(c), "hex")))).toEqual(c.ours);
+  });
 
-test.each(all)("$title: we write these bytes", (c) => {
-  const written = codecOf(c.message)
-    .encode(sendable(c.ours) as object)
-    .finish();
-  expect(Buffer.from(written).toString("hex")).toBe(hexOf(c));
-});
+  test.each(all)("$title: IBRL encodes exactly the vector's bytes", (c) => {
+    const written = codecOf(c.message)
+      .encode(sendable(c.ours) as object)
+      .finish();
+    expect(Buffer.from(written).toString("hex")).toBe(hexOf(c));
+  });
 
-test("the event numbers are the ancestor's", () => {
-  expect(cluster.services.api.ClusterEvent).toMatchObject({
-    ERROR: 0,
-    SPAWN: 1,
-    STOP: 2,
-    BEACON_ATTEST: 3,
-    POLICY_QUERY: 4,
-    PROOF_VERIFY: 5,
+  test("use Vistara Hypercore's event numbers", () => {
+    expect(cluster.services.api.ClusterEvent).toMatchObject({
+      ERROR: 0,
+      SPAWN: 1,
+      STOP: 2,
+      BEACON_ATTEST: 3,
+      POLICY_QUERY: 4,
+      PROOF_VERIFY: 5,
+    });
   });
 });

@@ -1,4 +1,4 @@
-/** What each call answers over HTTP, and the status and text of each way to fail, over gRPC and HTTP. */
+/** Tests the responses of the workload calls over HTTP, and the status and text of each error over HTTP and gRPC. */
 import { status } from "@grpc/grpc-js";
 import { pino } from "pino";
 import { Registry } from "prom-client";
@@ -38,13 +38,13 @@ const common = {
   logger: pino({ level: "silent" }),
   reader: { list: async () => [] },
 };
-/** Of errors, to which a title would add the stack. */
+/** Prepends a short title to each row, because jest would print an error with its stack. */
 const named = (rows: [Error, string, string][]) =>
   rows.map(([error, ...expected]) => [`${error.name}: ${error.message}`, error, ...expected] as const);
 const open: { close(graceMs: number): Promise<void> }[] = [];
 afterEach(async () => void (await Promise.all(open.splice(0).map((api) => api.close(0)))));
 
-describe("HTTP", () => {
+describe("HttpApi: workload calls", () => {
   async function ask(
     workloads: Partial<Workloads>,
     path: string,
@@ -66,7 +66,7 @@ describe("HTTP", () => {
   }
   const order = { image_ref: "nginx", cores: 1, memory: 64 };
 
-  test("a spawn takes the fields of the body, and the caller's Nomad token; the query is ignored", async () => {
+  test("/spawn passes on the body's fields and the caller's Nomad token, and ignores the query", async () => {
     const calls: WorkloadCall[] = [];
     const spawn: Workloads["spawn"] = async ({ requestId, imageRef }, call) => {
       calls.push(call);
@@ -81,7 +81,7 @@ describe("HTTP", () => {
     expect(calls).toMatchObject([{ signal: expect.any(AbortSignal) as AbortSignal, nomadToken: NOMAD_TOKEN }]);
   });
 
-  test("stop and logs take their fields from the query or the body", async () => {
+  test("/stop and /logs read their fields from the query or the body", async () => {
     const stop: Workloads["stop"] = async (id) => ({ id, address: "192.0.2.1", name: "node-1" });
     const stopped = { status: 200, text: '{"response":{"id":"x","ip":"192.0.2.1","name":"node-1"}}\n' };
     expect(await ask({ stop }, "/stop?id=x", "")).toEqual(stopped);
@@ -102,7 +102,7 @@ describe("HTTP", () => {
     ["/spawn", JSON.stringify({ ...order, request_id: "" }), 400, "request_id is empty"],
     ["/stop", "", 400, "id is missing, or is not 1 to 256 ASCII characters"],
     ["/logs?id=x&stream=both", "", 400, "stream must be stdout, stderr, or empty for both"],
-  ])("%s with %j is refused", async (path, body, code, text) => {
+  ])("rejects %s with the body %j", async (path, body, code, text) => {
     const answer = await ask({}, path, body);
     expect(answer.status).toBe(code);
     expect(answer.text).toContain(`{"error":"${text}`);
@@ -118,25 +118,25 @@ describe("HTTP", () => {
     ["refused", 400],
     ["denied", 403],
     ["unavailable", 503],
-  ])("%s is %i", async (code, expected) => {
+  ])("maps the PlacementError %s to status %i", async (code, expected) => {
     const stop = () => Promise.reject(new PlacementError(code, "because"));
     expect(await ask({ stop }, "/stop?id=x", "")).toEqual({ status: expected, text: '{"error":"because"}\n' });
   });
 
-  test("an error inside is 400 with its text", async () => {
+  test("responds to an internal error with 400 and the error's message", async () => {
     const stop = () => Promise.reject(new Error("broken"));
     expect(await ask({ stop }, "/stop?id=x", "")).toEqual({ status: 400, text: '{"error":"broken"}\n' });
   });
 });
 
-describe("gRPC", () => {
+describe("GrpcApi: statuses and responses", () => {
   const headers = { authorization: BEARER.Authorization };
   async function serve(options: Partial<GrpcApiOptions>): Promise<CallOptions> {
     const api = new GrpcApi({ ...common, ...options });
     open.push(api);
     return { address: formatHostPort(await api.start()), headers };
   }
-  /** Its code and details, as gRPC's clients see them. */
+  /** Resolves with the name of the call's gRPC status and its details. */
   const failure = async (call: Promise<unknown>) => {
     const { cause } = (await call.then(
       () => ({ cause: { code: status.OK, details: "" } }),
@@ -172,7 +172,7 @@ describe("gRPC", () => {
       [new ConsulError("rejected", "read", "odd"), "INTERNAL", "odd"],
       [new Error("broken"), "INTERNAL", "broken"],
     ]),
-  )("the policy service fails with %s", async (_, error, code, details) => {
+  )("maps this error of the Policies service to its status: %s", async (_, error, code, details) => {
     const options = await serve({
       calls: [
         policyApi(
@@ -190,7 +190,7 @@ describe("gRPC", () => {
       expect(await failure(call)).toEqual([code, details]);
   });
 
-  test("what is no question about policies is refused before anybody is asked", async () => {
+  test("rejects an invalid Policies request before it reads any data", async () => {
     const options = await serve({
       calls: [
         policyApi(
@@ -229,7 +229,7 @@ describe("gRPC", () => {
       [new ConsulError("rejected", "read", "odd"), "FAILED_PRECONDITION", "Consul: odd"],
       [new Error("broken"), "INTERNAL", "broken"],
     ]),
-  )("an event fails with %s", async (_, error, code, details) => {
+  )("maps this error of an event handler to its status: %s", async (_, error, code, details) => {
     const event = cluster.services.api.ClusterEvent.POLICY_QUERY;
     const answer = () => Promise.reject(error);
     const options = await serve({
@@ -240,7 +240,7 @@ describe("gRPC", () => {
     expect(await failure(asked)).toEqual([code, details]);
   });
 
-  test("what became of workloads, and what is free, arrives as it was; a later release's state is `waiting`", async () => {
+  test("delivers workload statuses and free capacity unchanged, and reads an unknown status as `waiting`", async () => {
     const base = { node: "", reason: "", sinceMs: 1_797_500_000_000, decisionId: "", passedOver: [] };
     const failed: WorkloadStatus = {
       ...base,
@@ -266,7 +266,7 @@ describe("gRPC", () => {
     expect(await nodeRooms({ address })).toEqual(rooms);
   });
 
-  test("why Nomad does not answer comes as a good answer, and to earlier clients as an error", async () => {
+  test("reports a Nomad outage inside an OK response, and as UNAVAILABLE to clients of earlier releases", async () => {
     const calls: number[] = [];
     const answer = () => Promise.reject(new PlacementError("unavailable", "no Nomad"));
     const workloads = someWorkloads({ status: answer, rooms: answer });
@@ -280,7 +280,7 @@ describe("gRPC", () => {
     ]);
   });
 
-  test("probes that fail are UNAVAILABLE, and those before are answered", async () => {
+  test("ends a failed Probe stream with UNAVAILABLE after the responses that were already sent", async () => {
     const options = await serve({
       probes: {
         run: async (_, tell) => {

@@ -1,4 +1,4 @@
-/** Events.Dispatch over real gRPC: POLICY_QUERY from what was signed, and a status for all that is not answered. */
+/** Tests each event of Events.Dispatch over a real gRPC connection, and the status of requests that are rejected. */
 import { createHash } from "node:crypto";
 import { pino } from "pino";
 import { type NodeView, registryHash } from "../../../../src/beacon/trust/node-view.js";
@@ -35,7 +35,9 @@ let own: typeof OWN | undefined = OWN;
 let api: GrpcApi;
 let address: string;
 
-/** node-1 runs one job by two decisions, one after the other. */
+/**
+ * Returns the cluster's nodes. node-1 runs two allocations of one job, which were placed by two successive decisions.
+ */
 async function nodes() {
   const plain = fullView({ name: "node-1", key: 1 });
   const made = async (policies: Parameters<typeof decide>[0]["policies"], second: number) =>
@@ -143,38 +145,42 @@ async function query(asked: cluster.services.api.PolicyQuery.$Properties) {
   return { id, tags, enforcement };
 }
 
-test("a query is answered with the sidecar's own policy, a node's as it signs it, and a workload's as its last decision has it", async () => {
-  expect(await query({})).toEqual(OWN);
-  expect(await query({ policy_type: "cluster", context: { node: "node-1" } })).toEqual(THEIRS);
-  const near = { id: `near@${spawnPolicy.identity.hash.slice(0, 16)}`, tags: ["fast"], enforcement: "permissive" };
-  for (const workload_id of ["ibrl-1", workload(1).id]) expect(await query({ workload_id })).toEqual(near);
-  expect(await query({ workload_id: "ibrl-1", policy_type: "spawn" })).toEqual(near);
-  expect(await query({ workload_id: "ibrl-1", policy_type: "cluster" })).toMatchObject({
-    id: expect.stringMatching(/^base@/) as string,
-    enforcement: "enforce",
+describe("Events.Dispatch: POLICY_QUERY", () => {
+  test("returns the sidecar's own policy, a node's signed policy, or the policy of a workload's latest decision", async () => {
+    expect(await query({})).toEqual(OWN);
+    expect(await query({ policy_type: "cluster", context: { node: "node-1" } })).toEqual(THEIRS);
+    const near = { id: `near@${spawnPolicy.identity.hash.slice(0, 16)}`, tags: ["fast"], enforcement: "permissive" };
+    for (const workload_id of ["ibrl-1", workload(1).id]) expect(await query({ workload_id })).toEqual(near);
+    expect(await query({ workload_id: "ibrl-1", policy_type: "spawn" })).toEqual(near);
+    expect(await query({ workload_id: "ibrl-1", policy_type: "cluster" })).toMatchObject({
+      id: expect.stringMatching(/^base@/) as string,
+      enforcement: "enforce",
+    });
+    expect(await query({ workload_id: workload(2).id })).toMatchObject({
+      id: expect.stringMatching(/^old@/) as string,
+    });
   });
-  expect(await query({ workload_id: workload(2).id })).toMatchObject({ id: expect.stringMatching(/^old@/) as string });
-});
 
-test("what is not known is said so, and what is no question is refused", async () => {
-  own = undefined;
-  const refused: [cluster.services.api.PolicyQuery.$Properties, string, string][] = [
-    [{}, "invalid", "has no cluster policy"],
-    [{ context: { node: "node-2" } }, "invalid", "this sidecar knows no trusted node"],
-    [{ workload_id: "ibrl-9" }, "invalid", "no workload"],
-    [{ workload_id: workload(3).id }, "invalid", "no workload"],
-    [{ workload_id: workload(2).id, policy_type: "cluster" }, "invalid", "has no cluster policy"],
-    [{ policy_type: "rego" }, "invalid", "is not cluster or spawn"],
-    [{ policy_type: "spawn" }, "invalid", "policy_type spawn needs a workload_id"],
-  ];
-  for (const [asked, code, message] of refused)
-    await expect(query(asked)).rejects.toMatchObject({ code, message: expect.stringContaining(message) as string });
-  own = OWN;
-  for (const [id, value] of kept)
-    kept.set(id, Buffer.from(Buffer.from(value).toString().replace('"chosen": "node-1"', '"chosen": "node-2"')));
-  await expect(query({ workload_id: "ibrl-1" })).rejects.toMatchObject({
-    code: "protocol",
-    message: expect.stringContaining("fails verification") as string,
+  test("rejects unknown nodes and workloads, invalid queries, and a tampered decision", async () => {
+    own = undefined;
+    const refused: [cluster.services.api.PolicyQuery.$Properties, string, string][] = [
+      [{}, "invalid", "has no cluster policy"],
+      [{ context: { node: "node-2" } }, "invalid", "this sidecar knows no trusted node"],
+      [{ workload_id: "ibrl-9" }, "invalid", "no workload"],
+      [{ workload_id: workload(3).id }, "invalid", "no workload"],
+      [{ workload_id: workload(2).id, policy_type: "cluster" }, "invalid", "has no cluster policy"],
+      [{ policy_type: "rego" }, "invalid", "is not cluster or spawn"],
+      [{ policy_type: "spawn" }, "invalid", "policy_type spawn needs a workload_id"],
+    ];
+    for (const [asked, code, message] of refused)
+      await expect(query(asked)).rejects.toMatchObject({ code, message: expect.stringContaining(message) as string });
+    own = OWN;
+    for (const [id, value] of kept)
+      kept.set(id, Buffer.from(Buffer.from(value).toString().replace('"chosen": "node-1"', '"chosen": "node-2"')));
+    await expect(query({ workload_id: "ibrl-1" })).rejects.toMatchObject({
+      code: "protocol",
+      message: expect.stringContaining("fails verification") as string,
+    });
   });
 });
 
@@ -189,54 +195,62 @@ async function attest(type: string, attestation_data: Uint8Array) {
   return BeaconAttestation.decode(wrappedMessage?.value ?? new Uint8Array());
 }
 
-test("BEACON_ATTEST is answered with a sealed attestation that repeats the nonce; what is no question is refused", async () => {
-  const nonce = Buffer.alloc(32, 7);
-  const { node_id, attestation_type, attestation_data } = await attest(
-    "WORKLOAD",
-    ibrl.v1.AttestationRequest.encode({ nonce, workload: "web-3" }).finish(),
-  );
-  expect({ node_id, attestation_type }).toEqual({ node_id: attested.record.nodeId, attestation_type: "WORKLOAD" });
-  const asked = { type: "WORKLOAD", nonce: nonce.toString("hex"), workload: "web-3" } as const;
-  expect(checkAttestation(attestation_data, asked, context({ node: "node-1" }), attested)).toMatchObject({
-    ok: true,
+describe("Events.Dispatch: BEACON_ATTEST", () => {
+  test("returns a sealed attestation with the request's nonce, and rejects invalid requests", async () => {
+    const nonce = Buffer.alloc(32, 7);
+    const { node_id, attestation_type, attestation_data } = await attest(
+      "WORKLOAD",
+      ibrl.v1.AttestationRequest.encode({ nonce, workload: "web-3" }).finish(),
+    );
+    expect({ node_id, attestation_type }).toEqual({ node_id: attested.record.nodeId, attestation_type: "WORKLOAD" });
+    const asked = { type: "WORKLOAD", nonce: nonce.toString("hex"), workload: "web-3" } as const;
+    expect(checkAttestation(attestation_data, asked, context({ node: "node-1" }), attested)).toMatchObject({
+      ok: true,
+    });
+    await expect(attest("STATE_HASH", new Uint8Array())).rejects.toMatchObject({
+      code: "invalid",
+      message: expect.stringContaining("nonce") as string,
+    });
+    await expect(attest("STATE_HASH", Uint8Array.of(0x0a, 0xff))).rejects.toMatchObject({
+      code: "invalid",
+      message: expect.stringContaining("is not a valid AttestationRequest") as string,
+    });
+    await expect(
+      attest("WORKLOAD", ibrl.v1.AttestationRequest.encode({ nonce, workload: "db" }).finish()),
+    ).rejects.toMatchObject({ message: expect.stringContaining('no workload "db"') as string });
   });
-  await expect(attest("STATE_HASH", new Uint8Array())).rejects.toMatchObject({
-    code: "invalid",
-    message: expect.stringContaining("nonce") as string,
-  });
-  await expect(attest("STATE_HASH", Uint8Array.of(0x0a, 0xff))).rejects.toMatchObject({
-    code: "invalid",
-    message: expect.stringContaining("is not a valid AttestationRequest") as string,
-  });
-  await expect(
-    attest("WORKLOAD", ibrl.v1.AttestationRequest.encode({ nonce, workload: "db" }).finish()),
-  ).rejects.toMatchObject({ message: expect.stringContaining('no workload "db"') as string });
 });
 
-test("other events, other types and other bytes are refused with what is answered", async () => {
-  const wrong: [cluster.services.api.ClusterMessage.$Properties, string, string][] = [
-    [{ event: ClusterEvent.SPAWN }, "unimplemented", "SPAWN is not supported. Supported: BEACON_ATTEST, POLICY_QUERY"],
-    [{ event: 99 as never }, "unimplemented", "99 is not supported"],
-    [{ event: ClusterEvent.POLICY_QUERY }, "invalid", "must be cluster.services.api.PolicyQuery"],
-    [
-      { event: ClusterEvent.POLICY_QUERY, wrappedMessage: anyOf("PolicyContext", new Uint8Array()) },
-      "invalid",
-      "must be cluster.services.api.PolicyQuery",
-    ],
-    [
-      { event: ClusterEvent.POLICY_QUERY, wrappedMessage: anyOf("PolicyQuery", Uint8Array.of(0x0a, 0xff)) },
-      "invalid",
-      "is not a valid PolicyQuery",
-    ],
-  ];
-  for (const [message, code, text] of wrong) {
-    const error: unknown = await dispatch(message).catch((reason: unknown) => reason);
-    expect(error).toBeInstanceOf(ApiError);
-    expect(error).toMatchObject({ code, message: expect.stringContaining(text) as string });
-  }
+describe("Events.Dispatch", () => {
+  test("rejects an unsupported event, a wrong message type and undecodable bytes", async () => {
+    const wrong: [cluster.services.api.ClusterMessage.$Properties, string, string][] = [
+      [
+        { event: ClusterEvent.SPAWN },
+        "unimplemented",
+        "SPAWN is not supported. Supported: BEACON_ATTEST, POLICY_QUERY",
+      ],
+      [{ event: 99 as never }, "unimplemented", "99 is not supported"],
+      [{ event: ClusterEvent.POLICY_QUERY }, "invalid", "must be cluster.services.api.PolicyQuery"],
+      [
+        { event: ClusterEvent.POLICY_QUERY, wrappedMessage: anyOf("PolicyContext", new Uint8Array()) },
+        "invalid",
+        "must be cluster.services.api.PolicyQuery",
+      ],
+      [
+        { event: ClusterEvent.POLICY_QUERY, wrappedMessage: anyOf("PolicyQuery", Uint8Array.of(0x0a, 0xff)) },
+        "invalid",
+        "is not a valid PolicyQuery",
+      ],
+    ];
+    for (const [message, code, text] of wrong) {
+      const error: unknown = await dispatch(message).catch((reason: unknown) => reason);
+      expect(error).toBeInstanceOf(ApiError);
+      expect(error).toMatchObject({ code, message: expect.stringContaining(text) as string });
+    }
+  });
 });
 
-describe("PROOF_VERIFY", () => {
+describe("Events.Dispatch: PROOF_VERIFY", () => {
   const PROOF = {
     hash: "c0".repeat(32),
     signature: "ab".repeat(64),
@@ -254,7 +268,7 @@ describe("PROOF_VERIFY", () => {
     return ProofVerification.decode(wrappedMessage?.value ?? new Uint8Array());
   }
 
-  test("true for the newest proof that the node signed, by allocation or job, and false for any other hash", async () => {
+  test("returns true only for the hash of the latest signed proof of an allocation or job", async () => {
     const [first] = await nodes();
     for (const workload_id of [workload(4).id, "proved"]) {
       expect(await verify({ workload_id, proof_hash: PROOF.hash.toUpperCase() })).toMatchObject({
@@ -273,7 +287,7 @@ describe("PROOF_VERIFY", () => {
     [{ workload_id: "gone", proof_hash: PROOF.hash }, "gone"],
     [{ workload_id: "", proof_hash: PROOF.hash }, "workload_id"],
     [{ workload_id: "proved", proof_hash: "c0" }, "proof_hash"],
-  ])("%j is refused: %s", async (asked, message) => {
+  ])("rejects %j with a message that contains %s", async (asked, message) => {
     await expect(verify(asked)).rejects.toMatchObject({
       code: "invalid",
       message: expect.stringContaining(message) as string,
@@ -281,17 +295,19 @@ describe("PROOF_VERIFY", () => {
   });
 });
 
-test("the registry's hash is over the lines of who is believed, in whatever order they come, and what any shell computes", () => {
-  const views = [
-    fullView({ name: "node-2", key: 2 }),
-    fullView({ name: "node-10", key: 3 }),
-    { ...fullView({ name: "node-3", key: 4 }), trust: "pin-conflict" as const },
-    bareView("node-4"),
-  ];
-  const lines = views
-    .slice(0, 2)
-    .map((view) => `${view.datacenter}/${view.name} ${view.beacon?.key.hex ?? ""}\n`)
-    .sort();
-  const expected = createHash("sha256").update(lines.join("")).digest("hex");
-  expect([registryHash(views), registryHash([...views].reverse())]).toEqual([expected, expected]);
+describe("registryHash", () => {
+  test("is the SHA-256 of the sorted lines of the trusted nodes, regardless of their order", () => {
+    const views = [
+      fullView({ name: "node-2", key: 2 }),
+      fullView({ name: "node-10", key: 3 }),
+      { ...fullView({ name: "node-3", key: 4 }), trust: "pin-conflict" as const },
+      bareView("node-4"),
+    ];
+    const lines = views
+      .slice(0, 2)
+      .map((view) => `${view.datacenter}/${view.name} ${view.beacon?.key.hex ?? ""}\n`)
+      .sort();
+    const expected = createHash("sha256").update(lines.join("")).digest("hex");
+    expect([registryHash(views), registryHash([...views].reverse())]).toEqual([expected, expected]);
+  });
 });

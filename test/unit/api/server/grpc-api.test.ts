@@ -1,4 +1,4 @@
-/** The gRPC side over real sockets: an ancestor's client, our own client, health, reflection, shutdown. */
+/** Tests the gRPC server over real sockets, with a Vistara Hypercore client and with IBRL's own client. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:http2";
@@ -23,7 +23,7 @@ import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 
-/** What an ancestor's client was built from, as far as List and its neighbours need it: no field of ours. */
+/** A Vistara Hypercore client knows only these messages of ClusterService, without the fields that IBRL adds. */
 const ANCESTOR_PROTO = `syntax = "proto3"; package cluster.services.api;
 message BeaconMetadata { string beacon_node_id = 1; bytes node_signature = 2; int64 timestamp = 3; string reputation_score = 4;
   repeated string node_capabilities = 5; double latency_ms = 6; double jitter_ms = 7; double packet_loss = 8; uint32 queue_depth = 9; double price_per_gb = 10; }
@@ -119,7 +119,7 @@ const ask = (client: Loaded, method: string, request: object = {}, headers: Reco
     );
   });
 
-/** Resolves with the status that ends a stream, and hands each message on. */
+/** Passes each message to `onMessage`, and resolves with the status that ends the stream. */
 const statusOf = (
   stream: grpc.ClientDuplexStream<object, Record<string, unknown>>,
   onMessage: (m: Record<string, unknown>) => void = () => {},
@@ -128,7 +128,7 @@ const statusOf = (
   return new Promise<grpc.StatusObject>((resolve) => stream.on("status", resolve));
 };
 
-/** A reader that is asked and answers only when told to. */
+/** Returns a reader whose list() blocks until `finish` is called. Its promises report the call and its abort. */
 function heldReader() {
   const held = {
     asked: Promise.resolve(),
@@ -154,8 +154,8 @@ function heldReader() {
   return held;
 }
 
-describe("an ancestor's client", () => {
-  test("lists the nodes and reads the old meaning, unknown as 0, a node without a beacon as one", async () => {
+describe("GrpcApi with a Vistara Hypercore client", () => {
+  test("lists the nodes, with 0 for unknown values and no beacon for a node without a sidecar", async () => {
     const { address } = await serve();
     const { states } = (await ask(ancestorClient(address), "List")) as { states: Record<string, unknown>[] };
     expect(states).toHaveLength(3);
@@ -187,7 +187,7 @@ describe("an ancestor's client", () => {
     ["Spawn", ORDER],
     ["Stop", { id: "x" }],
     ["Logs", { id: "x" }],
-  ])("%s of a sidecar that does not place is FAILED_PRECONDITION with a sentence", async (method, request) => {
+  ])("fails %s with FAILED_PRECONDITION and advice if placement is off", async (method, request) => {
     const { address } = await serve();
     await expect(ask(ancestorClient(address), method, request, BEARER)).rejects.toMatchObject({
       code: grpc.status.FAILED_PRECONDITION,
@@ -195,7 +195,7 @@ describe("an ancestor's client", () => {
     });
   });
 
-  test.each(["Spawn", "Stop", "Logs"])("%s asks who calls, on loopback too", async (method) => {
+  test.each(["Spawn", "Stop", "Logs"])("requires credentials for %s, even on loopback", async (method) => {
     const { address } = await serve();
     const client = ancestorClient(address);
     const withHeaders = (headers: Record<string, string>) =>
@@ -216,7 +216,7 @@ describe("an ancestor's client", () => {
     await expect(withHeaders(BEARER)).rejects.toMatchObject({ code: grpc.status.FAILED_PRECONDITION });
   });
 
-  test("a request over the cap is RESOURCE_EXHAUSTED, and the server lives on", async () => {
+  test("rejects an oversized request with RESOURCE_EXHAUSTED and keeps serving", async () => {
     const { address } = await serve();
     const client = ancestorClient(address);
     await expect(ask(client, "Spawn", { image_ref: "x".repeat(1_100_000) })).rejects.toMatchObject({
@@ -226,54 +226,56 @@ describe("an ancestor's client", () => {
   });
 });
 
-test("a policy is stored for a Nomad token that may submit jobs, and for no other", async () => {
-  let may = false;
-  const puts: string[] = [];
-  const refuse = () => Promise.reject(new Error("not asked here"));
-  const { address } = await serve({
-    calls: [
-      policyApi(
-        {
-          requests: {
-            decide: refuse,
-            put: async ({ name, putBy }) => (
-              puts.push(putBy),
-              { name, value: new Uint8Array(), warnings: ["rules.x"] }
-            ),
+describe("Policies.PutPolicy", () => {
+  test("accepts the API token, but a Nomad token only if it may submit jobs", async () => {
+    let may = false;
+    const puts: string[] = [];
+    const refuse = () => Promise.reject(new Error("not asked here"));
+    const { address } = await serve({
+      calls: [
+        policyApi(
+          {
+            requests: {
+              decide: refuse,
+              put: async ({ name, putBy }) => (
+                puts.push(putBy),
+                { name, value: new Uint8Array(), warnings: ["rules.x"] }
+              ),
+            },
+            stored: {
+              decision: refuse,
+              decisionFor: refuse,
+              policy: refuse,
+              policies: refuse,
+              policyBytes: refuse,
+              usage: refuse,
+              eligibility: refuse,
+            },
+            clusterPolicy: () => undefined,
+            services: refuse,
+            maySubmit: async () => may,
           },
-          stored: {
-            decision: refuse,
-            decisionFor: refuse,
-            policy: refuse,
-            policies: refuse,
-            policyBytes: refuse,
-            usage: refuse,
-            eligibility: refuse,
-          },
-          clusterPolicy: () => undefined,
-          services: refuse,
-          maySubmit: async () => may,
-        },
-        {} as never,
-      ),
-    ],
+          {} as never,
+        ),
+      ],
+    });
+    const put = (headers: Record<string, string>) =>
+      callSidecar(PoliciesDefinition.PutPolicy, { name: "near", policy: Buffer.from("{}") }, { address, headers });
+    await expect(put({ "x-nomad-token": NOMAD_TOKEN })).rejects.toMatchObject({
+      code: "denied",
+      message: expect.stringContaining("submit-job") as string,
+    });
+    await put({ authorization: BEARER.Authorization });
+    may = true;
+    expect(await put({ "x-nomad-token": NOMAD_TOKEN })).toMatchObject({ policy_warnings: ["rules.x"] });
+    expect(puts).toEqual(["bearer", NOMAD_ACCESSOR]);
   });
-  const put = (headers: Record<string, string>) =>
-    callSidecar(PoliciesDefinition.PutPolicy, { name: "near", policy: Buffer.from("{}") }, { address, headers });
-  await expect(put({ "x-nomad-token": NOMAD_TOKEN })).rejects.toMatchObject({
-    code: "denied",
-    message: expect.stringContaining("submit-job") as string,
-  });
-  await put({ authorization: BEARER.Authorization });
-  may = true;
-  expect(await put({ "x-nomad-token": NOMAD_TOKEN })).toMatchObject({ policy_warnings: ["rules.x"] });
-  expect(puts).toEqual(["bearer", NOMAD_ACCESSOR]);
 });
 
-describe("our client", () => {
+describe("listNodes", () => {
   const at = { nowMs: () => NOW_MS };
 
-  test("verifies what it lists", async () => {
+  test("verifies the records of the listed nodes", async () => {
     const { address } = await serve();
     const views = await listNodes({ address, ...at });
     expect(views.map((view) => [view.name, view.trust, view.alive])).toEqual([
@@ -285,7 +287,7 @@ describe("our client", () => {
     expect(views[1]?.beacon?.record).not.toHaveProperty("latency");
   });
 
-  test("does not believe a server that lies", async () => {
+  test("marks a node as unverified if the server's plain values differ from the signed ones", async () => {
     const lie = {
       ...measured,
       beacon: Object.assign(Object.create(measured.beacon ?? null) as object, {
@@ -299,7 +301,7 @@ describe("our client", () => {
     ]);
   });
 
-  test("takes 10,000 nodes with ten workloads each", async () => {
+  test("lists 10,000 nodes with ten workloads each", async () => {
     const crowd = {
       ...measured,
       state: verifiedState({ node: "node-a", workloads: Array.from({ length: 10 }, (_, i) => workload(i)) }),
@@ -311,7 +313,7 @@ describe("our client", () => {
     );
   }, 180_000);
 
-  test("nobody there: unreachable, with the address", async () => {
+  test("rejects with `unreachable` and the address if no server listens", async () => {
     const { api, address } = await serve();
     await api.close(0);
     const error = await listNodes({ address, ...at }).catch((e: unknown) => e as ApiError);
@@ -319,7 +321,7 @@ describe("our client", () => {
     expect((error as ApiError).message).toContain(address);
   });
 
-  test("a server that is no gRPC is unreachable too", async () => {
+  test("rejects with ApiError if the server does not speak gRPC", async () => {
     const other = createServer((socket) => {
       // A socket that is never read does not notice that the client has closed, and would keep jest's worker alive.
       socket.on("error", () => {}).resume();
@@ -331,14 +333,14 @@ describe("our client", () => {
     await expect(listNodes({ address, ...at })).rejects.toMatchObject({ name: "ApiError", address });
   });
 
-  test("the deadline ends the call, and the server's reader hears of it", async () => {
+  test("rejects with `deadline` after its timeout, and the server aborts its reader", async () => {
     const held = heldReader();
     const { address } = await serve({ reader: held });
     await expect(listNodes({ address, ...at, timeoutMs: 1_500 })).rejects.toMatchObject({ code: "deadline" });
     await held.aborted;
   });
 
-  test("the signal ends the call, before it and within it", async () => {
+  test("rejects with `cancelled` if the signal aborts during or before the call", async () => {
     const held = heldReader();
     const { address } = await serve({ reader: held });
     const stop = new AbortController();
@@ -350,7 +352,7 @@ describe("our client", () => {
     await expect(listNodes({ address, ...at, signal: stop.signal })).rejects.toMatchObject({ code: "cancelled" });
   });
 
-  test("a failure inside is the server's, in its words", async () => {
+  test("rejects with `server` and the server's message after an internal error", async () => {
     const { address } = await serve({ reader: { list: async () => Promise.reject(new Error("no registry")) } });
     await expect(listNodes({ address, ...at })).rejects.toMatchObject({
       code: "server",
@@ -358,7 +360,7 @@ describe("our client", () => {
     });
   });
 
-  test("a server without the call is unimplemented", async () => {
+  test("rejects with `unimplemented` if the server has no List method", async () => {
     const server = new grpc.Server();
     const port = await new Promise<number>((resolve) =>
       server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (_e, p) => resolve(p)),
@@ -370,10 +372,10 @@ describe("our client", () => {
   });
 });
 
-describe("health and reflection", () => {
+describe("GrpcApi: health and reflection", () => {
   const health = (address: string) => clientOf(healthService, address);
 
-  test("not serving until told, and watchers hear of it", async () => {
+  test("reports NOT_SERVING until setServing(true), and notifies health watchers", async () => {
     const { api, address } = await serve();
     expect(await ask(health(address), "check", { service: "" })).toEqual({ status: "NOT_SERVING" });
     const heard: unknown[] = [];
@@ -391,7 +393,7 @@ describe("health and reflection", () => {
     });
   });
 
-  test("reflection lists the services and describes our optional fields", async () => {
+  test("lists the services and describes IBRL's optional fields by reflection", async () => {
     const { address } = await serve();
     const proto = join(projectRoot(), "node_modules/@grpc/reflection/build/proto/grpc/reflection/v1/reflection.proto");
     const client = clientOf(loadSync(proto, { keepCase: true })["grpc.reflection.v1.ServerReflection"], address);
@@ -410,7 +412,7 @@ describe("health and reflection", () => {
     const files =
       (answers[1]?.["file_descriptor_response"] as { file_descriptor_proto: Buffer[] } | undefined)
         ?.file_descriptor_proto ?? [];
-    // What grpcurl 1.9 refuses a file without: its imports, and the names of map entries.
+    // grpcurl 1.9 rejects a descriptor that lacks its imports or the names of its map entries.
     const [contract, imported] = files.map(
       (file) =>
         descriptor.FileDescriptorProto.toObject(descriptor.FileDescriptorProto.decode(file), {
@@ -435,7 +437,7 @@ describe("health and reflection", () => {
   });
 });
 
-describe("a hostile client", () => {
+describe("GrpcApi: limits", () => {
   const reflection = (address: string) => {
     const proto = join(projectRoot(), "node_modules/@grpc/reflection/build/proto/grpc/reflection/v1/reflection.proto");
     return (
@@ -446,7 +448,7 @@ describe("a hostile client", () => {
   };
   const watch = (address: string) => (clientOf(healthService, address)["watch"] as Stream)({ service: "" });
 
-  test("a status repeats what it was given well-formed and short, whatever a handler throws", async () => {
+  test("truncates the status text and makes it well-formed, whatever a handler throws", async () => {
     const { address } = await serve({
       reader: { list: async () => Promise.reject(new Error(`\ud83d${"é".repeat(1_000_000)}`)) },
     });
@@ -458,7 +460,7 @@ describe("a hostile client", () => {
     }
   });
 
-  test("a stream on which nothing is said ends; one that only listens goes on", async () => {
+  test("times out a request stream without messages, but not a response-only stream", async () => {
     const { address } = await serve({ limits: { callMs: 300 } });
     const listening = watch(address);
     let isOver = false;
@@ -470,7 +472,7 @@ describe("a hostile client", () => {
     expect(isOver).toBe(false);
   });
 
-  test("a stream with more messages than a client may have calls ends", async () => {
+  test("ends a stream that exceeds the message rate limit", async () => {
     const { address } = await serve({ limits: { perS: 1, burst: 5 } });
     const stream = reflection(address);
     const over = statusOf(stream);
@@ -478,7 +480,7 @@ describe("a hostile client", () => {
     expect(await over).toMatchObject({ code: grpc.status.RESOURCE_EXHAUSTED });
   });
 
-  test("who does not take its answers is cut off", async () => {
+  test("disconnects a client that does not read a stream's responses", async () => {
     const { address } = await serve({ limits: { callMs: 1_000, burst: 100_000, perS: 100_000 } });
     const session = connect(`http://${address}`).on("error", () => {});
     ending.push(() => session.destroy());
@@ -491,12 +493,13 @@ describe("a hostile client", () => {
       })
       .on("error", () => {});
     const name = Buffer.from("cluster.services.api.BeaconMetadata");
-    const request = Buffer.concat([Buffer.from([0, 0, 0, 0, name.length + 2, 0x22, name.length]), name]); // file_containing_symbol = 4
+    // The tag 0x22 is field 4, file_containing_symbol.
+    const request = Buffer.concat([Buffer.from([0, 0, 0, 0, name.length + 2, 0x22, name.length]), name]);
     stream.write(Buffer.concat(Array.from({ length: 1_000 }, () => request)));
     await once(session, "close");
   });
 
-  test("who does not take the answer of a plain call is cut off too", async () => {
+  test("disconnects a client that does not read a unary response", async () => {
     const crowd = Array.from({ length: 2_000 }, (_, i) => bareView(`node-${String(i)}`));
     const { address } = await serve({ limits: { callMs: 300 }, reader: { list: async () => crowd } });
     const session = connect(`http://${address}`, { settings: { initialWindowSize: 1 } }).on("error", () => {});
@@ -509,7 +512,7 @@ describe("a hostile client", () => {
     await once(session, "close");
   });
 
-  test("idle streams lock no call out", async () => {
+  test("evicts an idle stream to admit a unary call", async () => {
     const { address } = await serve({ limits: { openPerClient: 2 } });
     const streams = [watch(address), watch(address)];
     await Promise.all(streams.map((stream) => new Promise((resolve) => stream.once("data", resolve))));
@@ -519,8 +522,8 @@ describe("a hostile client", () => {
   });
 });
 
-describe("shutdown", () => {
-  test("streams end UNAVAILABLE at once, a call that does not finish in its grace too, and its reader hears of it", async () => {
+describe("GrpcApi.close", () => {
+  test("ends streams with UNAVAILABLE, and aborts a call that outlasts the grace period", async () => {
     const held = heldReader();
     const { api, address } = await serve({ reader: held });
     let watching: () => void = () => {};
@@ -534,7 +537,7 @@ describe("shutdown", () => {
     await held.aborted;
   });
 
-  test("a call that finishes within its grace is answered", async () => {
+  test("lets a call finish within the grace period", async () => {
     const held = heldReader();
     const { api, address } = await serve({ reader: held });
     const listing = listNodes({ address });
@@ -545,7 +548,7 @@ describe("shutdown", () => {
     await closed;
   });
 
-  test("close without a start, and twice, resolves", async () => {
+  test("resolves if the server was never started, and if it is called twice", async () => {
     const api = new GrpcApi({
       bind: { host: "127.0.0.1", port: 0 },
       insecureBind: false,
@@ -559,8 +562,8 @@ describe("shutdown", () => {
   });
 });
 
-describe("starting", () => {
-  test("a taken port is named as such", async () => {
+describe("GrpcApi.start", () => {
+  test("rejects with `in-use` if the port is taken", async () => {
     const { address } = await serve();
     await expect(serve({ bind: { host: "127.0.0.1", port: Number(address.split(":")[1]) } })).rejects.toMatchObject({
       name: "BindError",
@@ -568,11 +571,11 @@ describe("starting", () => {
     });
   });
 
-  test("an address beyond loopback is refused before anything listens", async () => {
+  test("rejects an address other than loopback with `not-loopback`", async () => {
     await expect(serve({ bind: { host: "0.0.0.0", port: 0 } })).rejects.toMatchObject({ code: "not-loopback" });
   });
 
-  test("each call is told once, with its code", async () => {
+  test("starts a server that reports each call once, with its status code", async () => {
     const told: [string, number][] = [];
     const { address } = await serve({ onAnswer: (path, code) => told.push([path, code]) });
     await listNodes({ address });

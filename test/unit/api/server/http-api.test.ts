@@ -1,4 +1,4 @@
-/** The HTTP side over real sockets: the ancestor's JSON, and what a hostile client gets. */
+/** Tests the HTTP server over real sockets: Vistara Hypercore's JSON, authentication and limits. */
 import { request } from "node:http";
 import { connect, type LookupFunction } from "node:net";
 import { pino } from "pino";
@@ -29,7 +29,7 @@ const views: NodeView[] = [
 ];
 const ready: ReadyStatus = { ready: true, consul: "connected", standalone: false };
 
-/** DNS, as the owner of a name can set it. */
+/** Resolves every name to 127.0.0.1, as the DNS server of a rebinding attack would. */
 const rebound: LookupFunction = (_name, { all }, done) =>
   all === true ? done(null, [{ address: "127.0.0.1", family: 4 }]) : done(null, "127.0.0.1", 4);
 
@@ -55,7 +55,7 @@ async function serve(options: Partial<HttpApiOptions> = {}): Promise<HostPort & 
   return { ...bound, url: `http://127.0.0.1:${String(bound.port)}`, api };
 }
 
-/** Sends bytes as they are; resolves with all that came when the server closes the connection. */
+/** Sends the text unchanged, and resolves with everything received once the server closes the connection. */
 function raw({ host, port }: HostPort, text: string): Promise<string> {
   return new Promise((resolve) => {
     let got = "";
@@ -66,21 +66,26 @@ function raw({ host, port }: HostPort, text: string): Promise<string> {
   });
 }
 
-/** Commands of earlier releases ask so, on the port after the gRPC port, and believe only who names that port. */
-test("a call in the messages of gRPC is answered in them, if the gRPC port has no TLS", async () => {
-  const { List } = ClusterServiceDefinition;
-  const ask = async (options: Partial<HttpApiOptions>) =>
-    raw(await serve(options), `POST ${List.path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n`);
-  const [head = "", body = ""] = (await ask({ grpcPort: () => 8000 })).split("\r\n\r\n", 2);
-  expect(head).toMatch(/^HTTP\/1\.1 200 /);
-  expect(head).toContain("\r\nibrl-grpc-port: 8000\r\n");
-  expect(head).toContain("\r\nContent-Type: application/protobuf\r\n");
-  expect(Buffer.from(body, "latin1")).toEqual(encodedListOf(views));
-  expect(await ask({})).toMatch(/^HTTP\/1\.1 404 /);
+describe("protobufRoute", () => {
+  /**
+   * The CLI of release 0.2 sends this request to the port after the gRPC port, and checks the header that names that
+   * port.
+   */
+  test("serves a gRPC method over HTTP only if the gRPC port has no TLS", async () => {
+    const { List } = ClusterServiceDefinition;
+    const ask = async (options: Partial<HttpApiOptions>) =>
+      raw(await serve(options), `POST ${List.path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n`);
+    const [head = "", body = ""] = (await ask({ grpcPort: () => 8000 })).split("\r\n\r\n", 2);
+    expect(head).toMatch(/^HTTP\/1\.1 200 /);
+    expect(head).toContain("\r\nibrl-grpc-port: 8000\r\n");
+    expect(head).toContain("\r\nContent-Type: application/protobuf\r\n");
+    expect(Buffer.from(body, "latin1")).toEqual(encodedListOf(views));
+    expect(await ask({})).toMatch(/^HTTP\/1\.1 404 /);
+  });
 });
 
-describe("/list", () => {
-  test.each(["GET", "POST"])("%s answers the ancestor's JSON with what a client verifies beside it", async (method) => {
+describe("HttpApi: /list", () => {
+  test.each(["GET", "POST"])("responds to %s with Vistara Hypercore's JSON plus the signed records", async (method) => {
     const { url } = await serve();
     const answer = await fetch(`${url}/list`, { method });
     expect(answer.status).toBe(200);
@@ -117,19 +122,19 @@ describe("/list", () => {
     });
   });
 
-  test("no node is an empty response", async () => {
+  test("returns an empty response object if there are no nodes", async () => {
     const { url } = await serve({ reader: { list: async () => [] } });
     expect(await (await fetch(`${url}/list`)).json()).toEqual({ response: {} });
   });
 
-  test("HEAD has the headers of GET and no body", async () => {
+  test("responds to HEAD with the Content-Length of GET and no body", async () => {
     const { url } = await serve();
     const [head, get] = [await fetch(`${url}/list`, { method: "HEAD" }), await fetch(`${url}/list`)];
     expect(await head.text()).toBe("");
     expect(head.headers.get("content-length")).toBe(String((await get.arrayBuffer()).byteLength));
   });
 
-  test("a failure is 400 with the error, logged", async () => {
+  test("responds to an internal error with 400 and its message, and logs it", async () => {
     const lines: string[] = [];
     const logger = pino({ level: "error" }, { write: (line: string) => void lines.push(line) });
     const { url } = await serve({ logger, reader: { list: async () => Promise.reject(new Error("no registry")) } });
@@ -138,7 +143,7 @@ describe("/list", () => {
     expect(lines.join("")).toMatch(/http request failed/);
   });
 
-  test("the reader hears of a client that goes away", async () => {
+  test("aborts the reader if the client disconnects", async () => {
     let heard: () => void = () => {};
     let asked: () => void = () => {};
     const aborted = new Promise<void>((resolve) => (heard = resolve));
@@ -161,7 +166,7 @@ describe("/list", () => {
   });
 });
 
-describe("the other paths", () => {
+describe("HttpApi: other paths", () => {
   test.each([
     ["POST", "/spawn", 400, /image_ref/, null],
     ["POST", "/stop?id=x", 409, /--enable-placement/, null],
@@ -178,7 +183,7 @@ describe("the other paths", () => {
     ["GET", "/", 404, /\/list/, null],
     ["GET", "/list/", 404, /unknown path/, null],
     ["GET", "/__proto__", 404, /unknown path/, null],
-  ])("%s %s answers %i", async (method, path, status, error, allow) => {
+  ])("responds to %s %s with %i", async (method, path, status, error, allow) => {
     const { url } = await serve();
     const answer = await fetch(url + path, {
       method,
@@ -189,7 +194,7 @@ describe("the other paths", () => {
     expect(answer.headers.get("allow")).toBe(allow);
   });
 
-  test("/metrics is the registry's text", async () => {
+  test("serves the registry at /metrics in the Prometheus text format", async () => {
     const registry = new Registry();
     new Gauge({ name: "a_gauge", help: "h", registers: [registry] }).set(3);
     const { url } = await serve({ registry });
@@ -198,7 +203,7 @@ describe("the other paths", () => {
     expect(await answer.text()).toMatch(/^a_gauge 3$/m);
   });
 
-  test("/healthz lives although nothing is ready; /readyz says what of Consul", async () => {
+  test("responds 200 at /healthz even when not ready, and reports Consul's state at /readyz", async () => {
     let status: ReadyStatus = { ready: false, consul: "connecting", standalone: false };
     const { url } = await serve({ readiness: { status: () => status } });
     expect((await fetch(`${url}/healthz`)).status).toBe(200);
@@ -209,7 +214,7 @@ describe("the other paths", () => {
     expect([after.status, await after.json()]).toEqual([200, status]);
   });
 
-  test("each answer is told once, paths outside the table as other", async () => {
+  test("reports each response once, with unknown paths as `other`", async () => {
     const told: [string, number][] = [];
     const { url } = await serve({ onAnswer: (route, status) => told.push([route, status]) });
     for (const path of ["/list?x=1", "/nothing", "/spawn"]) await fetch(url + path);
@@ -221,7 +226,7 @@ describe("the other paths", () => {
   });
 });
 
-describe("a change", () => {
+describe("HttpApi: requests that change something", () => {
   const json = { "Content-Type": "application/json" };
   const post = async (headers: Record<string, string>, path = "/spawn") => {
     const { host, port } = await serve();
@@ -237,7 +242,7 @@ describe("a change", () => {
     return { status: Number(head.split(" ")[1]), head, body, port };
   };
 
-  test.each(["/spawn", "/stop?id=x"])("POST %s asks who calls, on loopback too", async (path) => {
+  test.each(["/spawn", "/stop?id=x"])("requires credentials for POST %s, even on loopback", async (path) => {
     const status = async (headers: Record<string, string>) => (await post({ ...json, ...headers }, path)).status;
     expect(await status({})).toBe(401);
     expect(await status({ Authorization: "Bearer 00" })).toBe(401);
@@ -246,7 +251,7 @@ describe("a change", () => {
     expect(await status(BEARER)).toBe(path === "/spawn" ? 400 : 409);
   });
 
-  // What a page can make the operator's browser send, with every secret that it could have come by.
+  // A web page can make the operator's browser send these requests. They must fail even with a valid token.
   test.each<[string, Record<string, string>]>([
     ["of another site", { ...json, ...BEARER, Origin: "http://evil.example" }],
     ["of another port of this host", { ...json, ...BEARER, Origin: "http://127.0.0.1:1" }],
@@ -254,7 +259,7 @@ describe("a change", () => {
     ["whose browser says that it is cross-site", { ...json, ...BEARER, "Sec-Fetch-Site": "cross-site" }],
     ["whose browser says that it is same-site", { ...json, ...BEARER, "Sec-Fetch-Site": "same-site" }],
     ["under a name that was rebound to 127.0.0.1", { ...json, ...BEARER, Host: "evil.example" }],
-  ])("by a page %s is refused", async (_, headers) => {
+  ])("refuses a request from a web page %s", async (_, headers) => {
     const { status, head } = await post(headers);
     expect(status).toBe(403);
     expect(head).not.toMatch(/access-control/i);
@@ -266,11 +271,11 @@ describe("a change", () => {
     "text/plain",
     "application/jsonp",
     "",
-  ])("as %j, which a form can send, is 415", async (type) => {
+  ])("responds 415 to the content type %j, which is not JSON", async (type) => {
     expect(await post({ ...BEARER, ...(type === "" ? {} : { "Content-Type": type }) })).toMatchObject({ status: 415 });
   });
 
-  test("by a page of this very server passes", async () => {
+  test("accepts a request from a page of the same origin", async () => {
     const { host, port } = await serve();
     const own = `127.0.0.1:${String(port)}`;
     const text = `POST /spawn HTTP/1.1\r\nHost: ${own}\r\nOrigin: http://${own}\r\nSec-Fetch-Site: same-origin\r\nContent-Type: application/json; charset=utf-8\r\n${Object.entries(
@@ -281,7 +286,7 @@ describe("a change", () => {
     expect(await raw({ host, port }, text)).toMatch(/^HTTP\/1\.1 400 /);
   });
 
-  test("a preflight gets no leave", async () => {
+  test("grants no CORS permission to a preflight request", async () => {
     const { url } = await serve();
     const answer = await fetch(`${url}/spawn`, {
       method: "OPTIONS",
@@ -296,11 +301,11 @@ describe("a change", () => {
   });
 });
 
-describe("a hostile client", () => {
+describe("HttpApi: Host header and limits", () => {
   const get = (headers: string, path = "/list") => `GET ${path} HTTP/1.1\r\n${headers}Connection: close\r\n\r\n`;
 
   test.each(["Host: evil.example\r\n", "", "Host: localhost.evil.example:80\r\n"])(
-    "%j as Host is refused",
+    "responds 403 to the Host header line %j",
     async (host) => {
       const answer = await raw(await serve(), get(host));
       expect(answer).toMatch(/^HTTP\/1\.1 403 /);
@@ -308,10 +313,10 @@ describe("a hostile client", () => {
     },
   );
 
-  test("a page that points its own name at this server reads nothing of the cluster and changes nothing", async () => {
+  test("serves only the monitoring paths to a page that uses DNS rebinding", async () => {
     const { port } = await serve();
-    // The browser has loaded the page from elsewhere. Now the name of the page is this host's address, and the origin
-    // is still the page's.
+    // The browser loaded the page from another server. The page's name now resolves to this host, so the browser treats
+    // the requests as same-origin.
     const site = { host: "page.example", port, lookup: rebound };
     const statusOf = (path: string, method = "GET") =>
       new Promise<number>((resolve, reject) => {
@@ -325,42 +330,42 @@ describe("a hostile client", () => {
     expect(await Promise.all(["/list", "/spawn", "/stop"].map((path) => statusOf(path, "POST")))).toEqual([
       403, 403, 403,
     ]);
-    // Monitoring uses names of its own.
+    // The monitoring paths accept any host name.
     expect(await Promise.all(["/metrics", "/healthz", "/readyz"].map((path) => statusOf(path)))).toEqual([
       200, 200, 200,
     ]);
   });
 
-  test("the refusal names the setting", async () => {
+  test("suggests --http-host-name when it refuses a host name", async () => {
     expect(await raw(await serve(), get("Host: ibrl.corp.example\r\n"))).toContain(
       "--http-host-name ibrl.corp.example",
     );
   });
 
-  test("a configured name passes", async () => {
+  test("accepts a configured host name", async () => {
     expect(
       await raw(await serve({ hostNames: () => ["node-a.internal"] }), get("Host: node-a.internal:8001\r\n")),
     ).toMatch(/^HTTP\/1\.1 200 /);
   });
 
-  test("no answer invites another origin", async () => {
+  test("sends no CORS headers to another origin", async () => {
     const { url } = await serve();
     const answer = await fetch(`${url}/list`, { headers: { Origin: "http://evil.example" } });
     expect([...answer.headers.keys()].filter((name) => name.startsWith("access-control"))).toEqual([]);
     expect(answer.headers.get("x-content-type-options")).toBe("nosniff");
   });
 
-  test("headers over the limit are 431", async () => {
+  test("responds 431 to headers over the size limit", async () => {
     expect(await raw(await serve(), get(`Host: localhost\r\nX: ${"a".repeat(9_000)}\r\n`))).toMatch(/^HTTP\/1\.1 431 /);
   });
 
-  test("a body announced over the limit is 413, and not waited for", async () => {
+  test("responds 413 to a Content-Length over the limit without waiting for the body", async () => {
     expect(
       await raw(await serve(), "POST /list HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10000000\r\n\r\n"),
     ).toMatch(/^HTTP\/1\.1 413 /);
   });
 
-  test("a body that grows over the limit is 413", async () => {
+  test("responds 413 to a chunked body that exceeds the limit", async () => {
     const bound = await serve({ limits: { maxBodyBytes: 16 } });
     const chunk = "a".repeat(17);
     expect(
@@ -371,16 +376,16 @@ describe("a hostile client", () => {
     ).toMatch(/^HTTP\/1\.1 413 /);
   });
 
-  test("a header that never ends is 408", async () => {
+  test("responds 408 if the headers are never completed", async () => {
     const bound = await serve({ limits: { headersTimeoutMs: 50, requestTimeoutMs: 50, checkIntervalMs: 10 } });
     expect(await raw(bound, "GET /list HTTP/1.1\r\nHost: localhost\r\nX-Slow:")).toMatch(/^HTTP\/1\.1 408 /);
   });
 
-  test("what is no HTTP is 400", async () => {
+  test("responds 400 to bytes that are not HTTP", async () => {
     expect(await raw(await serve(), "\u0016\u0003\u0001 hello\r\n\r\n")).toMatch(/^HTTP\/1\.1 400 /);
   });
 
-  test("a full port: the connection whose client is idle makes room, the one that is worked for does not", async () => {
+  test("evicts an idle connection at the connection limit, but not one with a request in progress", async () => {
     let asked: () => void = () => {};
     let finish: () => void = () => {};
     const reached = new Promise<void>((resolve) => (asked = resolve));
@@ -401,7 +406,7 @@ describe("a hostile client", () => {
     expect(await raw(bound, get("Host: localhost\r\n", "/healthz"))).toMatch(/^HTTP\/1\.1 200 /);
   });
 
-  test("calls over a client's share are 429, health is not; the share comes back", async () => {
+  test("responds 429 while a client is at its limit of open calls, except to health checks", async () => {
     let asked: () => void = () => {};
     let finish: () => void = () => {};
     const reached = new Promise<void>((resolve) => (asked = resolve));
@@ -423,7 +428,7 @@ describe("a hostile client", () => {
     expect((await fetch(`${url}/logs`)).status).toBe(401);
   });
 
-  test("calls over a client's rate are 429", async () => {
+  test("responds 429 to calls over a client's rate limit", async () => {
     const { url } = await serve({ limits: { perS: 0, burst: 2 } });
     expect([
       (await fetch(`${url}/logs`)).status,
@@ -432,13 +437,13 @@ describe("a hostile client", () => {
     ]).toEqual([401, 401, 429]);
   });
 
-  test("a client that does not take its answer is cut in the end", async () => {
+  test("disconnects a client that does not read its response", async () => {
     const big = { ...views[0], detail: "x".repeat(8 * 1024 * 1024) } as NodeView;
     const bound = await serve({ limits: { callMs: 300, openPerClient: 1 }, reader: { list: async () => [big] } });
     const slow = connect(bound.port, bound.host);
     slow.pause().on("error", () => {});
     slow.write(get("Host: localhost\r\n"));
-    // Its share comes back although it never reads.
+    // The client's slot is freed although it never reads.
     let status = 429;
     while (status === 429) {
       status = (await fetch(`${bound.url}/logs`)).status;
@@ -449,8 +454,8 @@ describe("a hostile client", () => {
   });
 });
 
-describe("starting and closing", () => {
-  test("a taken port is named as such", async () => {
+describe("HttpApi: start and close", () => {
+  test("rejects with `in-use` if the port is taken", async () => {
     const { host, port } = await serve();
     const second = new HttpApi({
       bind: { host, port },
@@ -465,11 +470,11 @@ describe("starting and closing", () => {
     await expect(second.start()).rejects.toMatchObject({ name: "BindError", code: "in-use" });
   });
 
-  test("an address beyond loopback is refused before anything listens", async () => {
+  test("rejects an address other than loopback with `not-loopback`", async () => {
     await expect(serve({ bind: { host: "0.0.0.0", port: 0 } })).rejects.toMatchObject({ code: "not-loopback" });
   });
 
-  test("close cuts what does not finish in its grace, and lets the reader know", async () => {
+  test("disconnects a request that outlasts the grace period, and aborts its reader", async () => {
     let asked: () => void = () => {};
     const reached = new Promise<void>((resolve) => (asked = resolve));
     let aborted = false;
@@ -488,7 +493,7 @@ describe("starting and closing", () => {
     expect([await answer, aborted]).toEqual(["cut", true]);
   });
 
-  test("close waits for an answer within its grace", async () => {
+  test("lets a request finish within the grace period", async () => {
     let asked: () => void = () => {};
     let finish: () => void = () => {};
     const reached = new Promise<void>((resolve) => (asked = resolve));

@@ -1,4 +1,4 @@
-/** What the page asks the sidecar for, over real sockets. tests/e2e/page.test.ts has the page itself. */
+/** Tests the routes that the web UI uses, over real sockets. test/e2e/page.test.ts tests the web UI itself. */
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
@@ -81,80 +81,82 @@ beforeEach(async () => {
 });
 afterEach(() => api.close(0));
 
-test("the page and its files: nothing from elsewhere, and no other site can show it", async () => {
-  for (const path of ["/", "/page/app.js", "/page/style.css", "/page/icon.svg"]) {
-    const answer = await fetch(url + path);
-    expect(answer.status).toBe(200);
-    expect(answer.headers.get("content-security-policy")).toMatch(
-      /^default-src 'none'; script-src 'self'; style-src 'self';.*frame-ancestors 'none'$/,
-    );
-    expect(answer.headers.get("content-security-policy")).not.toContain("unsafe");
-    expect((await answer.text()).length).toBeGreaterThan(100);
-  }
-});
-
-test("live: a state at once, and the next ones as they come", async () => {
-  const answer = await fetch(`${url}/page/live`);
-  expect(answer.headers.get("content-type")).toBe("text/event-stream");
-  const reader = (answer.body as ReadableStream<Uint8Array>).getReader();
-  const text = Buffer.from((await reader.read()).value ?? []).toString();
-  const state = JSON.parse(text.replace(/^data: /, "")) as LiveState;
-  expect(state).toMatchObject({
-    self: "node-1",
-    verdict: { isBad: true, bad: [{ what: "loss", from: { name: "node-1" }, to: { name: "node-3" } }] },
-    nodes: [
-      { name: "node-1" },
-      { name: "node-2", evidence: [{ kind: "equivocation", seenAtMs: 7 }] },
-      {},
-      { name: "node-4", trust: "no-sidecar" },
-    ],
+describe("HttpApi: web UI", () => {
+  test("serves its files with a Content-Security-Policy that forbids other origins and framing", async () => {
+    for (const path of ["/", "/page/app.js", "/page/style.css", "/page/icon.svg"]) {
+      const answer = await fetch(url + path);
+      expect(answer.status).toBe(200);
+      expect(answer.headers.get("content-security-policy")).toMatch(
+        /^default-src 'none'; script-src 'self'; style-src 'self';.*frame-ancestors 'none'$/,
+      );
+      expect(answer.headers.get("content-security-policy")).not.toContain("unsafe");
+      expect((await answer.text()).length).toBeGreaterThan(100);
+    }
   });
-  expect(state.links).toMatchObject([
-    { a: 0, b: 1, rtt: { p50Us: 10_000 } },
-    { a: 0, b: 2, rtt: { p50Us: 10_000 } },
-  ]);
-  await reader.cancel();
-});
 
-test("while the sidecar ends, its last state stays: nothing more is known", async () => {
-  const last = await live.state();
-  nowMs += 60_000;
-  expect(await live.state()).not.toBe(last);
-  ending.abort();
-  nowMs += 60_000;
-  expect((await live.state()).nodes).toHaveLength(views.length);
-});
-
-test("how long a link has been bad is known from its history, if nobody looked before", async () => {
-  nowMs += 600_000;
-  const { moments } = (await (await fetch(`${url}/page/day?a=node-3&b=node-1`)).json()) as {
-    moments: ({ fromLossRatio: number } | null)[];
-  };
-  expect(moments).toHaveLength(288);
-  expect(moments.flatMap((moment, i) => (moment === null ? [] : [[i, moment.fromLossRatio]]))).toEqual([
-    [285, expect.closeTo(0.2, 1) as number],
-  ]);
-});
-
-test("why a workload is on its node, and what would move it", async () => {
-  const { id } = await decision();
-  expect(await (await fetch(`${url}/page/why?decision=${id}&node=node-1`)).json()).toMatchObject({
-    why: expect.stringContaining("of 3 nodes by policy near") as string,
-    moves: "It moves if its node fails, or if the node breaks a rule for 60 s (latency above 30 ms)",
-    others: expect.arrayContaining([
-      expect.objectContaining({ node: "node-4", lacks: expect.any(String) as string }),
-    ]) as object[],
+  test("/page/live sends the current state at once as a server-sent event", async () => {
+    const answer = await fetch(`${url}/page/live`);
+    expect(answer.headers.get("content-type")).toBe("text/event-stream");
+    const reader = (answer.body as ReadableStream<Uint8Array>).getReader();
+    const text = Buffer.from((await reader.read()).value ?? []).toString();
+    const state = JSON.parse(text.replace(/^data: /, "")) as LiveState;
+    expect(state).toMatchObject({
+      self: "node-1",
+      verdict: { isBad: true, bad: [{ what: "loss", from: { name: "node-1" }, to: { name: "node-3" } }] },
+      nodes: [
+        { name: "node-1" },
+        { name: "node-2", evidence: [{ kind: "equivocation", seenAtMs: 7 }] },
+        {},
+        { name: "node-4", trust: "no-sidecar" },
+      ],
+    });
+    expect(state.links).toMatchObject([
+      { a: 0, b: 1, rtt: { p50Us: 10_000 } },
+      { a: 0, b: 2, rtt: { p50Us: 10_000 } },
+    ]);
+    await reader.cancel();
   });
-  expect((await fetch(`${url}/page/why?decision=../../x&node=node-1`)).status).toBe(404);
-});
 
-test("a policy is tried out; a wrong one is told what is wrong", async () => {
-  const rank = async (body: string) =>
-    (await (await fetch(`${url}/page/rank`, { method: "POST", body })).json()) as {
-      problems: string[];
-      nodes: { node: string; place: number | null }[];
+  test("LiveView keeps its last state while the sidecar shuts down", async () => {
+    const last = await live.state();
+    nowMs += 60_000;
+    expect(await live.state()).not.toBe(last);
+    ending.abort();
+    nowMs += 60_000;
+    expect((await live.state()).nodes).toHaveLength(views.length);
+  });
+
+  test("/page/day returns a link's last 24 hours from its history, in five-minute steps", async () => {
+    nowMs += 600_000;
+    const { moments } = (await (await fetch(`${url}/page/day?a=node-3&b=node-1`)).json()) as {
+      moments: ({ fromLossRatio: number } | null)[];
     };
-  expect((await rank(JSON.stringify(POLICY))).nodes.map(({ place }) => place)).toEqual([1, 2, 3, null]);
-  expect(await rank("{")).toEqual({ problems: [expect.stringMatching(/^line 1: /) as string], nodes: [] });
-  expect((await rank(JSON.stringify({ ...POLICY, rules: { max_latency: 3 } }))).problems[0]).toContain("max_latency");
+    expect(moments).toHaveLength(288);
+    expect(moments.flatMap((moment, i) => (moment === null ? [] : [[i, moment.fromLossRatio]]))).toEqual([
+      [285, expect.closeTo(0.2, 1) as number],
+    ]);
+  });
+
+  test("/page/why explains why a workload is on its node and what would move it", async () => {
+    const { id } = await decision();
+    expect(await (await fetch(`${url}/page/why?decision=${id}&node=node-1`)).json()).toMatchObject({
+      why: expect.stringContaining("of 3 nodes by policy near") as string,
+      moves: "It moves if its node fails, or if the node breaks a rule for 60 s (latency above 30 ms)",
+      others: expect.arrayContaining([
+        expect.objectContaining({ node: "node-4", lacks: expect.any(String) as string }),
+      ]) as object[],
+    });
+    expect((await fetch(`${url}/page/why?decision=../../x&node=node-1`)).status).toBe(404);
+  });
+
+  test("/page/rank ranks the nodes by a policy, and reports the problems of an invalid one", async () => {
+    const rank = async (body: string) =>
+      (await (await fetch(`${url}/page/rank`, { method: "POST", body })).json()) as {
+        problems: string[];
+        nodes: { node: string; place: number | null }[];
+      };
+    expect((await rank(JSON.stringify(POLICY))).nodes.map(({ place }) => place)).toEqual([1, 2, 3, null]);
+    expect(await rank("{")).toEqual({ problems: [expect.stringMatching(/^line 1: /) as string], nodes: [] });
+    expect((await rank(JSON.stringify({ ...POLICY, rules: { max_latency: 3 } }))).problems[0]).toContain("max_latency");
+  });
 });
