@@ -4,7 +4,7 @@
  * help texts into docs/reference/metrics.md.
  */
 import type { Finding } from "../beacon/diagnosis/findings.js";
-import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from "prom-client";
+import { collectDefaultMetrics, Counter, Registry } from "prom-client";
 import { ATTESTATION_TYPES, type AttestationType } from "../beacon/trust/attestation.js";
 import { CONTRADICTIONS } from "../beacon/trust/evidence.js";
 import type { LatencySource, LinkFault } from "../beacon/records/record.js";
@@ -14,6 +14,8 @@ import { TRUST_STATES, type TrustState } from "../beacon/trust/trust-state.js";
 import { REJECT_REASONS, type RejectReason } from "../beacon/records/rejection.js";
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
 import { ConsulError, type ConsulErrorCode } from "../agents/consul/api.js";
+import { createAlwaysZeroMetrics } from "./earlier-releases.js";
+import { keysOf, metricsIn } from "./metric-factories.js";
 
 /**
  * The sidecar writes these to Consul: its TTL check, its service, its node record and pinned key in KV, and user
@@ -49,12 +51,6 @@ const CLOCK_OWNERS = ["own", "fleet", "peer"] as const;
 /** The reflector (stamp/reflector.ts) drops a probe for one of these reasons. A test keeps the two lists equal. */
 const REFLECTOR_DROPS = ["short", "long", "bad-hmac", "malformed", "unknown-peer", "replay", "rate"] as const;
 
-/** The buckets range from 50 µs (within a rack) to 1 s (the probe timeout), and are densest at common latencies. */
-const RTT_BUCKETS_S = [
-  0.00005, 0.0001, 0.00015, 0.0002, 0.0003, 0.0005, 0.00075, 0.001, 0.0015, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.015,
-  0.02, 0.03, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.5, 0.75, 1,
-];
-
 /** The kernel reports these byte counts for one network interface. */
 export interface InterfaceCounters {
   name: string;
@@ -87,20 +83,6 @@ export interface MetricsOptions {
   interfaces?: () => Promise<readonly InterfaceCounters[] | undefined>;
 }
 
-/** Wraps a gauge without labels so that it has a sample only while its value is known. */
-export class KnownGauge {
-  constructor(private readonly gauge: Gauge) {
-    gauge.remove(); // Otherwise prom-client would export 0 for a gauge that was never set.
-  }
-
-  /** Removes the sample if `value` is undefined or NaN. A boolean is exported as 1 or 0. */
-  set(value: number | boolean | undefined): void {
-    const number = Number(value);
-    if (value === undefined || Number.isNaN(number)) this.gauge.remove();
-    else this.gauge.set(number);
-  }
-}
-
 /**
  * Adds the standard Node.js metrics, except the statistics of event loop lag. Node samples that lag 100 times per
  * second, which would cost more CPU than everything else in an idle sidecar. `nodejs_eventloop_lag_seconds` is kept,
@@ -111,28 +93,6 @@ function addNodeMetrics(registry: Registry): void {
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: neverMs });
   for (const value of ["min", "max", "mean", "stddev", "p50", "p90", "p99"])
     registry.removeSingleMetric(`nodejs_eventloop_lag_${value}_seconds`);
-}
-
-/** Returns functions that each create one kind of metric and register it in `registry`. */
-export function metricsIn(registry: Registry) {
-  const registers = [registry];
-  const counter = (name: string, help: string, ...labelNames: string[]) =>
-    new Counter({ name, help, labelNames, registers });
-  return {
-    counter,
-    gauge: (name: string, help: string) => new KnownGauge(new Gauge({ name, help, registers })),
-    /** Creates a counter with one label, starts it at 0 for all `values`, and returns a function that increments it. */
-    countBy: <V extends string>(name: string, help: string, label: string, values: readonly V[]) => {
-      const counts = counter(name, help, label);
-      for (const value of values) counts.inc({ [label]: value }, 0);
-      return (value: V, count = 1) => counts.inc({ [label]: value }, count);
-    },
-    gaugeBy: (name: string, help: string, ...labelNames: string[]) => new Gauge({ name, help, labelNames, registers }),
-    /** Creates a gauge whose samples `collect` sets at each scrape. */
-    scraped: (name: string, help: string, labelNames: string[], collect: (this: Gauge) => void | Promise<void>) =>
-      new Gauge({ name, help, labelNames, registers, collect }),
-    histogram: (name: string, help: string) => new Histogram({ name, help, buckets: RTT_BUCKETS_S, registers }),
-  };
 }
 
 export type Metrics = ReturnType<typeof createMetrics>;
@@ -162,16 +122,6 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "carrier",
   );
   for (const reason of REJECT_REASONS) for (const carrier of CARRIERS) recordsRejected.inc({ reason, carrier }, 0);
-  countBy(
-    "hypercore_ibrl_records_waiting_total",
-    "Always 0: a key is checked together with its record.",
-    "carrier",
-    CARRIERS,
-  );
-  countBy("hypercore_ibrl_keys_judged_total", "Always 0: no key is checked on its own.", "verdict", [
-    "sound",
-    "torsion",
-  ]);
   const consulErrors = countBy(
     "hypercore_ibrl_consul_request_errors_total",
     "Failed requests to the Consul agent, by code.",
@@ -266,6 +216,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
 
   return {
     registry,
+    ...createAlwaysZeroMetrics(registry, CARRIERS),
 
     // These four metrics keep their names from Vistara Hypercore.
     serfQueueDepth: gauge("hypercore_serf_queue_depth", "Messages waiting in the local agent's Serf queues."),
@@ -305,7 +256,6 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_publishing_yielded",
       "1 while this sidecar publishes nothing, because another process uses its key.",
     ),
-    keysWaiting: gauge("hypercore_ibrl_keys_waiting", "Always 0: no key waits for a check."),
     setNodes: (counts: Partial<Record<TrustState, number>>) => {
       for (const trust of TRUST_STATES) if (trust !== "federated") nodes.set({ trust }, counts[trust] ?? 0);
     },
@@ -489,9 +439,4 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     apiRequest: (api: "http" | "grpc", call: string, code: number) =>
       apiRequests.inc({ api, call, code: String(code) }),
   };
-}
-
-/** Lists the members of a union. The compiler reports a member that is missing in the object. */
-export function keysOf<K extends string>(all: Record<K, 0>): K[] {
-  return Object.keys(all) as K[];
 }

@@ -1,6 +1,6 @@
 /** The metrics of bandwidth. They are registered also while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricsIn } from "../../runtime/metrics.js";
+import { metricsIn } from "../../runtime/metric-factories.js";
 
 export type BandwidthMetrics = ReturnType<typeof createBandwidthMetrics>;
 

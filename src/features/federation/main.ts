@@ -22,7 +22,7 @@ import { systemClock } from "../../runtime/clock.js";
 import { connectConsul } from "../../agents/consul/connect.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { HealthLog } from "../../runtime/health-log.js";
-import { metricsIn } from "../../runtime/metrics.js";
+import { metricsIn } from "../../runtime/metric-factories.js";
 import { MemberLists } from "./member-lists.js";
 import { MemberStore, NETWORK_REFUSALS } from "./member-store.js";
 import { NetworkStore } from "./store.js";

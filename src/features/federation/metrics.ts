@@ -1,6 +1,6 @@
 /** The metrics of a sidecar's membership in a federation. They are registered also while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricsIn } from "../../runtime/metrics.js";
+import { metricsIn } from "../../runtime/metric-factories.js";
 
 export type FederationMetrics = ReturnType<typeof createFederationMetrics>;
 

@@ -2,7 +2,7 @@
 import type { Registry } from "prom-client";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault } from "../../policy/wasm/wasm-host.js";
-import { keysOf, metricsIn } from "../../runtime/metrics.js";
+import { keysOf, metricsIn } from "../../runtime/metric-factories.js";
 
 /** A workload moves for one of these causes. */
 const MOVE_CAUSES = ["failed", "stopped", "unplaced", "node-left", "node-failed", "policy", "rebalance"] as const;

@@ -1,6 +1,6 @@
 /** The metrics of run records and traffic reports. They are registered also while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricsIn } from "../../runtime/metrics.js";
+import { metricsIn } from "../../runtime/metric-factories.js";
 
 const VERIFICATION_RESULTS = ["newest", "not-newest", "not-found"] as const;
 

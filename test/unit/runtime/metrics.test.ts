@@ -1,7 +1,8 @@
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { REJECT_REASONS } from "../../../src/beacon/records/rejection.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
-import { KnownGauge, WRITE_TARGETS } from "../../../src/runtime/metrics.js";
+import { KnownGauge } from "../../../src/runtime/metric-factories.js";
+import { WRITE_TARGETS } from "../../../src/runtime/metrics.js";
 import { SystemProbeClock } from "../../../src/sidecar/probe/stamp/probe-clock.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../../src/sidecar/probe/probe-settings.js";
 import { Reflector } from "../../../src/sidecar/probe/stamp/reflector.js";
