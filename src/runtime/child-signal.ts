@@ -12,26 +12,26 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
  * Returns a controller that aborts when `parent` aborts or after `timeoutMs`. The caller must also abort it when the
  * work is done, which removes its timer and its listener on `parent`.
  */
-export function childController(parent: AbortSignal | undefined, withinMs?: number): AbortController {
+export function childController(parent: AbortSignal | undefined, timeoutMs?: number): AbortController {
   const child = new AbortController();
   // Many listeners on one signal are normal here, so disable Node's warning.
   setMaxListeners(0, child.signal, ...(parent === undefined ? [] : [parent]));
   if (parent?.aborted === true) child.abort(parent.reason);
   if (child.signal.aborted) return child;
-  const follow = () => child.abort(parent?.reason);
-  parent?.addEventListener("abort", follow);
+  const abortWithParent = () => child.abort(parent?.reason);
+  parent?.addEventListener("abort", abortWithParent);
   const timer =
-    withinMs === undefined
+    timeoutMs === undefined
       ? undefined
       : setTimeout(
           () => child.abort(new DOMException("no answer in time", "TimeoutError")),
-          Math.min(withinMs, MAX_TIMER_MS),
+          Math.min(timeoutMs, MAX_TIMER_MS),
         );
   child.signal.addEventListener(
     "abort",
     () => {
       clearTimeout(timer);
-      parent?.removeEventListener("abort", follow);
+      parent?.removeEventListener("abort", abortWithParent);
     },
     { once: true },
   );

@@ -30,11 +30,11 @@ export const systemClock: Clock = {
 };
 
 /** A timer can fire slightly early. Without this tolerance, its loop would run twice for the same tick. */
-const EARLY_MS = 5;
+const EARLY_TIMER_TOLERANCE_MS = 5;
 
 /** Returns the time from `monoMs` to the next multiple of `periodMs`. */
 export function msUntilTick(monoMs: number, periodMs: number): number {
-  return periodMs + EARLY_MS - ((monoMs + EARLY_MS) % periodMs);
+  return periodMs + EARLY_TIMER_TOLERANCE_MS - ((monoMs + EARLY_TIMER_TOLERANCE_MS) % periodMs);
 }
 
 /**
@@ -44,8 +44,8 @@ export function msUntilTick(monoMs: number, periodMs: number): number {
 export function clockStepDetector(clock: Pick<Clock, "nowMs" | "monoMs">): () => boolean {
   let offsetMs = clock.nowMs() - clock.monoMs();
   return () => {
-    const beforeMs = offsetMs;
+    const previousOffsetMs = offsetMs;
     offsetMs = clock.nowMs() - clock.monoMs();
-    return Math.abs(offsetMs - beforeMs) > DEFAULT_SKEW_MS;
+    return Math.abs(offsetMs - previousOffsetMs) > DEFAULT_SKEW_MS;
   };
 }

@@ -17,13 +17,13 @@ interface Connection {
   socket: Socket;
   client: string;
   /** The connection is idle while this count is 0. */
-  working: number;
+  activeRequests: number;
 }
 
 export class Connections {
   /** The map is keyed by the remote `address:port`. The connection that has been idle longest comes first. */
   readonly #open = new Map<string, Connection>();
-  readonly #counts = new Map<string, number>();
+  readonly #countByClient = new Map<string, number>();
 
   constructor(
     private readonly limits: ConnectionLimits,
@@ -37,15 +37,15 @@ export class Connections {
   admit(socket: Socket): boolean {
     const { remoteAddress, remotePort } = socket;
     socket.on("error", () => {}); // A reset by the client must not crash the process.
-    if (remoteAddress === undefined || remotePort === undefined || !this.#makeRoom(clientOf(remoteAddress))) {
+    if (remoteAddress === undefined || remotePort === undefined || !this.#ensureSlot(clientKeyOf(remoteAddress))) {
       socket.resetAndDestroy();
       return false;
     }
-    const client = clientOf(remoteAddress);
+    const client = clientKeyOf(remoteAddress);
     const peer = `${remoteAddress}:${remotePort}`;
-    this.#open.set(peer, { socket, client, working: 0 });
-    this.#counts.set(client, this.#of(client) + 1);
-    socket.once("close", () => this.#forget(peer, socket));
+    this.#open.set(peer, { socket, client, activeRequests: 0 });
+    this.#countByClient.set(client, this.#countOf(client) + 1);
+    socket.once("close", () => this.#remove(peer, socket));
     return true;
   }
 
@@ -53,16 +53,16 @@ export class Connections {
   working(peer: string): () => void {
     const connection = this.#open.get(peer);
     if (connection === undefined) return () => {};
-    connection.working += 1;
+    connection.activeRequests += 1;
     return () => {
-      connection.working -= 1;
+      connection.activeRequests -= 1;
       if (this.#open.get(peer) !== connection) return;
       this.#open.delete(peer);
       this.#open.set(peer, connection); // Inserting it again moves it to the end of the eviction order.
     };
   }
 
-  cut(peer: string): void {
+  destroy(peer: string): void {
     this.#open.get(peer)?.socket.destroy();
   }
 
@@ -70,17 +70,17 @@ export class Connections {
     for (const { socket } of this.#open.values()) socket.destroy();
   }
 
-  #makeRoom(client: string): boolean {
-    if (this.#of(client) >= this.limits.perClient) return this.#displace(client);
+  #ensureSlot(client: string): boolean {
+    if (this.#countOf(client) >= this.limits.perClient) return this.#evictIdle(client);
     if (this.#open.size < this.limits.total) return true;
-    const [most] = [...this.#counts].reduce((a, b) => (b[1] > a[1] ? b : a));
-    return this.#displace(most);
+    const [busiestClient] = [...this.#countByClient].reduce((a, b) => (b[1] > a[1] ? b : a));
+    return this.#evictIdle(busiestClient);
   }
 
-  #displace(client: string): boolean {
+  #evictIdle(client: string): boolean {
     for (const [peer, connection] of this.#open) {
-      if (connection.client !== client || connection.working > 0) continue;
-      this.#forget(peer, connection.socket);
+      if (connection.client !== client || connection.activeRequests > 0) continue;
+      this.#remove(peer, connection.socket);
       connection.socket.resetAndDestroy();
       return true;
     }
@@ -88,17 +88,17 @@ export class Connections {
     return false;
   }
 
-  #forget(peer: string, socket: Socket): void {
+  #remove(peer: string, socket: Socket): void {
     const connection = this.#open.get(peer);
     if (connection?.socket !== socket) return;
     this.#open.delete(peer);
-    const left = this.#of(connection.client) - 1;
-    if (left === 0) this.#counts.delete(connection.client);
-    else this.#counts.set(connection.client, left);
+    const remaining = this.#countOf(connection.client) - 1;
+    if (remaining === 0) this.#countByClient.delete(connection.client);
+    else this.#countByClient.set(connection.client, remaining);
   }
 
-  #of(client: string): number {
-    return this.#counts.get(client) ?? 0;
+  #countOf(client: string): number {
+    return this.#countByClient.get(client) ?? 0;
   }
 }
 
@@ -106,7 +106,7 @@ export class Connections {
  * Returns the key under which limits count an address. All of loopback is one key, and so is each IPv6 /64, because a
  * single client can use every address in such a range.
  */
-export function clientOf(address: string): string {
+export function clientKeyOf(address: string): string {
   if (isLoopback(address)) return "loopback";
   if (!isIPv6(address) || address.startsWith("::ffff:")) return address.replace(/^::ffff:/, "");
   const [head = "", tail = ""] = address.replace(/%.*$/, "").split("::", 2);

@@ -37,7 +37,7 @@ export interface HealthLogDeps {
 export class HealthLog {
   #state: HealthState = "unknown";
   #reason = "";
-  #sinceMs = 0;
+  #downSinceMs = 0;
   #failures = 0;
 
   constructor(private readonly deps: HealthLogDeps) {}
@@ -53,7 +53,10 @@ export class HealthLog {
     this.#state = "up";
     this.#failures = 0;
     if (failures > 0)
-      logger.info({ dependency, downForMs: Math.round(clock.monoMs() - this.#sinceMs), failures }, "Dependency is up");
+      logger.info(
+        { dependency, downForMs: Math.round(clock.monoMs() - this.#downSinceMs), failures },
+        "Dependency is up",
+      );
   }
 
   /** Records the result of one attempt: its error, or undefined for a success. */
@@ -65,9 +68,9 @@ export class HealthLog {
    */
   down(error: unknown): void {
     const { dependency, logger, clock } = this.deps;
-    const { code, permission, message, transient } = factsOf(error);
+    const { code, permission, message, transient } = errorDetails(error);
     if (code === "aborted" || this.deps.explained?.(error) === true) return;
-    if (this.#failures === 0) this.#sinceMs = clock.monoMs();
+    if (this.#failures === 0) this.#downSinceMs = clock.monoMs();
     this.#failures += 1;
     const state = transient ? "down" : "refused";
     const advice = this.deps.advice?.(error);
@@ -87,7 +90,7 @@ export class HealthLog {
   }
 }
 
-function factsOf(error: unknown) {
+function errorDetails(error: unknown) {
   const { code, fields, transient } = (error ?? {}) as {
     code?: unknown;
     fields?: { permission?: unknown };

@@ -11,7 +11,7 @@ import { namedKeyFault } from "../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 
 const HEX_KEY = /^[0-9a-fA-F]{64}$/;
-const PEM = /-----BEGIN PUBLIC KEY-----[\s\S]*?-----END PUBLIC KEY-----/g;
+const PEM_PUBLIC_KEY = /-----BEGIN PUBLIC KEY-----[\s\S]*?-----END PUBLIC KEY-----/g;
 
 /**
  * Returns the public keys, in lower-case hex, of the operators whose allow-lists are accepted. Throws SettingsError.
@@ -28,7 +28,7 @@ export function readOperatorKeys(given: readonly string[]): ReadonlySet<string> 
 export function readPublicKeys(flag: string, given: readonly string[]): ReadonlySet<string> {
   const keys = given.flatMap((text) => {
     const items = text.split(",").map((item) => item.trim());
-    return items.every((item) => HEX_KEY.test(item)) ? items : keysIn(flag, pathOf(flag, text));
+    return items.every((item) => HEX_KEY.test(item)) ? items : readKeysFromFile(flag, pathOf(flag, text));
   });
   for (const key of keys) {
     const fault = namedKeyFault(Buffer.from(key, "hex"));
@@ -38,15 +38,15 @@ export function readPublicKeys(flag: string, given: readonly string[]): Readonly
 }
 
 /** Error messages never quote the file, because it could contain a private key. */
-function keysIn(flag: string, path: string): string[] {
+function readKeysFromFile(flag: string, path: string): string[] {
   if (!existsSync(path)) throw new SettingsError(flag, `${path} is neither 64 hex digits nor a file with keys`);
   const text = readTextFile(path, flag);
-  const refuse = (what: string) =>
+  const invalidKeyError = (what: string) =>
     new SettingsError(flag, `${what} is not an ed25519 public key. Write its 64 hex digits, or the key in PEM`);
   // Replace each PEM block by its hex key and keep its line breaks, so that errors report the right line numbers.
-  const lines = text.replace(PEM, (pem) => {
-    const key = hexOf(pem);
-    if (key === undefined) throw refuse(`a PEM key in ${path}`);
+  const lines = text.replace(PEM_PUBLIC_KEY, (pem) => {
+    const key = pemToHex(pem);
+    if (key === undefined) throw invalidKeyError(`a PEM key in ${path}`);
     return key + pem.replace(/[^\n]+/g, "");
   });
   const keys = lines.split("\n").flatMap((line, i) => {
@@ -57,7 +57,7 @@ function keysIn(flag: string, path: string): string[] {
     const found = words.filter((word) => HEX_KEY.test(word));
     // In a file with PEM keys, a line without a long hex string is a name or a note.
     const isNote = lines !== text && !words.some((word) => /^[\da-f]{16,}$/i.test(word));
-    if (found.length === 0 && words.length > 0 && !isNote) throw refuse(`line ${i + 1} of ${path}`);
+    if (found.length === 0 && words.length > 0 && !isNote) throw invalidKeyError(`line ${i + 1} of ${path}`);
     return found;
   });
   if (keys.length === 0) throw new SettingsError(flag, `${path} has no key`);
@@ -65,7 +65,7 @@ function keysIn(flag: string, path: string): string[] {
 }
 
 /** Returns undefined if the PEM block is not a valid Ed25519 public key. */
-function hexOf(pem: string): string | undefined {
+function pemToHex(pem: string): string | undefined {
   try {
     const key = createPublicKey(pem);
     if (key.asymmetricKeyType === "ed25519")
@@ -82,7 +82,7 @@ function hexOf(pem: string): string | undefined {
 const MAX_KEY_BYTES = 1_024;
 /** A file of this size can hold the longest key in hex, with its prefix and line endings. */
 const MAX_FILE_BYTES = 2 * MAX_KEY_BYTES + 16;
-const OTHERS = 0o077;
+const GROUP_AND_OTHER_MODE_BITS = 0o077;
 
 export interface KeyFile {
   key: Uint8Array;
@@ -101,7 +101,7 @@ export interface KeyFile {
  */
 export function readKeyFile(path: string): KeyFile {
   const { mode } = statSync(path);
-  const content = readStart(path, MAX_FILE_BYTES + 1);
+  const content = readAtMost(path, MAX_FILE_BYTES + 1);
   if (content.length > MAX_FILE_BYTES) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);
   const bytes = content.at(-1) === 0x0a ? content.subarray(0, content.at(-2) === 0x0d ? -2 : -1) : content;
   const text = content.toString("latin1");
@@ -111,13 +111,13 @@ export function readKeyFile(path: string): KeyFile {
   if (key.length > MAX_KEY_BYTES) throw new RangeError(`is longer than ${MAX_KEY_BYTES} bytes`);
   return {
     key,
-    exposed: process.platform !== "win32" && (mode & OTHERS) !== 0,
+    exposed: process.platform !== "win32" && (mode & GROUP_AND_OTHER_MODE_BITS) !== 0,
     isNearlyHex: !isHex && /(^|\W)hex:[\da-f\s]+\W*$/i.test(text),
   };
 }
 
 /** The read itself is limited, because a device or a pipe reports the size 0 and can be endless. */
-function readStart(path: string, maxBytes: number): Buffer {
+function readAtMost(path: string, maxBytes: number): Buffer {
   const buffer = Buffer.alloc(maxBytes);
   const file = openSync(path, "r");
   try {

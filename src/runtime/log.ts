@@ -9,24 +9,24 @@ import type { CoreSettings } from "./settings.js";
  * parser still reads the same values. The text format parses the line again, so with `isText` the escapes are doubled
  * to stay visible, except those of newlines and tabs.
  */
-export function safeLine(json: string, text: boolean): string {
+export function safeLine(json: string, isText: boolean): string {
   const raw = json.replace(UNSAFE_BUT_NEWLINE, escaped);
-  return text
+  return isText
     ? raw.replace(/\\(?:u[0-9a-f]{4}|.)/gi, (escape) => (/^\\[ubfr]/.test(escape) ? `\\${escape}` : escape))
     : raw;
 }
 
 export function createLogger({ logLevel, logFormat }: Pick<CoreSettings, "logLevel" | "logFormat">): Logger {
-  const text = logFormat === "text" || (logFormat === "auto" && process.stderr.isTTY);
+  const isText = logFormat === "text" || (logFormat === "auto" && process.stderr.isTTY);
   const options = {
     level: logLevel,
     base: null,
     timestamp: pino.stdTimeFunctions.isoTime,
-    hooks: { streamWrite: (line: string) => safeLine(line, text) },
+    hooks: { streamWrite: (line: string) => safeLine(line, isText) },
     formatters: { level: (label: string) => ({ level: label }) },
   };
   // Writes are synchronous, so that the last lines before an exit are not lost.
-  if (!text) return pino(options, pino.destination({ fd: 2, sync: true }));
+  if (!isText) return pino(options, pino.destination({ fd: 2, sync: true }));
   const colorize = process.stderr.isTTY && process.env["NO_COLOR"] === undefined;
   return pino(
     options,

@@ -21,23 +21,23 @@ export interface LoopOptions {
 export function every(
   clock: Pick<Clock, "sleep">,
   pauseMs: number | (() => number),
-  act: (signal: AbortSignal) => unknown,
-  { onResult: ended, backoff }: LoopOptions = {},
+  task: (signal: AbortSignal) => unknown,
+  { onResult, backoff }: LoopOptions = {},
 ): Loop {
   return async (signal) => {
     while (!signal.aborted) {
-      let leastMs = 0;
+      let backoffMs = 0;
       try {
-        await act(signal);
+        await task(signal);
         backoff?.reset();
-        ended?.(undefined);
+        onResult?.(undefined);
       } catch (error) {
         if (signal.aborted) return;
-        if (ended === undefined) throw error;
-        ended(error);
-        leastMs = backoff?.next() ?? 0;
+        if (onResult === undefined) throw error;
+        onResult(error);
+        backoffMs = backoff?.next() ?? 0;
       }
-      await clock.sleep(Math.max(leastMs, typeof pauseMs === "number" ? pauseMs : pauseMs()), signal);
+      await clock.sleep(Math.max(backoffMs, typeof pauseMs === "number" ? pauseMs : pauseMs()), signal);
     }
   };
 }
@@ -50,11 +50,11 @@ export function every(
 export function onTick(
   clock: Pick<Clock, "monoMs" | "sleep">,
   periodMs: number | (() => number),
-  act: (signal: AbortSignal) => unknown,
+  task: (signal: AbortSignal) => unknown,
   options?: LoopOptions,
 ): Loop {
   const pauseMs = () => msUntilTick(clock.monoMs(), typeof periodMs === "number" ? periodMs : periodMs());
-  return every(clock, pauseMs, act, options);
+  return every(clock, pauseMs, task, options);
 }
 
 /** If `index` is set, the agent holds its response until it has newer data or `waitMs` has passed. */
@@ -66,7 +66,7 @@ export interface BlockingQueryOptions {
 
 /** The wait is far below the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
 const WAIT_MS = 60_000;
-const STEP_MS = 5_000;
+const MAX_SLEEP_STEP_MS = 5_000;
 
 /**
  * Returns a loop that repeats a blocking query to Consul or Nomad and passes every response to `onResponse`, even an
@@ -75,25 +75,25 @@ const STEP_MS = 5_000;
  */
 export function watchBlocking<T extends { index: string }>(
   clock: Pick<Clock, "monoMs" | "sleep">,
-  apartMs: () => number,
-  ask: (options: BlockingQueryOptions) => Promise<T>,
-  take: (answer: T) => unknown,
+  minIntervalMs: () => number,
+  query: (options: BlockingQueryOptions) => Promise<T>,
+  onResponse: (response: T) => unknown,
   options: LoopOptions,
 ): Loop {
-  let [index, askedMs] = ["0", Number.NEGATIVE_INFINITY];
-  const turn = async (signal: AbortSignal) => {
+  let [index, lastQueryMs] = ["0", Number.NEGATIVE_INFINITY];
+  const queryOnce = async (signal: AbortSignal) => {
     // Sleep in short steps, because `minIntervalMs` can shrink during the wait.
-    for (let ms; (ms = askedMs + apartMs() - clock.monoMs()) > 0 && !signal.aborted;)
-      await clock.sleep(Math.min(ms, STEP_MS), signal);
+    for (let ms; (ms = lastQueryMs + minIntervalMs() - clock.monoMs()) > 0 && !signal.aborted;)
+      await clock.sleep(Math.min(ms, MAX_SLEEP_STEP_MS), signal);
     if (signal.aborted) return;
-    const after = index === "0" ? {} : { index, waitMs: WAIT_MS };
+    const blocking = index === "0" ? {} : { index, waitMs: WAIT_MS };
     index = "0"; // If this query fails, the next one may reach another agent, which has another index.
-    askedMs = clock.monoMs();
-    const answer = await ask({ signal, ...after });
-    await take(answer);
-    ({ index } = answer);
+    lastQueryMs = clock.monoMs();
+    const response = await query({ signal, ...blocking });
+    await onResponse(response);
+    ({ index } = response);
   };
-  return every(clock, 0, turn, options);
+  return every(clock, 0, queryOnce, options);
 }
 
 /** `runAll` rejects with this error if one of its loops fails. `cause` is the loop's own error. */
@@ -110,17 +110,19 @@ export type Loops = Readonly<Record<string, ((signal: AbortSignal) => Promise<un
  */
 export async function runAll(loops: Loops, signal: AbortSignal, logger: Logger): Promise<void> {
   const running = childController(signal);
-  let failed: LoopError | undefined;
+  let firstError: LoopError | undefined;
   const guarded = Object.entries(loops).map(async ([name, run]) => {
     try {
       await run?.(running.signal);
     } catch (cause) {
-      failed ??= new LoopError(`${name} failed: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+      firstError ??= new LoopError(`${name} failed: ${cause instanceof Error ? cause.message : String(cause)}`, {
+        cause,
+      });
       logger.error({ err: cause, loop: name }, "stopping, because a part of the sidecar failed");
       running.abort();
     }
   });
   await Promise.all(guarded);
   running.abort();
-  if (failed !== undefined) throw failed;
+  if (firstError !== undefined) throw firstError;
 }

@@ -32,7 +32,7 @@ export type LeftOutPart = (typeof LEFT_OUT_PARTS)[number];
 
 const CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
 const LATENCY_SOURCES = keysOf<LatencySource>({ measured: 0, estimated: 0 });
-const CONSUL_ERRORS = keysOf<ConsulErrorCode>({
+const CONSUL_ERROR_CODES = keysOf<ConsulErrorCode>({
   unreachable: 0,
   timeout: 0,
   aborted: 0,
@@ -49,7 +49,7 @@ const CONSUL_ERRORS = keysOf<ConsulErrorCode>({
 const CLOCK_OWNERS = ["own", "fleet", "peer"] as const;
 
 /** The reflector (stamp/reflector.ts) drops a probe for one of these reasons. A test keeps the two lists equal. */
-const REFLECTOR_DROPS = ["short", "long", "bad-hmac", "malformed", "unknown-peer", "replay", "rate"] as const;
+const REFLECTOR_DROP_REASONS = ["short", "long", "bad-hmac", "malformed", "unknown-peer", "replay", "rate"] as const;
 
 /** The kernel reports these byte counts for one network interface. */
 export interface InterfaceCounters {
@@ -68,7 +68,7 @@ export interface LinkSample {
 }
 
 /** Each scrape calls these functions to get the current faults and findings. */
-export interface Troubles {
+export interface FaultSources {
   /** Returns this node's links, each with the faults that this node currently reports for it. */
   links: () => { peer: string; found: readonly LinkFault["what"][] }[];
   /** Returns the counts of the status line, or undefined while this sidecar does not read the whole cluster. */
@@ -88,9 +88,9 @@ export interface MetricsOptions {
  * second, which would cost more CPU than everything else in an idle sidecar. `nodejs_eventloop_lag_seconds` is kept,
  * because it is measured only at a scrape.
  */
-function addNodeMetrics(registry: Registry): void {
-  const neverMs = 2 ** 31 - 1;
-  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: neverMs });
+function addNodeJsMetrics(registry: Registry): void {
+  const maxTimerMs = 2 ** 31 - 1;
+  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: maxTimerMs });
   for (const value of ["min", "max", "mean", "stddev", "p50", "p90", "p99"])
     registry.removeSingleMetric(`nodejs_eventloop_lag_${value}_seconds`);
 }
@@ -99,10 +99,10 @@ export type Metrics = ReturnType<typeof createMetrics>;
 
 export function createMetrics({ defaults = true, interfaces }: MetricsOptions = {}) {
   const registry = new Registry();
-  if (defaults) addNodeMetrics(registry);
+  if (defaults) addNodeJsMetrics(registry);
   const { counter, countBy, gauge, gaugeBy, scraped, histogram } = metricsIn(registry);
   /** Creates a counter that is replaced by the kernel's current values at each scrape. */
-  const interfaceBytes = (name: string, help: string, figure: "receiveBytes" | "transmitBytes") =>
+  const interfaceBytes = (name: string, help: string, field: "receiveBytes" | "transmitBytes") =>
     new Counter({
       name,
       help,
@@ -111,7 +111,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       async collect() {
         const counters = (await interfaces?.()) ?? [];
         this.reset();
-        for (const each of counters) this.inc({ interface: each.name }, each[figure]);
+        for (const each of counters) this.inc({ interface: each.name }, each[field]);
       },
     });
 
@@ -126,7 +126,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "hypercore_ibrl_consul_request_errors_total",
     "Failed requests to the Consul agent, by code.",
     "code",
-    CONSUL_ERRORS,
+    CONSUL_ERROR_CODES,
   );
   const apiRequests = counter(
     "hypercore_ibrl_api_requests_total",
@@ -162,14 +162,14 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "peer",
     "direction",
   );
-  let troubles: Troubles | undefined;
+  let faultSources: FaultSources | undefined;
   scraped(
     "hypercore_ibrl_link_fault",
     "1 while this node signs that a link has this fault (no-answer, loss or slow), otherwise 0.",
     ["peer", "fault"],
     function () {
       this.reset();
-      for (const { peer, found } of troubles?.links() ?? [])
+      for (const { peer, found } of faultSources?.links() ?? [])
         for (const fault of LINK_FAULTS) this.set({ peer, fault }, found.includes(fault) ? 1 : 0);
     },
   );
@@ -179,7 +179,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Only from sidecars that read the whole cluster: those that place jobs, and others while somebody looks.",
     ["kind"],
     async function () {
-      const counts = await troubles?.cluster();
+      const counts = await faultSources?.cluster();
       this.reset();
       for (const [kind, count] of Object.entries(counts ?? {})) this.set({ kind }, count);
     },
@@ -189,7 +189,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     "1 for each present finding and each node that it names, by kind, scope and level. A finding of the whole cluster names no node.",
     ["kind", "scope", "level", "node"],
     async function () {
-      const findings = (await troubles?.findings()) ?? [];
+      const findings = (await faultSources?.findings()) ?? [];
       this.reset();
       for (const { kind, scope, level, nodes } of findings)
         for (const node of nodes.length === 0 ? [""] : nodes) this.set({ kind, scope, level, node }, 1);
@@ -273,9 +273,9 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "Unix time at which the allow-list expires; no sample if it does not.",
     ),
     /** Sets this node's overall latency. With undefined the sample is removed, because no latency is measured. */
-    setLatency: (headline: { us: number; source: LatencySource } | undefined) => {
+    setLatency: (value: { us: number; source: LatencySource } | undefined) => {
       for (const source of LATENCY_SOURCES) {
-        if (headline?.source === source) latency.set({ source }, headline.us / 1_000_000);
+        if (value?.source === source) latency.set({ source }, value.us / 1_000_000);
         else latency.remove({ source });
       }
     },
@@ -370,12 +370,12 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       "hypercore_ibrl_reflector_answered_total",
       "Probes of other nodes that this node answered.",
     ),
-    /** A reason that REFLECTOR_DROPS does not list gets its sample at its first drop. */
+    /** A reason that REFLECTOR_DROP_REASONS does not list gets its sample at its first drop. */
     reflectorDropped: countBy<string>(
       "hypercore_ibrl_reflector_dropped_total",
       "Probes of other nodes that this node did not answer, by reason.",
       "reason",
-      REFLECTOR_DROPS,
+      REFLECTOR_DROP_REASONS,
     ),
     proberRestarts: counter(
       "hypercore_ibrl_prober_restarts_total",
@@ -400,7 +400,7 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       }
     },
     /** Sets the functions from which each scrape reads the current faults and findings. */
-    showTroubles: (read: Troubles) => void (troubles = read),
+    showTroubles: (sources: FaultSources) => void (faultSources = sources),
     probePeers: gauge("hypercore_ibrl_probe_peers", "Nodes that this node probes, without dead ones."),
     probePeersAnswering: gauge("hypercore_ibrl_probe_peers_answering", "Of these, nodes that answer now."),
     reputation: gauge(

@@ -10,18 +10,18 @@ import { every, type Loop, type Loops } from "./loops.js";
 /** Each key names what its reconciler checks. A reconciler rejects if it cannot read the actual state. */
 export type Reconcilers = Readonly<Record<string, Loop>>;
 
-const EVERY_MS = 60_000;
+const RECONCILE_INTERVAL_MS = 60_000;
 
 export function reconcileLoops(
-  comparisons: Reconcilers,
+  reconcilers: Reconcilers,
   clock: Pick<Clock, "sleep">,
   health: (dependency: string) => HealthLog,
 ): Loops {
   return Object.fromEntries(
-    Object.entries(comparisons).map(([what, compare]) => {
-      const name = `comparing ${what}`;
-      const loop = every(clock, EVERY_MS, compare, health(name));
-      return [name, (signal: AbortSignal) => clock.sleep(EVERY_MS, signal).then(() => loop(signal))];
+    Object.entries(reconcilers).map(([subject, reconcile]) => {
+      const name = `comparing ${subject}`;
+      const loop = every(clock, RECONCILE_INTERVAL_MS, reconcile, health(name));
+      return [name, (signal: AbortSignal) => clock.sleep(RECONCILE_INTERVAL_MS, signal).then(() => loop(signal))];
     }),
   );
 }

@@ -4,11 +4,11 @@ export class Semaphore {
 
   constructor(private free: number) {}
 
-  async run<T>(act: () => Promise<T>): Promise<T> {
+  async run<T>(task: () => Promise<T>): Promise<T> {
     if (this.free > 0) this.free -= 1;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
-      return await act();
+      return await task();
     } finally {
       const next = this.#waiting.shift();
       if (next === undefined) this.free += 1;

@@ -3,7 +3,7 @@
  * file.
  */
 import {
-  type Found,
+  type RawSetting,
   listOf,
   lookUp,
   numberOf,
@@ -22,13 +22,13 @@ export function settingGroup(group: string, variablePrefix = "IBRL_") {
     name: N,
     kind: SettingSpec["kind"],
     help: string,
-    more: Partial<SettingSpec> = {},
+    overrides: Partial<SettingSpec> = {},
   ): SettingSpec & { name: N } => ({
     env: variablePrefix + name.toUpperCase().replaceAll("-", "_"),
     kind,
     group,
     help,
-    ...more,
+    ...overrides,
     name,
   });
 }
@@ -38,7 +38,7 @@ export function settingGroup(group: string, variablePrefix = "IBRL_") {
  * setting.
  */
 export interface SettingValues<Name extends string> {
-  get: (name: Name) => Found;
+  get: (name: Name) => RawSetting;
   /** Returns an empty string if the setting has no value. */
   text: (name: Name) => string;
   list: (name: Name) => readonly string[];
@@ -57,8 +57,8 @@ export function readSettingValues<Name extends string>(
 ): SettingValues<Name> {
   refuseUnknownKeys(table, sources.file);
   const all = table.map((spec) => lookUp(spec, sources));
-  const byName = new Map(all.map((found) => [found.spec.name, found]));
-  const get = (name: Name) => byName.get(name) as Found;
+  const byName = new Map(all.map((setting) => [setting.spec.name, setting]));
+  const get = (name: Name) => byName.get(name) as RawSetting;
   const given = all.filter(({ isDefault }) => isDefault !== true);
   return {
     get,
@@ -75,7 +75,7 @@ function refuseUnknownKeys(table: readonly SettingSpec[], file: SettingSources["
   for (const [key, value] of Object.entries(file?.content ?? {})) {
     const where = `"${key}" in ${file?.path ?? ""}`;
     if (!table.some((spec) => spec.name === key)) {
-      const near = table.find(
+      const similar = table.find(
         (spec) =>
           spec.name.includes(key) ||
           key.includes(spec.name) ||
@@ -83,7 +83,7 @@ function refuseUnknownKeys(table: readonly SettingSpec[], file: SettingSources["
       );
       throw new SettingsError(
         where,
-        `unknown setting. ${near === undefined ? "See docs/reference/settings.md." : `Did you mean "${near.name}"?`}`,
+        `unknown setting. ${similar === undefined ? "See docs/reference/settings.md." : `Did you mean "${similar.name}"?`}`,
       );
     }
     const isList = Array.isArray(value) && value.every((item) => typeof item === "string");

@@ -11,13 +11,13 @@ import { booleanOf, hostPortIn, pathOf, SettingsError, typed } from "../agents/t
 export { SettingsError };
 
 /** For the kind `path`, an empty flag is rejected and `~/` is expanded to the home directory. */
-type Kind = "text" | "path" | "list" | "number" | "duration" | "boolean" | "choice";
+type SettingKind = "text" | "path" | "list" | "number" | "duration" | "boolean" | "choice";
 
 export interface SettingSpec {
   /** The name is both the flag without its leading dashes and the key in the config file. */
   name: string;
   env: string;
-  kind: Kind;
+  kind: SettingKind;
   help: string;
   group: string;
   default?: string;
@@ -61,7 +61,7 @@ export interface SettingSources {
 }
 
 /** A setting's unparsed value, together with its source. */
-export interface Found {
+export interface RawSetting {
   spec: SettingSpec;
   /** Error messages name the source with this text: a flag, a variable, or a key in the config file. */
   where: string;
@@ -74,14 +74,15 @@ export interface Found {
  * Returns the value from the flag, the variable or the config file, in that order, or else the default, which can be
  * empty. Throws SettingsError for a path that looks mistyped.
  */
-export function lookUp(spec: SettingSpec, { flags, env, file }: SettingSources): Found {
-  const found = (where: string, given: NonNullable<RawSettings[string]>): Found => {
-    const value = typeof given === "object" ? given : typeof given === "number" ? digitsOf(given) : String(given);
+export function lookUp(spec: SettingSpec, { flags, env, file }: SettingSources): RawSetting {
+  const found = (where: string, given: NonNullable<RawSettings[string]>): RawSetting => {
+    const value =
+      typeof given === "object" ? given : typeof given === "number" ? formatWithoutExponent(given) : String(given);
     if (typeof value !== "string" || spec.secret === true) return { spec, where, value };
     if (spec.kind !== "path") return { spec, where, value: typed(value) };
     if (value === "" && spec.name === "state-dir" && existsSync("identity.pem"))
       throw new SettingsError(where, `is empty. The state of earlier starts is in ${process.cwd()}: write this path`);
-    return { spec, where, value: intendedPath(where, pathOf(where, value, env["HOME"] || undefined)) };
+    return { spec, where, value: checkPathForTypos(where, pathOf(where, value, env["HOME"] || undefined)) };
   };
   const flag = flags[spec.name];
   if (flag !== undefined) return found(`--${spec.name}`, flag);
@@ -94,7 +95,7 @@ export function lookUp(spec: SettingSpec, { flags, env, file }: SettingSources):
 }
 
 /** Formats a number without an exponent. String() would turn 0.0000005 from the config file into 5e-7. */
-function digitsOf(number: number): string {
+function formatWithoutExponent(number: number): string {
   const text = String(number);
   return text.includes("e-") ? number.toLocaleString("en-US", { maximumSignificantDigits: 17 }) : text;
 }
@@ -114,7 +115,7 @@ const PATH_MISTAKES: readonly (readonly [RegExp, string])[] = [
  * key. Only the part that does not exist yet is checked, because an earlier start may have stored the key under such a
  * name.
  */
-function intendedPath(where: string, path: string): string {
+function checkPathForTypos(where: string, path: string): string {
   let existing = path;
   while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing);
   const missing = existing === "." ? path : path.slice(existing.length);
@@ -140,12 +141,12 @@ const CHOICE_ALIASES = new Map([
   ["err", "error"],
 ]);
 
-export function textOf({ spec, where, value }: Found): string {
+export function textOf({ spec, where, value }: RawSetting): string {
   if (typeof value !== "string") throw new SettingsError(where, "must be one value, not a list");
   if (spec.kind === "boolean") {
-    const is = booleanSetting(value);
-    if (is === undefined) throw new SettingsError(where, `${JSON.stringify(value)} is not true or false`);
-    return String(is);
+    const parsed = booleanSetting(value);
+    if (parsed === undefined) throw new SettingsError(where, `${JSON.stringify(value)} is not true or false`);
+    return String(parsed);
   }
   if (spec.choices === undefined) return value;
   const given = value.toLowerCase();
@@ -155,7 +156,7 @@ export function textOf({ spec, where, value }: Found): string {
   return choice;
 }
 
-export function numberOf(found: Found): number {
+export function numberOf(found: RawSetting): number {
   const { spec, where } = found;
   const value = textOf(found);
   if (spec.kind === "duration") return durationOf(where, value, spec);
@@ -173,7 +174,7 @@ export function numberOf(found: Found): number {
 }
 
 /** Lists for each unit the suffixes that can follow a number, with their factors. Nomad writes MB for MiB. */
-const QUANTITIES = {
+const QUANTITY_SUFFIXES = {
   MB: [
     [/^mb?$/i, 1],
     [/^gb?$/i, 1_000],
@@ -188,40 +189,40 @@ const QUANTITIES = {
     [/^[Gg]((b|[Bb]its?)(ps|\/s)?)?$/, 1_000],
   ],
 } as const;
-export type QuantityUnit = keyof typeof QUANTITIES;
+export type QuantityUnit = keyof typeof QUANTITY_SUFFIXES;
 
 /** Parses a text such as `256`, `256MB` or `1.5 G` into a number of `unit`. Returns NaN if the text is invalid. */
 export function parseQuantity(text: string, unit?: QuantityUnit): number {
   const [, digits, suffix = ""] = /^(\d+(?:\.\d+)?) ?(\D*)$/.exec(text) ?? [];
   if (suffix === "") return Number(digits);
-  const [, factor = Number.NaN] = (unit && QUANTITIES[unit].find(([names]) => names.test(suffix))) ?? [];
+  const [, factor = Number.NaN] = (unit && QUANTITY_SUFFIXES[unit].find(([names]) => names.test(suffix))) ?? [];
   return Math.round(Number(digits) * factor);
 }
 
-const UNITS_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-type Unit = keyof typeof UNITS_MS;
+const TIME_UNITS_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+type TimeUnit = keyof typeof TIME_UNITS_MS;
 /** Maps the lower-case spellings of time units, both Go's and the everyday ones, to milliseconds. */
-const UNIT_NAMES: readonly (readonly [RegExp, number])[] = [
+const TIME_UNIT_SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^ns$/, 1e-6],
   [/^[uµμ]s$/, 1e-3],
-  [/^(ms|msecs?|milliseconds?)$/, UNITS_MS.ms],
-  [/^(s|secs?|seconds?)$/, UNITS_MS.s],
-  [/^(m|mins?|minutes?)$/, UNITS_MS.m],
-  [/^(h|hrs?|hours?)$/, UNITS_MS.h],
-  [/^(d|days?)$/, UNITS_MS.d],
+  [/^(ms|msecs?|milliseconds?)$/, TIME_UNITS_MS.ms],
+  [/^(s|secs?|seconds?)$/, TIME_UNITS_MS.s],
+  [/^(m|mins?|minutes?)$/, TIME_UNITS_MS.m],
+  [/^(h|hrs?|hours?)$/, TIME_UNITS_MS.h],
+  [/^(d|days?)$/, TIME_UNITS_MS.d],
 ];
 
 /**
  * Parses a duration such as `500ms`, `5 s`, `2min` or `1h30m` into milliseconds. Returns NaN if the text is invalid. A
  * number without a unit is valid only if `defaultUnit` is given.
  */
-export function parseDuration(text: string, bare?: Unit): number {
-  const given = /^[\d.]+$/.test(text) && bare !== undefined ? text + bare : text;
+export function parseDuration(text: string, defaultUnit?: TimeUnit): number {
+  const given = /^[\d.]+$/.test(text) && defaultUnit !== undefined ? text + defaultUnit : text;
   if (!/^\s*((\d+(\.\d*)?|\.\d+)\s*[a-zµμ]+\s*)+$/iu.test(given)) return Number.NaN;
   let ms = 0;
   for (const [, number, name = ""] of given.matchAll(/([\d.]+)\s*([a-zµμ]+)/giu)) {
     const unit = name === "M" ? "" : name.toLowerCase(); // An upper-case M is rejected, because it could mean months.
-    ms += Number(number) * (UNIT_NAMES.find(([names]) => names.test(unit))?.[1] ?? Number.NaN);
+    ms += Number(number) * (TIME_UNIT_SPELLINGS.find(([names]) => names.test(unit))?.[1] ?? Number.NaN);
   }
   return Math.round(ms * 1e6) / 1e6; // Rounding removes floating-point error, as in 1.15 * 3600000.
 }
@@ -231,22 +232,22 @@ export function durationOf(
   where: string,
   text: string,
   { min = 0, max = Number.MAX_SAFE_INTEGER }: { min?: number; max?: number },
-  bare?: Unit,
+  defaultUnit?: TimeUnit,
 ): number {
-  const ms = text === "0" ? 0 : parseDuration(text, bare); // As in Go, 0 needs no unit.
+  const ms = text === "0" ? 0 : parseDuration(text, defaultUnit); // As in Go, 0 needs no unit.
   if (ms >= min && ms <= max) return ms;
   throw new SettingsError(
     where,
-    `${JSON.stringify(text)} is not a duration from ${durationText(min)} to ${durationText(max)}. Write a number and its unit: ms, s, m, h or d.`,
+    `${JSON.stringify(text)} is not a duration from ${formatDuration(min)} to ${formatDuration(max)}. Write a number and its unit: ms, s, m, h or d.`,
   );
 }
 
-function durationText(ms: number): string {
-  const [unit, size] = Object.entries(UNITS_MS).findLast(([, size]) => ms >= size && ms % size === 0) ?? ["ms", 1];
+function formatDuration(ms: number): string {
+  const [unit, size] = Object.entries(TIME_UNITS_MS).findLast(([, size]) => ms >= size && ms % size === 0) ?? ["ms", 1];
   return `${ms / size}${unit}`;
 }
 
-export function listOf({ value, spec }: Found): readonly string[] {
+export function listOf({ value, spec }: RawSetting): readonly string[] {
   if (typeof value !== "string" && spec.items === "keys") return value;
   const items = typeof value !== "string" && spec.items === "names" ? value : [value].flat().join().split(",");
   return items.map(typed).filter((item) => item !== "");
@@ -261,7 +262,7 @@ export function isWildcard(address: string): boolean {
  * Parses the IP address at which other nodes reach this one, or returns undefined if it is not set. A host name is
  * rejected, because a name such as localhost could resolve differently on each node.
  */
-export function publicAddressOf(found: Found): string | undefined {
+export function advertiseAddressOf(found: RawSetting): string | undefined {
   if (found.isDefault === true) return undefined;
   const value = textOf(found).replace(/^\[(.*)\]$/, "$1");
   if (isIP(value) > 0 && !isWildcard(value)) return value;
@@ -272,7 +273,7 @@ export function publicAddressOf(found: Found): string | undefined {
   );
 }
 
-export function hostPortOf(found: Found): HostPort {
+export function hostPortOf(found: RawSetting): HostPort {
   const value = textOf(found);
   const { host, port } = hostPortIn(value) ?? {};
   if (host !== undefined && port !== undefined) return { host, port };
@@ -284,8 +285,8 @@ function bindAdvice(value: string, spec: SettingSpec): string {
   if (port !== undefined && Number(port) <= 65_535)
     return `Write 0.0.0.0:${port} for all IPv4 addresses, [::]:${port} for IPv6, or 127.0.0.1:${port} for this host only.`;
   const host = hostPortIn(value)?.host;
-  const usual = /:(\d+)/.exec(spec.default ?? spec.help)?.[1];
-  if (host !== undefined && usual !== undefined)
-    return `Add a port, such as ${isIP(host) === 6 ? `[${host}]` : host}:${usual}.`;
+  const defaultPort = /:(\d+)/.exec(spec.default ?? spec.help)?.[1];
+  if (host !== undefined && defaultPort !== undefined)
+    return `Add a port, such as ${isIP(host) === 6 ? `[${host}]` : host}:${defaultPort}.`;
   return "Write an IPv6 address in brackets and a port from 0 to 65535.";
 }

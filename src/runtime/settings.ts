@@ -9,11 +9,11 @@ import { GENERAL_VARIABLES } from "../agents/settings.js";
 import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
 import { settingGroup, type SettingValues } from "./setting-table.js";
 import {
-  type Found,
+  type RawSetting,
   type HostPort,
   hostPortOf,
   numberOf,
-  publicAddressOf,
+  advertiseAddressOf,
   type SettingSources,
   type SettingSpec,
   SettingsError,
@@ -252,14 +252,14 @@ export function defaultStateDir(isRoot: boolean): string {
 
 /** Throws SettingsError for the first setting that is wrong. */
 export function coreSettings(values: SettingValues<CoreSettingName>, sources: SettingSources) {
-  const { get: at, text, list, number, isOn } = values;
-  const advertiseAddr = publicAddressOf(at("advertise-addr"));
+  const { get, text, list, number, isOn } = values;
+  const advertiseAddr = advertiseAddressOf(get("advertise-addr"));
   /**
    * Returns a group's settings keyed by their CONSUL_* or NOMAD_* variable, even if a flag or the config file set them.
    */
-  const agentEnv = (group: string, more: readonly string[] = []): Record<string, string | undefined> =>
+  const agentEnv = (group: string, extraVariables: readonly string[] = []): Record<string, string | undefined> =>
     Object.fromEntries([
-      ...[...more, ...GENERAL_VARIABLES].map((name) => [name, sources.env[name]]),
+      ...[...extraVariables, ...GENERAL_VARIABLES].map((name) => [name, sources.env[name]]),
       ...CORE_SETTINGS.filter((spec) => spec.group === group).map(({ name, env }) => [env, text(name)]),
     ]);
   const settings = {
@@ -273,23 +273,23 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     /** Each entry is a public key in hex, or the path of a file that contains keys. */
     operatorKeys: list("operator-key"),
     allowListFile: text("allow-list"),
-    grpcBind: hostPortOf(at("grpc-bind-addr")),
-    httpBind: hostPortOf(at("http-bind-addr")),
+    grpcBind: hostPortOf(get("grpc-bind-addr")),
+    httpBind: hostPortOf(get("http-bind-addr")),
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
     /** This adds the field `tls`, which is absent if no port uses mTLS. */
-    ...tlsOf(at),
+    ...parseTlsSettings(get),
     tlsAllow: list("tls-allow"),
     /** The value is null if probing is off, and undefined to use the Consul agent's address with the default port. */
-    probeBind: probeBindOf(at("probe-bind-addr")),
+    probeBind: parseProbeBind(get("probe-bind-addr")),
     probeIntervalMs: number("probe-interval"),
     probeWindowMs: number("probe-window"),
-    probePeers: wholeNumberOf(at("probe-peers")),
+    probePeers: parseWholeNumber(get("probe-peers")),
     probeScans: text("probe-scans") === "on",
     /** The range is undefined if the kernel chooses the ports. */
-    probeSourcePorts: sourcePortsOf(at("probe-source-ports")),
+    probeSourcePorts: parseSourcePorts(get("probe-source-ports")),
     probeKeyFile: text("probe-key-file"),
-    probeOpenRate: wholeNumberOf(at("probe-open-rate")),
+    probeOpenRate: parseWholeNumber(get("probe-open-rate")),
     beaconPrice: text("beacon-price"),
     beaconPriceTo: text("beacon-price-to"),
     /** The schedule and the script are never both set. */
@@ -308,31 +308,31 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
   };
   if (settings.beaconPriceSchedule !== "" && settings.beaconPriceScript !== "")
     throw new SettingsError(
-      at("beacon-price-script").where,
-      `cannot be used together with ${at("beacon-price-schedule").where}`,
+      get("beacon-price-script").where,
+      `cannot be used together with ${get("beacon-price-schedule").where}`,
     );
   if (settings.trustMode === "allow-list" && settings.operatorKeys.length === 0)
-    throw new SettingsError(at("trust-mode").where, "allow-list needs --operator-key, the key that signs the list");
+    throw new SettingsError(get("trust-mode").where, "allow-list needs --operator-key, the key that signs the list");
   return settings;
 }
 
-function wholeNumberOf(found: Found): number {
-  const number = numberOf(found);
+function parseWholeNumber(setting: RawSetting): number {
+  const number = numberOf(setting);
   if (Number.isInteger(number)) return number;
   throw new SettingsError(
-    found.where,
+    setting.where,
     `${number} is not a whole number. Write ${Math.floor(number)} or ${Math.ceil(number)}.`,
   );
 }
 
-function probeBindOf(found: Found): HostPort | null | undefined {
-  const value = textOf(found);
+function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
+  const value = textOf(setting);
   if (value === "") return undefined;
   if (value.toLowerCase() === "off") return null;
-  const at = hostPortOf(found);
-  if (isIP(at.host) > 0) return at;
+  const address = hostPortOf(setting);
+  if (isIP(address.host) > 0) return address;
   throw new SettingsError(
-    found.where,
+    setting.where,
     `${JSON.stringify(value)} has a name. Write an IP address of this host, or 0.0.0.0 for all.`,
   );
 }
@@ -340,29 +340,29 @@ function probeBindOf(found: Found): HostPort | null | undefined {
 /** A scan uses 32 source ports. The regular probes and `hypercore probe` need a few more. */
 const MIN_SOURCE_PORTS = 40;
 
-function sourcePortsOf(found: Found): { first: number; last: number } | undefined {
-  const value = textOf(found);
+function parseSourcePorts(setting: RawSetting): { first: number; last: number } | undefined {
+  const value = textOf(setting);
   if (value === "") return undefined;
   const [first = 0, last = 0] = /^(\d+) *[-:] *(\d+)$/.exec(value)?.slice(1).map(Number) ?? [];
   if (first >= 1_024 && last <= 65_535 && last - first + 1 >= MIN_SOURCE_PORTS) return { first, last };
   throw new SettingsError(
-    found.where,
+    setting.where,
     `${JSON.stringify(value)} is not a range of ${MIN_SOURCE_PORTS} ports or more from 1024 to 65535. Write it as 40000-40199.`,
   );
 }
 
 /** Returns an empty object if no TLS file is set. Throws SettingsError if only some of the three files are set. */
-function tlsOf(at: (name: CoreSettingName) => Found) {
+function parseTlsSettings(get: (name: CoreSettingName) => RawSetting) {
   const names = ["tls-cert-file", "tls-key-file", "tls-client-ca-file"] as const;
-  const [certFile = "", keyFile = "", clientCaFile = ""] = names.map((name) => textOf(at(name)));
-  const given = names.find((name) => at(name).value !== "");
+  const [certFile = "", keyFile = "", clientCaFile = ""] = names.map((name) => textOf(get(name)));
+  const given = names.find((name) => get(name).value !== "");
   if (given === undefined) return {};
-  const missing = names.find((name) => at(name).value === "");
+  const missing = names.find((name) => get(name).value === "");
   if (missing !== undefined)
     throw new SettingsError(
-      at(given).where,
+      get(given).where,
       `needs --${missing} too. mTLS uses a certificate, its key and the clients' CA.`,
     );
-  const ports = textOf(at("tls-ports"));
+  const ports = textOf(get("tls-ports"));
   return { tls: { certFile, keyFile, clientCaFile, grpc: ports !== "http", http: ports !== "grpc" } };
 }

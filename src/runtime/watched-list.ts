@@ -16,14 +16,14 @@ export type BlockingQuery<T> = (options: {
 /** The wait is far below the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
 const WAIT_MS = 60_000;
 /** This pause limits the query rate if the list changes often. */
-const APART_MS = 1_000;
+const MIN_QUERY_INTERVAL_MS = 1_000;
 
 export class WatchedList<T> {
-  #held: { value: T; index: string } | undefined;
-  #following: AbortController | undefined;
+  #cached: { value: T; index: string } | undefined;
+  #watchController: AbortController | undefined;
 
   constructor(
-    private readonly ask: BlockingQuery<T>,
+    private readonly query: BlockingQuery<T>,
     private readonly clock: Pick<Clock, "sleep">,
     private readonly onChange: () => void,
   ) {}
@@ -33,31 +33,31 @@ export class WatchedList<T> {
    * list until the signal aborts or `forget` is called.
    */
   async read(signal: AbortSignal): Promise<T> {
-    if (this.#held !== undefined) return this.#held.value;
-    const { value } = (this.#held = await this.ask({ signal }));
-    this.#following?.abort(); // A concurrent first read may already have started a watch.
-    this.#following = childController(signal);
-    void this.#follow(this.#following.signal);
+    if (this.#cached !== undefined) return this.#cached.value;
+    const { value } = (this.#cached = await this.query({ signal }));
+    this.#watchController?.abort(); // A concurrent first read may already have started a watch.
+    this.#watchController = childController(signal);
+    void this.#watch(this.#watchController.signal);
     return value;
   }
 
   forget(): void {
-    this.#following?.abort();
-    this.#following = undefined;
-    this.#held = undefined;
+    this.#watchController?.abort();
+    this.#watchController = undefined;
+    this.#cached = undefined;
   }
 
   /** Never rejects. */
-  async #follow(signal: AbortSignal): Promise<void> {
-    const turn = async (): Promise<void> => {
-      const { index = "" } = this.#held ?? {};
-      const read = await this.ask({ signal, index, waitMs: WAIT_MS }).catch(() => undefined);
+  async #watch(signal: AbortSignal): Promise<void> {
+    const queryOnce = async (): Promise<void> => {
+      const { index = "" } = this.#cached ?? {};
+      const read = await this.query({ signal, index, waitMs: WAIT_MS }).catch(() => undefined);
       if (signal.aborted || read?.index === index) return;
       if (read === undefined) this.forget();
-      else this.#held = read;
+      else this.#cached = read;
       this.onChange();
     };
-    await this.clock.sleep(APART_MS, signal);
-    await every(this.clock, APART_MS, turn)(signal);
+    await this.clock.sleep(MIN_QUERY_INTERVAL_MS, signal);
+    await every(this.clock, MIN_QUERY_INTERVAL_MS, queryOnce)(signal);
   }
 }

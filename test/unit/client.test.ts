@@ -46,7 +46,7 @@ async function sidecar(views = few): Promise<{ address: string; calls: string[] 
     calls: [workloadApi(someWorkloads())],
     logger: pino({ level: "silent" }),
     reader: { list: async () => views },
-    onAnswer: (path, code) => calls.push(`${path.split("/")[2] ?? ""} ${String(code)}`),
+    onResponse: (path, code) => calls.push(`${path.split("/")[2] ?? ""} ${String(code)}`),
   });
   const { host, port } = await api.start();
   open.push({ close: () => api.close(0) });

@@ -7,7 +7,7 @@ import type { CallOptions } from "./grpc-call.js";
 import { EventsDefinition } from "../messages/service-definition.js";
 
 const { BeaconAttestation, ClusterEvent } = cluster.services.api;
-const TYPE = "type.googleapis.com/cluster.services.api.BeaconAttestation";
+const ATTESTATION_TYPE_URL = "type.googleapis.com/cluster.services.api.BeaconAttestation";
 
 /** Resolves with the sealed attestation, which the caller must verify. Rejects with ApiError. */
 export async function askToAttest(
@@ -18,12 +18,12 @@ export async function askToAttest(
   const value = BeaconAttestation.encode({ attestation_type: type, attestation_data }).finish();
   const { wrappedMessage } = await callSidecar(
     EventsDefinition.Dispatch,
-    { event: ClusterEvent.BEACON_ATTEST, wrappedMessage: { type_url: TYPE, value } },
+    { event: ClusterEvent.BEACON_ATTEST, wrappedMessage: { type_url: ATTESTATION_TYPE_URL, value } },
     options,
   );
   try {
-    const answer = BeaconAttestation.decode(wrappedMessage?.value ?? new Uint8Array());
-    return { nodeId: answer.node_id, sealed: answer.attestation_data };
+    const response = BeaconAttestation.decode(wrappedMessage?.value ?? new Uint8Array());
+    return { nodeId: response.node_id, sealed: response.attestation_data };
   } catch (error) {
     throw new ApiError("protocol", options.address, `${options.address} sent an invalid answer to BEACON_ATTEST`, {
       cause: error,

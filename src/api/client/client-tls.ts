@@ -25,7 +25,7 @@ export function credentialsFor(address: string, tls: ClientTls | undefined): Cha
   if (tls === undefined) return credentials.createInsecure();
   const expected = tls.serverName ?? hostOf(address);
   return credentials.createSsl(tls.ca ?? null, tls.key ?? null, tls.cert ?? null, {
-    checkServerIdentity: (_name, certificate) => differenceFrom(expected, certificate),
+    checkServerIdentity: (_name, certificate) => checkServerName(expected, certificate),
   });
 }
 
@@ -35,7 +35,7 @@ export function channelOptions(address: string, tls: ClientTls | undefined): Cli
     "grpc.enable_http_proxy": 0,
     // Report errors at once. The caller can try again.
     "grpc.enable_retries": 0,
-    ...(tls === undefined ? {} : { "grpc.ssl_target_name_override": serverNameFor(tls, address) }),
+    ...(tls === undefined ? {} : { "grpc.ssl_target_name_override": sniNameFor(tls, address) }),
   };
 }
 
@@ -43,12 +43,12 @@ export function channelOptions(address: string, tls: ClientTls | undefined): Cli
  * Returns the name to send in SNI, which allows neither IP addresses (RFC 6066) nor URIs. The certificate is checked
  * against the real name in `checkServerName`.
  */
-function serverNameFor(tls: ClientTls, address: string): string {
+function sniNameFor(tls: ClientTls, address: string): string {
   const expected = tls.serverName ?? hostOf(address);
   return isIP(expected) !== 0 || expected.includes("/") ? "localhost" : expected;
 }
 
-function differenceFrom(expected: string, certificate: PeerCertificate): Error | undefined {
+function checkServerName(expected: string, certificate: PeerCertificate): Error | undefined {
   if (!expected.includes("://")) return checkServerIdentity(expected, certificate);
   const names = identitiesOf(certificate);
   return names.includes(expected)

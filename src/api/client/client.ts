@@ -10,7 +10,7 @@ import type { cluster } from "../../proto/messages.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
-import { silentSourcesOf, viewOf } from "./view-of.js";
+import { dependencyOutagesOf, viewOf } from "./view-of.js";
 
 export interface ListOptions extends CallOptions {
   /** Unix milliseconds; the system's clock unless a test brings another. */
@@ -50,7 +50,7 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(viewOf(message, nowMs()));
   }
-  const listing = { views: judged(views, nowMs()), silent: silentSourcesOf(answer) };
+  const listing = { views: judged(views, nowMs()), silent: dependencyOutagesOf(answer) };
   return served === undefined || served === null || served === ""
     ? listing
     : { ...listing, servedReputationSha256: served };

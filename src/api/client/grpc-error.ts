@@ -1,6 +1,6 @@
 /** Converts a gRPC status to an ApiError. */
 import { type Metadata, status } from "@grpc/grpc-js";
-import { ApiError, type ApiErrorCode, OVER_LIMIT, sentence } from "../messages/api-error.js";
+import { ApiError, type ApiErrorCode, OVER_LIMIT_TRAILER, apiErrorMessage } from "../messages/api-error.js";
 
 const CODES: Readonly<Record<Exclude<status, status.OK>, ApiErrorCode>> = {
   [status.CANCELLED]: "cancelled",
@@ -27,7 +27,8 @@ export function apiErrorOf(
   failure: { code: status; details?: string; metadata?: Metadata },
   cause?: unknown,
 ): ApiError {
-  const isOverLimit = failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT)[0] !== undefined;
+  const isOverLimit =
+    failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT_TRAILER)[0] !== undefined;
   const code = isOverLimit ? "busy" : failure.code === status.OK ? "protocol" : (CODES[failure.code] ?? "protocol");
   // grpc-js wraps the cause: "No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: "
   const details = (failure.details ?? "unreadable response").replace(
@@ -37,7 +38,7 @@ export function apiErrorOf(
   return new ApiError(
     code,
     address,
-    `${sentence(code, address)} (${details})`,
+    `${apiErrorMessage(code, address)} (${details})`,
     cause === undefined ? undefined : { cause },
   );
 }

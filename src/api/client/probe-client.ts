@@ -12,14 +12,14 @@ import { type CallOptions, streamOverGrpc } from "./grpc-call.js";
 
 export type { ProbedHost };
 /** proto/ibrl.proto lists the values of `refusal`. A sidecar of a later release can send others. */
-type Refused = { refusal: string; host?: ProbedHost };
-export type Probed = Refused | { samples: ProbeSample[]; host: ProbedHost; end: Ended };
+type ProbeRefusal = { refusal: string; host?: ProbedHost };
+export type ProbeRunResult = ProbeRefusal | { samples: ProbeSample[]; host: ProbedHost; end: ProbeRunEnd };
 /** `unreachable` is the operating system's error code if no reply arrived. */
-type Ended = { refused: Readonly<Record<string, number>>; unreachable?: string };
+type ProbeRunEnd = { refused: Readonly<Record<string, number>>; unreachable?: string };
 
 /** Before its first response, the sidecar may need up to 5 s to read the target node's record. */
-const FIRST_MS = 10_000;
-const MAX_ANSWER_BYTES = 64 * 1_024;
+const FIRST_RESPONSE_TIMEOUT_MS = 10_000;
+const MAX_RESPONSE_BYTES = 64 * 1_024;
 const OUTCOMES = [
   "received",
   "discarded",
@@ -32,23 +32,23 @@ const OUTCOMES = [
  * Resolves when all probes are done or the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
  */
 export async function askToProbe(
-  order: ProbeOrder,
+  request: ProbeOrder,
   { onHost, onSample }: { onHost: (host: ProbedHost) => void; onSample: (sample: ProbeSample) => void },
   options: CallOptions,
-): Promise<Probed> {
+): Promise<ProbeRunResult> {
   const samples: ProbeSample[] = [];
   let probed: ProbedHost | undefined;
-  let ended: Ended = { refused: {} };
+  let ended: ProbeRunEnd = { refused: {} };
   for await (const { host, refusal, sample: message, end } of streamOverGrpc(
     ProbesDefinition.Probe,
-    PROBE_ORDER.write(order),
+    PROBE_ORDER.write(request),
     options,
     {
-      maxBytes: MAX_ANSWER_BYTES,
-      firstMs: FIRST_MS,
+      maxBytes: MAX_RESPONSE_BYTES,
+      firstMs: FIRST_RESPONSE_TIMEOUT_MS,
     },
   )) {
-    if (refusal) return refusedBy(refusal);
+    if (refusal) return refusalOf(refusal);
     if (host) onHost((probed = PROBED_HOST.read(host)));
     if (end) ended = { refused: end.refused ?? {}, ...(end.unreachable ? { unreachable: end.unreachable } : {}) };
     const sample = message ? sampleOf(message) : undefined;
@@ -63,21 +63,21 @@ export async function askToProbe(
  * Resolves with an empty refusal if the signal aborts. Rejects with ApiError, or with an error that `onHost` throws.
  */
 export async function askToScan(
-  order: { host: string; port: number },
+  request: { host: string; port: number },
   onHost: (host: ProbedHost) => void,
   options: CallOptions,
-): Promise<Refused | { host: ProbedHost; figures: ScanFigures }> {
+): Promise<ProbeRefusal | { host: ProbedHost; figures: ScanFigures }> {
   let scanned: ProbedHost | undefined;
-  const limits = { maxBytes: MAX_ANSWER_BYTES, firstMs: FIRST_MS };
-  for await (const { host, refusal, scan } of streamOverGrpc(ProbesDefinition.Scan, order, options, limits)) {
-    if (refusal) return refusedBy(refusal);
+  const limits = { maxBytes: MAX_RESPONSE_BYTES, firstMs: FIRST_RESPONSE_TIMEOUT_MS };
+  for await (const { host, refusal, scan } of streamOverGrpc(ProbesDefinition.Scan, request, options, limits)) {
+    if (refusal) return refusalOf(refusal);
     if (host) onHost((scanned = PROBED_HOST.read(host)));
     if (scan && scanned) return { host: scanned, figures: SCAN_FIGURES.read(scan) };
   }
   return { refusal: "" };
 }
 
-function refusedBy({ reason, host }: ibrl.v1.ProbeRefusal.$Properties): Refused {
+function refusalOf({ reason, host }: ibrl.v1.ProbeRefusal.$Properties): ProbeRefusal {
   return { refusal: reason ?? "", ...(host ? { host: PROBED_HOST.read(host) } : {}) };
 }
 
@@ -93,6 +93,6 @@ function sampleOf({
   const head = { sequence: sequence ?? 0, sentAtMs: sent_at_ms ?? 0 };
   if (outcome === undefined) return undefined;
   if (outcome === "lost") return { outcome, ...head };
-  const answered = { ...head, reflectorSequence: reflector_sequence ?? 0, reordered: reordered ?? false };
-  return outcome === "received" ? { outcome, ...answered, rttUs: rtt_us ?? 0 } : { outcome, ...answered };
+  const reply = { ...head, reflectorSequence: reflector_sequence ?? 0, reordered: reordered ?? false };
+  return outcome === "received" ? { outcome, ...reply, rttUs: rtt_us ?? 0 } : { outcome, ...reply };
 }

@@ -37,18 +37,18 @@ import {
   type NodeStateMessage,
   proofText,
   signatureText,
-  signedFigures,
+  signedBeaconFields,
   workloadMessages,
 } from "../messages/contract.js";
 
-interface Place {
+interface NodeRef {
   name: string;
   id: string;
   address: string;
   datacenter: string;
 }
 
-type Evidence =
+type VerifiedRecords =
   | { ok: true; beacon?: Verified<Beacon>; state?: Verified<NodeState>; rotations?: readonly Rotation[] }
   | Rejection;
 
@@ -73,27 +73,27 @@ const SEVERITY: Readonly<Record<TrustState, number>> = {
  * node with the reason in `detail`.
  */
 export function viewOf(message: NodeStateMessage, nowMs: number): NodeView {
-  const place = placeOf(message);
-  const claim = claimOf(message);
-  const evidence = examine(message, place, claim.trust, nowMs);
-  const own: TrustState = evidence.ok ? "pinned" : evidence.reason === "expired" ? "expired" : "unverified";
-  const trust = SEVERITY[claim.trust] >= SEVERITY[own] ? claim.trust : own;
+  const node = nodeRefOf(message);
+  const claim = claimedTrustOf(message);
+  const records = verifyRecords(message, node, claim.trust, nowMs);
+  const verifiedTrust: TrustState = records.ok ? "pinned" : records.reason === "expired" ? "expired" : "unverified";
+  const trust = SEVERITY[claim.trust] >= SEVERITY[verifiedTrust] ? claim.trust : verifiedTrust;
 
-  const view: NodeView = { trust, ...place };
+  const view: NodeView = { trust, ...node };
   if (typeof message.alive === "boolean") view.alive = message.alive;
   const fault = faultOf(message);
   if (fault !== undefined) view.fault = fault;
   const knownUntilMs = Number(message.known_until_ms ?? 0);
   if (knownUntilMs > 0 || knownUntilMs === NO_DATE) view.knownUntilMs = knownUntilMs;
-  const detail = evidence.ok ? claim.detail : `${evidence.reason}: ${evidence.detail}`;
+  const detail = records.ok ? claim.detail : `${records.reason}: ${records.detail}`;
   if (detail !== undefined) view.detail = printable(detail);
   if (!isTrusted(trust)) {
     // An untrusted node keeps its records only if they verify and the sidecar itself shows them, as in trust mode open.
-    if (!evidence.ok || !isShown(trust) || message.trust !== trust) return view;
+    if (!records.ok || !isShown(trust) || message.trust !== trust) return view;
   }
-  if (evidence.ok && evidence.beacon !== undefined) view.beacon = evidence.beacon;
-  if (evidence.ok && evidence.state !== undefined) view.state = evidence.state;
-  if (evidence.ok && evidence.rotations !== undefined) view.rotations = evidence.rotations;
+  if (records.ok && records.beacon !== undefined) view.beacon = records.beacon;
+  if (records.ok && records.state !== undefined) view.state = records.state;
+  if (records.ok && records.rotations !== undefined) view.rotations = records.rotations;
   const formerStates = (message.former_states ?? []).flatMap(decodedOrNone);
   if (isTrusted(trust) && formerStates.length > 0) view.formerStates = formerStates;
   return view;
@@ -116,15 +116,15 @@ function faultOf({ fault, fault_since_ms: since, in_maintenance }: NodeStateMess
 }
 
 /** Returns the outages of Consul or Nomad that the server reports. Ignores unknown sources and never throws. */
-export function silentSourcesOf({ silent_sources: silent }: NodesStateMessage): DependencyOutage[] {
-  return (silent ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
+export function dependencyOutagesOf({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
+  return (outages ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
     const name = SOURCE_NAMES.find((known) => known === source);
-    const why = SILENCE_REASONS.find((known) => known === reason) ?? "no-answer";
+    const knownReason = SILENCE_REASONS.find((known) => known === reason) ?? "no-answer";
     if (name === undefined) return [];
     return [
       {
         source: name,
-        reason: why,
+        reason: knownReason,
         sinceMs: Number(sinceMs ?? 0),
         forMs: Math.max(0, Number(forMs ?? 0)),
         ...(detail ? { detail: printable(detail) } : {}),
@@ -133,7 +133,7 @@ export function silentSourcesOf({ silent_sources: silent }: NodesStateMessage): 
   });
 }
 
-function placeOf(message: NodeStateMessage): Place {
+function nodeRefOf(message: NodeStateMessage): NodeRef {
   const id = printable(message.node?.id ?? "");
   return {
     name: printable(message.node?.name ?? "") || id, // A Vistara Hypercore server sends only IDs.
@@ -144,7 +144,7 @@ function placeOf(message: NodeStateMessage): Place {
 }
 
 /** Returns the trust state that the server claims for the node. A missing or unknown state becomes `unverified`. */
-function claimOf(message: NodeStateMessage): { trust: TrustState; detail?: string } {
+function claimedTrustOf(message: NodeStateMessage): { trust: TrustState; detail?: string } {
   const text = message.trust ?? "";
   const trust = TRUST_STATES.find((state) => state === text);
   if (trust === undefined) {
@@ -158,27 +158,29 @@ function claimOf(message: NodeStateMessage): { trust: TrustState; detail?: strin
   return { trust, detail: `${message.trust_detail || "no reason was sent"} (decided by the sidecar)` };
 }
 
-function examine(message: NodeStateMessage, place: Place, claimed: TrustState, nowMs: number): Evidence {
-  const at = { nowMs, datacenter: place.datacenter, ...(claimed === "federated" ? {} : { node: place.name }) };
+function verifyRecords(message: NodeStateMessage, node: NodeRef, claimed: TrustState, nowMs: number): VerifiedRecords {
+  const context = { nowMs, datacenter: node.datacenter, ...(claimed === "federated" ? {} : { node: node.name }) };
   const sealedBeacon = message.sealed_beacon ?? new Uint8Array();
   const sealedState = message.sealed_state ?? new Uint8Array();
   if (sealedBeacon.length === 0) {
     if (sealedState.length > 0) return reject("readable-mismatch", "the signed record has no signed beacon");
     if (isTrusted(claimed))
       return reject("readable-mismatch", `the sidecar reports the node as ${claimed} without a signed beacon`);
-    return unsealed(message) ?? { ok: true };
+    return rejectUnsignedValues(message) ?? { ok: true };
   }
-  const beacon = verifyRecord(BEACON, sealedBeacon, at);
+  const beacon = verifyRecord(BEACON, sealedBeacon, context);
   if (!beacon.ok) return beacon;
-  if (claimed === "federated" && place.name !== federatedName(beacon.verified.record))
-    return reject("wrong-node", `the beacon is from ${federatedName(beacon.verified.record)}, not from ${place.name}`);
-  const differing = isTrusted(claimed) ? differingField(message.beacon, signedFigures(beacon.verified)) : undefined;
+  if (claimed === "federated" && node.name !== federatedName(beacon.verified.record))
+    return reject("wrong-node", `the beacon is from ${federatedName(beacon.verified.record)}, not from ${node.name}`);
+  const differing = isTrusted(claimed)
+    ? differingField(message.beacon, signedBeaconFields(beacon.verified))
+    : undefined;
   if (differing !== undefined) return reject("readable-mismatch", `beacon.${differing} differs from the signed beacon`);
-  const chain = rotationsIn(message, beacon.verified);
+  const chain = verifyRotations(message, beacon.verified);
   if (!chain.ok) return chain;
-  if (sealedState.length === 0) return unsealedState(message) ?? { beacon: beacon.verified, ...chain };
+  if (sealedState.length === 0) return rejectUnsignedState(message) ?? { beacon: beacon.verified, ...chain };
 
-  const state = verifyState(sealedState, message.workload_batches ?? [], at);
+  const state = verifyState(sealedState, message.workload_batches ?? [], context);
   if (!state.ok) return reject(state.reason, `node record: ${state.detail}`);
   if (state.verified.key.hex !== beacon.verified.key.hex) {
     return reject(
@@ -211,8 +213,12 @@ function examine(message: NodeStateMessage, place: Place, claimed: TrustState, n
   return { beacon: beacon.verified, state: state.verified, ...chain };
 }
 
-function verifyState(sealed: Uint8Array, batches: readonly Uint8Array[], at: VerifyContext): VerifyResult<NodeState> {
-  const state = verifyRecord(STATE, sealed, at);
+function verifyState(
+  sealed: Uint8Array,
+  batches: readonly Uint8Array[],
+  context: VerifyContext,
+): VerifyResult<NodeState> {
+  const state = verifyRecord(STATE, sealed, context);
   return state.ok ? withBatches(state.verified, batches) : state;
 }
 
@@ -220,20 +226,20 @@ function verifyState(sealed: Uint8Array, batches: readonly Uint8Array[], at: Ver
  * Returns a rejection if a key rotation fails verification, or if the chain of rotations does not end at the beacon's
  * key.
  */
-function rotationsIn(
+function verifyRotations(
   message: NodeStateMessage,
   { record, key }: Verified<Beacon>,
 ): { ok: true; rotations?: readonly Rotation[] } | Rejection {
   const seals = message.sealed_rotations ?? [];
   if (seals.length === 0) return { ok: true };
   const rotations: Rotation[] = [];
-  for (let at = 0; at < seals.length; at += 2) {
-    const opened = verifyRotation(
-      { byOld: seals[at] ?? new Uint8Array(), byNew: seals[at + 1] ?? new Uint8Array() },
+  for (let index = 0; index < seals.length; index += 2) {
+    const result = verifyRotation(
+      { byOld: seals[index] ?? new Uint8Array(), byNew: seals[index + 1] ?? new Uint8Array() },
       record,
     );
-    if (!opened.ok) return reject(opened.reason, `key rotation: ${opened.detail}`);
-    rotations.push(opened.rotation);
+    if (!result.ok) return reject(result.reason, `key rotation: ${result.detail}`);
+    rotations.push(result.rotation);
   }
   const isChain = rotations.every(({ newKey }, i) => newKey === (rotations[i + 1]?.oldKey ?? key.hex));
   return isChain
@@ -242,14 +248,14 @@ function rotationsIn(
 }
 
 /** Returns a rejection if a message without a signed beacon has plain values, and otherwise undefined. */
-function unsealed(message: NodeStateMessage): Rejection | undefined {
+function rejectUnsignedValues(message: NodeStateMessage): Rejection | undefined {
   if (message.beacon !== null && message.beacon !== undefined) {
     return reject("readable-mismatch", "the beacon is not signed");
   }
-  return unsealedState(message);
+  return rejectUnsignedState(message);
 }
 
-function unsealedState(message: NodeStateMessage): Rejection | undefined {
+function rejectUnsignedState(message: NodeStateMessage): Rejection | undefined {
   return (message.workloads ?? []).length > 0 ||
     (message.workload_batches ?? []).length > 0 ||
     (message.state_signature ?? "") !== "" ||

@@ -33,12 +33,12 @@ export function formatHostPort({ host, port }: HostPort): string {
 export function checkBind(
   server: "grpc" | "http",
   bind: HostPort,
-  guarded: { insecureBind: boolean; mtls: boolean },
+  security: { insecureBind: boolean; mtls: boolean },
   logger: Logger,
 ): void {
-  if (isLoopback(bind.host) || guarded.mtls) return;
+  if (isLoopback(bind.host) || security.mtls) return;
   const address = formatHostPort(bind);
-  if (!guarded.insecureBind) {
+  if (!security.insecureBind) {
     throw new BindError(
       "not-loopback",
       address,
@@ -61,11 +61,14 @@ export async function listen(kind: "grpc" | "http", server: Server, bind: HostPo
 export function bindErrorOf(server: "grpc" | "http", bind: HostPort, cause: NodeJS.ErrnoException): BindError {
   const address = formatHostPort(bind);
   const option = `--${server}-bind-addr`;
-  const notHere = ["not-available", `this host does not have the address ${bind.host}: correct ${option}`] as const;
+  const notAvailable = [
+    "not-available",
+    `this host does not have the address ${bind.host}: correct ${option}`,
+  ] as const;
   const known: Partial<Record<string, readonly [BindFault, string]>> = {
     EADDRINUSE: ["in-use", `another process uses ${address}: stop it, or choose another port with ${option}`],
-    EADDRNOTAVAIL: notHere,
-    ENOTFOUND: notHere,
+    EADDRNOTAVAIL: notAvailable,
+    ENOTFOUND: notAvailable,
     EACCES: ["permission", `no permission to listen on ${address}: choose a port above 1023 with ${option}`],
   };
   const [code, message] = known[cause.code ?? ""] ?? ["failed", `cannot listen on ${address}: ${cause.message}`];

@@ -11,18 +11,18 @@ import { Metadata, ServerInterceptingCall, type ServerInterceptor, status } from
 import type { Clock } from "../../runtime/clock.js";
 import type { Connections } from "../../runtime/connections.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
-import { OVER_LIMIT } from "../messages/api-error.js";
+import { OVER_LIMIT_TRAILER } from "../messages/api-error.js";
 import { type CallLimits, clientName } from "./call-limits.js";
 import { identitiesOf } from "./certificate-identity.js";
 
-type Call = Parameters<ServerInterceptor>[1];
+type InterceptedCall = Parameters<ServerInterceptor>[1];
 
-const HEALTH_CHECK = "/grpc.health.v1.Health/Check";
+const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
 /** Some clients accept only 8 KB of trailers, in which a space is encoded as three bytes. */
 const MAX_DETAILS_BYTES = 4 * 1024;
 
 export class CallGuard {
-  readonly #open = new Map<Call, { isStream: boolean; end: (code: status, details: string) => void }>();
+  readonly #open = new Map<InterceptedCall, { isStream: boolean; end: (code: status, details: string) => void }>();
 
   constructor(
     private readonly deps: {
@@ -31,7 +31,7 @@ export class CallGuard {
       connections: Connections;
       clock: Pick<Clock, "monoMs">;
       /** Receives the method path and the status code once for each call. */
-      onAnswer?: ((path: string, code: number) => void) | undefined;
+      onResponse?: ((path: string, code: number) => void) | undefined;
     },
   ) {}
 
@@ -44,104 +44,105 @@ export class CallGuard {
   }
 
   readonly interceptor: ServerInterceptor = ({ path, requestStream, responseStream }, call) => {
-    const { connections, clock, onAnswer } = this.deps;
+    const { connections, clock, onResponse } = this.deps;
     const isStream = requestStream || responseStream;
     const limits = isStream ? this.deps.streams : this.deps.calls;
     const { perS, burst, callMs } = limits.budget;
-    const settle = (code: number) => {
-      if (this.#open.delete(call)) onAnswer?.(path, code);
+    const reportStatus = (code: number) => {
+      if (this.#open.delete(call)) onResponse?.(path, code);
     };
     /** Ends the call early. Anything that the handler sends afterwards goes to a closed call. */
     const end = (code: status, details: string, metadata: Metadata | null = null) => {
-      settle(code);
+      reportStatus(code);
       call.sendStatus({ code, details, metadata });
     };
     this.#open.set(call, { isStream, end });
-    const giveWay = () =>
+    const onEvicted = () =>
       end(status.RESOURCE_EXHAUSTED, "this stream was closed to make room for another call: try again");
     const client = clientName(
       identitiesOf(call.getAuthContext().sslPeerCertificate),
       call.getConnectionInfo().remoteAddress,
     );
-    const ticket = path === HEALTH_CHECK ? { end: () => {} } : limits.begin(client, isStream ? giveWay : undefined);
-    if (ticket === undefined) {
+    const slot =
+      path === HEALTH_CHECK_PATH ? { end: () => {} } : limits.begin(client, isStream ? onEvicted : undefined);
+    if (slot === undefined) {
       const metadata = new Metadata();
-      metadata.set(OVER_LIMIT, "1");
+      metadata.set(OVER_LIMIT_TRAILER, "1");
       const details = "too many calls from this client or in total: try again in a second";
       return new ServerInterceptingCall(call, { start: () => end(status.RESOURCE_EXHAUSTED, details, metadata) });
     }
 
     const peer = call.getPeer();
-    const share = new TokenBucket(perS, burst);
-    let isOver = false;
+    const messageRate = new TokenBucket(perS, burst);
+    let hasEnded = false;
     /** This counts the responses that were sent but are not yet written to the client. */
-    let leaving = 0;
+    let unwrittenResponses = 0;
     /** A received request waits here until all earlier responses are written. */
-    let deliver: (() => void) | undefined;
+    let pendingRequest: (() => void) | undefined;
     /**
      * The function is set while the handler works on a unary request. Calling it marks the connection as idle again.
      */
-    let worked: (() => void) | undefined;
+    let endRequest: (() => void) | undefined;
     let timer: NodeJS.Timeout | undefined;
     /** The timeout runs only while the server waits for the client. A client that only reads a stream need not send. */
-    const moved = () => {
+    const restartTimeout = () => {
       clearTimeout(timer);
-      if (isOver || worked !== undefined) return;
+      if (hasEnded || endRequest !== undefined) return;
       // A status would queue behind the unread responses, so the connection is closed instead.
-      if (leaving > 0 || !isStream) timer = setTimeout(() => connections.cut(peer), callMs);
+      if (unwrittenResponses > 0 || !isStream) timer = setTimeout(() => connections.destroy(peer), callMs);
       else if (requestStream)
         timer = setTimeout(() => end(status.DEADLINE_EXCEEDED, `no message for ${callMs / 1_000} s`), callMs);
     };
-    const answering = () => {
-      worked?.();
-      worked = undefined;
-      moved();
+    const onResponding = () => {
+      endRequest?.();
+      endRequest = undefined;
+      restartTimeout();
     };
-    const proceed = () => {
-      const next = leaving > 0 ? undefined : deliver;
-      if (next !== undefined) deliver = undefined;
+    const deliverPendingRequest = () => {
+      const next = unwrittenResponses > 0 ? undefined : pendingRequest;
+      if (next !== undefined) pendingRequest = undefined;
       next?.();
     };
     const guarded = new ServerInterceptingCall(call, {
       start: (begin) => {
-        moved();
+        restartTimeout();
         begin({
           onReceiveMessage: (message, next) => {
-            if (isStream && !share.tryTake(clock.monoMs()))
+            if (isStream && !messageRate.tryTake(clock.monoMs()))
               return end(status.RESOURCE_EXHAUSTED, `more than ${perS} messages a second on one stream`);
-            moved();
-            deliver = () => next(message);
-            proceed();
+            restartTimeout();
+            pendingRequest = () => next(message);
+            deliverPendingRequest();
           },
           onReceiveHalfClose: (next) => {
-            if (!isStream) worked = connections.working(peer);
-            moved();
+            if (!isStream) endRequest = connections.working(peer);
+            restartTimeout();
             next();
           },
           // grpc-js emits this at the end of every call, after its last byte is sent or its stream is closed.
           onCancel: () => {
-            isOver = true;
-            answering();
-            settle(status.CANCELLED);
-            ticket.end();
+            hasEnded = true;
+            onResponding();
+            reportStatus(status.CANCELLED);
+            slot.end();
           },
         });
       },
       sendStatus: (sent, next) => {
-        answering();
-        settle(sent.code ?? status.UNKNOWN);
-        next({ ...sent, details: sendable(sent.details ?? "") });
+        onResponding();
+        reportStatus(sent.code ?? status.UNKNOWN);
+        next({ ...sent, details: sanitizeDetails(sent.details ?? "") });
       },
     });
     const send = guarded.sendMessage.bind(guarded);
     guarded.sendMessage = (message, written) => {
-      leaving += 1;
-      answering();
+      unwrittenResponses += 1;
+      onResponding();
       send(message, () => {
-        leaving -= 1;
-        moved();
+        unwrittenResponses -= 1;
+        restartTimeout();
         written(); // This callback may send the next response synchronously.
-        proceed();
+        deliverPendingRequest();
       });
     };
     return guarded;
@@ -152,7 +153,7 @@ export class CallGuard {
  * Makes a status text well-formed and truncates it. grpc-js throws on a lone surrogate, which the client's own text can
  * contain.
  */
-function sendable(details: string): string {
+function sanitizeDetails(details: string): string {
   const bytes = Buffer.from(details, "utf8"); // A lone surrogate becomes U+FFFD.
   if (bytes.length <= MAX_DETAILS_BYTES) return bytes.toString("utf8");
   return `${bytes

@@ -4,7 +4,7 @@
  * so the oldest stream is closed if a unary call needs its slot.
  */
 import type { Clock } from "../../runtime/clock.js";
-import { clientOf } from "../../runtime/connections.js";
+import { clientKeyOf } from "../../runtime/connections.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
 
 export interface CallBudget {
@@ -21,7 +21,7 @@ export interface CallBudget {
   callMs: number;
 }
 
-interface Client {
+interface ClientUsage {
   bucket: TokenBucket;
   open: number;
   /** Each function evicts one of the client's open streams. The oldest stream comes first. */
@@ -33,14 +33,14 @@ export const CALL_BUDGET: CallBudget = { open: 32, openPerClient: 16, perS: 50, 
 
 /** Returns the name under which a client's calls are counted: its certificate's first identity, or else its address. */
 export function clientName([identity]: readonly string[], address = "unknown"): string {
-  return identity === undefined ? clientOf(address) : `certificate ${identity}`;
+  return identity === undefined ? clientKeyOf(address) : `certificate ${identity}`;
 }
 
 /** Rate limits are tracked for at most this many clients. The least recently seen idle client is dropped first. */
 const MAX_CLIENTS = 1_024;
 
 export class CallLimits {
-  readonly #clients = new Map<string, Client>();
+  readonly #clients = new Map<string, ClientUsage>();
   #open = 0;
 
   constructor(
@@ -52,7 +52,7 @@ export class CallLimits {
    * Admits a call of the client `name`, or returns undefined if it is over a limit. Call `end` when the call is over. A
    * stream passes `onEvicted`, which must close it when a unary call needs its slot.
    */
-  begin(name: string, giveWay?: () => void): { end: () => void } | undefined {
+  begin(name: string, onEvicted?: () => void): { end: () => void } | undefined {
     const client = this.#clients.get(name) ?? {
       bucket: new TokenBucket(this.budget.perS, this.budget.burst),
       open: 0,
@@ -60,9 +60,9 @@ export class CallLimits {
     };
     this.#clients.delete(name);
     this.#clients.set(name, client);
-    if (this.#clients.size > MAX_CLIENTS) this.#forgetOne();
+    if (this.#clients.size > MAX_CLIENTS) this.#dropIdleClient();
     if (!client.bucket.tryTake(this.clock.monoMs())) return undefined;
-    if (this.#isFull(client) && giveWay === undefined) this.#makeRoom(client);
+    if (this.#isFull(client) && onEvicted === undefined) this.#evictStream(client);
     if (this.#isFull(client)) return undefined;
     this.#open += 1;
     client.open += 1;
@@ -72,17 +72,17 @@ export class CallLimits {
       ended = true;
       this.#open -= 1;
       client.open -= 1;
-      client.streams.delete(leave);
+      client.streams.delete(evict);
     };
-    const leave = () => {
+    const evict = () => {
       end();
-      giveWay?.();
+      onEvicted?.();
     };
-    if (giveWay !== undefined) client.streams.add(leave);
+    if (onEvicted !== undefined) client.streams.add(evict);
     return { end };
   }
 
-  #isFull({ open }: Client): boolean {
+  #isFull({ open }: ClientUsage): boolean {
     return this.#open >= this.budget.open || open >= this.budget.openPerClient;
   }
 
@@ -90,16 +90,16 @@ export class CallLimits {
    * Evicts this client's oldest stream. If it has none and is below its own limit, the client with the most streams
    * loses one.
    */
-  #makeRoom(client: Client): void {
-    const hasShare = client.open >= this.budget.openPerClient;
-    const from =
-      hasShare || client.streams.size > 0
+  #evictStream(client: ClientUsage): void {
+    const isAtOwnLimit = client.open >= this.budget.openPerClient;
+    const victim =
+      isAtOwnLimit || client.streams.size > 0
         ? client
         : [...this.#clients.values()].reduce((a, b) => (b.streams.size > a.streams.size ? b : a));
-    for (const leave of from.streams) return leave();
+    for (const evict of victim.streams) return evict();
   }
 
-  #forgetOne(): void {
+  #dropIdleClient(): void {
     for (const [name, { open }] of this.#clients) {
       if (open > 0) continue;
       this.#clients.delete(name);

@@ -54,7 +54,7 @@ export interface CallerGuardOptions {
   logger: Logger;
 }
 
-const HOW =
+const CREDENTIALS_ADVICE =
   "use the API token in the sidecar's state directory (api.token), a Nomad token, or a client certificate that --tls-allow names";
 
 export class CallerGuard {
@@ -65,17 +65,17 @@ export class CallerGuard {
    * any client with a verified certificate. Other clients need the same credentials as for a change. `address` is the
    * client's IP address. Rejects with CallerError.
    */
-  async admitReader(shown: Credentials, address: string, signal?: AbortSignal): Promise<void> {
-    if (shown.identities.length === 0 && !isOfThisHost(address)) await this.admit(shown, signal);
+  async admitReader(credentials: Credentials, address: string, signal?: AbortSignal): Promise<void> {
+    if (credentials.identities.length === 0 && !isLocalAddress(address)) await this.admit(credentials, signal);
   }
 
   /**
    * Authenticates the caller of a change, or rejects with CallerError. A wrong API token is refused even with a valid
    * certificate.
    */
-  async admit(shown: Credentials, signal?: AbortSignal): Promise<Caller> {
+  async admit(credentials: Credentials, signal?: AbortSignal): Promise<Caller> {
     try {
-      const caller = await this.#judge(shown, signal);
+      const caller = await this.#authenticate(credentials, signal);
       this.options.logger.debug({ by: caller.by, caller: caller.name }, "caller admitted");
       return caller;
     } catch (error) {
@@ -84,47 +84,48 @@ export class CallerGuard {
     }
   }
 
-  async #judge({ identities, authorization, nomadToken }: Credentials, signal?: AbortSignal): Promise<Caller> {
+  async #authenticate({ identities, authorization, nomadToken }: Credentials, signal?: AbortSignal): Promise<Caller> {
     const own = nomadToken === undefined || nomadToken === "" ? {} : { nomadToken };
     if (authorization !== undefined) {
-      if (!this.#isBearer(authorization)) throw new CallerError("unauthenticated", `wrong API token: ${HOW}`);
+      if (!this.#hasApiToken(authorization))
+        throw new CallerError("unauthenticated", `wrong API token: ${CREDENTIALS_ADVICE}`);
       return { by: "bearer", name: "bearer", ...own };
     }
-    const named = identities.find((name) => this.options.allowed.includes(name));
-    if (named !== undefined) return { by: "certificate", name: named, ...own };
-    if (own.nomadToken !== undefined) return this.#byNomad(own.nomadToken, signal);
+    const allowedName = identities.find((name) => this.options.allowed.includes(name));
+    if (allowedName !== undefined) return { by: "certificate", name: allowedName, ...own };
+    if (own.nomadToken !== undefined) return this.#authenticateWithNomad(own.nomadToken, signal);
     if (identities.length > 0)
       throw new CallerError(
         "denied",
         `${identities.join(", ")} is not allowed to make changes: start the sidecar with --tls-allow and this name`,
       );
-    throw new CallerError("unauthenticated", `this call needs credentials: ${HOW}`);
+    throw new CallerError("unauthenticated", `this call needs credentials: ${CREDENTIALS_ADVICE}`);
   }
 
-  #isBearer(authorization: string): boolean {
+  #hasApiToken(authorization: string): boolean {
     const [, token = ""] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     // The digests are compared because timingSafeEqual needs inputs of equal length.
     return timingSafeEqual(digest(token), digest(this.options.apiToken));
   }
 
-  async #byNomad(nomadToken: string, signal?: AbortSignal): Promise<Caller> {
-    let verdict: Awaited<ReturnType<NomadTokenCheck>>;
+  async #authenticateWithNomad(nomadToken: string, signal?: AbortSignal): Promise<Caller> {
+    let result: Awaited<ReturnType<NomadTokenCheck>>;
     try {
-      verdict = await this.options.nomadToken(nomadToken, signal);
+      result = await this.options.nomadToken(nomadToken, signal);
     } catch (cause) {
       const text = cause instanceof Error ? cause.message : String(cause);
       throw new CallerError("unavailable", `cannot check the Nomad token: ${text}`, { cause });
     }
-    if (verdict.known) return { by: "nomad", name: verdict.accessor, nomadToken };
-    const why =
-      verdict.reason === "no-acl"
+    if (result.known) return { by: "nomad", name: result.accessor, nomadToken };
+    const reason =
+      result.reason === "no-acl"
         ? "Nomad has no ACLs, so that it cannot check tokens"
         : "Nomad does not know this token";
-    throw new CallerError("unauthenticated", `${why}: ${HOW}`);
+    throw new CallerError("unauthenticated", `${reason}: ${CREDENTIALS_ADVICE}`);
   }
 }
 
-function isOfThisHost(address: string): boolean {
+function isLocalAddress(address: string): boolean {
   const bare = address.replace(/^::ffff:/, "");
   return (
     isLoopback(bare) || Object.values(networkInterfaces()).some((all = []) => all.some((own) => own.address === bare))

@@ -6,7 +6,7 @@ import type { PeerCertificate } from "node:tls";
  * Matches one entry of `subjectaltname`. Node quotes a value that could be mistaken for two entries (CVE-2021-44532),
  * so the entries must be parsed in sequence and never searched for.
  */
-const ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/gy;
+const ALT_NAME_ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/gy;
 
 /**
  * Returns the certificate's URIs (SPIFFE, Consul Connect) followed by its DNS names, or its common name if it has
@@ -15,14 +15,16 @@ const ENTRY = /(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)/gy;
 export function identitiesOf(certificate: Pick<PeerCertificate, "subject" | "subjectaltname"> | undefined): string[] {
   if (certificate === undefined) return [];
   const text = certificate.subjectaltname ?? "";
-  const entries = [...text.matchAll(ENTRY)];
+  const entries = [...text.matchAll(ALT_NAME_ENTRY)];
   // All entries are ignored unless the whole text parses. A quoted entry is skipped: no valid name needs quotes.
-  const isUnderstood = entries.map(([entry]) => entry).join("") === text;
-  const of = (wanted: string) =>
-    entries.flatMap(([, kind, value = ""]) => (isUnderstood && kind === wanted && !value.startsWith('"') ? value : []));
-  const found = [...of("URI"), ...of("DNS")];
+  const isFullyParsed = entries.map(([entry]) => entry).join("") === text;
+  const namesOfKind = (wanted: string) =>
+    entries.flatMap(([, kind, value = ""]) =>
+      isFullyParsed && kind === wanted && !value.startsWith('"') ? value : [],
+    );
+  const names = [...namesOfKind("URI"), ...namesOfKind("DNS")];
   const commonName: unknown = certificate.subject?.CN;
-  return found.length > 0 || typeof commonName !== "string" || commonName === "" ? found : [commonName];
+  return names.length > 0 || typeof commonName !== "string" || commonName === "" ? names : [commonName];
 }
 
 /**

@@ -43,6 +43,6 @@ function canonical(host: string): string {
  * Returns true if the Origin header has the same host and port as the Host header, so the page came from this server.
  */
 export function isOwnOrigin(origin: string, host: string | undefined): boolean {
-  const { host: ofOrigin = "" } = URL.canParse(origin) ? new URL(origin) : {};
-  return ofOrigin !== "" && ofOrigin === host?.toLowerCase();
+  const { host: originHost = "" } = URL.canParse(origin) ? new URL(origin) : {};
+  return originHost !== "" && originHost === host?.toLowerCase();
 }

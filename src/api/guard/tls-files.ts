@@ -18,11 +18,11 @@ export interface TlsPaths {
   clientCaFile: string;
 }
 
-const LOOK_MS = 2_000;
+const RELOAD_CHECK_INTERVAL_MS = 2_000;
 /** The timeout closes a client that connects but never completes the TLS handshake. */
-const HANDSHAKE_MS = 10_000;
+const HANDSHAKE_TIMEOUT_MS = 10_000;
 
-interface Pem {
+interface PemFiles {
   cert: Buffer;
   key: Buffer;
   ca: Buffer;
@@ -30,19 +30,19 @@ interface Pem {
 
 export class TlsFiles {
   readonly #servers = new Set<Server>();
-  #pem: Pem;
-  #mark: string;
+  #pem: PemFiles;
+  #fileStamp: string;
   /** The field is set while the files on disk are invalid. */
-  #failed: { mark: string; said: boolean } | undefined;
+  #failure: { stamp: string; isLogged: boolean } | undefined;
 
   /** Throws a SettingsError that names the invalid file. */
   constructor(
     private readonly paths: TlsPaths,
     private readonly logger: Logger,
   ) {
-    this.#mark = markOf(paths);
-    this.#pem = read(paths);
-    this.#tell("serving mTLS");
+    this.#fileStamp = fileStampOf(paths);
+    this.#pem = readPemFiles(paths);
+    this.#logCertificate("serving mTLS");
   }
 
   /** Returns the options for creating a TLS server. Pass the server to `keepUpdated` so that it gets reloaded files. */
@@ -52,7 +52,7 @@ export class TlsFiles {
       requestCert: true,
       rejectUnauthorized: true,
       minVersion: "TLSv1.2",
-      handshakeTimeout: HANDSHAKE_MS,
+      handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
     };
   }
 
@@ -61,39 +61,39 @@ export class TlsFiles {
     return this.#pem;
   }
 
-  keep(server: Server): void {
+  keepUpdated(server: Server): void {
     this.#servers.add(server);
   }
 
   run(clock: Clock, signal: AbortSignal): Promise<void> {
-    return every(clock, LOOK_MS, () => this.look())(signal);
+    return every(clock, RELOAD_CHECK_INTERVAL_MS, () => this.reloadIfChanged())(signal);
   }
 
-  look(): void {
-    const mark = markOf(this.paths);
-    if (mark === this.#mark) {
-      this.#failed = undefined;
+  reloadIfChanged(): void {
+    const stamp = fileStampOf(this.paths);
+    if (stamp === this.#fileStamp) {
+      this.#failure = undefined;
       return;
     }
     try {
-      this.#pem = read(this.paths);
+      this.#pem = readPemFiles(this.paths);
       for (const server of this.#servers) server.setSecureContext({ ...this.#pem, minVersion: "TLSv1.2" });
-      this.#mark = mark;
-      this.#failed = undefined;
-      this.#tell("using the new TLS files for new connections");
+      this.#fileStamp = stamp;
+      this.#failure = undefined;
+      this.#logCertificate("using the new TLS files for new connections");
     } catch (error) {
-      const again = this.#failed?.mark === mark;
-      if (again && this.#failed?.said !== true) {
+      const isSameFailure = this.#failure?.stamp === stamp;
+      if (isSameFailure && this.#failure?.isLogged !== true) {
         this.logger.error(
           { reason: error instanceof Error ? error.message : String(error) },
           "the new TLS files are not valid: still using the old ones",
         );
       }
-      this.#failed = { mark, said: again };
+      this.#failure = { stamp, isLogged: isSameFailure };
     }
   }
 
-  #tell(message: string): void {
+  #logCertificate(message: string): void {
     const { subject, validTo, fingerprint256 } = new X509Certificate(this.#pem.cert);
     this.logger.info({ certFile: this.paths.certFile, subject, validTo, fingerprint256 }, message);
     if (Date.parse(validTo) < Date.now())
@@ -108,7 +108,7 @@ export class TlsFiles {
  * Returns a string that changes whenever one of the files, or the target of a symlink, changes. Never throws, because
  * reading the files reports the error.
  */
-function markOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
+function fileStampOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
   return [certFile, keyFile, clientCaFile]
     .map((path) => {
       try {
@@ -122,7 +122,7 @@ function markOf({ certFile, keyFile, clientCaFile }: TlsPaths): string {
 }
 
 /** Throws SettingsError if a file cannot be read or the key does not match the certificate. */
-function read({ certFile, keyFile, clientCaFile }: TlsPaths): Pem {
+function readPemFiles({ certFile, keyFile, clientCaFile }: TlsPaths): PemFiles {
   const pem = {
     cert: pemAt("--tls-cert-file", certFile, "certificate"),
     key: pemAt("--tls-key-file", keyFile, "private key"),

@@ -7,10 +7,10 @@
  * The server sets this trailer if its call limits refuse a call. A response that is too large for the client has the
  * same gRPC status, but not the trailer.
  */
-export const OVER_LIMIT = "ibrl-over-limit";
+export const OVER_LIMIT_TRAILER = "ibrl-over-limit";
 
 /** Each error code has a message, to which the caller can add details. */
-const SENTENCES = {
+const ERROR_MESSAGES = {
   /** A sidecar that is shutting down also gives this code. */
   unreachable: "no sidecar answers at ADDRESS",
   /** Only one side uses TLS, or a certificate was rejected. */
@@ -30,10 +30,10 @@ const SENTENCES = {
   protocol: "ADDRESS is not a sidecar's gRPC port",
   server: "the sidecar at ADDRESS failed",
 };
-export type ApiErrorCode = keyof typeof SENTENCES;
+export type ApiErrorCode = keyof typeof ERROR_MESSAGES;
 
-export function sentence(code: ApiErrorCode, address: string): string {
-  return SENTENCES[code].replace("ADDRESS", () => address);
+export function apiErrorMessage(code: ApiErrorCode, address: string): string {
+  return ERROR_MESSAGES[code].replace("ADDRESS", () => address);
 }
 
 export class ApiError extends Error {

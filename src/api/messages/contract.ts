@@ -32,21 +32,21 @@ type SilentSourceMessage = cluster.services.api.SilentSource.$Properties;
  */
 export function listMessageOf(
   views: readonly NodeView[],
-  silent: readonly DependencyOutage[] = [],
+  outages: readonly DependencyOutage[] = [],
   cache?: ClusterCache,
 ): NodesStateMessage {
-  return { states: views.map(messageOf), ...restOf(views, silent, cache) };
+  return { states: views.map(messageOf), ...clusterFieldsOf(views, outages, cache) };
 }
 
-function restOf(
+function clusterFieldsOf(
   views: readonly NodeView[],
-  silent: readonly DependencyOutage[],
+  outages: readonly DependencyOutage[],
   cache = new ClusterCache(),
 ): Omit<NodesStateMessage, "states"> {
-  const believed = trustedRecords(views);
+  const trusted = trustedRecords(views);
   return {
-    ...(believed.states.length === 0 ? {} : { reputation_sha256: cache.reputationHash(believed) }),
-    ...(silent.length === 0 ? {} : { silent_sources: silent.map(silentMessage) }),
+    ...(trusted.states.length === 0 ? {} : { reputation_sha256: cache.reputationHash(trusted) }),
+    ...(outages.length === 0 ? {} : { silent_sources: outages.map(outageMessage) }),
   };
 }
 
@@ -56,17 +56,20 @@ const ENCODED = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
 /** The same list as bytes. A node is encoded again only if something in its view is new. */
 export function encodedListOf(
   views: readonly NodeView[],
-  silent: readonly DependencyOutage[] = [],
+  outages: readonly DependencyOutage[] = [],
   cache?: ClusterCache,
 ): Buffer {
   // Protobuf decodes concatenated messages as one message whose repeated fields are joined.
-  return Buffer.concat([...views.map(encodedNodeOf), NodesStateResponse.encode(restOf(views, silent, cache)).finish()]);
+  return Buffer.concat([
+    ...views.map(encodedNodeOf),
+    NodesStateResponse.encode(clusterFieldsOf(views, outages, cache)).finish(),
+  ]);
 }
 
 function encodedNodeOf(view: NodeView): Uint8Array {
   const record = view.state ?? view.beacon;
   const known = record === undefined ? undefined : ENCODED.get(record);
-  if (known !== undefined && isSame(known.view, view)) return known.bytes;
+  if (known !== undefined && isShallowEqual(known.view, view)) return known.bytes;
   const bytes = NodesStateResponse.encode({ states: [messageOf(view)] }).finish();
   if (record !== undefined) ENCODED.set(record, { view, bytes });
   return bytes;
@@ -76,7 +79,7 @@ function encodedNodeOf(view: NodeView): Uint8Array {
  * Compares two objects by their members, and compares nested objects one level deep. Records are immutable, so below
  * that level identity is enough.
  */
-function isSame(a: object, b: object, isSmall = false): boolean {
+function isShallowEqual(a: object, b: object, isNested = false): boolean {
   const keys = Object.keys(a) as (keyof typeof a)[];
   return (
     keys.length === Object.keys(b).length &&
@@ -84,18 +87,18 @@ function isSame(a: object, b: object, isSmall = false): boolean {
       const [left, right]: unknown[] = [a[key], b[key]];
       return (
         left === right ||
-        (!isSmall &&
+        (!isNested &&
           typeof left === "object" &&
           typeof right === "object" &&
           left !== null &&
           right !== null &&
-          isSame(left, right, true))
+          isShallowEqual(left, right, true))
       );
     })
   );
 }
 
-function silentMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): SilentSourceMessage {
+function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): SilentSourceMessage {
   return { source, reason, detail: detail ?? "", since_ms: sinceMs, for_ms: forMs };
 }
 
@@ -132,7 +135,7 @@ export function messageOf(view: NodeView): NodeStateMessage {
 }
 
 function beaconMessage(beacon: Verified<Beacon>, reputation: Reputation | undefined): BeaconMessage {
-  return Object.assign(signedFigures(beacon), {
+  return Object.assign(signedBeaconFields(beacon), {
     reputation_score: reputation?.score.toFixed(2) ?? "",
     reputation_observers: reputation?.observers ?? null,
     default_price: beacon.record.isDefaultPrice ?? null,
@@ -140,7 +143,7 @@ function beaconMessage(beacon: Verified<Beacon>, reputation: Reputation | undefi
 }
 
 /** Returns the plain fields that are copied from a signed beacon. A client checks that they match the signed bytes. */
-export function signedFigures({ record, beaconId, signature }: Verified<Beacon>) {
+export function signedBeaconFields({ record, beaconId, signature }: Verified<Beacon>) {
   const { issuedAtMs, capabilities, latency, jitterUs, lossRatio, queueDepth, priceMicroUsdPerGb: price } = record;
   return {
     beacon_node_id: beaconId,
@@ -149,7 +152,7 @@ export function signedFigures({ record, beaconId, signature }: Verified<Beacon>)
     node_capabilities: [...capabilities],
     latency_ms: latency === undefined ? null : latency.us / 1_000,
     jitter_ms: jitterUs === undefined ? null : jitterUs / 1_000,
-    packet_loss: lossRatio === undefined ? null : percent(lossRatio),
+    packet_loss: lossRatio === undefined ? null : ratioToPercent(lossRatio),
     queue_depth: queueDepth ?? null,
     price_per_gb: price === undefined ? null : price / 1_000_000,
   } satisfies BeaconMessage;
@@ -239,6 +242,6 @@ export function signatureText(state: Verified<NodeState>): string {
 }
 
 /** Rounds to parts per million, the precision of signed ratios. Without rounding, 0.07 * 100 is 7.000000000000001. */
-function percent(ratio: number): number {
+function ratioToPercent(ratio: number): number {
   return Math.round(ratio * 1_000_000) / 10_000;
 }

@@ -11,15 +11,22 @@ import { cluster, ibrl } from "../../proto/messages.js";
  * clients with a verified certificate, and authenticated callers. An `authenticated` method always needs credentials
  * (caller.ts).
  */
-export type Who = "all" | "readers" | "callers";
-export type Method<Q, S, Asks = boolean, Answers = boolean> = MethodDefinition<Q, S> & {
-  who: Who;
-  requestStream: Asks;
-  responseStream: Answers;
+export type AccessLevel = "public" | "local" | "authenticated";
+export type Method<Request, Response, IsRequestStream = boolean, IsResponseStream = boolean> = MethodDefinition<
+  Request,
+  Response
+> & {
+  access: AccessLevel;
+  requestStream: IsRequestStream;
+  responseStream: IsResponseStream;
 };
 
-type Name<M> = keyof M & string;
-type Row<M> = readonly [request: Name<M> | `stream ${Name<M>}`, answer: Name<M> | `stream ${Name<M>}`, who: Who];
+type MessageName<M> = keyof M & string;
+type MethodRow<M> = readonly [
+  request: MessageName<M> | `stream ${MessageName<M>}`,
+  response: MessageName<M> | `stream ${MessageName<M>}`,
+  access: AccessLevel,
+];
 /** Resolves a message name, with or without the prefix `stream `, to the type that its codec encodes. */
 type Message<M, T extends string> = T extends `stream ${infer N}`
   ? Message<M, N>
@@ -37,44 +44,44 @@ interface Codec<P> {
 export const SERVICE_NAME = "cluster.services.api.ClusterService";
 export const NETWORK_NAME = "ibrl.v1.BeaconNetwork";
 
-export const ClusterServiceDefinition = service(SERVICE_NAME, cluster.services.api, {
-  Spawn: ["VmSpawnRequest", "VmSpawnResponse", "callers"],
-  Stop: ["VmStopRequest", "Node", "callers"],
-  List: ["VmQueryRequest", "NodesStateResponse", "all"],
-  Logs: ["VmLogsRequest", "VmLogsResponse", "callers"],
-  FollowLogs: ["VmLogsRequest", "stream LogChunk", "callers"],
-  Workloads: ["WorkloadsQuery", "WorkloadStatuses", "all"],
+export const ClusterServiceDefinition = defineService(SERVICE_NAME, cluster.services.api, {
+  Spawn: ["VmSpawnRequest", "VmSpawnResponse", "authenticated"],
+  Stop: ["VmStopRequest", "Node", "authenticated"],
+  List: ["VmQueryRequest", "NodesStateResponse", "public"],
+  Logs: ["VmLogsRequest", "VmLogsResponse", "authenticated"],
+  FollowLogs: ["VmLogsRequest", "stream LogChunk", "authenticated"],
+  Workloads: ["WorkloadsQuery", "WorkloadStatuses", "public"],
 });
 
-export const EventsDefinition = service("ibrl.v1.Events", cluster.services.api, {
-  Dispatch: ["ClusterMessage", "ClusterMessage", "all"],
+export const EventsDefinition = defineService("ibrl.v1.Events", cluster.services.api, {
+  Dispatch: ["ClusterMessage", "ClusterMessage", "public"],
 });
 
-export const PoliciesDefinition = service("ibrl.v1.Policies", ibrl.v1, {
-  Decide: ["DecideRequest", "StoredDocument", "callers"],
-  PutPolicy: ["PutPolicyRequest", "StoredDocument", "callers"],
-  GetStored: ["StoredQuery", "StoredDocuments", "all"],
-  FindServices: ["ServicesQuery", "ServicePlaces", "all"],
+export const PoliciesDefinition = defineService("ibrl.v1.Policies", ibrl.v1, {
+  Decide: ["DecideRequest", "StoredDocument", "authenticated"],
+  PutPolicy: ["PutPolicyRequest", "StoredDocument", "authenticated"],
+  GetStored: ["StoredQuery", "StoredDocuments", "public"],
+  FindServices: ["ServicesQuery", "ServicePlaces", "public"],
 });
 
-export const ProbesDefinition = service("ibrl.v1.Probes", ibrl.v1, {
-  Probe: ["ProbeRequest", "stream ProbeAnswer", "readers"],
-  Scan: ["ScanRequest", "stream ProbeAnswer", "readers"],
+export const ProbesDefinition = defineService("ibrl.v1.Probes", ibrl.v1, {
+  Probe: ["ProbeRequest", "stream ProbeAnswer", "local"],
+  Scan: ["ScanRequest", "stream ProbeAnswer", "local"],
 });
 
-export const BeaconNetworkDefinition = service(NETWORK_NAME, ibrl.v1, {
-  Attest: ["NetworkStatement", "NetworkAnswer", "all"],
-  Heartbeat: ["stream NetworkStatement", "stream NetworkAnswer", "all"],
-  ListNodes: ["NetworkQuery", "NetworkNodes", "all"],
-  QueryPolicy: ["NetworkPolicyQuery", "StoredDocument", "all"],
-  VerifyProof: ["NetworkProof", "NetworkProofVerdict", "all"],
+export const BeaconNetworkDefinition = defineService(NETWORK_NAME, ibrl.v1, {
+  Attest: ["NetworkStatement", "NetworkAnswer", "public"],
+  Heartbeat: ["stream NetworkStatement", "stream NetworkAnswer", "public"],
+  ListNodes: ["NetworkQuery", "NetworkNodes", "public"],
+  QueryPolicy: ["NetworkPolicyQuery", "StoredDocument", "public"],
+  VerifyProof: ["NetworkProof", "NetworkProofVerdict", "public"],
 });
 
-const same = (bytes: Buffer) => bytes;
+const identity = (bytes: Buffer) => bytes;
 /** A method with these serializers sends bytes that its handler has already encoded, so the handler can cache them. */
-export const AS_BYTES = { responseSerialize: same, responseDeserialize: same };
+export const AS_BYTES = { responseSerialize: identity, responseDeserialize: identity };
 
-function service<M, const T extends Readonly<Record<string, Row<M>>>>(
+function defineService<M, const T extends Readonly<Record<string, MethodRow<M>>>>(
   name: string,
   messages: M,
   calls: T,
@@ -83,20 +90,20 @@ function service<M, const T extends Readonly<Record<string, Row<M>>>>(
 } {
   /** Codecs are built on first access (scripts/proto.mjs), so they are looked up only when a call needs them. */
   const codec = (type: string) => messages[type.replace("stream ", "") as keyof M] as Codec<unknown>;
-  const method = ([call, [request, answer, who]]: [string, Row<M>]): [string, Method<unknown, unknown>] => [
+  const method = ([call, [request, response, access]]: [string, MethodRow<M>]): [string, Method<unknown, unknown>] => [
     call,
     {
-      who,
+      access,
       path: `/${name}/${call}`,
       requestStream: request.startsWith("stream "),
-      responseStream: answer.startsWith("stream "),
+      responseStream: response.startsWith("stream "),
       requestSerialize: (message) => bufferOf(codec(request).encode(message).finish()),
       requestDeserialize: (bytes) => codec(request).decode(bytes),
-      responseSerialize: (message) => bufferOf(codec(answer).encode(message).finish()),
-      responseDeserialize: (bytes) => codec(answer).decode(bytes),
+      responseSerialize: (message) => bufferOf(codec(response).encode(message).finish()),
+      responseDeserialize: (bytes) => codec(response).decode(bytes),
     },
   ];
-  return Object.fromEntries(Object.entries(calls).map(method)) as ReturnType<typeof service<M, T>>;
+  return Object.fromEntries(Object.entries(calls).map(method)) as ReturnType<typeof defineService<M, T>>;
 }
 
 /** Wraps the bytes without copying them, because a list of 10,000 nodes takes tens of megabytes. */

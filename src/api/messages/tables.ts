@@ -10,11 +10,11 @@ import type { ScanFigures } from "../../sidecar/probe/scan/asked-scan.js";
 /** `consulStatus` is any string here, because a sidecar of a later release can send new values. */
 export type ProbedHost = Omit<AskedHost, "consulStatus"> & { consulStatus: string };
 
-export interface Table<M, T> {
+export interface MessageCodec<M, T> {
   read(message: M): T;
   write(value: T): M;
 }
-export const table = <M, T>(fields: Fields): Table<M, T> => message(fields) as unknown as Table<M, T>;
+export const table = <M, T>(fields: Fields): MessageCodec<M, T> => message(fields) as unknown as MessageCodec<M, T>;
 
 export const text: Field<string> = { read: (value) => (value ?? "") as string, write: (value) => value };
 export const number: Field<number> = { read: (value) => Number(value ?? 0), write: (value) => value };

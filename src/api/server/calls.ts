@@ -4,10 +4,10 @@ import { AgentError } from "../../agents/agent-error.js";
 import { ConsulError } from "../../agents/consul/api.js";
 import { AttestError } from "../../sidecar/view/attestor.js";
 import { type Caller, CallerError } from "../guard/caller.js";
-import type { Method, Who } from "../messages/service-definition.js";
+import type { Method, AccessLevel } from "../messages/service-definition.js";
 
 /** A handler gets this context. The fields of Caller are present only if the method requires authentication. */
-export interface Call extends Partial<Caller> {
+export interface CallContext extends Partial<Caller> {
   signal: AbortSignal;
   /** The client's deadline is in Unix milliseconds. */
   deadlineMs?: number;
@@ -20,13 +20,13 @@ type Handler<M> =
   M extends Method<infer Request, infer Response, infer IsRequestStream, infer IsResponseStream>
     ? (
         request: IsRequestStream extends true ? AsyncIterable<Request> : Request,
-        call: Call,
+        call: CallContext,
         ...more: IsResponseStream extends true ? [send: (response: Response) => Promise<void>] : []
       ) => Promise<IsResponseStream extends true ? void : Response>
     : never;
 export type Handlers<D> = { [K in keyof D]: Handler<D[K]> };
 
-export type Definition = Readonly<Record<string, ServiceDefinition[string] & { who: Who }>>;
+export type Definition = Readonly<Record<string, ServiceDefinition[string] & { access: AccessLevel }>>;
 
 /** Pairs the methods of a gRPC service, or some of them, with their handlers. */
 export interface GrpcService {

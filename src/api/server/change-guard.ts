@@ -11,7 +11,7 @@ import { identitiesOf } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-response.js";
 
-const STATUS = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
+const STATUS_BY_CALLER_FAULT = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
 
 /**
  * Checks the headers only, and resolves with the caller or with an error response. Rejects only for internal errors.
@@ -45,7 +45,7 @@ export async function admitChange(
     return { caller };
   } catch (error) {
     if (!(error instanceof CallerError)) throw error;
-    return { refusal: errorResponse(STATUS[error.code], error.message) };
+    return { refusal: errorResponse(STATUS_BY_CALLER_FAULT[error.code], error.message) };
   }
 }
 

@@ -22,7 +22,7 @@ import { GrpcApi } from "./grpc-server.js";
 import { HttpApi } from "./http-server.js";
 
 /** Open calls get this long to finish when the sidecar stops. */
-const DRAIN_MS = 2_000;
+const SHUTDOWN_GRACE_MS = 2_000;
 
 export interface ServerDeps {
   tls: TlsFiles | undefined;
@@ -56,7 +56,7 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     probes,
     events: [beaconAttestEvent(attestor)],
     calls,
-    onAnswer: (path, code) => metrics.apiRequest("grpc", path, code),
+    onResponse: (path, code) => metrics.apiRequest("grpc", path, code),
   });
   let grpcPort: number | undefined;
   const http = new HttpApi({
@@ -67,19 +67,19 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     calls,
     grpcPort: () => (settings.tls?.grpc === true ? undefined : grpcPort),
     bind: settings.httpBind,
-    hostNames: () => [...settings.httpHostNames, ...namesOf(self, agents)],
+    hostNames: () => [...settings.httpHostNames, ...ownHostNames(self, agents)],
     page: { live, history, nowMs: () => clock.nowMs() },
     readiness: { status: () => ({ ...readyStatus(self, agents), ...featureStatus() }) },
     registry: metrics.registry,
     tls: settings.tls?.http === true ? tls : undefined,
-    onAnswer: (route, status) => metrics.apiRequest("http", route, status),
+    onResponse: (route, status) => metrics.apiRequest("http", route, status),
   });
   return {
     /** Starts both servers and logs that the sidecar is ready. Rejects with BindError. */
     open: async () => {
-      const grpcAt = await grpc.start();
-      grpcPort = grpcAt.port;
-      const addresses = { grpc: formatHostPort(grpcAt), http: formatHostPort(await http.start()) };
+      const grpcAddress = await grpc.start();
+      grpcPort = grpcAddress.port;
+      const addresses = { grpc: formatHostPort(grpcAddress), http: formatHostPort(await http.start()) };
       const { identity, epoch, key } = self;
       const page = `${settings.tls?.http === true ? "https" : "http"}://${addresses.http}/`;
       logger.info(
@@ -100,26 +100,26 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     serve: () => grpc.setServing(true),
     /** Returns the gRPC port if other nodes can reach it at `address` with mTLS, and otherwise 0. */
     grpcPort: (address: string) => grpc.portAt(address),
-    close: async () => void (await Promise.all([grpc.close(DRAIN_MS), http.close(DRAIN_MS)])),
-    loops: { "TLS files": (until) => tls?.run(clock, until) } satisfies Loops,
+    close: async () => void (await Promise.all([grpc.close(SHUTDOWN_GRACE_MS), http.close(SHUTDOWN_GRACE_MS)])),
+    loops: { "TLS files": (signal) => tls?.run(clock, signal) } satisfies Loops,
   };
 }
 
-function namesOf({ node }: Self, { consulHealth: sources }: Agents): string[] {
+function ownHostNames({ node }: Self, { consulHealth }: Agents): string[] {
   const { node: name, datacenter } = node ?? { node: hostname(), datacenter: "" };
-  return ownNames({ hostname: hostname(), node: name, datacenter }, SERVICE_NAME, sources.dnsDomain);
+  return ownNames({ hostname: hostname(), node: name, datacenter }, SERVICE_NAME, consulHealth.dnsDomain);
 }
 
 /**
  * The sidecar stays ready during an outage of Consul, because it then serves its last values and reports the outage. It
  * is not ready if it has stopped publishing because another process uses its key.
  */
-function readyStatus(self: Self, { consulHealth: sources, leftOut }: Agents): ReadyStatus {
-  const silent = sources.silent();
+function readyStatus(self: Self, { consulHealth, leftOut }: Agents): ReadyStatus {
+  const silent = consulHealth.silent();
   const items = leftOut.list();
   return {
     ready: self.newest !== undefined && !self.steppedDown && (self.joined || silent.length > 0),
-    consul: sources.state,
+    consul: consulHealth.state,
     standalone: self.node !== undefined && !self.joined,
     ...(silent.length === 0 ? {} : { silent }),
     ...(items.length === 0 ? {} : { leftOut: items }),

@@ -19,7 +19,7 @@ export interface EventHandler {
    * Resolves with the response as an Any. `audience` is the hash of the caller's certificate. Rejects with CallError if
    * the request cannot be decoded.
    */
-  answer: (
+  respond: (
     request: Uint8Array,
     signal: AbortSignal,
     audience: string | undefined,
@@ -29,28 +29,28 @@ type Event = cluster.services.api.ClusterEvent;
 export type EventEntry = readonly [Event, EventHandler];
 
 const PACKAGE = "cluster.services.api";
-type Name = "PolicyQuery" | "PolicyContext" | "BeaconAttestation" | "ProofVerification";
+type EventMessageName = "PolicyQuery" | "PolicyContext" | "BeaconAttestation" | "ProofVerification";
 
 /**
  * Creates the handler of one event. It decodes the `request` message, calls `respond`, and encodes the `response`
  * message.
  */
-export function eventHandler<const Q extends Name, const S extends Name>(
-  of: Event,
+export function eventHandler<const Q extends EventMessageName, const S extends EventMessageName>(
+  event: Event,
   [request, response]: readonly [Q, S],
-  answer: (
-    asked: InstanceType<(typeof api)[Q]>,
+  respond: (
+    message: InstanceType<(typeof api)[Q]>,
     signal: AbortSignal,
     audience: string | undefined,
   ) => Promise<Parameters<(typeof api)[S]["encode"]>[0]>,
 ): EventEntry {
   return [
-    of,
+    event,
     {
       request: `${PACKAGE}.${request}`,
-      answer: async (bytes, ...more) => {
-        const asked = decoded(request, () => api[request].decode(bytes) as InstanceType<(typeof api)[Q]>);
-        const value = api[response].encode((await answer(asked, ...more)) as object).finish();
+      respond: async (bytes, ...more) => {
+        const message = decodeOrThrow(request, () => api[request].decode(bytes) as InstanceType<(typeof api)[Q]>);
+        const value = api[response].encode((await respond(message, ...more)) as object).finish();
         return { type_url: `type.googleapis.com/${PACKAGE}.${response}`, value };
       },
     },
@@ -59,13 +59,13 @@ export function eventHandler<const Q extends Name, const S extends Name>(
 
 export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers<typeof EventsDefinition> {
   return {
-    Dispatch: async ({ event: asked, wrappedMessage }, { signal, certificate }) => {
-      const kind = asked ?? api.ClusterEvent.ERROR;
+    Dispatch: async ({ event, wrappedMessage }, { signal, certificate }) => {
+      const kind = event ?? api.ClusterEvent.ERROR;
       const handler = handlers.get(kind);
       if (handler === undefined) {
-        const answered = [...handlers.keys()].map((known) => api.ClusterEvent[known]).join(", ");
+        const supported = [...handlers.keys()].map((known) => api.ClusterEvent[known]).join(", ");
         throw new CallError(
-          `${api.ClusterEvent[kind] ?? String(kind)} is not supported. Supported: ${answered || "none"}`,
+          `${api.ClusterEvent[kind] ?? String(kind)} is not supported. Supported: ${supported || "none"}`,
           status.UNIMPLEMENTED,
         );
       }
@@ -74,8 +74,8 @@ export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers
       if (type?.slice(type.lastIndexOf("/") + 1) !== handler.request)
         throw new CallError(`wrappedMessage is ${JSON.stringify(type)}, but must be ${handler.request}`);
       try {
-        const answer = await handler.answer(value ?? new Uint8Array(), signal, certificateHash(certificate));
-        return { event: kind, wrappedMessage: answer };
+        const response = await handler.respond(value ?? new Uint8Array(), signal, certificateHash(certificate));
+        return { event: kind, wrappedMessage: response };
       } catch (error) {
         if (!(error instanceof ConsulError) || error.transient) throw error;
         throw new CallError(`Consul: ${error.message}`, status.FAILED_PRECONDITION);
@@ -90,17 +90,17 @@ export function eventCalls(handlers: ReadonlyMap<Event, EventHandler>): Handlers
  */
 export function beaconAttestEvent(attestor: Attestor): EventEntry {
   const names = ["BeaconAttestation", "BeaconAttestation"] as const;
-  return eventHandler(api.ClusterEvent.BEACON_ATTEST, names, async (asked, _, audience) => {
-    const { nonce, workload } = decoded("AttestationRequest in its attestation_data", () =>
-      ibrl.v1.AttestationRequest.decode(asked.attestation_data),
+  return eventHandler(api.ClusterEvent.BEACON_ATTEST, names, async (message, _, audience) => {
+    const { nonce, workload } = decodeOrThrow("AttestationRequest in its attestation_data", () =>
+      ibrl.v1.AttestationRequest.decode(message.attestation_data),
     );
-    const order = { nodeId: asked.node_id, type: asked.attestation_type, nonce, workload, audience };
+    const order = { nodeId: message.node_id, type: message.attestation_type, nonce, workload, audience };
     const { nodeId, type, sealed } = attestor.attest(order);
     return { node_id: nodeId, attestation_type: type, attestation_data: sealed };
   });
 }
 
-function decoded<M>(what: string, decode: () => M): M {
+function decodeOrThrow<M>(what: string, decode: () => M): M {
   try {
     return decode();
   } catch (error) {

@@ -28,8 +28,8 @@ import type { Caller, CallerGuard, Credentials } from "../guard/caller.js";
 import { identitiesOf } from "../guard/certificate-identity.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
 import type { TlsFiles } from "../guard/tls-files.js";
-import type { Who } from "../messages/service-definition.js";
-import { type Call, type Definition, type ErrorMapper, type GrpcService, statusOf } from "./calls.js";
+import type { AccessLevel } from "../messages/service-definition.js";
+import { type CallContext, type Definition, type ErrorMapper, type GrpcService, statusOf } from "./calls.js";
 import { addLater, HEALTH } from "./late-service.js";
 
 export interface GrpcPortOptions {
@@ -51,22 +51,22 @@ export interface GrpcPortOptions {
   logger: Logger;
   clock?: Clock;
   /** Receives the method path and the gRPC status code once for each call. */
-  onAnswer?: (path: string, code: number) => void;
+  onResponse?: (path: string, code: number) => void;
 }
 
 /** This type combines grpc-js's unary and streaming calls, so that one function can handle both. */
-type Asked = ServerUnaryCall<unknown, unknown> & ServerDuplexStream<unknown, unknown>;
+type AnyServerCall = ServerUnaryCall<unknown, unknown> & ServerDuplexStream<unknown, unknown>;
 /** grpc-js passes this callback only to methods with a single response. */
-type Done = sendUnaryData<unknown>;
-type Handler = (request: unknown, call: Call, tell: (answer: unknown) => Promise<void>) => Promise<unknown>;
+type UnaryCallback = sendUnaryData<unknown>;
+type Handler = (request: unknown, call: CallContext, send: (response: unknown) => Promise<void>) => Promise<unknown>;
 
 const MAX_REQUEST_BYTES = 1024 * 1024;
 /** At shutdown, the final statuses get this long to reach the clients before the connections are closed. */
-const FLUSH_MS = 250;
+const STATUS_FLUSH_MS = 250;
 
 export class GrpcPort {
   readonly server: Server;
-  readonly #calls: CallGuard;
+  readonly #callGuard: CallGuard;
   #health: HealthImplementation | undefined;
   #isServing = false;
   readonly #closing = new AbortController();
@@ -78,19 +78,19 @@ export class GrpcPort {
     private readonly options: GrpcPortOptions,
     private readonly service: string,
   ) {
-    const { limits, streams, clock = systemClock, maxRequestBytes = MAX_REQUEST_BYTES, onAnswer } = options;
+    const { limits, streams, clock = systemClock, maxRequestBytes = MAX_REQUEST_BYTES, onResponse } = options;
     this.#connections = new Connections({ ...CONNECTION_LIMITS, ...limits });
     const budget = { ...CALL_BUDGET, ...limits };
     const calls = new CallLimits(budget, clock);
-    this.#calls = new CallGuard({
+    this.#callGuard = new CallGuard({
       calls,
       streams: streams === undefined ? calls : new CallLimits({ ...budget, ...streams }, clock),
       connections: this.#connections,
       clock,
-      onAnswer,
+      onResponse,
     });
     this.server = new Server({
-      interceptors: [this.#calls.interceptor],
+      interceptors: [this.#callGuard.interceptor],
       "grpc.max_receive_message_length": maxRequestBytes,
       "grpc.max_concurrent_streams": 100,
       // To find and close connections of clients that are gone or idle.
@@ -110,59 +110,60 @@ export class GrpcPort {
 
   /** Adds a service. If a handler throws an error that has no known status, only its own call fails, with INTERNAL. */
   serve({ definition, handlers }: GrpcService): void {
-    const served = ([name, method]: [string, Definition[string]]) => [
+    const implement = ([name, method]: [string, Definition[string]]) => [
       name,
-      (call: Asked, done?: Done) =>
-        void this.#answer(name, method, handlers[name] as Handler, call, done).catch((error: unknown) =>
+      (call: AnyServerCall, done?: UnaryCallback) =>
+        void this.#handleCall(name, method, handlers[name] as Handler, call, done).catch((error: unknown) =>
           this.options.logger.error({ err: error, call: name }, "grpc call failed, and its status too"),
         ),
     ];
     this.server.addService(
       definition,
-      Object.fromEntries(Object.entries(definition).map(served)) as UntypedServiceImplementation,
+      Object.fromEntries(Object.entries(definition).map(implement)) as UntypedServiceImplementation,
     );
   }
 
-  async #answer(
+  async #handleCall(
     name: string,
-    { who, requestStream }: Definition[string],
+    { access, requestStream }: Definition[string],
     handler: Handler,
-    call: Asked,
-    done: Done | undefined,
+    call: AnyServerCall,
+    done: UnaryCallback | undefined,
   ): Promise<void> {
-    const over = childController(this.#closing.signal);
-    const { signal } = over;
-    call.once("cancelled", () => over.abort()); // grpc-js emits this at the end of every call.
-    const tell = async (answer: unknown) => {
+    const callEnded = childController(this.#closing.signal);
+    const { signal } = callEnded;
+    call.once("cancelled", () => callEnded.abort()); // grpc-js emits this at the end of every call.
+    const send = async (response: unknown) => {
       // The wait rejects only if the call has ended.
-      if (!call.write(answer)) await once(call, "drain", { signal }).catch(() => {});
+      if (!call.write(response)) await once(call, "drain", { signal }).catch(() => {});
     };
     try {
-      const caller = await this.#admit(who, call, signal);
+      const caller = await this.#admit(access, call, signal);
       // Without `destroyOnReturn: false`, a handler that throws would destroy the stream before its status is sent.
       const request = requestStream ? call.iterator({ destroyOnReturn: false }) : call.request;
-      const answer = await handler(request, { ...callOf(call, signal), ...caller }, tell);
+      const response = await handler(request, { ...callContextOf(call, signal), ...caller }, send);
       if (done === undefined) call.end();
-      else done(null, answer);
+      else done(null, response);
     } catch (error) {
-      const why = this.options.statusOf?.(error) ?? statusOf(error) ?? this.#failure(name, error, signal);
+      const errorStatus =
+        this.options.statusOf?.(error) ?? statusOf(error) ?? this.#statusOfUnknownError(name, error, signal);
       // On a stream, grpc-js sends the status that is emitted as an error event.
-      if (done === undefined) call.emit("error", why);
-      else done(why, null);
+      if (done === undefined) call.emit("error", errorStatus);
+      else done(errorStatus, null);
     }
   }
 
-  #failure(call: string, error: unknown, { aborted }: AbortSignal) {
+  #statusOfUnknownError(call: string, error: unknown, { aborted }: AbortSignal) {
     if (aborted) return { code: status.CANCELLED, details: "ended before the answer" };
     this.options.logger.error({ err: error, call }, "grpc call failed");
     return { code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) };
   }
 
   /** Enforces the method's access level, and rejects with CallerError if the client does not meet it. */
-  async #admit(who: Who, call: Asked, signal: AbortSignal): Promise<Caller | void> {
+  async #admit(access: AccessLevel, call: AnyServerCall, signal: AbortSignal): Promise<Caller | void> {
     const { guard } = this.options;
-    if (who === "callers") return guard.admit(credentialsOf(call), signal);
-    if (who === "readers") return guard.admitReader(credentialsOf(call), call.getPeer().replace(/:\d+$/, ""), signal);
+    if (access === "authenticated") return guard.admit(credentialsOf(call), signal);
+    if (access === "local") return guard.admitReader(credentialsOf(call), call.getPeer().replace(/:\d+$/, ""), signal);
   }
 
   /**
@@ -175,7 +176,7 @@ export class GrpcPort {
     const { injectConnection } = this.server.createConnectionInjector(ServerCredentials.createInsecure());
     const secure =
       tls === undefined ? undefined : createTlsServer({ ...tls.options, ALPNProtocols: ["h2"] }, injectConnection);
-    if (secure !== undefined) tls?.keep(secure);
+    if (secure !== undefined) tls?.keepUpdated(secure);
     secure?.on("tlsClientError", (error) => logger.debug({ err: error, server: "grpc" }, "tls client refused"));
     this.#listener = createTcpServer({ noDelay: true }, (socket) => {
       if (!this.#connections.admit(socket)) return;
@@ -189,8 +190,8 @@ export class GrpcPort {
   /** Returns the port if other nodes can reach this server at `address` with mTLS, and otherwise 0. */
   portAt(address: string): number {
     const { bind, tls } = this.options;
-    const reached = tls !== undefined && !isLoopback(bind.host) && [address, "0.0.0.0", "::"].includes(bind.host);
-    return reached ? ((this.#listener?.address() as AddressInfo | null | undefined)?.port ?? 0) : 0;
+    const isReachable = tls !== undefined && !isLoopback(bind.host) && [address, "0.0.0.0", "::"].includes(bind.host);
+    return isReachable ? ((this.#listener?.address() as AddressInfo | null | undefined)?.port ?? 0) : 0;
   }
 
   /** Sets whether gRPC health checks report SERVING or NOT_SERVING. */
@@ -207,7 +208,7 @@ export class GrpcPort {
     const clock = this.options.clock ?? systemClock;
     const grace = new AbortController();
     const end = (which: "streams" | "all") =>
-      this.#calls.end(which, status.UNAVAILABLE, "the sidecar is shutting down");
+      this.#callGuard.end(which, status.UNAVAILABLE, "the sidecar is shutting down");
     this.setServing(false);
     // The listener closes after the last call has ended. On Node.js 24, `tryShutdown` itself does not wait for calls.
     if (this.#listener?.listening === true) this.#listener.close(() => grace.abort());
@@ -217,19 +218,19 @@ export class GrpcPort {
     await clock.sleep(graceMs, grace.signal);
     end("all");
     this.#closing.abort();
-    if (!grace.signal.aborted) await clock.sleep(FLUSH_MS, grace.signal);
+    if (!grace.signal.aborted) await clock.sleep(STATUS_FLUSH_MS, grace.signal);
     this.server.forceShutdown();
     this.#connections.cutAll();
   }
 }
 
-function callOf(call: Asked, signal: AbortSignal): Call {
+function callContextOf(call: AnyServerCall, signal: AbortSignal): CallContext {
   const deadlineMs = Number(call.getDeadline());
   const certificate = call.getAuthContext().sslPeerCertificate?.raw;
   return { signal, certificate, ...(Number.isFinite(deadlineMs) ? { deadlineMs } : {}) };
 }
 
-function credentialsOf(call: Asked): Credentials {
+function credentialsOf(call: AnyServerCall): Credentials {
   const header = (name: string) => call.metadata.get(name)[0]?.toString();
   return {
     identities: identitiesOf(call.getAuthContext().sslPeerCertificate),

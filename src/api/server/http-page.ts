@@ -7,29 +7,29 @@ import { type HttpRequest, NO_PAGE, type ReadHandler, type RouteContext } from "
 /**
  * These headers forbid the web UI to load anything from another origin, and forbid other sites to embed it in a frame.
  */
-const SECURITY = {
+const SECURITY_HEADERS = {
   "Content-Security-Policy":
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
   "Referrer-Policy": "no-referrer",
 };
-const FOLDER = join(import.meta.dirname, "../../page");
+const PAGE_DIRECTORY = join(import.meta.dirname, "../../page");
 
 /** The favicon has one variant for each state of the web UI. A request selects one with a query such as `?look=bad`. */
-const LOOKS = ["good", "wait", "over", "degraded", "bad", "lost"];
+const ICON_VARIANTS = ["good", "wait", "over", "degraded", "bad", "lost"];
 
 export function pageFile(name: string, contentType: string): ReadHandler {
   return async ({ page }, { query }) => {
     if (page === undefined) return NO_PAGE;
-    const look = LOOKS.find((each) => each === query.get("look"));
-    const file = look === undefined ? name : name.replace("any", look);
-    return { status: 200, body: await readFile(join(FOLDER, file)), contentType, headers: SECURITY };
+    const variant = ICON_VARIANTS.find((each) => each === query.get("look"));
+    const file = variant === undefined ? name : name.replace("any", variant);
+    return { status: 200, body: await readFile(join(PAGE_DIRECTORY, file)), contentType, headers: SECURITY_HEADERS };
   };
 }
 
 /** Streams the cluster's state as server-sent events for as long as the web UI is open. */
-export function live({ page }: RouteContext): HttpResponse {
+export function streamLiveState({ page }: RouteContext): HttpResponse {
   if (page === undefined) return NO_PAGE;
-  const follow: HttpResponse["follow"] = async (send, sleep) => {
+  const stream: HttpResponse["stream"] = async (send, sleep) => {
     let last = "";
     do {
       const state = JSON.stringify(await page.live.state());
@@ -38,11 +38,11 @@ export function live({ page }: RouteContext): HttpResponse {
       last = state;
     } while (await sleep(page.live.everyMs));
   };
-  return { status: 200, body: "", contentType: "text/event-stream", follow };
+  return { status: 200, body: "", contentType: "text/event-stream", stream };
 }
 
 /** Responds with the last 24 hours of the link that the query names, as in `?a=node-1&b=node-2`. */
-export function day({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
+export function serveLinkHistory({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
   if (page === undefined) return NO_PAGE;
   return jsonResponse(200, {
     moments: page.history

@@ -10,7 +10,7 @@ export interface HttpResponse {
    * If the field is set, the response is a stream that ends when this function resolves. `send` waits while the client
    * does not read. `sleep` resolves with false once the client has disconnected.
    */
-  follow?: (send: (text: string) => Promise<void>, sleep: (ms: number) => Promise<boolean>) => Promise<void>;
+  stream?: (send: (text: string) => Promise<void>, sleep: (ms: number) => Promise<boolean>) => Promise<void>;
   /** The field is the internal error that caused this response. It is only for the log. */
   failure?: unknown;
 }

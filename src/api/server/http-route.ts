@@ -4,7 +4,7 @@ import type { Registry } from "prom-client";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
 import type { Caller } from "../guard/caller.js";
-import type { Call } from "./calls.js";
+import type { CallContext } from "./calls.js";
 import type { ClusterReader, Readiness } from "./cluster-reader.js";
 import { errorResponse, type HttpResponse } from "./http-response.js";
 
@@ -58,7 +58,7 @@ export const NO_PAGE = errorResponse(404, "this server has no page. /list has th
  */
 export function protobufRoute<Request, Response>(
   { requestDeserialize, responseSerialize }: MethodDefinition<Request, Response>,
-  handler: (request: Request, call: Call) => Promise<Response>,
+  handler: (request: Request, call: CallContext) => Promise<Response>,
 ): Route {
   const read: ReadHandler = async ({ grpcPort }, { body, signal }) => {
     const port = grpcPort?.();

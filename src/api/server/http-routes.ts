@@ -5,7 +5,7 @@
 import { listMessageOf } from "../messages/contract.js";
 import { legacyJson } from "../messages/legacy-json.js";
 import type { ClusterReader } from "./cluster-reader.js";
-import { day, live, pageFile } from "./http-page.js";
+import { serveLinkHistory, streamLiveState, pageFile } from "./http-page.js";
 import { errorResponse, type HttpResponse, jsonResponse } from "./http-response.js";
 import {
   type HttpRequest,
@@ -23,12 +23,12 @@ export function coreRoutes(reader: ClusterReader): Routes {
     "/page/app.js": { methods: READ_METHODS, read: pageFile("app.js", "text/javascript; charset=utf-8") },
     "/page/style.css": { methods: READ_METHODS, read: pageFile("style.css", "text/css; charset=utf-8") },
     "/page/icon.svg": { methods: READ_METHODS, read: pageFile("icons/any.svg", "image/svg+xml") },
-    "/page/live": { methods: ["GET"], isStream: true, read: live },
-    "/page/day": { methods: READ_METHODS, read: day },
-    "/list": { methods: [...READ_METHODS, "POST"], read: list },
-    "/metrics": { methods: READ_METHODS, read: metrics },
+    "/page/live": { methods: ["GET"], isStream: true, read: streamLiveState },
+    "/page/day": { methods: READ_METHODS, read: serveLinkHistory },
+    "/list": { methods: [...READ_METHODS, "POST"], read: serveList },
+    "/metrics": { methods: READ_METHODS, read: serveMetrics },
     "/healthz": { methods: READ_METHODS, read: () => jsonResponse(200, { status: "alive" }) },
-    "/readyz": { methods: READ_METHODS, read: ready },
+    "/readyz": { methods: READ_METHODS, read: serveReadiness },
     [ListDefinition.path]: protobufRoute(ListDefinition, listCall(reader)),
   };
 }
@@ -44,31 +44,31 @@ export function routeFor(
     return { refusal: errorResponse(404, `unknown path. Paths: ${[...routes.keys()].join(", ")}`) };
   if (route.methods.some((allowed) => allowed === method)) return { route };
   const allow = route.methods.join(", ");
-  const why = route.whyNot === undefined ? "" : `: ${route.whyNot}`;
-  return { refusal: { ...errorResponse(405, `${path} needs ${allow}${why}`), allow } };
+  const reason = route.whyNot === undefined ? "" : `: ${route.whyNot}`;
+  return { refusal: { ...errorResponse(405, `${path} needs ${allow}${reason}`), allow } };
 }
 
 /** Runs a handler and turns any error that it throws into a 400 response with the error's message. */
-export async function attempt(answer: () => HttpResponse | Promise<HttpResponse>): Promise<HttpResponse> {
+export async function runHandler(handler: () => HttpResponse | Promise<HttpResponse>): Promise<HttpResponse> {
   try {
-    return await answer();
+    return await handler();
   } catch (failure) {
     const text = failure instanceof Error ? failure.message : String(failure);
     return { ...errorResponse(400, text), failure };
   }
 }
 
-async function list({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
+async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
   return jsonResponse(200, {
     response: legacyJson(listMessageOf(await reader.list({ signal }), reader.silent?.(), reader.cache)),
   });
 }
 
-async function metrics({ registry }: RouteContext): Promise<HttpResponse> {
+async function serveMetrics({ registry }: RouteContext): Promise<HttpResponse> {
   return { status: 200, body: await registry.metrics(), contentType: registry.contentType };
 }
 
-function ready({ readiness }: RouteContext): HttpResponse {
+function serveReadiness({ readiness }: RouteContext): HttpResponse {
   const status = readiness.status();
   return jsonResponse(status.ready ? 200 : 503, status);
 }

@@ -25,7 +25,7 @@ import { hostnameOf, isOwnHost } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-response.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import type { Route, RouteContext } from "./http-route.js";
-import { attempt, coreRoutes, routeFor } from "./http-routes.js";
+import { runHandler, coreRoutes, routeFor } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 
 export interface HttpLimits extends ConnectionLimits, CallBudget {
@@ -53,13 +53,13 @@ export const HTTP_LIMITS: HttpLimits = {
 };
 
 /** Health checks are exempt from the call limits, so that a node does not look dead when a client exhausts them. */
-const UNLIMITED = new Set(["/healthz", "/readyz"]);
+const UNLIMITED_PATHS = new Set(["/healthz", "/readyz"]);
 /**
  * These paths accept any Host header, because load balancers and Prometheus use their own names for the server. A DNS
  * rebinding attack learns nothing useful from them.
  */
-const UNDER_ANY_NAME = new Set([...UNLIMITED, "/metrics"]);
-const OVER_LIMIT = errorResponse(429, "too many calls from this client or in total: try again in a second");
+const ANY_HOST_PATHS = new Set([...UNLIMITED_PATHS, "/metrics"]);
+const TOO_MANY_REQUESTS = errorResponse(429, "too many calls from this client or in total: try again in a second");
 
 export interface HttpApiOptions extends RouteContext {
   bind: HostPort;
@@ -73,7 +73,7 @@ export interface HttpApiOptions extends RouteContext {
   logger: Logger;
   limits?: Partial<HttpLimits>;
   clock?: Clock;
-  onAnswer?: (route: string, status: number) => void;
+  onResponse?: (route: string, status: number) => void;
 }
 
 export class HttpApi {
@@ -92,7 +92,7 @@ export class HttpApi {
     const limits = this.#limits;
     this.#connections = new Connections(limits);
     this.#calls = new CallLimits(limits, options.clock ?? systemClock);
-    this.#server = serverOf(
+    this.#server = createHttpServer(
       options.tls,
       {
         maxHeaderSize: limits.maxHeaderBytes,
@@ -136,36 +136,36 @@ export class HttpApi {
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { logger, onAnswer } = this.options;
-    const gone = childController(this.#closing.signal);
-    response.once("close", () => gone.abort());
+    const { logger, onResponse } = this.options;
+    const closed = childController(this.#closing.signal);
+    response.once("close", () => closed.abort());
     response.once("error", (error) => logger.debug({ err: error }, "http client went away"));
     const path = (request.url ?? "").split("?", 1)[0] ?? "";
-    const ticket = UNLIMITED.has(path)
+    const slot = UNLIMITED_PATHS.has(path)
       ? { end: () => {} }
       : this.#calls.begin(
           clientName(identitiesOfPeer(request.socket), request.socket.remoteAddress),
           this.#routes.get(path)?.isStream === true ? () => response.destroy() : undefined,
         );
-    response.once("close", () => ticket?.end());
-    const answer = ticket === undefined ? OVER_LIMIT : await this.#answer(request, path, gone.signal);
+    response.once("close", () => slot?.end());
+    const result = slot === undefined ? TOO_MANY_REQUESTS : await this.#route(request, path, closed.signal);
     // Unknown paths share one label, so that clients cannot create many time series.
-    onAnswer?.(this.#routes.has(path) ? path : "other", answer.status);
+    onResponse?.(this.#routes.has(path) ? path : "other", result.status);
     // An error is not logged if the client has disconnected or the server is stopping.
-    if (answer.failure !== undefined && !gone.signal.aborted) {
-      logger.error({ err: answer.failure, path }, "http request failed");
+    if (result.failure !== undefined && !closed.signal.aborted) {
+      logger.error({ err: result.failure, path }, "http request failed");
     }
     if (response.destroyed) return;
-    if (answer.follow !== undefined) return this.#follow(response, answer, answer.follow, gone.signal);
+    if (result.stream !== undefined) return this.#stream(response, result, result.stream, closed.signal);
     const timer = setTimeout(() => request.socket.destroy(), this.#limits.callMs);
     response.once("close", () => clearTimeout(timer));
-    this.#send(request, response, answer);
+    this.#send(request, response, result);
   }
 
-  async #answer(request: IncomingMessage, path: string, signal: AbortSignal): Promise<HttpResponse> {
+  async #route(request: IncomingMessage, path: string, signal: AbortSignal): Promise<HttpResponse> {
     const { bind, hostNames = () => [] } = this.options;
     const { host } = request.headers;
-    if (!UNDER_ANY_NAME.has(path) && !isOwnHost(host, [bind.host, ...hostNames()])) {
+    if (!ANY_HOST_PATHS.has(path) && !isOwnHost(host, [bind.host, ...hostNames()])) {
       const name = hostnameOf(host);
       return errorResponse(
         403,
@@ -174,74 +174,75 @@ export class HttpApi {
           : `"${name}" is not known as a name of this host. If it is one, start the sidecar with --http-host-name ${name}`,
       );
     }
-    const found = routeFor(this.#routes, request.method ?? "", path);
-    if ("refusal" in found) return this.#afterBody(request, found.refusal);
-    const { route } = found;
+    const match = routeFor(this.#routes, request.method ?? "", path);
+    if ("refusal" in match) return this.#readBodyAndRespond(request, match.refusal);
+    const { route } = match;
     const query = new URLSearchParams((request.url ?? "").split("?", 2)[1]);
-    if ("read" in route) return this.#afterBody(request, (body) => route.read(this.options, { body, query, signal }));
+    if ("read" in route)
+      return this.#readBodyAndRespond(request, (body) => route.read(this.options, { body, query, signal }));
     const admitted = await admitChange(request, this.options.guard, signal);
-    if ("refusal" in admitted) return this.#afterBody(request, admitted.refusal);
-    return this.#afterBody(request, (body) => route.change({ body, query, signal }, admitted.caller));
+    if ("refusal" in admitted) return this.#readBodyAndRespond(request, admitted.refusal);
+    return this.#readBodyAndRespond(request, (body) => route.change({ body, query, signal }, admitted.caller));
   }
 
   /**
    * Reads the body before it responds, even with a refusal. Unread bytes would reset the connection before the client
    * sees the response.
    */
-  async #afterBody(
+  async #readBodyAndRespond(
     request: IncomingMessage,
-    answer: HttpResponse | ((body: Buffer) => HttpResponse | Promise<HttpResponse>),
+    result: HttpResponse | ((body: Buffer) => HttpResponse | Promise<HttpResponse>),
   ): Promise<HttpResponse> {
-    const body = await bodyOf(request, this.#limits.maxBodyBytes);
+    const body = await readBody(request, this.#limits.maxBodyBytes);
     if (body === undefined) return errorResponse(413, `the body is longer than ${this.#limits.maxBodyBytes} bytes`);
-    if (typeof answer !== "function") return answer;
+    if (typeof result !== "function") return result;
     const { remoteAddress, remotePort } = request.socket;
-    const clientsTurn = this.#connections.working(`${remoteAddress}:${remotePort}`);
+    const endRequest = this.#connections.working(`${remoteAddress}:${remotePort}`);
     try {
-      return await attempt(() => answer(body));
+      return await runHandler(() => result(body));
     } finally {
-      clientsTurn();
+      endRequest();
     }
   }
 
   /** Sends a streaming response. A client that does not read for `callMs` is disconnected. */
-  async #follow(
+  async #stream(
     response: ServerResponse,
-    answer: HttpResponse,
-    follow: NonNullable<HttpResponse["follow"]>,
-    gone: AbortSignal,
+    result: HttpResponse,
+    stream: NonNullable<HttpResponse["stream"]>,
+    closed: AbortSignal,
   ): Promise<void> {
     const clock = this.options.clock ?? systemClock;
-    setHeaders(response, answer);
-    response.writeHead(answer.status);
+    setHeaders(response, result);
+    response.writeHead(result.status);
     const send = async (text: string): Promise<void> => {
-      if (gone.aborted || response.write(text)) return;
-      const read = new AbortController();
-      const onRead = (): void => read.abort();
-      response.once("drain", onRead).once("close", onRead);
-      await clock.sleep(this.#limits.callMs, read.signal);
-      response.off("drain", onRead).off("close", onRead);
-      if (!read.signal.aborted) response.destroy();
+      if (closed.aborted || response.write(text)) return;
+      const drained = new AbortController();
+      const onDrain = (): void => drained.abort();
+      response.once("drain", onDrain).once("close", onDrain);
+      await clock.sleep(this.#limits.callMs, drained.signal);
+      response.off("drain", onDrain).off("close", onDrain);
+      if (!drained.signal.aborted) response.destroy();
     };
     try {
-      await follow(send, async (ms) => {
-        await clock.sleep(ms, gone);
-        return !gone.aborted;
+      await stream(send, async (ms) => {
+        await clock.sleep(ms, closed);
+        return !closed.aborted;
       });
     } finally {
       response.end();
     }
   }
 
-  #send(request: IncomingMessage, response: ServerResponse, answer: HttpResponse): void {
-    setHeaders(response, answer);
-    if (answer.status === 429) response.setHeader("Retry-After", "1");
-    if (answer.allow !== undefined) response.setHeader("Allow", answer.allow);
+  #send(request: IncomingMessage, response: ServerResponse, result: HttpResponse): void {
+    setHeaders(response, result);
+    if (result.status === 429) response.setHeader("Retry-After", "1");
+    if (result.allow !== undefined) response.setHeader("Allow", result.allow);
     // The rest of an unread body would look like the next request, and an open connection would delay close().
     if (!request.complete || this.#draining) response.setHeader("Connection", "close");
-    response.setHeader("Content-Length", Buffer.byteLength(answer.body));
-    response.writeHead(answer.status);
-    response.end(answer.body, () => {
+    response.setHeader("Content-Length", Buffer.byteLength(result.body));
+    response.writeHead(result.status);
+    response.end(result.body, () => {
       if (!request.complete) request.destroy();
     });
   }
@@ -251,19 +252,23 @@ function setHeaders(
   response: ServerResponse,
   { contentType = "text/plain; charset=utf-8", headers = {} }: HttpResponse,
 ): void {
-  const always = { "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "Content-Type": contentType };
-  for (const [name, value] of Object.entries({ ...always, ...headers })) response.setHeader(name, value);
+  const defaultHeaders = {
+    "Cache-Control": "no-store",
+    "X-Content-Type-Options": "nosniff",
+    "Content-Type": contentType,
+  };
+  for (const [name, value] of Object.entries({ ...defaultHeaders, ...headers })) response.setHeader(name, value);
 }
 
-function serverOf(tls: TlsFiles | undefined, options: ServerOptions, listener: RequestListener): Server {
+function createHttpServer(tls: TlsFiles | undefined, options: ServerOptions, listener: RequestListener): Server {
   if (tls === undefined) return createServer(options, listener);
   const server = createTlsServer({ ...options, ...tls.options }, listener);
-  tls.keep(server);
+  tls.keepUpdated(server);
   return server;
 }
 
 /** Resolves with undefined if the body is longer than `maxBytes` or the client disconnects before its end. */
-async function bodyOf(request: IncomingMessage, maxBytes: number): Promise<Buffer | undefined> {
+async function readBody(request: IncomingMessage, maxBytes: number): Promise<Buffer | undefined> {
   if (request.destroyed || Number(request.headers["content-length"] ?? 0) > maxBytes) return undefined;
   const chunks: Buffer[] = [];
   let bytes = 0;

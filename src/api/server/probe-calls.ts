@@ -9,26 +9,32 @@ import type { ProbesDefinition } from "../messages/service-definition.js";
 import { PROBE_ORDER, PROBED_HOST, SCAN_FIGURES } from "../messages/tables.js";
 import { CallError, type Handlers } from "./calls.js";
 
-type Answer = ibrl.v1.ProbeAnswer.$Properties;
+type ProbeResponse = ibrl.v1.ProbeAnswer.$Properties;
 
-export function probeCalls(asked: Pick<AskedProbes, "run">): Handlers<typeof ProbesDefinition> {
-  const run = async (order: ProbeOrder | ScanOrder, tell: (answer: Answer) => unknown, signal: AbortSignal) => {
+export function probeCalls(probes: Pick<AskedProbes, "run">): Handlers<typeof ProbesDefinition> {
+  const run = async (
+    request: ProbeOrder | ScanOrder,
+    send: (response: ProbeResponse) => unknown,
+    signal: AbortSignal,
+  ) => {
     try {
-      await asked.run(order, (event) => void tell(answerOf(event)), signal);
+      await probes.run(request, (event) => void send(responseOf(event)), signal);
     } catch (error) {
       throw new CallError(error instanceof Error ? error.message : String(error), status.UNAVAILABLE);
     }
   };
   return {
-    Probe: (request, { signal }, tell) => run(PROBE_ORDER.read(request), tell, signal),
-    Scan: ({ host, port }, { signal }, tell) => run({ isScan: true, host: host ?? "", port: port ?? 0 }, tell, signal),
+    Probe: (request, { signal }, send) => run(PROBE_ORDER.read(request), send, signal),
+    Scan: ({ host, port }, { signal }, send) => run({ isScan: true, host: host ?? "", port: port ?? 0 }, send, signal),
   };
 }
 
-function answerOf(event: AskedEvent): Answer {
+function responseOf(event: AskedEvent): ProbeResponse {
   if ("refusal" in event)
-    return { refusal: { reason: event.refusal, ...(event.host === undefined ? {} : { host: hostOf(event.host) }) } };
-  if ("host" in event) return { host: hostOf(event.host) };
+    return {
+      refusal: { reason: event.refusal, ...(event.host === undefined ? {} : { host: probedHostMessage(event.host) }) },
+    };
+  if ("host" in event) return { host: probedHostMessage(event.host) };
   if ("scan" in event) return { scan: SCAN_FIGURES.write(event.scan) };
   if ("end" in event) return { end: { refused: event.end.refused, unreachable: event.end.unreachable ?? "" } };
   const { outcome, sequence, sentAtMs, ...more } = event.sample;
@@ -43,6 +49,6 @@ function answerOf(event: AskedEvent): Answer {
   };
 }
 
-function hostOf(host: AskedHost): ibrl.v1.ProbedHost.$Properties {
+function probedHostMessage(host: AskedHost): ibrl.v1.ProbedHost.$Properties {
   return PROBED_HOST.write({ ...host, consulStatus: host.consulStatus ?? "" });
 }

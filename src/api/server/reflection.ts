@@ -9,7 +9,7 @@ import type { ReflectionService } from "@grpc/reflection";
 import type protobuf from "protobufjs";
 import type { IDescriptorProto, IFieldDescriptorProto, IFileDescriptorProto } from "protobufjs/ext/descriptor.js";
 
-const CONTRACT = "cluster.proto";
+const CLUSTER_PROTO_FILE = "cluster.proto";
 /**
  * Lists the imports of each file descriptor. protobufjs creates one descriptor per package, named after the package.
  */
@@ -24,12 +24,14 @@ export function reflectionService(): ReflectionService {
   const { protoPath: healthProto } = require("grpc-health-check") as typeof import("grpc-health-check");
   const { Root } = require("protobufjs") as typeof protobuf;
   const descriptor = require("protobufjs/ext/descriptor.js") as typeof import("protobufjs/ext/descriptor.js");
-  const root = new Root().loadSync([join(protoFolder(import.meta.dirname), CONTRACT), healthProto], { keepCase: true });
+  const root = new Root().loadSync([join(findProtoDirectory(import.meta.dirname), CLUSTER_PROTO_FILE), healthProto], {
+    keepCase: true,
+  });
   const { file: files } = (
     root.resolveAll() as protobuf.Root & { toDescriptor(syntax: string): { file: IFileDescriptorProto[] } }
   ).toDescriptor("proto3");
   const fileDescriptorProtos = files.map((file) =>
-    Buffer.from(descriptor.FileDescriptorProto.encode(completed(file)).finish()),
+    Buffer.from(descriptor.FileDescriptorProto.encode(withImportsAndMapNames(file)).finish()),
   );
   // ReflectionService reads only the file descriptors of a definition, so `type` can be empty.
   return new ReflectionService({
@@ -38,16 +40,16 @@ export function reflectionService(): ReflectionService {
 }
 
 /** Searches upwards, because dist/ and build/ have different depths. */
-function protoFolder(from: string): string {
-  for (let folder = from; ; folder = dirname(folder)) {
-    const candidate = join(folder, "proto");
-    if (existsSync(join(candidate, CONTRACT))) return candidate;
-    if (dirname(folder) === folder)
-      throw new Error(`cannot find proto/${CONTRACT} above ${from}: the package is incomplete`);
+function findProtoDirectory(from: string): string {
+  for (let directory = from; ; directory = dirname(directory)) {
+    const candidate = join(directory, "proto");
+    if (existsSync(join(candidate, CLUSTER_PROTO_FILE))) return candidate;
+    if (dirname(directory) === directory)
+      throw new Error(`cannot find proto/${CLUSTER_PROTO_FILE} above ${from}: the package is incomplete`);
   }
 }
 
-function completed(file: IFileDescriptorProto): IFileDescriptorProto {
+function withImportsAndMapNames(file: IFileDescriptorProto): IFileDescriptorProto {
   for (const message of file.messageType ?? []) nameMapEntries(message);
   return { ...file, dependency: [...(IMPORTS[file.name ?? ""] ?? [])] };
 }
@@ -58,11 +60,11 @@ function nameMapEntries(message: IDescriptorProto): void {
     nameMapEntries(nested);
     if (nested.options?.mapEntry !== true) continue;
     const field = (message.field ?? []).find((f: IFieldDescriptorProto) => f.typeName === nested.name);
-    nested.name = `${camelCase(field?.name ?? "")}Entry`;
+    nested.name = `${pascalCase(field?.name ?? "")}Entry`;
     if (field !== undefined) field.typeName = nested.name;
   }
 }
 
-function camelCase(name: string): string {
+function pascalCase(name: string): string {
   return name.replace(/(?:^|_)([a-z])/g, (_match, letter: string) => letter.toUpperCase());
 }

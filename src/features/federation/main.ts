@@ -102,7 +102,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
       bind: settings.grpcBind,
       tls: settings.tls?.grpc === true ? tls : undefined,
       maxRequestBytes: MAX_REQUEST_BYTES,
-      onAnswer: (path, code) =>
+      onResponse: (path, code) =>
         calls.inc({ method: path.slice(path.lastIndexOf("/") + 1), code: status[code] ?? String(code) }),
     },
     NETWORK_NAME,

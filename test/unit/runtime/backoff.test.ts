@@ -12,8 +12,8 @@ describe("Backoff", () => {
   it("keeps each jittered delay between half and all of the full delay, after any number of failures", () => {
     const random = fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true });
     fc.assert(
-      fc.property(random, fc.integer({ min: 1, max: 3000 }), (drawn, failures) => {
-        const backoff = new Backoff(() => drawn);
+      fc.property(random, fc.integer({ min: 1, max: 3000 }), (sample, failures) => {
+        const backoff = new Backoff(() => sample);
         for (let i = 1; i < failures; i += 1) backoff.next();
         const fullMs = Math.min(DEFAULT_BACKOFF.maxMs, DEFAULT_BACKOFF.initialMs * 2 ** (failures - 1));
         const waitMs = backoff.next();

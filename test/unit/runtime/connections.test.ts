@@ -3,7 +3,7 @@
  * the limits over real sockets.
  */
 import { CALL_BUDGET, CallLimits } from "../../../src/api/guard/call-limits.js";
-import { clientOf } from "../../../src/runtime/connections.js";
+import { clientKeyOf } from "../../../src/runtime/connections.js";
 
 describe("clientOf", () => {
   test.each([
@@ -20,7 +20,7 @@ describe("clientOf", () => {
     ["fe80::1%eth0", "fe80:0:0:0::/64"],
     ["::2", "0:0:0:0::/64"],
   ])("counts the address %s under the key %s", (address, client) => {
-    expect(clientOf(address)).toBe(client);
+    expect(clientKeyOf(address)).toBe(client);
   });
 });
 

@@ -28,13 +28,13 @@ describe("runAll", () => {
     ],
   ])("stops the other loops if one %s, and rejects with its name after they have ended", async (_, fail) => {
     const ended: string[] = [];
-    const lasting = async (signal: AbortSignal) => {
+    const slowToStop = async (signal: AbortSignal) => {
       await untilAborted(signal);
       await new Promise((resolve) => setTimeout(resolve, 20)); // This simulates the loop's cleanup.
       ended.push("publisher");
     };
     const running = runAll(
-      { publisher: lasting, store: fail, absent: undefined },
+      { publisher: slowToStop, store: fail, absent: undefined },
       new AbortController().signal,
       silent,
     );
@@ -65,63 +65,63 @@ describe("systemClock.sleep", () => {
 
 describe("onTick", () => {
   /** Returns the start times of the runs in the first half second. Each timer fires `earlyMs` too early. */
-  async function turns(startMs: number, turnMs: number, earlyMs = 0): Promise<number[]> {
+  async function runLoop(startMs: number, taskMs: number, earlyMs = 0): Promise<number[]> {
     const [time, stop] = [new VirtualTime(0), new AbortController()];
     await time.pass(startMs);
     const clock = { monoMs: () => time.monoMs(), sleep: (ms: number) => time.sleep(ms - earlyMs, stop.signal) };
-    const beganMs: number[] = [];
+    const startsMs: number[] = [];
     const running = onTick(clock, 100, () => {
-      beganMs.push(time.monoMs());
-      return time.sleep(turnMs, stop.signal);
+      startsMs.push(time.monoMs());
+      return time.sleep(taskMs, stop.signal);
     })(stop.signal);
     await time.pass(490 - startMs);
     stop.abort();
     await running;
-    return beganMs;
+    return startsMs;
   }
 
   test("runs on the same ticks, regardless of when the loop started and how long the task takes", async () => {
-    expect(await turns(7, 10)).toEqual([7, 100, 200, 300, 400]);
-    expect(await turns(133, 40)).toEqual([133, 200, 300, 400]);
+    expect(await runLoop(7, 10)).toEqual([7, 100, 200, 300, 400]);
+    expect(await runLoop(133, 40)).toEqual([133, 200, 300, 400]);
   });
 
   test("skips ticks that pass while the task runs", async () => {
-    expect(await turns(0, 130)).toEqual([0, 200, 400]);
+    expect(await runLoop(0, 130)).toEqual([0, 200, 400]);
   });
 
   test("runs only once per tick if a timer fires early", async () => {
-    expect(await turns(0, 0, 1)).toEqual([0, 99, 199, 299, 399]);
+    expect(await runLoop(0, 0, 1)).toEqual([0, 99, 199, 299, 399]);
   });
 });
 
 describe("every", () => {
   /** Runs a 10 ms task that throws when `fails` says so. Returns the start times and what `onResult` received. */
-  async function turns(fails: (turn: number) => boolean, options: { backoff?: Backoff } = {}) {
+  async function runLoop(fails: (run: number) => boolean, options: { backoff?: Backoff } = {}) {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
-    const beganMs: number[] = [];
-    const said: unknown[] = [];
-    const act = async () => {
-      beganMs.push(clock.monoMs());
+    const startsMs: number[] = [];
+    const results: unknown[] = [];
+    const task = async () => {
+      startsMs.push(clock.monoMs());
       await clock.sleep(10);
-      if (fails(beganMs.length)) throw new Error("no disk");
+      if (fails(startsMs.length)) throw new Error("no disk");
     };
-    const ended = (error: unknown) => void said.push(error instanceof Error ? error.message : error);
-    const running = every(clock, 100, act, { onResult: ended, ...options })(stop.signal);
+    const ended = (error: unknown) => void results.push(error instanceof Error ? error.message : error);
+    const running = every(clock, 100, task, { onResult: ended, ...options })(stop.signal);
     await clock.pass(1_000);
     stop.abort();
     await running;
-    return { beganMs, said };
+    return { beganMs: startsMs, said: results };
   }
 
   test("pauses after each run, including a failed one", async () => {
-    const { beganMs, said } = await turns((turn) => turn === 2);
-    expect(beganMs.slice(0, 4)).toEqual([0, 110, 220, 330]);
-    expect(said.slice(0, 3)).toEqual([undefined, "no disk", undefined]);
+    const { beganMs: startsMs, said: results } = await runLoop((run) => run === 2);
+    expect(startsMs.slice(0, 4)).toEqual([0, 110, 220, 330]);
+    expect(results.slice(0, 3)).toEqual([undefined, "no disk", undefined]);
   });
 
   test("backs off after consecutive failures, but never pauses less than after a success", async () => {
     const backoff = new Backoff(() => 1, { initialMs: 60, maxMs: 240 });
-    expect((await turns((turn) => turn < 4, { backoff })).beganMs.slice(0, 5)).toEqual([0, 110, 240, 490, 600]);
+    expect((await runLoop((run) => run < 4, { backoff })).beganMs.slice(0, 5)).toEqual([0, 110, 240, 490, 600]);
   });
 
   test("rejects with the first error if there is no onResult, but not once it is stopped", async () => {
@@ -140,23 +140,23 @@ describe("every", () => {
 describe("watchBlocking", () => {
   test("blocks on the index of the last response, and queries without an index after a failure", async () => {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
-    const asked: [atMs: number, index: string | undefined, waitMs: number | undefined][] = [];
-    const taken: string[] = [];
+    const queries: [atMs: number, index: string | undefined, waitMs: number | undefined][] = [];
+    const received: string[] = [];
     // The index goes back from 9 to 3, as after a restore. A query cannot block on the index "0".
-    const answers = ["7", "18446744073709551615", undefined, "9", "3", "0", "4"];
-    const ask = async ({ index, waitMs }: BlockingQueryOptions) => {
-      asked.push([clock.monoMs(), index, waitMs]);
+    const indexes = ["7", "18446744073709551615", undefined, "9", "3", "0", "4"];
+    const query = async ({ index, waitMs }: BlockingQueryOptions) => {
+      queries.push([clock.monoMs(), index, waitMs]);
       if (index !== undefined) await clock.sleep(700);
-      const answer = answers.shift();
-      if (answer === undefined) throw new Error("no leader");
-      return { index: answer };
+      const nextIndex = indexes.shift();
+      if (nextIndex === undefined) throw new Error("no leader");
+      return { index: nextIndex };
     };
-    const take = ({ index }: { index: string }) => void taken.push(index);
-    const running = watchBlocking(clock, () => 1_000, ask, take, { onResult: () => {} })(stop.signal);
+    const onResponse = ({ index }: { index: string }) => void received.push(index);
+    const running = watchBlocking(clock, () => 1_000, query, onResponse, { onResult: () => {} })(stop.signal);
     await clock.pass(6_500);
     stop.abort();
     await running;
-    expect(asked).toEqual([
+    expect(queries).toEqual([
       [0, undefined, undefined],
       [1_000, "7", 60_000],
       [2_000, "18446744073709551615", 60_000],
@@ -165,26 +165,26 @@ describe("watchBlocking", () => {
       [5_000, "3", 60_000],
       [6_000, undefined, undefined],
     ]);
-    expect(taken).toEqual(["7", "18446744073709551615", "9", "3", "0", "4"]);
+    expect(received).toEqual(["7", "18446744073709551615", "9", "3", "0", "4"]);
   });
 
   test("queries again at once after a long wait, and without an index if the callback throws", async () => {
     const [clock, stop] = [new VirtualTime(0), new AbortController()];
-    const asked: [atMs: number, index: string | undefined][] = [];
-    const ask = async ({ index }: BlockingQueryOptions) => {
-      asked.push([clock.monoMs(), index]);
+    const queries: [atMs: number, index: string | undefined][] = [];
+    const query = async ({ index }: BlockingQueryOptions) => {
+      queries.push([clock.monoMs(), index]);
       if (index !== undefined) await clock.sleep(5_000);
       return { index: "5" };
     };
-    const take = () => {
-      if (asked.length === 2) throw new Error("no disk");
+    const onResponse = () => {
+      if (queries.length === 2) throw new Error("no disk");
     };
-    const running = watchBlocking(clock, () => 1_000, ask, take, { onResult: () => {} })(stop.signal);
+    const running = watchBlocking(clock, () => 1_000, query, onResponse, { onResult: () => {} })(stop.signal);
     await clock.pass(6_500);
     stop.abort();
     await clock.pass(5_000);
     await running;
-    expect(asked).toEqual([
+    expect(queries).toEqual([
       [0, undefined],
       [1_000, "5"],
       [6_000, undefined],

@@ -8,10 +8,10 @@ import { DEFAULT_PROBE_SETTINGS } from "../../../src/sidecar/probe/probe-setting
 import { Reflector } from "../../../src/sidecar/probe/stamp/reflector.js";
 import { allMetrics } from "../../harness/all-metrics.js";
 
-const fresh = () => allMetrics({ defaults: false });
+const newMetrics = () => allMetrics({ defaults: false });
 
 /** Returns the samples of one metric, keyed by their labels as the Prometheus text format prints them. */
-async function samples(metrics: ReturnType<typeof fresh>, name: string): Promise<Record<string, number>> {
+async function samples(metrics: ReturnType<typeof newMetrics>, name: string): Promise<Record<string, number>> {
   const lines = (await metrics.registry.metrics())
     .split("\n")
     .filter((line) => line.startsWith(`${name} `) || line.startsWith(`${name}{`));
@@ -25,14 +25,14 @@ async function samples(metrics: ReturnType<typeof fresh>, name: string): Promise
 
 describe("createMetrics", () => {
   test("starts with no gauge samples and with every counter at 0", async () => {
-    for (const metric of await fresh().registry.getMetricsAsJSON()) {
+    for (const metric of await newMetrics().registry.getMetricsAsJSON()) {
       if (String(metric.type) === "gauge") expect([metric.name, metric.values]).toEqual([metric.name, []]);
       else expect([metric.name, metric.values.filter((v) => v.value !== 0)]).toEqual([metric.name, []]);
     }
   });
 
   test("exports a gauge while its value is known, including 0, and removes it when it is unknown", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     const gauges = Object.values(metrics).filter((member) => member instanceof KnownGauge);
     expect(gauges.length).toBeGreaterThan(12);
     const count = async () =>
@@ -49,7 +49,7 @@ describe("createMetrics", () => {
   });
 
   test("exports the latency in seconds for its current source only, and not at all while unmeasured", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     const name = "hypercore_ibrl_latency_seconds";
     metrics.setLatency({ us: 12_350, source: "estimated" });
     expect(await samples(metrics, name)).toEqual({ '{source="estimated"}': 0.01235 });
@@ -60,7 +60,7 @@ describe("createMetrics", () => {
   });
 
   test("starts the rejected records at 0 for every reason and carrier", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     const name = "hypercore_ibrl_records_rejected_total";
     const expected = REJECT_REASONS.flatMap((reason) =>
       ["meta", "kv", "event", "self"].map((carrier) => [`{reason="${reason}",carrier="${carrier}"}`, 0] as const),
@@ -71,7 +71,7 @@ describe("createMetrics", () => {
   });
 
   test("exports the node count of every trust state after the first update", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     expect(await samples(metrics, "hypercore_ibrl_nodes")).toEqual({});
     metrics.setNodes({ pinned: 3 });
     metrics.setFederatedNodes(0);
@@ -81,7 +81,7 @@ describe("createMetrics", () => {
   });
 
   test("counts writes, records, Consul errors and API requests under the right labels", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     metrics.targetWrite("kv");
     metrics.targetWriteFailure("service");
     metrics.recordAccepted("event");
@@ -100,7 +100,7 @@ describe("createMetrics", () => {
   });
 
   test("starts the dropped probes at 0 for every reason that the reflector has", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     const name = "hypercore_ibrl_reflector_dropped_total";
     const { dropped } = new Reflector(DEFAULT_PROBE_SETTINGS.reflector, new SystemProbeClock()).counters;
     expect(await samples(metrics, name)).toEqual(
@@ -112,7 +112,7 @@ describe("createMetrics", () => {
   });
 
   test("sorts round-trip times from 50 µs to 1 s into distinct, ascending buckets", async () => {
-    const metrics = fresh();
+    const metrics = newMetrics();
     for (const seconds of [0.00004, 0.00012, 0.02, 0.9, 3]) metrics.probeRtt.observe(seconds);
     const buckets = await samples(metrics, "hypercore_ibrl_probe_rtt_seconds_bucket");
     expect(buckets).toMatchObject({
@@ -149,7 +149,7 @@ describe("createMetrics", () => {
   });
 
   test("keeps two instances in one process separate", async () => {
-    const [a, b] = [fresh(), fresh()];
+    const [a, b] = [newMetrics(), newMetrics()];
     a.stateChanges.inc();
     expect(await samples(a, "hypercore_state_changes_total")).toEqual({ "": 1 });
     expect(await samples(b, "hypercore_state_changes_total")).toEqual({ "": 0 });

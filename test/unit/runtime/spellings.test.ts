@@ -18,15 +18,15 @@ import { runCli } from "../../harness/built-cli.js";
 const resolve = (flags: RawSettings, env: Record<string, string> = {}, content: RawSettings = {}) =>
   resolveSettings({ flags, env, hostname: "h", isRoot: true, file: { path: "s.json", content } });
 
-let folder: string;
-const before = process.cwd();
+let directory: string;
+const originalCwd = process.cwd();
 beforeEach(() => {
-  folder = realpathSync(mkdtempSync(join(tmpdir(), "spellings-")));
-  process.chdir(folder);
+  directory = realpathSync(mkdtempSync(join(tmpdir(), "spellings-")));
+  process.chdir(directory);
 });
 afterEach(() => {
-  process.chdir(before);
-  rmSync(folder, { recursive: true });
+  process.chdir(originalCwd);
+  rmSync(directory, { recursive: true });
 });
 
 describe("resolveSettings: paths", () => {
@@ -73,7 +73,7 @@ describe("resolveSettings: paths", () => {
     ["ibrl CONSUL_HTTP_TOKEN=hunter2", "a part of another setting"],
     ["ibrl --log-level debug", "a part of another setting"],
   ])("rejects the state directory %j unless it already exists", (name, why) => {
-    const env = { IBRL_STATE_DIR: `${folder}/${name}` };
+    const env = { IBRL_STATE_DIR: `${directory}/${name}` };
     expect(() => resolve({}, env)).toThrow(new RegExp(`^IBRL_STATE_DIR: (?!.*hunter2).* contains ${why}`));
     mkdirSync(env.IBRL_STATE_DIR, { recursive: true });
     expect(resolve({}, env).stateDir).toBe(env.IBRL_STATE_DIR);
@@ -86,9 +86,9 @@ describe("resolveSettings: paths", () => {
   );
 
   test("makes `hypercore sidecar` exit without creating a key if a comment follows the state directory", async () => {
-    const env = { IBRL_STATE_DIR: `${folder}/state # the key`, CONSUL_HTTP_ADDR: `unix://${folder}/none` };
+    const env = { IBRL_STATE_DIR: `${directory}/state # the key`, CONSUL_HTTP_ADDR: `unix://${directory}/none` };
     expect(await runCli(["sidecar"], env)).toMatchObject({ code: 2, stderr: expect.stringContaining("comment") });
-    expect(readdirSync(folder)).toEqual([]);
+    expect(readdirSync(directory)).toEqual([]);
   }, 60_000);
 
   test("treats an empty variable as unset, and an empty path in the config file too, except for state-dir", () => {
@@ -101,12 +101,12 @@ describe("resolveSettings: paths", () => {
 
   test("points to an existing key in the working directory if --state-dir is empty", () => {
     writeFileSync("identity.pem", "");
-    expect(() => resolve({ "state-dir": "" })).toThrow(`The state of earlier starts is in ${folder}`);
+    expect(() => resolve({ "state-dir": "" })).toThrow(`The state of earlier starts is in ${directory}`);
   });
 
   test("applies the same path rules to the files that other commands read", async () => {
     writeFileSync("policy.json", '{"version": 2, "name": "near", "mode": "enforce"}');
-    const { code, stdout } = await runCli(["policy", "check", "~/policy.json"], { HOME: folder });
+    const { code, stdout } = await runCli(["policy", "check", "~/policy.json"], { HOME: directory });
     expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringContaining("near: version 2") });
     const put = ["policy", "put", "policy.json", "--json"];
     const from = async (args: string[], env = {}) => (await runCli([...put, ...args], env)).stdout;
@@ -120,7 +120,7 @@ describe("resolveSettings: paths", () => {
     const run = async (content: string) => {
       writeFileSync("list.json", content);
       const args = ["cluster", "list", "--consul", "--allow-list", "list.json", "--operator-key", key];
-      return (await runCli([...args, "--json"], { CONSUL_HTTP_ADDR: `unix://${folder}/none` })).stdout;
+      return (await runCli([...args, "--json"], { CONSUL_HTTP_ADDR: `unix://${directory}/none` })).stdout;
     };
     expect(await run('{\n"v": 1,\n}')).toContain(
       "list.json: malformed-envelope: not a signed document: line 3: there is a comma",
@@ -139,7 +139,7 @@ describe("resolveSettings: paths", () => {
       ["sidecar", "--state-dir", ""],
       ["identity", "show", "--state-dir="],
     ]) {
-      const { code, stderr } = await runCli(args, { CONSUL_HTTP_ADDR: `unix://${folder}/none` });
+      const { code, stderr } = await runCli(args, { CONSUL_HTTP_ADDR: `unix://${directory}/none` });
       expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining("--state-dir: is empty") });
     }
     expect(existsSync("identity.pem")).toBe(false);
@@ -150,10 +150,13 @@ describe("consulSettingsFrom, callerHeaders and TokenSource: tokens", () => {
   const read: [string, (text: string) => unknown][] = [
     ["CONSUL_HTTP_TOKEN", (text) => consulSettingsFrom({ CONSUL_HTTP_TOKEN: text }).token],
     ["NOMAD_TOKEN", (text) => callerHeaders({}, { NOMAD_TOKEN: text })["x-nomad-token"]],
-    ["--api-token-file", (text) => callerHeaders({ "api-token-file": written(text) }, {})["authorization"]?.slice(7)],
-    ["CONSUL_HTTP_TOKEN_FILE", (text) => new TokenSource(null, written(text)).current()],
+    [
+      "--api-token-file",
+      (text) => callerHeaders({ "api-token-file": writeTokenFile(text) }, {})["authorization"]?.slice(7),
+    ],
+    ["CONSUL_HTTP_TOKEN_FILE", (text) => new TokenSource(null, writeTokenFile(text)).current()],
   ];
-  const written = (text: string): string => {
+  const writeTokenFile = (text: string): string => {
     writeFileSync("token", text);
     return "token";
   };
@@ -183,12 +186,12 @@ describe("consulSettingsFrom, callerHeaders and TokenSource: tokens", () => {
   test("reads a UTF-16 token file as PowerShell writes it, and rejects an empty file", () => {
     writeFileSync("token", Buffer.from("\uFEFFhunter2\r\n", "utf16le"));
     expect(callerHeaders({ "api-token-file": "token" }, {})).toEqual({ authorization: "Bearer hunter2" });
-    expect(() => callerHeaders({ "api-token-file": written("\n") }, {})).toThrow("must contain one token");
+    expect(() => callerHeaders({ "api-token-file": writeTokenFile("\n") }, {})).toThrow("must contain one token");
   });
 
   test("makes a command reject a token file with two lines, without printing either", async () => {
     writeFileSync("policy.json", '{"version": 2, "name": "near", "mode": "enforce"}');
-    const args = ["policy", "put", "policy.json", "--api-token-file", written("hunter2\nhunter3\n"), "--json"];
+    const args = ["policy", "put", "policy.json", "--api-token-file", writeTokenFile("hunter2\nhunter3\n"), "--json"];
     const { code, stdout, stderr } = await runCli(args);
     expect({ code, stdout }).toEqual({ code: 2, stdout: expect.stringContaining("must contain one token") });
     expect(stdout + stderr).not.toContain("hunter");
@@ -200,7 +203,7 @@ describe("readPublicKeys", () => {
     hex: Buffer.from(publicKey).toString("hex"),
     pem: publicKeyPem(publicKey),
   })) as [{ hex: string; pem: string }, { hex: string; pem: string }];
-  const keysIn = (text: string): string[] => {
+  const readKeysFromText = (text: string): string[] => {
     writeFileSync("keys.txt", text);
     return [...readPublicKeys("--trust", ["keys.txt"])];
   };
@@ -213,7 +216,7 @@ describe("readPublicKeys", () => {
     ["names and comments", `# ours\nnode-1: ${one.hex}\n${two.hex}  node-2 # new\n`],
     ["names above PEM", `node-1\n${one.pem}\nnode-2\n${two.pem}`],
     ["commas", `${one.hex},${two.hex}`],
-  ])("reads a file with %s", (_, text) => expect(keysIn(text)).toEqual([one.hex, two.hex]));
+  ])("reads a file with %s", (_, text) => expect(readKeysFromText(text)).toEqual([one.hex, two.hex]));
 
   test("reads a UTF-16 file as PowerShell writes it", () => {
     writeFileSync("keys.txt", Buffer.from(`\uFEFF${one.hex}\r\n${two.hex}\r\n`, "utf16le"));
@@ -237,7 +240,9 @@ describe("readPublicKeys", () => {
       "-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----",
       "a PEM key in keys.txt is not",
     ],
-  ])("rejects a file with %s", (_, text, message) => expect(() => keysIn(text)).toThrow(`--trust: ${message}`));
+  ])("rejects a file with %s", (_, text, message) =>
+    expect(() => readKeysFromText(text)).toThrow(`--trust: ${message}`),
+  );
 
   test("rejects an empty flag instead of configuring no operator", () => {
     const { operatorKeys } = resolve({ "operator-key": [""] });
@@ -333,8 +338,8 @@ describe("resolveSettings: other values", () => {
   ])(
     "`hypercore sidecar` names the source of an invalid value: %s",
     async (where, env, content) => {
-      writeFileSync("settings.json", JSON.stringify({ "state-dir": join(folder, "state"), ...content }));
-      const address = "consul-http-addr" in content ? {} : { CONSUL_HTTP_ADDR: `unix://${folder}/none` };
+      writeFileSync("settings.json", JSON.stringify({ "state-dir": join(directory, "state"), ...content }));
+      const address = "consul-http-addr" in content ? {} : { CONSUL_HTTP_ADDR: `unix://${directory}/none` };
       const { code, stderr } = await runCli(["sidecar", "--config", "settings.json"], { ...address, ...env });
       expect({ code, stderr }).toMatchObject({ stderr: expect.stringContaining(`Error: ${where}`) });
       expect(code).not.toBe(0);

@@ -11,7 +11,7 @@ import { API_TOKEN_FILE, loadOrCreateApiToken } from "../../../../src/sidecar/di
 import { API_TOKEN, BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { MisbehavingServer } from "../../../harness/misbehaving-server.js";
 
-const shown = (more: Partial<Credentials> = {}): Credentials => ({ identities: [], ...more });
+const credentialsWith = (more: Partial<Credentials> = {}): Credentials => ({ identities: [], ...more });
 const authorization = BEARER.Authorization;
 
 describe("CallerGuard.admit: valid credentials", () => {
@@ -35,7 +35,7 @@ describe("CallerGuard.admit: valid credentials", () => {
       { by: "certificate", name: "a", nomadToken: "t" },
     ],
   ])("admits a caller with %s", async (_, credentials, caller) => {
-    expect(await someGuard({ allowed: ["spiffe://a/b", "a"] }).admit(shown(credentials))).toEqual(caller);
+    expect(await someGuard({ allowed: ["spiffe://a/b", "a"] }).admit(credentialsWith(credentials))).toEqual(caller);
   });
 });
 
@@ -59,7 +59,7 @@ describe("CallerGuard.admit: invalid credentials", () => {
     ["another scheme", { authorization: `Basic ${API_TOKEN}` }, "unauthenticated", /wrong API token/],
     ["extra text after the token", { authorization: `${authorization} x` }, "unauthenticated", /wrong API token/],
   ])("refuses a caller with %s", async (_, credentials, code, message) => {
-    await expect(someGuard().admit(shown(credentials))).rejects.toMatchObject({
+    await expect(someGuard().admit(credentialsWith(credentials))).rejects.toMatchObject({
       name: "CallerError",
       code,
       message: expect.stringMatching(message) as string,
@@ -67,7 +67,7 @@ describe("CallerGuard.admit: invalid credentials", () => {
   });
 
   test("denies a certificate if --tls-allow is not set, because every node has one from the CA", async () => {
-    await expect(someGuard().admit(shown({ identities: ["node-2.example"] }))).rejects.toMatchObject({
+    await expect(someGuard().admit(credentialsWith({ identities: ["node-2.example"] }))).rejects.toMatchObject({
       code: "denied",
       message: expect.stringContaining("--tls-allow") as string,
     });
@@ -75,16 +75,16 @@ describe("CallerGuard.admit: invalid credentials", () => {
 
   test("admits a certificate only if one of its names is in --tls-allow", async () => {
     const guard = someGuard({ allowed: ["ops.example"] });
-    await expect(guard.admit(shown({ identities: ["web.example"] }))).rejects.toMatchObject({
+    await expect(guard.admit(credentialsWith({ identities: ["web.example"] }))).rejects.toMatchObject({
       code: "denied",
       message: expect.stringContaining("web.example") as string,
     });
-    expect(await guard.admit(shown({ identities: ["spiffe://x", "ops.example"] }))).toEqual({
+    expect(await guard.admit(credentialsWith({ identities: ["spiffe://x", "ops.example"] }))).toEqual({
       by: "certificate",
       name: "ops.example",
     });
     // A certificate that is not listed does not invalidate the caller's other credentials.
-    expect(await guard.admit(shown({ identities: ["web.example"], nomadToken: NOMAD_TOKEN }))).toMatchObject({
+    expect(await guard.admit(credentialsWith({ identities: ["web.example"], nomadToken: NOMAD_TOKEN }))).toMatchObject({
       by: "nomad",
     });
   });
@@ -92,12 +92,12 @@ describe("CallerGuard.admit: invalid credentials", () => {
   test("refuses a Nomad token if Nomad has no ACLs or is unreachable", async () => {
     await expect(
       someGuard({ nomadToken: async () => ({ known: false, reason: "no-acl" }) }).admit(
-        shown({ nomadToken: NOMAD_TOKEN }),
+        credentialsWith({ nomadToken: NOMAD_TOKEN }),
       ),
     ).rejects.toMatchObject({ code: "unauthenticated", message: expect.stringContaining("no ACLs") as string });
     await expect(
       someGuard({ nomadToken: async () => Promise.reject(new Error("no connection")) }).admit(
-        shown({ nomadToken: NOMAD_TOKEN }),
+        credentialsWith({ nomadToken: NOMAD_TOKEN }),
       ),
     ).rejects.toMatchObject({ code: "unavailable" });
   });
@@ -108,11 +108,11 @@ describe("CallerGuard.admit: invalid credentials", () => {
     const secrets = ["5ecre7-bearer", "8176afd3-772d-0b71-8f85-7fa5d903e9d4"];
     const refused: string[] = [];
     for (const wrong of [{ authorization: `Bearer ${secrets[0] ?? ""}` }, { nomadToken: secrets[1] }]) {
-      await guard.admit(shown(wrong)).catch((error: unknown) => refused.push(String(error)));
+      await guard.admit(credentialsWith(wrong)).catch((error: unknown) => refused.push(String(error)));
     }
     expect(refused).toHaveLength(2);
-    await guard.admit(shown({ nomadToken: NOMAD_TOKEN }));
-    await guard.admit(shown({ authorization }));
+    await guard.admit(credentialsWith({ nomadToken: NOMAD_TOKEN }));
+    await guard.admit(credentialsWith({ authorization }));
     expect(lines).toHaveLength(4);
     for (const secret of [...secrets, NOMAD_TOKEN, API_TOKEN])
       expect([...lines, ...refused].join("\n")).not.toContain(secret);
@@ -153,7 +153,7 @@ describe("connectNomad: checkToken", () => {
   beforeAll(() => server.start());
   afterAll(() => server.stop());
 
-  async function verdict(status: number, body: string, token = NOMAD_TOKEN): Promise<unknown> {
+  async function checkTokenAgainst(status: number, body: string, token = NOMAD_TOKEN): Promise<unknown> {
     server.behave = (_request, response) => response.writeHead(status).end(body);
     server.requests = [];
     const { checkToken } = connectNomad(
@@ -183,41 +183,44 @@ describe("connectNomad: checkToken", () => {
     ["a body that is HTML", 200, "<html>", { name: "NomadError", code: "protocol" }],
     ["null", 200, "null", { name: "NomadError", code: "protocol" }],
   ])("classifies Nomad's response for %s", async (_, status, body, expected) => {
-    expect(await verdict(status, body)).toMatchObject(expected);
+    expect(await checkTokenAgainst(status, body)).toMatchObject(expected);
     expect(server.requests).toMatchObject([{ url: "/v1/acl/token/self", headers: { "x-nomad-token": NOMAD_TOKEN } }]);
   });
 
   test.each(["", "anonymous", "a\r\nX-Other: 1", "x".repeat(10_000)])(
     "refuses the token %j without sending it to Nomad",
     async (token) => {
-      expect(await verdict(200, self(NOMAD_ACCESSOR, token), token)).toEqual({ known: false, reason: "refused" });
+      expect(await checkTokenAgainst(200, self(NOMAD_ACCESSOR, token), token)).toEqual({
+        known: false,
+        reason: "refused",
+      });
       expect(server.requests).toEqual([]);
     },
   );
 });
 
 describe("loadOrCreateApiToken", () => {
-  let folder: string;
-  beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-token-"))));
-  afterEach(() => rmSync(folder, { recursive: true }));
+  let directory: string;
+  beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-token-"))));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   test("creates the token once with mode 0600, and reuses it", () => {
-    const token = loadOrCreateApiToken(folder);
-    const path = join(folder, API_TOKEN_FILE);
+    const token = loadOrCreateApiToken(directory);
+    const path = join(directory, API_TOKEN_FILE);
     expect(token).toMatch(/^[0-9a-f]{64}$/);
     expect(readFileSync(path, "utf8")).toBe(`${token}\n`);
     expect(statSync(path).mode & 0o777).toBe(0o600);
-    expect(loadOrCreateApiToken(folder)).toBe(token);
+    expect(loadOrCreateApiToken(directory)).toBe(token);
     rmSync(path);
-    expect(loadOrCreateApiToken(folder)).not.toBe(token);
+    expect(loadOrCreateApiToken(directory)).not.toBe(token);
   });
 
   test.each(["", "short\n", `${API_TOKEN} ${API_TOKEN}`])(
     "rejects a file that contains %j, and leaves it unchanged",
     (content) => {
-      const path = join(folder, API_TOKEN_FILE);
+      const path = join(directory, API_TOKEN_FILE);
       writeFileSync(path, content, { mode: 0o600 });
-      expect(() => loadOrCreateApiToken(folder)).toThrow(
+      expect(() => loadOrCreateApiToken(directory)).toThrow(
         expect.objectContaining({ name: "StateError", code: "content", path }),
       );
       expect(readFileSync(path, "utf8")).toBe(content);
@@ -225,7 +228,9 @@ describe("loadOrCreateApiToken", () => {
   );
 
   test("rejects a file that other users can read", () => {
-    writeFileSync(join(folder, API_TOKEN_FILE), API_TOKEN, { mode: 0o644 });
-    expect(() => loadOrCreateApiToken(folder)).toThrow(expect.objectContaining({ name: "StateError", code: "mode" }));
+    writeFileSync(join(directory, API_TOKEN_FILE), API_TOKEN, { mode: 0o644 });
+    expect(() => loadOrCreateApiToken(directory)).toThrow(
+      expect.objectContaining({ name: "StateError", code: "mode" }),
+    );
   });
 });

@@ -29,33 +29,33 @@ import { BEARER, someGuard } from "../../../harness/some-guard.js";
 
 const OPS = "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/ops";
 const silent = pino({ level: "silent" });
-let folder: string;
+let directory: string;
 let ca: TestCa;
-let other: TestCa;
+let otherCa: TestCa;
 let server: Certificate;
 let ops: Certificate;
-let stranger: Certificate;
+let foreignCertificate: Certificate;
 const paths = () => ({
-  certFile: join(folder, "cert.pem"),
-  keyFile: join(folder, "key.pem"),
-  clientCaFile: join(folder, "ca.pem"),
+  certFile: join(directory, "cert.pem"),
+  keyFile: join(directory, "key.pem"),
+  clientCaFile: join(directory, "ca.pem"),
 });
 
 const test = testUnless(missing("openssl"));
 
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-mtls-"));
-  ca = new TestCa(folder, "ours");
-  other = new TestCa(folder, "theirs");
+  directory = mkdtempSync(join(tmpdir(), "ibrl-mtls-"));
+  ca = new TestCa(directory, "ours");
+  otherCa = new TestCa(directory, "theirs");
   server = ca.issue(
     "DNS:node-1.example",
     "IP:127.0.0.1",
     "URI:spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/ibrl-beacon",
   );
   ops = ca.issue(`URI:${OPS}`, "DNS:ops.example");
-  stranger = other.issue("DNS:ops.example");
+  foreignCertificate = otherCa.issue("DNS:ops.example");
 });
-afterAll(() => rmSync(folder, { recursive: true }));
+afterAll(() => rmSync(directory, { recursive: true }));
 
 function install(certificate: Certificate, clients: TestCa): void {
   rmSync(paths().certFile, { force: true }); // The file may be a symlink from an earlier test.
@@ -64,9 +64,9 @@ function install(certificate: Certificate, clients: TestCa): void {
   copyFileSync(clients.caFile, paths().clientCaFile);
 }
 
-const ending: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const end of ending.splice(0).reverse()) await end();
+  for (const end of cleanups.splice(0).reverse()) await end();
 });
 
 async function serve(options: { allowed?: string[]; plain?: boolean } = {}) {
@@ -92,7 +92,7 @@ async function serve(options: { allowed?: string[]; plain?: boolean } = {}) {
     readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
   });
   const [{ port }, { port: httpPort }] = [await grpc.start(), await http.start()];
-  ending.push(
+  cleanups.push(
     () => grpc.close(0),
     () => http.close(0),
   );
@@ -106,7 +106,7 @@ async function serve(options: { allowed?: string[]; plain?: boolean } = {}) {
   };
 }
 
-const as = (certificate: Certificate, more: Partial<ClientTls> = {}): ClientTls => ({
+const clientTls = (certificate: Certificate, more: Partial<ClientTls> = {}): ClientTls => ({
   ca: ca.ca,
   cert: certificate.cert,
   key: certificate.key,
@@ -130,7 +130,7 @@ describe("peerCall", () => {
       clock: { nowMs: () => NOW_MS, monoMs: () => 0 },
       onSigned: () => {},
     });
-  const asking = (certificate: Certificate, authority = ca) =>
+  const peerCheckWith = (certificate: Certificate, authority = ca) =>
     peerCall({
       tls: () => ({ ca: authority.ca, cert: certificate.cert, key: certificate.key }),
       clock: { nowMs: () => NOW_MS },
@@ -147,7 +147,7 @@ describe("peerCall", () => {
       tls: new TlsFiles(paths(), silent),
       events: [beaconAttestEvent(attestor(by))],
     });
-    ending.push(() => grpc.close(0));
+    cleanups.push(() => grpc.close(0));
     return { host: "127.0.0.1", port: (await grpc.start()).port };
   }
   const { signal } = new AbortController();
@@ -155,13 +155,15 @@ describe("peerCall", () => {
   test("reports no problem if the peer signs a fresh nonce with the key of its node record", async () => {
     const at = await peer(1);
     // The peer has 0.8 s to respond, which a busy machine can miss, so the check is retried.
-    await eventually(async () => expect(await asking(ops)(at, state, signal)).toBeUndefined());
+    await eventually(async () => expect(await peerCheckWith(ops)(at, state, signal)).toBeUndefined());
   });
 
   test("reports a problem if a sidecar with another key responds", async () => {
     const at = await peer(2);
     await eventually(async () =>
-      expect(await asking(ops)(at, state, signal)).toMatch(/^another sidecar than the one of this node answers at /),
+      expect(await peerCheckWith(ops)(at, state, signal)).toMatch(
+        /^another sidecar than the one of this node answers at /,
+      ),
     );
   });
 
@@ -170,16 +172,16 @@ describe("peerCall", () => {
     const mute = createServer((socket) => void held.push(socket)).listen(0, "127.0.0.1");
     await once(mute, "listening");
     const { port } = mute.address() as AddressInfo;
-    expect(await asking(ops)({ host: "127.0.0.1", port }, state, signal)).toMatch(/does not answer/);
+    expect(await peerCheckWith(ops)({ host: "127.0.0.1", port }, state, signal)).toMatch(/does not answer/);
     for (const socket of held) socket.destroy();
     mute.close();
     await once(mute, "close");
-    expect(await asking(ops)({ host: "127.0.0.1", port }, state, signal)).toMatch(/does not answer/);
+    expect(await peerCheckWith(ops)({ host: "127.0.0.1", port }, state, signal)).toMatch(/does not answer/);
   });
 
   test("does not blame the peer if the two sides have certificates from different CAs", async () => {
-    expect(await asking(stranger)(await peer(1), state, signal)).toBeUndefined();
-    expect(await asking(ops, other)(await peer(1), state, signal)).toBeUndefined();
+    expect(await peerCheckWith(foreignCertificate)(await peer(1), state, signal)).toBeUndefined();
+    expect(await peerCheckWith(ops, otherCa)(await peer(1), state, signal)).toBeUndefined();
   });
 });
 
@@ -200,10 +202,10 @@ function https(
         agent: false,
         ...options,
       },
-      (answer) => {
+      (response) => {
         let body = "";
-        answer.on("data", (chunk: Buffer) => (body += chunk.toString()));
-        answer.on("end", () => resolve({ status: answer.statusCode, body }));
+        response.on("data", (chunk: Buffer) => (body += chunk.toString()));
+        response.on("end", () => resolve({ status: response.statusCode, body }));
       },
     );
     sent.on("error", reject);
@@ -212,7 +214,7 @@ function https(
 }
 
 /** Resolves with the certificate, in base64, that the server presents to a new connection. */
-const shownBy = (port: number) =>
+const serverCertificateAt = (port: number) =>
   new Promise<string>((resolve, reject) => {
     const socket = connectTls(
       { host: "127.0.0.1", port, rejectUnauthorized: false, cert: ops.cert, key: ops.key },
@@ -227,45 +229,48 @@ const shownBy = (port: number) =>
 describe("GrpcApi with mTLS", () => {
   test("serves a client of the CA that expects the server's IP address, DNS name or SPIFFE URI", async () => {
     const { address } = await serve();
-    expect(await list(address, as(ops))).toEqual([]);
-    expect(await list(address, as(ops, { serverName: "node-1.example" }))).toEqual([]);
+    expect(await list(address, clientTls(ops))).toEqual([]);
+    expect(await list(address, clientTls(ops, { serverName: "node-1.example" }))).toEqual([]);
     expect(
-      await list(address, as(ops, { serverName: "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/ibrl-beacon" })),
+      await list(
+        address,
+        clientTls(ops, { serverName: "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/ibrl-beacon" }),
+      ),
     ).toEqual([]);
   });
 
   test("is rejected by a client that expects another server name or CA", async () => {
     const { address } = await serve();
-    await expect(list(address, as(ops, { serverName: "node-2.example" }))).rejects.toMatchObject({
+    await expect(list(address, clientTls(ops, { serverName: "node-2.example" }))).rejects.toMatchObject({
       code: "tls",
       message: expect.stringContaining("node-2.example") as string,
     });
     await expect(
-      list(address, as(ops, { serverName: "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/web" })),
+      list(address, clientTls(ops, { serverName: "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/web" })),
     ).rejects.toMatchObject({ code: "tls", message: expect.stringContaining("svc/web") as string });
-    await expect(list(address, { ...as(ops), ca: other.ca })).rejects.toMatchObject({ code: "tls" });
+    await expect(list(address, { ...clientTls(ops), ca: otherCa.ca })).rejects.toMatchObject({ code: "tls" });
   });
 
   test("rejects a client without a certificate or with one from another CA", async () => {
     const { address } = await serve();
     await expect(list(address, { ca: ca.ca })).rejects.toMatchObject({ name: "ApiError", code: "tls" });
-    await expect(list(address, as(stranger))).rejects.toMatchObject({ name: "ApiError", code: "tls" });
-    expect(await list(address, as(ops))).toEqual([]);
+    await expect(list(address, clientTls(foreignCertificate))).rejects.toMatchObject({ name: "ApiError", code: "tls" });
+    expect(await list(address, clientTls(ops))).toEqual([]);
   });
 
   test("allows changes only with a certificate that --tls-allow names, or with other credentials", async () => {
     const { address } = await serve();
     for (const at of [address, (await serve({ allowed: ["web.example"] })).address]) {
-      await expect(spawn(at, as(ops))).rejects.toMatchObject({
+      await expect(spawn(at, clientTls(ops))).rejects.toMatchObject({
         code: "denied",
         message: expect.stringContaining(OPS) as string,
       });
     }
-    await expect(spawn(address, as(ops), { authorization: BEARER.Authorization })).rejects.toMatchObject({
+    await expect(spawn(address, clientTls(ops), { authorization: BEARER.Authorization })).rejects.toMatchObject({
       code: "invalid",
     });
     const listed = await serve({ allowed: [OPS] });
-    await expect(spawn(listed.address, as(ops))).rejects.toMatchObject({ code: "invalid" });
+    await expect(spawn(listed.address, clientTls(ops))).rejects.toMatchObject({ code: "invalid" });
   });
 });
 
@@ -274,7 +279,7 @@ describe("HttpApi with mTLS", () => {
     const { httpPort } = await serve();
     expect(await https(httpPort, ops, "/healthz")).toMatchObject({ status: 200 });
     await expect(https(httpPort, undefined, "/healthz")).rejects.toThrow();
-    await expect(https(httpPort, stranger, "/healthz")).rejects.toThrow();
+    await expect(https(httpPort, foreignCertificate, "/healthz")).rejects.toThrow();
   });
 
   test("allows changes only with a certificate that --tls-allow names", async () => {
@@ -292,9 +297,9 @@ describe("TlsFiles", () => {
   test("uses a renewed certificate for new connections, and keeps existing connections open", async () => {
     const { tls, lines, httpPort, port } = await serve();
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
-    ending.push(() => agent.destroy());
+    cleanups.push(() => agent.destroy());
     expect(await https(httpPort, ops, "/healthz", { agent })).toMatchObject({ status: 200 });
-    const standing = connectTls({
+    const openConnection = connectTls({
       host: "127.0.0.1",
       port,
       ca: ca.ca,
@@ -303,16 +308,16 @@ describe("TlsFiles", () => {
       ALPNProtocols: ["h2"],
     });
     // The server's SETTINGS frame shows that it accepted the connection.
-    await new Promise((resolve) => standing.once("data", resolve));
+    await new Promise((resolve) => openConnection.once("data", resolve));
     let closed = false;
-    standing.on("close", () => (closed = true)).on("error", () => {});
-    ending.push(() => standing.destroy());
+    openConnection.on("close", () => (closed = true)).on("error", () => {});
+    cleanups.push(() => openConnection.destroy());
 
     const renewed = ca.issue("IP:127.0.0.1");
-    const before = await shownBy(httpPort);
+    const before = await serverCertificateAt(httpPort);
     install(renewed, ca);
-    tls.look();
-    const [http, grpc] = [await shownBy(httpPort), await shownBy(port)];
+    tls.reloadIfChanged();
+    const [http, grpc] = [await serverCertificateAt(httpPort), await serverCertificateAt(port)];
     expect(http).not.toBe(before);
     expect(grpc).toBe(http);
     expect(lines.map(({ msg }) => msg)).toEqual(["serving mTLS", "using the new TLS files for new connections"]);
@@ -324,19 +329,19 @@ describe("TlsFiles", () => {
     expect(Object.values(agent.freeSockets).flat()[0] ?? Object.values(agent.sockets).flat()[0]).toBe(socketsBefore);
     expect(connections).toBeLessThanOrEqual(1);
     // The server still responds on the old connection: it acknowledges the client's SETTINGS frame.
-    standing.write(
+    openConnection.write(
       Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0])]),
     );
-    await new Promise((resolve) => standing.once("data", resolve));
+    await new Promise((resolve) => openConnection.once("data", resolve));
     expect(closed).toBe(false);
   });
 
   test("admits the clients of a new client CA, and rejects those of the old one", async () => {
     const { tls, address } = await serve();
-    install(server, other);
-    tls.look();
-    expect(await list(address, as(stranger))).toEqual([]);
-    await expect(list(address, as(ops))).rejects.toMatchObject({ code: "tls" });
+    install(server, otherCa);
+    tls.reloadIfChanged();
+    expect(await list(address, clientTls(foreignCertificate))).toEqual([]);
+    await expect(list(address, clientTls(ops))).rejects.toMatchObject({ code: "tls" });
   });
 
   test.each<[string, () => void, RegExp]>([
@@ -363,14 +368,14 @@ describe("TlsFiles", () => {
     ],
   ])(
     "keeps the old files after an update with %s, logs one error, and loads the next valid files",
-    async (_, spoil, reason) => {
+    async (_, corruptFiles, reason) => {
       const { tls, lines, address, httpPort } = await serve();
-      spoil();
-      tls.look();
+      corruptFiles();
+      tls.reloadIfChanged();
       // The first failed check is not logged, because the files may still be being written.
       expect(lines).toHaveLength(1);
-      tls.look();
-      tls.look();
+      tls.reloadIfChanged();
+      tls.reloadIfChanged();
       expect(lines.slice(1)).toEqual([
         expect.objectContaining({
           level: 50,
@@ -378,11 +383,11 @@ describe("TlsFiles", () => {
           reason: expect.stringMatching(reason) as string,
         }),
       ]);
-      expect(await list(address, as(ops))).toEqual([]);
-      const before = await shownBy(httpPort);
+      expect(await list(address, clientTls(ops))).toEqual([]);
+      const before = await serverCertificateAt(httpPort);
       install(ca.issue("IP:127.0.0.1"), ca);
-      tls.look();
-      expect(await shownBy(httpPort)).not.toBe(before);
+      tls.reloadIfChanged();
+      expect(await serverCertificateAt(httpPort)).not.toBe(before);
       expect(lines).toHaveLength(3);
     },
   );
@@ -403,7 +408,7 @@ describe("listNodes: errors for a wrong port or TLS mode", () => {
       code: "protocol",
       message: expect.stringMatching(/is not a gRPC port.*HTTP port/) as string,
     });
-    await expect(list(httpAddress, as(ops))).rejects.toMatchObject({ code: "protocol" });
+    await expect(list(httpAddress, clientTls(ops))).rejects.toMatchObject({ code: "protocol" });
   });
 
   test("says that the server requires TLS, or that it does not use TLS", async () => {
@@ -412,13 +417,13 @@ describe("listNodes: errors for a wrong port or TLS mode", () => {
       code: "tls",
       message: expect.stringContaining("requires TLS") as string,
     });
-    for (const tls of [undefined, as(ops)]) {
+    for (const tls of [undefined, clientTls(ops)]) {
       await expect(list(secured.httpAddress, tls)).rejects.toMatchObject({
         code: "protocol",
         message: expect.stringContaining("HTTP port with TLS") as string,
       });
     }
-    await expect(list(plain.address, as(ops))).rejects.toMatchObject({
+    await expect(list(plain.address, clientTls(ops))).rejects.toMatchObject({
       code: "tls",
       message: expect.stringContaining("does not use TLS") as string,
     });

@@ -25,17 +25,22 @@ import {
 import { rotation } from "../../../harness/rotations.js";
 
 const wire = cluster.services.api.NodeStateResponse;
-const place = { name: "node-a", id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
+const nodeRef = {
+  name: "node-a",
+  id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566",
+  address: "192.0.2.17",
+  datacenter: "dc1",
+};
 const beaconOf = (node: string, more = {}, by = identity(1)) => verifiedBeacon({ node, ...more }, by);
 const full: NodeView = {
-  ...place,
+  ...nodeRef,
   trust: "pinned",
   alive: true,
   beacon: beaconOf("node-a"),
   state: verifiedState({ node: "node-a", workloads: [workload(1), workload(2)] }),
 };
 const unmeasured: NodeView = {
-  ...place,
+  ...nodeRef,
   trust: "first-use",
   alive: false,
   beacon: verifiedBeacon({
@@ -57,7 +62,7 @@ const zero = beaconOf("node-a", {
 });
 
 /** Encodes the view, applies `change` to the decoded message, and converts it back as a client does. */
-function received(view: NodeView, change: (message: NodeStateMessage) => void = () => {}, atMs = NOW_MS): NodeView {
+function roundTrip(view: NodeView, change: (message: NodeStateMessage) => void = () => {}, atMs = NOW_MS): NodeView {
   const message: NodeStateMessage = wire.decode(wire.encode(messageOf(view)).finish());
   change(message);
   return viewOf(message, atMs);
@@ -80,7 +85,7 @@ describe("messageOf", () => {
   test("writes a measured node in Vistara Hypercore's units", () => {
     const { beacon, state } = full;
     expect(sent(messageOf({ ...full, reputation: { score: 0.8666, observers: 5 } }))).toEqual({
-      node: { id: place.id, ip: place.address, name: "node-a", datacenter: "dc1" },
+      node: { id: nodeRef.id, ip: nodeRef.address, name: "node-a", datacenter: "dc1" },
       beacon: {
         beacon_node_id: Buffer.from(identity(1).publicKey.subarray(0, 8)).toString("hex"),
         node_signature: beacon?.signature,
@@ -105,13 +110,13 @@ describe("messageOf", () => {
   });
 
   test("sends the warning about a trusted node together with its values", () => {
-    const { trust, detail, beacon } = received({
+    const { trust, detail, beacon } = roundTrip({
       ...full,
       detail: "its newest record in Consul's catalog is refused: expired: 600000 ms old",
     });
     expect({ trust, hash: beacon?.hash }).toEqual({ trust: "pinned", hash: full.beacon?.hash });
     expect(detail).toMatch(/^its newest record .* 600000 ms old \(decided by the sidecar\)$/);
-    expect(received(full)).not.toHaveProperty("detail");
+    expect(roundTrip(full)).not.toHaveProperty("detail");
   });
 
   test("sends the sidecar's version, and marks a default price", () => {
@@ -218,16 +223,16 @@ describe("encodedListOf", () => {
   test("gives the same bytes as encoding the whole list, also after a view has changed", () => {
     const whole = (views: readonly NodeView[]) =>
       Buffer.from(cluster.services.api.NodesStateResponse.encode(listMessageOf(views)).finish());
-    const place = { name: "node-b", id: "b", address: "192.0.2.2", datacenter: "dc1", trust: "no-sidecar" } as const;
+    const nodeRef = { name: "node-b", id: "b", address: "192.0.2.2", datacenter: "dc1", trust: "no-sidecar" } as const;
     const scored = { ...full, reputation: { score: 0.9, observers: 4 } };
-    const before = encodedListOf([full, unmeasured, place]);
-    expect(before).toEqual(whole([full, unmeasured, place]));
-    expect(encodedListOf([{ ...full }, unmeasured, place])).toEqual(before);
+    const before = encodedListOf([full, unmeasured, nodeRef]);
+    expect(before).toEqual(whole([full, unmeasured, nodeRef]));
+    expect(encodedListOf([{ ...full }, unmeasured, nodeRef])).toEqual(before);
     const changed: NodeView[][] = [
-      [scored, unmeasured, place],
-      [{ ...scored, reputation: { score: 0.9, observers: 5 } }, unmeasured, place],
-      [{ ...full, alive: false }, unmeasured, place],
-      [{ ...full, trust: "expired" }, place],
+      [scored, unmeasured, nodeRef],
+      [{ ...scored, reputation: { score: 0.9, observers: 5 } }, unmeasured, nodeRef],
+      [{ ...full, alive: false }, unmeasured, nodeRef],
+      [{ ...full, trust: "expired" }, nodeRef],
       [{ ...full, detail: "late" }],
       [{ ...full, rotations: [rotation(5, 1, 9, "node-a")] }],
       [],
@@ -239,8 +244,8 @@ describe("encodedListOf", () => {
 describe("viewOf", () => {
   test("verifies and returns the records that the server sent", () => {
     for (const view of [full, unmeasured, { ...unmeasured, beacon: zero }]) {
-      const back = received(view);
-      expect(back).toMatchObject({ ...place, trust: view.trust, alive: view.alive });
+      const back = roundTrip(view);
+      expect(back).toMatchObject({ ...nodeRef, trust: view.trust, alive: view.alive });
       expect(back.beacon?.record).toEqual(view.beacon?.record);
       expect(back.state?.record).toEqual(view.state?.record);
       expect(back).not.toHaveProperty("detail");
@@ -248,13 +253,13 @@ describe("viewOf", () => {
   });
 
   test("returns a node without a sidecar unchanged, with no `alive` field", () => {
-    expect(received({ ...place, trust: "no-sidecar" })).toEqual({ ...place, trust: "no-sidecar" });
+    expect(roundTrip({ ...nodeRef, trust: "no-sidecar" })).toEqual({ ...nodeRef, trust: "no-sidecar" });
   });
 
   test.each<TrustState>(["no-sidecar", "expired", "unlisted", "equivocation", "id-collision", "pin-conflict"])(
     "keeps the server's trust state %s and hides the records, although they verify",
     (trust) => {
-      const back = received({ ...full, trust });
+      const back = roundTrip({ ...full, trust });
       expect(back.trust).toBe(trust);
       expect(back).not.toHaveProperty("beacon");
       expect(back).not.toHaveProperty("state");
@@ -264,25 +269,25 @@ describe("viewOf", () => {
   test("returns verified records from a sidecar in open mode as unverified, without plain values on the wire", () => {
     const open: NodeView = { ...full, trust: "unverified", detail: "open mode" };
     expect(sent(messageOf(open))).not.toHaveProperty("beacon");
-    const back = received(open);
+    const back = roundTrip(open);
     expect(back).toMatchObject({ trust: "unverified", detail: expect.stringMatching(/^open mode/) as string });
     expect(back.beacon?.record).toEqual(full.beacon?.record);
-    expect(received(open, (m) => (m.sealed_beacon = flipped(m.sealed_beacon, 40)))).not.toHaveProperty("beacon");
+    expect(roundTrip(open, (m) => (m.sealed_beacon = flipped(m.sealed_beacon, 40)))).not.toHaveProperty("beacon");
   });
 
   test("marks a record as expired by the client's own clock, although the server trusts it", () => {
     const late = NOW_MS + 300_001;
-    expect(received(full, () => {}, late)).toMatchObject({
+    expect(roundTrip(full, () => {}, late)).toMatchObject({
       trust: "expired",
       detail: expect.stringMatching(/^expired: /) as string,
     });
-    expect(received(full, () => {}, late)).not.toHaveProperty("beacon");
-    expect(received(full, () => {}, NOW_MS + 300_000).trust).toBe("pinned");
-    expect(received({ ...full, trust: "pin-conflict" }, () => {}, late).trust).toBe("pin-conflict");
+    expect(roundTrip(full, () => {}, late)).not.toHaveProperty("beacon");
+    expect(roundTrip(full, () => {}, NOW_MS + 300_000).trust).toBe("pinned");
+    expect(roundTrip({ ...full, trust: "pin-conflict" }, () => {}, late).trust).toBe("pin-conflict");
   });
 
   test("does not trust a record that is dated more than the allowed clock skew ahead", () => {
-    expect(received(full, () => {}, NOW_MS - 10_001)).toMatchObject({ trust: "unverified" });
+    expect(roundTrip(full, () => {}, NOW_MS - 10_001)).toMatchObject({ trust: "unverified" });
   });
 
   test("lists a node from a Vistara Hypercore server as unverified", () => {
@@ -344,7 +349,7 @@ describe("viewOf: tampered responses", () => {
     ["an unknown trust state", (m) => (m.trust = "trusted")],
   ];
   test.each(cases)("marks the node as unverified with %s", (_name, change) => {
-    const back = received(full, change);
+    const back = roundTrip(full, change);
     expect(back.trust).toBe("unverified");
     expect(back.detail).toMatch(/./);
     expect(back).not.toHaveProperty("beacon");
@@ -373,8 +378,8 @@ describe("viewOf: tampered responses", () => {
     ],
     ["the seals exchanged", (m) => seals(m).reverse()],
   ])("marks a node with key rotations as unverified with %s", (_name, change) => {
-    expect(received(rotated)).toMatchObject({ trust: "pinned", rotations: [{ epoch: 7 }, { epoch: 9 }] });
-    const back = received(rotated, change);
+    expect(roundTrip(rotated)).toMatchObject({ trust: "pinned", rotations: [{ epoch: 7 }, { epoch: 9 }] });
+    const back = roundTrip(rotated, change);
     expect(back).toMatchObject({ trust: "unverified", detail: expect.stringMatching(/rotation/) as string });
     expect(back).not.toHaveProperty("beacon");
     expect(back).not.toHaveProperty("rotations");
@@ -386,10 +391,10 @@ describe("viewOf: tampered responses", () => {
     const message = messageOf(busy);
     expect(message.workloads).toHaveLength(23);
     expect(message.workload_batches).toHaveLength(3);
-    const back = received(busy);
+    const back = roundTrip(busy);
     expect(back).toMatchObject({ trust: "pinned" });
     expect(back.state?.record).toEqual(busy.state.record);
-    expect(received({ ...busy, trust: "unverified", detail: "open mode" }).state?.record.workloads).toEqual(
+    expect(roundTrip({ ...busy, trust: "unverified", detail: "open mode" }).state?.record.workloads).toEqual(
       busy.state.record.workloads,
     );
   });
@@ -434,7 +439,7 @@ describe("viewOf: tampered responses", () => {
         }),
     ],
   ])("marks a node with batched workloads as unverified with %s", (_name, reason, change) => {
-    const back = received(busy, change);
+    const back = roundTrip(busy, change);
     expect(back).toMatchObject({ trust: "unverified", detail: expect.stringContaining(`${reason}: `) as string });
     expect(back).not.toHaveProperty("beacon");
     expect(back).not.toHaveProperty("state");
@@ -442,15 +447,15 @@ describe("viewOf: tampered responses", () => {
 
   test("marks the node as unverified if any byte of the sealed beacon or state is changed", () => {
     for (let i = 0; i < sealedLength; i++) {
-      expect(received(full, (m) => (m.sealed_beacon = flipped(m.sealed_beacon, i))).trust).toBe("unverified");
+      expect(roundTrip(full, (m) => (m.sealed_beacon = flipped(m.sealed_beacon, i))).trust).toBe("unverified");
     }
     for (let i = 0; i < (full.state?.sealed.length ?? 0); i++) {
-      expect(received(full, (m) => (m.sealed_state = flipped(m.sealed_state, i))).trust).toBe("unverified");
+      expect(roundTrip(full, (m) => (m.sealed_state = flipped(m.sealed_state, i))).trust).toBe("unverified");
     }
   });
 
   test("keeps the server's worse trust state if a record is also tampered with", () => {
-    const back = received(
+    const back = roundTrip(
       { ...full, trust: "pin-conflict" },
       (m) => (m.sealed_beacon = flipped(m.sealed_beacon, sealedLength - 1)),
     );

@@ -23,9 +23,9 @@ interface Codec {
   decode(bytes: Uint8Array): object;
 }
 
-const folder = join(projectRoot(), "test/vectors/wire");
-const files = readdirSync(folder).map(
-  (file) => JSON.parse(readFileSync(join(folder, file), "utf8")) as { message: string; cases: Case[] },
+const directory = join(projectRoot(), "test/vectors/wire");
+const files = readdirSync(directory).map(
+  (file) => JSON.parse(readFileSync(join(directory, file), "utf8")) as { message: string; cases: Case[] },
 );
 const all = files.flatMap(({ message, cases }) =>
   cases.map((c) => ({ ...c, message, title: `${message}: ${c.name}` })),
@@ -36,19 +36,19 @@ const codecOf = (message: string) =>
 /**
  * Converts a decoded message to the form of the vectors: no empty fields, bytes in hex, and 64-bit integers as numbers.
  */
-function plain(value: unknown): unknown {
+function toVectorForm(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("hex");
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(toVectorForm);
   if (typeof value !== "object" || value === null) return value;
   if ("toNumber" in value) return (value as { toNumber(): number }).toNumber();
   const set = Object.entries(value).filter(
     ([, member]) => !(typeof member === "object" && member !== null && Object.keys(member).length === 0),
   );
-  return Object.fromEntries(set.map(([key, member]) => [key, plain(member)]));
+  return Object.fromEntries(set.map(([key, member]) => [key, toVectorForm(member)]));
 }
 
 /** Converts a vector's value to a message that can be encoded, by turning the hex strings of byte fields into bytes. */
-function sendable(value: unknown, key = ""): unknown {
+function toMessage(value: unknown, key = ""): unknown {
   const bytes = [
     "node_signature",
     "attestation_data",
@@ -59,9 +59,9 @@ function sendable(value: unknown, key = ""): unknown {
     "value",
   ];
   if (typeof value === "string") return bytes.includes(key) ? Uint8Array.from(Buffer.from(value, "hex")) : value;
-  if (Array.isArray(value)) return value.map((member) => sendable(member));
+  if (Array.isArray(value)) return value.map((member) => toMessage(member));
   if (typeof value !== "object" || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([k, member]) => [k, sendable(member, k)]));
+  return Object.fromEntries(Object.entries(value).map(([k, member]) => [k, toMessage(member, k)]));
 }
 
 const hexOf = (c: Case) => c.bytes.map(([, hex]) => hex).join("");
@@ -80,12 +80,12 @@ describe("protobuf messages shared with Vistara Hypercore", () => {
   });
 
   test.each(all)("$title: IBRL decodes the present fields and leaves the others absent", (c) => {
-    expect(plain(codecOf(c.message).decode(Buffer.from(hexOf(c), "hex")))).toEqual(c.ours);
+    expect(toVectorForm(codecOf(c.message).decode(Buffer.from(hexOf(c), "hex")))).toEqual(c.ours);
   });
 
   test.each(all)("$title: IBRL encodes exactly the vector's bytes", (c) => {
     const written = codecOf(c.message)
-      .encode(sendable(c.ours) as object)
+      .encode(toMessage(c.ours) as object)
       .finish();
     expect(Buffer.from(written).toString("hex")).toBe(hexOf(c));
   });

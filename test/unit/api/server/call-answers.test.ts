@@ -39,13 +39,13 @@ const common = {
   reader: { list: async () => [] },
 };
 /** Prepends a short title to each row, because jest would print an error with its stack. */
-const named = (rows: [Error, string, string][]) =>
+const withTitles = (rows: [Error, string, string][]) =>
   rows.map(([error, ...expected]) => [`${error.name}: ${error.message}`, error, ...expected] as const);
 const open: { close(graceMs: number): Promise<void> }[] = [];
 afterEach(async () => void (await Promise.all(open.splice(0).map((api) => api.close(0)))));
 
 describe("HttpApi: workload calls", () => {
-  async function ask(
+  async function request(
     workloads: Partial<Workloads>,
     path: string,
     body?: string,
@@ -74,7 +74,7 @@ describe("HttpApi: workload calls", () => {
       return { ...answer, passedOver: [], policyWarnings: [] };
     };
     const body = JSON.stringify({ ...order, request_id: "r" });
-    expect(await ask({ spawn }, "/spawn?odd=1", body, { "X-Nomad-Token": NOMAD_TOKEN })).toEqual({
+    expect(await request({ spawn }, "/spawn?odd=1", body, { "X-Nomad-Token": NOMAD_TOKEN })).toEqual({
       status: 200,
       text: '{"response":{"id":"ibrl-1","node":"nginx","request_id":"r","status":"running","decision_id":"d"}}\n',
     });
@@ -84,12 +84,12 @@ describe("HttpApi: workload calls", () => {
   test("/stop and /logs read their fields from the query or the body", async () => {
     const stop: Workloads["stop"] = async (id) => ({ id, address: "192.0.2.1", name: "node-1" });
     const stopped = { status: 200, text: '{"response":{"id":"x","ip":"192.0.2.1","name":"node-1"}}\n' };
-    expect(await ask({ stop }, "/stop?id=x", "")).toEqual(stopped);
-    expect(await ask({ stop }, "/stop?id=y", '{"id":"x"}')).toEqual(stopped);
+    expect(await request({ stop }, "/stop?id=x", "")).toEqual(stopped);
+    expect(await request({ stop }, "/stop?id=y", '{"id":"x"}')).toEqual(stopped);
     const logs: Workloads["logs"] = async ({ id, task = "", stream = "stdout" }) => [
       { allocationId: id, task, stream, bytes: Buffer.from(`${id} ${task}`) },
     ];
-    expect(await ask({ logs }, "/logs?id=x&task=web&stream=stderr")).toEqual({
+    expect(await request({ logs }, "/logs?id=x&task=web&stream=stderr")).toEqual({
       status: 200,
       text: '{"response":{"logs":"x web","stderr":"x web"}}\n',
     });
@@ -103,7 +103,7 @@ describe("HttpApi: workload calls", () => {
     ["/stop", "", 400, "id is missing, or is not 1 to 256 ASCII characters"],
     ["/logs?id=x&stream=both", "", 400, "stream must be stdout, stderr, or empty for both"],
   ])("rejects %s with the body %j", async (path, body, code, text) => {
-    const answer = await ask({}, path, body);
+    const answer = await request({}, path, body);
     expect(answer.status).toBe(code);
     expect(answer.text).toContain(`{"error":"${text}`);
   });
@@ -120,12 +120,12 @@ describe("HttpApi: workload calls", () => {
     ["unavailable", 503],
   ])("maps the PlacementError %s to status %i", async (code, expected) => {
     const stop = () => Promise.reject(new PlacementError(code, "because"));
-    expect(await ask({ stop }, "/stop?id=x", "")).toEqual({ status: expected, text: '{"error":"because"}\n' });
+    expect(await request({ stop }, "/stop?id=x", "")).toEqual({ status: expected, text: '{"error":"because"}\n' });
   });
 
   test("responds to an internal error with 400 and the error's message", async () => {
     const stop = () => Promise.reject(new Error("broken"));
-    expect(await ask({ stop }, "/stop?id=x", "")).toEqual({ status: 400, text: '{"error":"broken"}\n' });
+    expect(await request({ stop }, "/stop?id=x", "")).toEqual({ status: 400, text: '{"error":"broken"}\n' });
   });
 });
 
@@ -137,7 +137,7 @@ describe("GrpcApi: statuses and responses", () => {
     return { address: formatHostPort(await api.start()), headers };
   }
   /** Resolves with the name of the call's gRPC status and its details. */
-  const failure = async (call: Promise<unknown>) => {
+  const statusOfCall = async (call: Promise<unknown>) => {
     const { cause } = (await call.then(
       () => ({ cause: { code: status.OK, details: "" } }),
       (error: unknown) => error,
@@ -161,7 +161,7 @@ describe("GrpcApi: statuses and responses", () => {
   });
 
   test.each(
-    named([
+    withTitles([
       [new PlacementError("invalid", "odd"), "INVALID_ARGUMENT", "odd"],
       [new WasmPolicyError("trap" as never, "odd"), "INVALID_ARGUMENT", "policy module trap: odd"],
       [new PlacementError("unavailable", "not joined yet"), "UNAVAILABLE", "not joined yet"],
@@ -187,7 +187,7 @@ describe("GrpcApi: statuses and responses", () => {
       callSidecar(PoliciesDefinition.GetStored, {}, options),
       callSidecar(PoliciesDefinition.FindServices, { names: ["web"] }, options),
     ])
-      expect(await failure(call)).toEqual([code, details]);
+      expect(await statusOfCall(call)).toEqual([code, details]);
   });
 
   test("rejects an invalid Policies request before it reads any data", async () => {
@@ -213,12 +213,12 @@ describe("GrpcApi: statuses and responses", () => {
         "names: at most 64 are allowed, not 65",
       ],
     ];
-    for (const [call, details] of refused) expect(await failure(call)).toEqual(["INVALID_ARGUMENT", details]);
-    expect(await failure(callSidecar(GetStored, { cluster_policy: true }, options))).toEqual(["OK", ""]);
+    for (const [call, details] of refused) expect(await statusOfCall(call)).toEqual(["INVALID_ARGUMENT", details]);
+    expect(await statusOfCall(callSidecar(GetStored, { cluster_policy: true }, options))).toEqual(["OK", ""]);
   });
 
   test.each(
-    named([
+    withTitles([
       [new AttestError("invalid", "odd"), "INVALID_ARGUMENT", "odd"],
       [new AttestError("not-found", "none"), "NOT_FOUND", "none"],
       [new AttestError("unavailable", "later"), "UNAVAILABLE", "later"],
@@ -231,13 +231,13 @@ describe("GrpcApi: statuses and responses", () => {
     ]),
   )("maps this error of an event handler to its status: %s", async (_, error, code, details) => {
     const event = cluster.services.api.ClusterEvent.POLICY_QUERY;
-    const answer = () => Promise.reject(error);
+    const respond = () => Promise.reject(error);
     const options = await serve({
-      events: [[event, { request: "A", answer }]],
+      events: [[event, { request: "A", respond }]],
       calls: [workloadApi(someWorkloads()), runRecordCalls({} as never)],
     });
     const asked = callSidecar(EventsDefinition.Dispatch, { event, wrappedMessage: { type_url: "x/A" } }, options);
-    expect(await failure(asked)).toEqual([code, details]);
+    expect(await statusOfCall(asked)).toEqual([code, details]);
   });
 
   test("delivers workload statuses and free capacity unchanged, and reads an unknown status as `waiting`", async () => {
@@ -270,11 +270,11 @@ describe("GrpcApi: statuses and responses", () => {
     const calls: number[] = [];
     const answer = () => Promise.reject(new PlacementError("unavailable", "no Nomad"));
     const workloads = someWorkloads({ status: answer, rooms: answer });
-    const options = await serve({ calls: [workloadApi(workloads)], onAnswer: (_, code) => calls.push(code) });
+    const options = await serve({ calls: [workloadApi(workloads)], onResponse: (_, code) => calls.push(code) });
     await expect(workloadStatuses(undefined, { address: options.address })).rejects.toThrow(/^no Nomad$/);
     await expect(nodeRooms({ address: options.address })).rejects.toThrow(/^no Nomad$/);
     expect(calls).toEqual([status.OK, status.OK]);
-    expect(await failure(callSidecar(ClusterServiceDefinition.Workloads, {}, options))).toEqual([
+    expect(await statusOfCall(callSidecar(ClusterServiceDefinition.Workloads, {}, options))).toEqual([
       "UNAVAILABLE",
       "no Nomad",
     ]);
@@ -283,19 +283,19 @@ describe("GrpcApi: statuses and responses", () => {
   test("ends a failed Probe stream with UNAVAILABLE after the responses that were already sent", async () => {
     const options = await serve({
       probes: {
-        run: async (_, tell) => {
-          tell({ refusal: "busy" } as never);
+        run: async (_, send) => {
+          send({ refusal: "busy" } as never);
           throw new Error("no socket");
         },
       },
     });
-    const heard: unknown[] = [];
+    const refusals: unknown[] = [];
     const read = async () => {
       const limits = { maxBytes: 1_000, firstMs: 10_000 };
       for await (const { refusal } of streamOverGrpc(ProbesDefinition.Probe, {}, options, limits))
-        heard.push(refusal?.reason);
+        refusals.push(refusal?.reason);
     };
-    expect(await failure(read())).toEqual(["UNAVAILABLE", "no socket"]);
-    expect(heard).toEqual(["busy"]);
+    expect(await statusOfCall(read())).toEqual(["UNAVAILABLE", "no socket"]);
+    expect(refusals).toEqual(["busy"]);
   });
 });

@@ -29,7 +29,7 @@ const logger = pino({ level: "silent" });
 const OWN = { id: "base@0123456789abcdef", tags: ["eu"], enforcement: "enforce" } as const;
 const THEIRS = { ...OWN, id: "other@0123456789abcdef" };
 const spawnPolicy = evaluator({ name: "near", mode: "permissive", tags: ["fast"] });
-const kept = new Map<string, Uint8Array>();
+const storedDecisions = new Map<string, Uint8Array>();
 const attested = verifiedState({ node: "node-1", workloads: [workload(3)] }, identity(1));
 let own: typeof OWN | undefined = OWN;
 let api: GrpcApi;
@@ -50,7 +50,8 @@ async function nodes() {
     await made({ spawn: evaluator({ name: "old" }) }, 0),
     await made({ cluster: evaluator({ name: "base" }), spawn: spawnPolicy }, 1),
   ];
-  for (const { id, document } of [first, last]) if (!kept.has(id)) kept.set(id, Buffer.from(document));
+  for (const { id, document } of [first, last])
+    if (!storedDecisions.has(id)) storedDecisions.set(id, Buffer.from(document));
   const by = (decisionId: string, generation: number) => ({
     requestId: "r",
     decisionId,
@@ -96,7 +97,7 @@ beforeAll(async () => {
         return own && { context: own };
       },
       nodes: async () => views,
-      stored: { decision: async (id) => kept.get(id) },
+      stored: { decision: async (id) => storedDecisions.get(id) },
     }),
   );
   api = new GrpcApi({
@@ -128,10 +129,10 @@ const anyOf = (type: string, value: Uint8Array) => ({
   type_url: `type.googleapis.com/cluster.services.api.${type}`,
   value,
 });
-async function query(asked: cluster.services.api.PolicyQuery.$Properties) {
+async function query(request: cluster.services.api.PolicyQuery.$Properties) {
   const { event, wrappedMessage } = await dispatch({
     event: ClusterEvent.POLICY_QUERY,
-    wrappedMessage: anyOf("PolicyQuery", PolicyQuery.encode(asked).finish()),
+    wrappedMessage: anyOf("PolicyQuery", PolicyQuery.encode(request).finish()),
   });
   expect({ event, type: wrappedMessage?.type_url }).toEqual({
     event: ClusterEvent.POLICY_QUERY,
@@ -172,11 +173,14 @@ describe("Events.Dispatch: POLICY_QUERY", () => {
       [{ policy_type: "rego" }, "invalid", "is not cluster or spawn"],
       [{ policy_type: "spawn" }, "invalid", "policy_type spawn needs a workload_id"],
     ];
-    for (const [asked, code, message] of refused)
-      await expect(query(asked)).rejects.toMatchObject({ code, message: expect.stringContaining(message) as string });
+    for (const [request, code, message] of refused)
+      await expect(query(request)).rejects.toMatchObject({ code, message: expect.stringContaining(message) as string });
     own = OWN;
-    for (const [id, value] of kept)
-      kept.set(id, Buffer.from(Buffer.from(value).toString().replace('"chosen": "node-1"', '"chosen": "node-2"')));
+    for (const [id, value] of storedDecisions)
+      storedDecisions.set(
+        id,
+        Buffer.from(Buffer.from(value).toString().replace('"chosen": "node-1"', '"chosen": "node-2"')),
+      );
     await expect(query({ workload_id: "ibrl-1" })).rejects.toMatchObject({
       code: "protocol",
       message: expect.stringContaining("fails verification") as string,
@@ -203,8 +207,8 @@ describe("Events.Dispatch: BEACON_ATTEST", () => {
       ibrl.v1.AttestationRequest.encode({ nonce, workload: "web-3" }).finish(),
     );
     expect({ node_id, attestation_type }).toEqual({ node_id: attested.record.nodeId, attestation_type: "WORKLOAD" });
-    const asked = { type: "WORKLOAD", nonce: nonce.toString("hex"), workload: "web-3" } as const;
-    expect(checkAttestation(attestation_data, asked, context({ node: "node-1" }), attested)).toMatchObject({
+    const request = { type: "WORKLOAD", nonce: nonce.toString("hex"), workload: "web-3" } as const;
+    expect(checkAttestation(attestation_data, request, context({ node: "node-1" }), attested)).toMatchObject({
       ok: true,
     });
     await expect(attest("STATE_HASH", new Uint8Array())).rejects.toMatchObject({
@@ -259,10 +263,10 @@ describe("Events.Dispatch: PROOF_VERIFY", () => {
     totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
   };
 
-  async function verify(asked: cluster.services.api.ProofVerification.$Properties) {
+  async function verify(request: cluster.services.api.ProofVerification.$Properties) {
     const { wrappedMessage } = await dispatch({
       event: ClusterEvent.PROOF_VERIFY,
-      wrappedMessage: anyOf("ProofVerification", ProofVerification.encode(asked).finish()),
+      wrappedMessage: anyOf("ProofVerification", ProofVerification.encode(request).finish()),
     });
     expect(wrappedMessage?.type_url).toBe("type.googleapis.com/cluster.services.api.ProofVerification");
     return ProofVerification.decode(wrappedMessage?.value ?? new Uint8Array());
@@ -287,8 +291,8 @@ describe("Events.Dispatch: PROOF_VERIFY", () => {
     [{ workload_id: "gone", proof_hash: PROOF.hash }, "gone"],
     [{ workload_id: "", proof_hash: PROOF.hash }, "workload_id"],
     [{ workload_id: "proved", proof_hash: "c0" }, "proof_hash"],
-  ])("rejects %j with a message that contains %s", async (asked, message) => {
-    await expect(verify(asked)).rejects.toMatchObject({
+  ])("rejects %j with a message that contains %s", async (request, message) => {
+    await expect(verify(request)).rejects.toMatchObject({
       code: "invalid",
       message: expect.stringContaining(message) as string,
     });

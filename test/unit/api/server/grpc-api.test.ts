@@ -24,7 +24,7 @@ import { someWorkloads } from "../../../harness/some-workloads.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 
 /** A Vistara Hypercore client knows only these messages of ClusterService, without the fields that IBRL adds. */
-const ANCESTOR_PROTO = `syntax = "proto3"; package cluster.services.api;
+const VISTARA_PROTO = `syntax = "proto3"; package cluster.services.api;
 message BeaconMetadata { string beacon_node_id = 1; bytes node_signature = 2; int64 timestamp = 3; string reputation_score = 4;
   repeated string node_capabilities = 5; double latency_ms = 6; double jitter_ms = 7; double packet_loss = 8; uint32 queue_depth = 9; double price_per_gb = 10; }
 message PolicyContext { string policy_id = 1; repeated string tags = 2; string enforcement_level = 3; }
@@ -45,15 +45,15 @@ service ClusterService { rpc Spawn(VmSpawnRequest) returns (VmSpawnResponse); rp
 type Call = (
   request: object,
   metadata: grpc.Metadata,
-  done: (error: grpc.ServiceError | null, answer: unknown) => void,
+  done: (error: grpc.ServiceError | null, response: unknown) => void,
 ) => void;
 type Stream = (request?: object) => grpc.ClientDuplexStream<object, Record<string, unknown>>;
 type Loaded = grpc.Client & Record<string, Call & Stream>;
 
 const silent = pino({ level: "silent" });
-const place = { id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
+const nodeRef = { id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
 const measured: NodeView = {
-  ...place,
+  ...nodeRef,
   name: "node-a",
   trust: "pinned",
   alive: true,
@@ -66,13 +66,13 @@ const partly: NodeView = {
   beacon: verifiedBeacon({ node: "node-b", latency: undefined } as object),
   state: verifiedState({ node: "node-b" }),
 };
-const bare: NodeView = { ...place, name: "node-c", trust: "no-sidecar" };
+const bare: NodeView = { ...nodeRef, name: "node-c", trust: "no-sidecar" };
 
 sendGrpcLogTo(silent);
 
-const ending: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  for (const end of ending.splice(0).reverse()) await end();
+  for (const end of cleanups.splice(0).reverse()) await end();
 });
 
 async function serve(options: Partial<GrpcApiOptions> = {}) {
@@ -86,7 +86,7 @@ async function serve(options: Partial<GrpcApiOptions> = {}) {
     ...options,
   });
   const { port } = await api.start();
-  ending.push(() => api.close(0));
+  cleanups.push(() => api.close(0));
   return { api, address: `127.0.0.1:${String(port)}` };
 }
 
@@ -95,27 +95,27 @@ function clientOf(definition: unknown, address: string): Loaded {
     address,
     grpc.credentials.createInsecure(),
   );
-  ending.push(() => made.close());
+  cleanups.push(() => made.close());
   return made as unknown as Loaded;
 }
 
-function ancestorClient(address: string): Loaded {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-ancestor-"));
+function vistaraClient(address: string): Loaded {
+  const directory = mkdtempSync(join(tmpdir(), "ibrl-ancestor-"));
   try {
-    writeFileSync(join(folder, "ancestor.proto"), ANCESTOR_PROTO);
-    const loaded = loadSync(join(folder, "ancestor.proto"), { keepCase: true, defaults: true, longs: Number });
+    writeFileSync(join(directory, "ancestor.proto"), VISTARA_PROTO);
+    const loaded = loadSync(join(directory, "ancestor.proto"), { keepCase: true, defaults: true, longs: Number });
     return clientOf(loaded["cluster.services.api.ClusterService"], address);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
-const ask = (client: Loaded, method: string, request: object = {}, headers: Record<string, string> = {}) =>
+const unaryCall = (client: Loaded, method: string, request: object = {}, headers: Record<string, string> = {}) =>
   new Promise<unknown>((resolve, reject) => {
     const metadata = new grpc.Metadata();
     for (const [name, value] of Object.entries(headers)) metadata.set(name, value);
-    client[method]?.(request, metadata, (error: grpc.ServiceError | null, answer: unknown) =>
-      error === null ? resolve(answer) : reject(error),
+    client[method]?.(request, metadata, (error: grpc.ServiceError | null, response: unknown) =>
+      error === null ? resolve(response) : reject(error),
     );
   });
 
@@ -129,7 +129,7 @@ const statusOf = (
 };
 
 /** Returns a reader whose list() blocks until `finish` is called. Its promises report the call and its abort. */
-function heldReader() {
+function blockingReader() {
   const held = {
     asked: Promise.resolve(),
     finish: () => {},
@@ -157,10 +157,10 @@ function heldReader() {
 describe("GrpcApi with a Vistara Hypercore client", () => {
   test("lists the nodes, with 0 for unknown values and no beacon for a node without a sidecar", async () => {
     const { address } = await serve();
-    const { states } = (await ask(ancestorClient(address), "List")) as { states: Record<string, unknown>[] };
+    const { states } = (await unaryCall(vistaraClient(address), "List")) as { states: Record<string, unknown>[] };
     expect(states).toHaveLength(3);
     expect(states[0]).toMatchObject({
-      node: { id: place.id, ip: place.address },
+      node: { id: nodeRef.id, ip: nodeRef.address },
       workloads: [{ id: workload(1).id }],
       beacon: {
         latency_ms: 12.35,
@@ -177,7 +177,7 @@ describe("GrpcApi with a Vistara Hypercore client", () => {
       Buffer.from(measured.beacon?.signature ?? []),
     );
     expect(states[1]?.["beacon"]).toMatchObject({ latency_ms: 0, jitter_ms: 1, reputation_score: "" });
-    expect(states[2]).toMatchObject({ node: { ip: place.address }, beacon: null, workloads: [] });
+    expect(states[2]).toMatchObject({ node: { ip: nodeRef.address }, beacon: null, workloads: [] });
     expect(Object.keys(states[0] ?? {}).sort()).toEqual(["beacon", "node", "policy", "state_signature", "workloads"]);
   });
 
@@ -189,7 +189,7 @@ describe("GrpcApi with a Vistara Hypercore client", () => {
     ["Logs", { id: "x" }],
   ])("fails %s with FAILED_PRECONDITION and advice if placement is off", async (method, request) => {
     const { address } = await serve();
-    await expect(ask(ancestorClient(address), method, request, BEARER)).rejects.toMatchObject({
+    await expect(unaryCall(vistaraClient(address), method, request, BEARER)).rejects.toMatchObject({
       code: grpc.status.FAILED_PRECONDITION,
       details: expect.stringMatching(/--enable-placement/) as string,
     });
@@ -197,9 +197,9 @@ describe("GrpcApi with a Vistara Hypercore client", () => {
 
   test.each(["Spawn", "Stop", "Logs"])("requires credentials for %s, even on loopback", async (method) => {
     const { address } = await serve();
-    const client = ancestorClient(address);
+    const client = vistaraClient(address);
     const withHeaders = (headers: Record<string, string>) =>
-      ask(client, method, method === "Spawn" ? ORDER : { id: "x" }, headers);
+      unaryCall(client, method, method === "Spawn" ? ORDER : { id: "x" }, headers);
     await expect(withHeaders({})).rejects.toMatchObject({
       code: grpc.status.UNAUTHENTICATED,
       details: expect.stringContaining("a Nomad token") as string,
@@ -218,11 +218,11 @@ describe("GrpcApi with a Vistara Hypercore client", () => {
 
   test("rejects an oversized request with RESOURCE_EXHAUSTED and keeps serving", async () => {
     const { address } = await serve();
-    const client = ancestorClient(address);
-    await expect(ask(client, "Spawn", { image_ref: "x".repeat(1_100_000) })).rejects.toMatchObject({
+    const client = vistaraClient(address);
+    await expect(unaryCall(client, "Spawn", { image_ref: "x".repeat(1_100_000) })).rejects.toMatchObject({
       code: grpc.status.RESOURCE_EXHAUSTED,
     });
-    expect(await ask(client, "List")).toBeDefined();
+    expect(await unaryCall(client, "List")).toBeDefined();
   });
 });
 
@@ -328,20 +328,20 @@ describe("listNodes", () => {
       socket.end("HTTP/1.1 400 Bad Request\r\n\r\n");
     });
     await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
-    ending.push(() => other.close());
+    cleanups.push(() => other.close());
     const address = `127.0.0.1:${String((other.address() as { port: number }).port)}`;
     await expect(listNodes({ address, ...at })).rejects.toMatchObject({ name: "ApiError", address });
   });
 
   test("rejects with `deadline` after its timeout, and the server aborts its reader", async () => {
-    const held = heldReader();
+    const held = blockingReader();
     const { address } = await serve({ reader: held });
     await expect(listNodes({ address, ...at, timeoutMs: 1_500 })).rejects.toMatchObject({ code: "deadline" });
     await held.aborted;
   });
 
   test("rejects with `cancelled` if the signal aborts during or before the call", async () => {
-    const held = heldReader();
+    const held = blockingReader();
     const { address } = await serve({ reader: held });
     const stop = new AbortController();
     const listing = listNodes({ address, ...at, signal: stop.signal });
@@ -365,7 +365,7 @@ describe("listNodes", () => {
     const port = await new Promise<number>((resolve) =>
       server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (_e, p) => resolve(p)),
     );
-    ending.push(() => server.forceShutdown());
+    cleanups.push(() => server.forceShutdown());
     await expect(listNodes({ address: `127.0.0.1:${String(port)}`, ...at })).rejects.toMatchObject({
       code: "unimplemented",
     });
@@ -377,18 +377,18 @@ describe("GrpcApi: health and reflection", () => {
 
   test("reports NOT_SERVING until setServing(true), and notifies health watchers", async () => {
     const { api, address } = await serve();
-    expect(await ask(health(address), "check", { service: "" })).toEqual({ status: "NOT_SERVING" });
-    const heard: unknown[] = [];
+    expect(await unaryCall(health(address), "check", { service: "" })).toEqual({ status: "NOT_SERVING" });
+    const statuses: unknown[] = [];
     const both = new Promise<void>((resolve) => {
       void statusOf((health(address)["watch"] as Stream)({ service: "cluster.services.api.ClusterService" }), (m) => {
-        heard.push(m["status"]);
-        if (heard.length === 1) api.setServing(true);
-        if (heard.length === 2) resolve();
+        statuses.push(m["status"]);
+        if (statuses.length === 1) api.setServing(true);
+        if (statuses.length === 2) resolve();
       });
     });
     await both;
-    expect(heard).toEqual(["NOT_SERVING", "SERVING"]);
-    await expect(ask(health(address), "check", { service: "nothing" })).rejects.toMatchObject({
+    expect(statuses).toEqual(["NOT_SERVING", "SERVING"]);
+    await expect(unaryCall(health(address), "check", { service: "nothing" })).rejects.toMatchObject({
       code: grpc.status.NOT_FOUND,
     });
   });
@@ -398,19 +398,19 @@ describe("GrpcApi: health and reflection", () => {
     const proto = join(projectRoot(), "node_modules/@grpc/reflection/build/proto/grpc/reflection/v1/reflection.proto");
     const client = clientOf(loadSync(proto, { keepCase: true })["grpc.reflection.v1.ServerReflection"], address);
     const stream = (client["ServerReflectionInfo"] as Stream)();
-    const answers: Record<string, unknown>[] = [];
-    const done = statusOf(stream, (m) => answers.push(m));
+    const responses: Record<string, unknown>[] = [];
+    const done = statusOf(stream, (m) => responses.push(m));
     stream.write({ list_services: "*" });
     stream.write({ file_containing_symbol: "cluster.services.api.BeaconMetadata" });
     stream.end();
     expect((await done).code).toBe(grpc.status.OK);
-    const listed = answers[0]?.["list_services_response"] as { service: { name: string }[] } | undefined;
+    const listed = responses[0]?.["list_services_response"] as { service: { name: string }[] } | undefined;
     expect(listed?.service.map((s) => s.name).sort()).toEqual([
       "cluster.services.api.ClusterService",
       "grpc.health.v1.Health",
     ]);
     const files =
-      (answers[1]?.["file_descriptor_response"] as { file_descriptor_proto: Buffer[] } | undefined)
+      (responses[1]?.["file_descriptor_response"] as { file_descriptor_proto: Buffer[] } | undefined)
         ?.file_descriptor_proto ?? [];
     // grpcurl 1.9 rejects a descriptor that lacks its imports or the names of its map entries.
     const [contract, imported] = files.map(
@@ -452,9 +452,9 @@ describe("GrpcApi: limits", () => {
     const { address } = await serve({
       reader: { list: async () => Promise.reject(new Error(`\ud83d${"é".repeat(1_000_000)}`)) },
     });
-    const client = ancestorClient(address);
+    const client = vistaraClient(address);
     for (let i = 0; i < 2; i += 1) {
-      const { code, details } = (await ask(client, "List").catch((error: unknown) => error)) as grpc.ServiceError;
+      const { code, details } = (await unaryCall(client, "List").catch((error: unknown) => error)) as grpc.ServiceError;
       expect([code, details.slice(0, 3), details.slice(-3)]).toEqual([grpc.status.INTERNAL, "\ufffdéé", "é …"]);
       expect(Buffer.byteLength(details)).toBeLessThan(4_200);
     }
@@ -483,7 +483,7 @@ describe("GrpcApi: limits", () => {
   test("disconnects a client that does not read a stream's responses", async () => {
     const { address } = await serve({ limits: { callMs: 1_000, burst: 100_000, perS: 100_000 } });
     const session = connect(`http://${address}`).on("error", () => {});
-    ending.push(() => session.destroy());
+    cleanups.push(() => session.destroy());
     const stream = session
       .request({
         ":method": "POST",
@@ -503,7 +503,7 @@ describe("GrpcApi: limits", () => {
     const crowd = Array.from({ length: 2_000 }, (_, i) => bareView(`node-${String(i)}`));
     const { address } = await serve({ limits: { callMs: 300 }, reader: { list: async () => crowd } });
     const session = connect(`http://${address}`, { settings: { initialWindowSize: 1 } }).on("error", () => {});
-    ending.push(() => session.destroy());
+    cleanups.push(() => session.destroy());
     const { path } = ClusterServiceDefinition.List;
     session
       .request({ ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" })
@@ -524,7 +524,7 @@ describe("GrpcApi: limits", () => {
 
 describe("GrpcApi.close", () => {
   test("ends streams with UNAVAILABLE, and aborts a call that outlasts the grace period", async () => {
-    const held = heldReader();
+    const held = blockingReader();
     const { api, address } = await serve({ reader: held });
     let watching: () => void = () => {};
     const begun = new Promise<void>((resolve) => (watching = resolve));
@@ -538,7 +538,7 @@ describe("GrpcApi.close", () => {
   });
 
   test("lets a call finish within the grace period", async () => {
-    const held = heldReader();
+    const held = blockingReader();
     const { api, address } = await serve({ reader: held });
     const listing = listNodes({ address });
     await held.asked;
@@ -576,11 +576,11 @@ describe("GrpcApi.start", () => {
   });
 
   test("starts a server that reports each call once, with its status code", async () => {
-    const told: [string, number][] = [];
-    const { address } = await serve({ onAnswer: (path, code) => told.push([path, code]) });
+    const reported: [string, number][] = [];
+    const { address } = await serve({ onResponse: (path, code) => reported.push([path, code]) });
     await listNodes({ address });
-    await ask(ancestorClient(address), "Stop").catch(() => {});
-    expect(told).toEqual([
+    await unaryCall(vistaraClient(address), "Stop").catch(() => {});
+    expect(reported).toEqual([
       ["/cluster.services.api.ClusterService/List", grpc.status.OK],
       ["/cluster.services.api.ClusterService/Stop", grpc.status.UNAUTHENTICATED],
     ]);

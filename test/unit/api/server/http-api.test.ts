@@ -15,22 +15,22 @@ import { someWorkloads } from "../../../harness/some-workloads.js";
 import { identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 
 const silent = pino({ level: "silent" });
-const place = { id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
+const nodeRef = { id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
 const views: NodeView[] = [
   {
-    ...place,
+    ...nodeRef,
     name: "node-a",
     trust: "pinned",
     alive: true,
     beacon: verifiedBeacon({ node: "node-a", queueDepth: 0, lossRatio: 0 }),
     state: verifiedState({ node: "node-a", workloads: [workload(1)] }),
   },
-  { ...place, name: "node-b", trust: "no-sidecar" },
+  { ...nodeRef, name: "node-b", trust: "no-sidecar" },
 ];
 const ready: ReadyStatus = { ready: true, consul: "connected", standalone: false };
 
 /** Resolves every name to 127.0.0.1, as the DNS server of a rebinding attack would. */
-const rebound: LookupFunction = (_name, { all }, done) =>
+const rebindingLookup: LookupFunction = (_name, { all }, done) =>
   all === true ? done(null, [{ address: "127.0.0.1", family: 4 }]) : done(null, "127.0.0.1", 4);
 
 const started: HttpApi[] = [];
@@ -56,7 +56,7 @@ async function serve(options: Partial<HttpApiOptions> = {}): Promise<HostPort & 
 }
 
 /** Sends the text unchanged, and resolves with everything received once the server closes the connection. */
-function raw({ host, port }: HostPort, text: string): Promise<string> {
+function sendRaw({ host, port }: HostPort, text: string): Promise<string> {
   return new Promise((resolve) => {
     let got = "";
     const socket = connect(port, host, () => socket.write(text));
@@ -74,7 +74,7 @@ describe("protobufRoute", () => {
   test("serves a gRPC method over HTTP only if the gRPC port has no TLS", async () => {
     const { List } = ClusterServiceDefinition;
     const ask = async (options: Partial<HttpApiOptions>) =>
-      raw(await serve(options), `POST ${List.path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n`);
+      sendRaw(await serve(options), `POST ${List.path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n`);
     const [head = "", body = ""] = (await ask({ grpcPort: () => 8000 })).split("\r\n\r\n", 2);
     expect(head).toMatch(/^HTTP\/1\.1 200 /);
     expect(head).toContain("\r\nibrl-grpc-port: 8000\r\n");
@@ -87,17 +87,17 @@ describe("protobufRoute", () => {
 describe("HttpApi: /list", () => {
   test.each(["GET", "POST"])("responds to %s with Vistara Hypercore's JSON plus the signed records", async (method) => {
     const { url } = await serve();
-    const answer = await fetch(`${url}/list`, { method });
-    expect(answer.status).toBe(200);
-    expect(answer.headers.get("content-type")).toMatch(/^application\/json/);
+    const response = await fetch(`${url}/list`, { method });
+    expect(response.status).toBe(200);
+    expect(response.headers.get("content-type")).toMatch(/^application\/json/);
     const base64 = (bytes: Uint8Array | undefined) => Buffer.from(bytes ?? []).toString("base64");
     const [a] = views;
-    expect(await answer.json()).toEqual({
+    expect(await response.json()).toEqual({
       response: {
         reputation_sha256: expect.stringMatching(/^[0-9a-f]{64}$/) as string,
         states: [
           {
-            node: { id: place.id, ip: place.address, name: "node-a", datacenter: "dc1" },
+            node: { id: nodeRef.id, ip: nodeRef.address, name: "node-a", datacenter: "dc1" },
             trust: "pinned",
             alive: true,
             sealed_beacon: base64(a?.beacon?.sealed),
@@ -116,7 +116,7 @@ describe("HttpApi: /list", () => {
             },
             workloads: [{ id: workload(1).id, allocation_id: workload(1).id }],
           },
-          { node: { id: place.id, ip: place.address, name: "node-b", datacenter: "dc1" }, trust: "no-sidecar" },
+          { node: { id: nodeRef.id, ip: nodeRef.address, name: "node-b", datacenter: "dc1" }, trust: "no-sidecar" },
         ],
       },
     });
@@ -138,30 +138,30 @@ describe("HttpApi: /list", () => {
     const lines: string[] = [];
     const logger = pino({ level: "error" }, { write: (line: string) => void lines.push(line) });
     const { url } = await serve({ logger, reader: { list: async () => Promise.reject(new Error("no registry")) } });
-    const answer = await fetch(`${url}/list`);
-    expect([answer.status, await answer.json()]).toEqual([400, { error: "no registry" }]);
+    const response = await fetch(`${url}/list`);
+    expect([response.status, await response.json()]).toEqual([400, { error: "no registry" }]);
     expect(lines.join("")).toMatch(/http request failed/);
   });
 
   test("aborts the reader if the client disconnects", async () => {
-    let heard: () => void = () => {};
-    let asked: () => void = () => {};
-    const aborted = new Promise<void>((resolve) => (heard = resolve));
-    const reached = new Promise<void>((resolve) => (asked = resolve));
+    let onAbort: () => void = () => {};
+    let onList: () => void = () => {};
+    const aborted = new Promise<void>((resolve) => (onAbort = resolve));
+    const reached = new Promise<void>((resolve) => (onList = resolve));
     const { url } = await serve({
       reader: {
         list: (options) =>
           new Promise((_resolve, reject) => {
-            options?.signal?.addEventListener("abort", () => (heard(), reject(new Error("aborted"))));
-            asked();
+            options?.signal?.addEventListener("abort", () => (onAbort(), reject(new Error("aborted"))));
+            onList();
           }),
       },
     });
     const client = new AbortController();
-    const answer = fetch(`${url}/list`, { signal: client.signal }).catch(() => "gone");
+    const response = fetch(`${url}/list`, { signal: client.signal }).catch(() => "gone");
     await reached;
     client.abort();
-    expect(await answer).toBe("gone");
+    expect(await response).toBe("gone");
     await aborted;
   });
 });
@@ -185,22 +185,22 @@ describe("HttpApi: other paths", () => {
     ["GET", "/__proto__", 404, /unknown path/, null],
   ])("responds to %s %s with %i", async (method, path, status, error, allow) => {
     const { url } = await serve();
-    const answer = await fetch(url + path, {
+    const response = await fetch(url + path, {
       method,
       ...(method === "POST" ? { headers: { ...BEARER, "Content-Type": "application/json" } } : {}),
     });
-    expect(answer.status).toBe(status);
-    expect(((await answer.json()) as { error: string }).error).toMatch(error);
-    expect(answer.headers.get("allow")).toBe(allow);
+    expect(response.status).toBe(status);
+    expect(((await response.json()) as { error: string }).error).toMatch(error);
+    expect(response.headers.get("allow")).toBe(allow);
   });
 
   test("serves the registry at /metrics in the Prometheus text format", async () => {
     const registry = new Registry();
     new Gauge({ name: "a_gauge", help: "h", registers: [registry] }).set(3);
     const { url } = await serve({ registry });
-    const answer = await fetch(`${url}/metrics`);
-    expect(answer.headers.get("content-type")).toMatch(/^text\/plain; version=0\.0\.4/);
-    expect(await answer.text()).toMatch(/^a_gauge 3$/m);
+    const response = await fetch(`${url}/metrics`);
+    expect(response.headers.get("content-type")).toMatch(/^text\/plain; version=0\.0\.4/);
+    expect(await response.text()).toMatch(/^a_gauge 3$/m);
   });
 
   test("responds 200 at /healthz even when not ready, and reports Consul's state at /readyz", async () => {
@@ -215,10 +215,10 @@ describe("HttpApi: other paths", () => {
   });
 
   test("reports each response once, with unknown paths as `other`", async () => {
-    const told: [string, number][] = [];
-    const { url } = await serve({ onAnswer: (route, status) => told.push([route, status]) });
+    const reported: [string, number][] = [];
+    const { url } = await serve({ onResponse: (route, status) => reported.push([route, status]) });
     for (const path of ["/list?x=1", "/nothing", "/spawn"]) await fetch(url + path);
-    expect(told).toEqual([
+    expect(reported).toEqual([
       ["/list", 200],
       ["other", 404],
       ["/spawn", 405],
@@ -237,7 +237,7 @@ describe("HttpApi: requests that change something", () => {
       ...headers,
     }).map(([name, value]) => `${name}: ${value}\r\n`);
     const [head = "", body = ""] = (
-      await raw({ host, port }, `POST ${path} HTTP/1.1\r\n${lines.join("")}\r\n{}`)
+      await sendRaw({ host, port }, `POST ${path} HTTP/1.1\r\n${lines.join("")}\r\n{}`)
     ).split("\r\n\r\n");
     return { status: Number(head.split(" ")[1]), head, body, port };
   };
@@ -283,12 +283,12 @@ describe("HttpApi: requests that change something", () => {
     )
       .map(([n, v]) => `${n}: ${v}`)
       .join("")}\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}`;
-    expect(await raw({ host, port }, text)).toMatch(/^HTTP\/1\.1 400 /);
+    expect(await sendRaw({ host, port }, text)).toMatch(/^HTTP\/1\.1 400 /);
   });
 
   test("grants no CORS permission to a preflight request", async () => {
     const { url } = await serve();
-    const answer = await fetch(`${url}/spawn`, {
+    const response = await fetch(`${url}/spawn`, {
       method: "OPTIONS",
       headers: {
         Origin: "http://evil.example",
@@ -296,8 +296,8 @@ describe("HttpApi: requests that change something", () => {
         "Access-Control-Request-Headers": "x-nomad-token",
       },
     });
-    expect(answer.status).toBe(405);
-    expect([...answer.headers.keys()].filter((name) => name.startsWith("access-control"))).toEqual([]);
+    expect(response.status).toBe(405);
+    expect([...response.headers.keys()].filter((name) => name.startsWith("access-control"))).toEqual([]);
   });
 });
 
@@ -307,9 +307,9 @@ describe("HttpApi: Host header and limits", () => {
   test.each(["Host: evil.example\r\n", "", "Host: localhost.evil.example:80\r\n"])(
     "responds 403 to the Host header line %j",
     async (host) => {
-      const answer = await raw(await serve(), get(host));
-      expect(answer).toMatch(/^HTTP\/1\.1 403 /);
-      expect(answer).not.toMatch(/node-a/);
+      const response = await sendRaw(await serve(), get(host));
+      expect(response).toMatch(/^HTTP\/1\.1 403 /);
+      expect(response).not.toMatch(/node-a/);
     },
   );
 
@@ -317,11 +317,11 @@ describe("HttpApi: Host header and limits", () => {
     const { port } = await serve();
     // The browser loaded the page from another server. The page's name now resolves to this host, so the browser treats
     // the requests as same-origin.
-    const site = { host: "page.example", port, lookup: rebound };
+    const site = { host: "page.example", port, lookup: rebindingLookup };
     const statusOf = (path: string, method = "GET") =>
       new Promise<number>((resolve, reject) => {
         const headers = { "Content-Type": "application/json", "Sec-Fetch-Site": "same-origin" };
-        request({ ...site, path, method, headers }, (answer) => resolve(answer.resume().statusCode ?? 0))
+        request({ ...site, path, method, headers }, (response) => resolve(response.resume().statusCode ?? 0))
           .on("error", reject)
           .end();
       });
@@ -337,31 +337,33 @@ describe("HttpApi: Host header and limits", () => {
   });
 
   test("suggests --http-host-name when it refuses a host name", async () => {
-    expect(await raw(await serve(), get("Host: ibrl.corp.example\r\n"))).toContain(
+    expect(await sendRaw(await serve(), get("Host: ibrl.corp.example\r\n"))).toContain(
       "--http-host-name ibrl.corp.example",
     );
   });
 
   test("accepts a configured host name", async () => {
     expect(
-      await raw(await serve({ hostNames: () => ["node-a.internal"] }), get("Host: node-a.internal:8001\r\n")),
+      await sendRaw(await serve({ hostNames: () => ["node-a.internal"] }), get("Host: node-a.internal:8001\r\n")),
     ).toMatch(/^HTTP\/1\.1 200 /);
   });
 
   test("sends no CORS headers to another origin", async () => {
     const { url } = await serve();
-    const answer = await fetch(`${url}/list`, { headers: { Origin: "http://evil.example" } });
-    expect([...answer.headers.keys()].filter((name) => name.startsWith("access-control"))).toEqual([]);
-    expect(answer.headers.get("x-content-type-options")).toBe("nosniff");
+    const response = await fetch(`${url}/list`, { headers: { Origin: "http://evil.example" } });
+    expect([...response.headers.keys()].filter((name) => name.startsWith("access-control"))).toEqual([]);
+    expect(response.headers.get("x-content-type-options")).toBe("nosniff");
   });
 
   test("responds 431 to headers over the size limit", async () => {
-    expect(await raw(await serve(), get(`Host: localhost\r\nX: ${"a".repeat(9_000)}\r\n`))).toMatch(/^HTTP\/1\.1 431 /);
+    expect(await sendRaw(await serve(), get(`Host: localhost\r\nX: ${"a".repeat(9_000)}\r\n`))).toMatch(
+      /^HTTP\/1\.1 431 /,
+    );
   });
 
   test("responds 413 to a Content-Length over the limit without waiting for the body", async () => {
     expect(
-      await raw(await serve(), "POST /list HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10000000\r\n\r\n"),
+      await sendRaw(await serve(), "POST /list HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10000000\r\n\r\n"),
     ).toMatch(/^HTTP\/1\.1 413 /);
   });
 
@@ -369,7 +371,7 @@ describe("HttpApi: Host header and limits", () => {
     const bound = await serve({ limits: { maxBodyBytes: 16 } });
     const chunk = "a".repeat(17);
     expect(
-      await raw(
+      await sendRaw(
         bound,
         `POST /list HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n11\r\n${chunk}\r\n`,
       ),
@@ -378,41 +380,41 @@ describe("HttpApi: Host header and limits", () => {
 
   test("responds 408 if the headers are never completed", async () => {
     const bound = await serve({ limits: { headersTimeoutMs: 50, requestTimeoutMs: 50, checkIntervalMs: 10 } });
-    expect(await raw(bound, "GET /list HTTP/1.1\r\nHost: localhost\r\nX-Slow:")).toMatch(/^HTTP\/1\.1 408 /);
+    expect(await sendRaw(bound, "GET /list HTTP/1.1\r\nHost: localhost\r\nX-Slow:")).toMatch(/^HTTP\/1\.1 408 /);
   });
 
   test("responds 400 to bytes that are not HTTP", async () => {
-    expect(await raw(await serve(), "\u0016\u0003\u0001 hello\r\n\r\n")).toMatch(/^HTTP\/1\.1 400 /);
+    expect(await sendRaw(await serve(), "\u0016\u0003\u0001 hello\r\n\r\n")).toMatch(/^HTTP\/1\.1 400 /);
   });
 
   test("evicts an idle connection at the connection limit, but not one with a request in progress", async () => {
-    let asked: () => void = () => {};
+    let onList: () => void = () => {};
     let finish: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (asked = resolve));
+    const reached = new Promise<void>((resolve) => (onList = resolve));
     const bound = await serve({
       limits: { total: 1 },
-      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), asked())) },
+      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), onList())) },
     });
     const idle = connect(bound.port, bound.host);
     idle.on("error", () => {});
     await new Promise((resolve) => idle.once("connect", resolve));
     const cut = new Promise((resolve) => idle.once("close", resolve));
-    const worked = raw(bound, get("Host: localhost\r\n"));
+    const worked = sendRaw(bound, get("Host: localhost\r\n"));
     await cut;
     await reached;
-    expect(await raw(bound, get("Host: localhost\r\n", "/healthz"))).toBe("");
+    expect(await sendRaw(bound, get("Host: localhost\r\n", "/healthz"))).toBe("");
     finish();
     expect(await worked).toMatch(/^HTTP\/1\.1 200 /);
-    expect(await raw(bound, get("Host: localhost\r\n", "/healthz"))).toMatch(/^HTTP\/1\.1 200 /);
+    expect(await sendRaw(bound, get("Host: localhost\r\n", "/healthz"))).toMatch(/^HTTP\/1\.1 200 /);
   });
 
   test("responds 429 while a client is at its limit of open calls, except to health checks", async () => {
-    let asked: () => void = () => {};
+    let onList: () => void = () => {};
     let finish: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (asked = resolve));
+    const reached = new Promise<void>((resolve) => (onList = resolve));
     const { url } = await serve({
       limits: { openPerClient: 1 },
-      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), asked())) },
+      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), onList())) },
     });
     const first = fetch(`${url}/list`);
     await reached;
@@ -475,36 +477,36 @@ describe("HttpApi: start and close", () => {
   });
 
   test("disconnects a request that outlasts the grace period, and aborts its reader", async () => {
-    let asked: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (asked = resolve));
+    let onList: () => void = () => {};
+    const reached = new Promise<void>((resolve) => (onList = resolve));
     let aborted = false;
     const { url, api } = await serve({
       reader: {
         list: (options) =>
-          new Promise(() => (options?.signal?.addEventListener("abort", () => (aborted = true)), asked())),
+          new Promise(() => (options?.signal?.addEventListener("abort", () => (aborted = true)), onList())),
       },
     });
-    const answer = fetch(`${url}/list`).then(
+    const response = fetch(`${url}/list`).then(
       () => "answered",
       () => "cut",
     );
     await reached;
     await api.close(1);
-    expect([await answer, aborted]).toEqual(["cut", true]);
+    expect([await response, aborted]).toEqual(["cut", true]);
   });
 
   test("lets a request finish within the grace period", async () => {
-    let asked: () => void = () => {};
+    let onList: () => void = () => {};
     let finish: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (asked = resolve));
+    const reached = new Promise<void>((resolve) => (onList = resolve));
     const { url, api } = await serve({
-      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), asked())) },
+      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), onList())) },
     });
-    const answer = fetch(`${url}/list`);
+    const response = fetch(`${url}/list`);
     await reached;
     const closed = api.close(60_000);
     finish();
-    expect((await answer).status).toBe(200);
+    expect((await response).status).toBe(200);
     await closed;
   });
 });

@@ -38,16 +38,16 @@ let nowMs: number;
 let api: HttpApi;
 let url: string;
 let live: LiveView;
-let ending: AbortController;
+let shutdown: AbortController;
 beforeEach(async () => {
   nowMs = NOW_MS;
   const history = new LinkHistory();
   history.add(NOW_MS, [["node-1", "node-3", { p50Us: 400, p95Us: 500, toLossRatio: 0.2, fromLossRatio: 0 }]]);
   const stored = await decision();
-  ending = new AbortController();
+  shutdown = new AbortController();
   live = new LiveView({
-    nodes: async () => (ending.signal.aborted ? [] : views),
-    signal: ending.signal,
+    nodes: async () => (shutdown.signal.aborted ? [] : views),
+    signal: shutdown.signal,
     silent: () => [],
     history,
     self: () => "node-1",
@@ -84,20 +84,20 @@ afterEach(() => api.close(0));
 describe("HttpApi: web UI", () => {
   test("serves its files with a Content-Security-Policy that forbids other origins and framing", async () => {
     for (const path of ["/", "/page/app.js", "/page/style.css", "/page/icon.svg"]) {
-      const answer = await fetch(url + path);
-      expect(answer.status).toBe(200);
-      expect(answer.headers.get("content-security-policy")).toMatch(
+      const response = await fetch(url + path);
+      expect(response.status).toBe(200);
+      expect(response.headers.get("content-security-policy")).toMatch(
         /^default-src 'none'; script-src 'self'; style-src 'self';.*frame-ancestors 'none'$/,
       );
-      expect(answer.headers.get("content-security-policy")).not.toContain("unsafe");
-      expect((await answer.text()).length).toBeGreaterThan(100);
+      expect(response.headers.get("content-security-policy")).not.toContain("unsafe");
+      expect((await response.text()).length).toBeGreaterThan(100);
     }
   });
 
   test("/page/live sends the current state at once as a server-sent event", async () => {
-    const answer = await fetch(`${url}/page/live`);
-    expect(answer.headers.get("content-type")).toBe("text/event-stream");
-    const reader = (answer.body as ReadableStream<Uint8Array>).getReader();
+    const response = await fetch(`${url}/page/live`);
+    expect(response.headers.get("content-type")).toBe("text/event-stream");
+    const reader = (response.body as ReadableStream<Uint8Array>).getReader();
     const text = Buffer.from((await reader.read()).value ?? []).toString();
     const state = JSON.parse(text.replace(/^data: /, "")) as LiveState;
     expect(state).toMatchObject({
@@ -121,7 +121,7 @@ describe("HttpApi: web UI", () => {
     const last = await live.state();
     nowMs += 60_000;
     expect(await live.state()).not.toBe(last);
-    ending.abort();
+    shutdown.abort();
     nowMs += 60_000;
     expect((await live.state()).nodes).toHaveLength(views.length);
   });
