@@ -1,10 +1,8 @@
 /** Defines the types of HTTP routes, which the core and the features share. */
-import type { MethodDefinition } from "@grpc/grpc-js";
 import type { Registry } from "prom-client";
 import type { LinkHistory } from "../../sidecar/probe/links/link-history.js";
 import type { LiveView } from "../../sidecar/view/live-state.js";
 import type { Caller } from "../guard/caller.js";
-import type { CallContext } from "./calls.js";
 import type { ClusterReader, Readiness } from "./cluster-reader.js";
 import { errorResponse, type HttpResponse } from "./http-response.js";
 
@@ -52,23 +50,3 @@ export type Routes = Readonly<Record<string, Route>>;
 
 export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];
 export const NO_PAGE = errorResponse(404, "this server has no page. /list has the nodes");
-
-/**
- * Serves a gRPC method over plain HTTP, with the same path and protobuf bytes. A response header names the gRPC port.
- */
-export function protobufRoute<Request, Response>(
-  { requestDeserialize, responseSerialize }: MethodDefinition<Request, Response>,
-  handler: (request: Request, call: CallContext) => Promise<Response>,
-): Route {
-  const read: ReadHandler = async ({ grpcPort }, { body, signal }) => {
-    const port = grpcPort?.();
-    if (port === undefined) return errorResponse(404, "use gRPC for this call");
-    return {
-      status: 200,
-      body: responseSerialize(await handler(requestDeserialize(body), { signal })),
-      contentType: "application/protobuf",
-      headers: { "ibrl-grpc-port": String(port) },
-    };
-  };
-  return { methods: ["POST"], read };
-}

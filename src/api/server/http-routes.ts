@@ -2,19 +2,13 @@
  * Defines the HTTP routes of the core, and looks up a request's route. As in Vistara Hypercore, a success is status 200
  * with {"response": …}, and an error is {"error": "…"} with status 400, unless another status fits better.
  */
+import { protobufRoute } from "../earlier-releases.js";
 import { listMessageOf } from "../messages/contract.js";
 import { legacyJson } from "../messages/legacy-json.js";
 import type { ClusterReader } from "./cluster-reader.js";
 import { serveLinkHistory, streamLiveState, pageFile } from "./http-page.js";
 import { errorResponse, type HttpResponse, jsonResponse } from "./http-response.js";
-import {
-  type HttpRequest,
-  protobufRoute,
-  READ_METHODS,
-  type Route,
-  type RouteContext,
-  type Routes,
-} from "./http-route.js";
+import { type HttpRequest, READ_METHODS, type Route, type RouteContext, type Routes } from "./http-route.js";
 import { listCall, ListDefinition } from "./list-call.js";
 
 export function coreRoutes(reader: ClusterReader): Routes {

@@ -6,7 +6,8 @@ import { PoliciesDefinition } from "../../../api/messages/service-definition.js"
 import { grpcService } from "../../../api/server/calls.js";
 import type { FeatureCalls } from "../../../api/server/feature-calls.js";
 import { errorResponse, type HttpResponse, jsonResponse } from "../../../api/server/http-response.js";
-import { type ChangeHandler, type HttpRequest, protobufRoute } from "../../../api/server/http-route.js";
+import { protobufRoute } from "../../../api/earlier-releases.js";
+import type { ChangeHandler, HttpRequest } from "../../../api/server/http-route.js";
 import { readJson } from "../../../beacon/read-json.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { type PolicyQueries, PolicyQueryError } from "../choose/policy-queries.js";

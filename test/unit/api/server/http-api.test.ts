@@ -68,7 +68,7 @@ function sendRaw({ host, port }: HostPort, text: string): Promise<string> {
 
 describe("protobufRoute", () => {
   /**
-   * The CLI of release 0.2 sends this request to the port after the gRPC port, and checks the header that names that
+   * The CLI of release 0.1 sends this request to the port after the gRPC port, and checks the header that names that
    * port.
    */
   test("serves a gRPC method over HTTP only if the gRPC port has no TLS", async () => {

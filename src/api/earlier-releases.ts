@@ -1,0 +1,26 @@
+/** This file has the parts of the API that only clients of release 0.1 use. */
+import type { MethodDefinition } from "@grpc/grpc-js";
+import type { CallContext } from "./server/calls.js";
+import { errorResponse } from "./server/http-response.js";
+import type { ReadHandler, Route } from "./server/http-route.js";
+
+/**
+ * Serves a gRPC method over HTTP, with the same path and protobuf bytes. The CLI of release 0.1 tries this on the port
+ * after the gRPC port, and accepts the response only if its header names that gRPC port.
+ */
+export function protobufRoute<Request, Response>(
+  { requestDeserialize, responseSerialize }: MethodDefinition<Request, Response>,
+  handler: (request: Request, call: CallContext) => Promise<Response>,
+): Route {
+  const read: ReadHandler = async ({ grpcPort }, { body, signal }) => {
+    const port = grpcPort?.();
+    if (port === undefined) return errorResponse(404, "use gRPC for this call");
+    return {
+      status: 200,
+      body: responseSerialize(await handler(requestDeserialize(body), { signal })),
+      contentType: "application/protobuf",
+      headers: { "ibrl-grpc-port": String(port) },
+    };
+  };
+  return { methods: ["POST"], read };
+}
