@@ -65,7 +65,7 @@ export interface BlockingQueryOptions {
 }
 
 /** The wait is far below the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
-const WAIT_MS = 60_000;
+export const BLOCKING_QUERY_WAIT_MS = 60_000;
 const MAX_SLEEP_STEP_MS = 5_000;
 
 /**
@@ -80,13 +80,14 @@ export function watchBlocking<T extends { index: string }>(
   onResponse: (response: T) => unknown,
   options: LoopOptions,
 ): Loop {
-  let [index, lastQueryMs] = ["0", Number.NEGATIVE_INFINITY];
+  let index = "0";
+  let lastQueryMs = Number.NEGATIVE_INFINITY;
   const queryOnce = async (signal: AbortSignal) => {
     // Sleep in short steps, because `minIntervalMs` can shrink during the wait.
     for (let ms; (ms = lastQueryMs + minIntervalMs() - clock.monoMs()) > 0 && !signal.aborted;)
       await clock.sleep(Math.min(ms, MAX_SLEEP_STEP_MS), signal);
     if (signal.aborted) return;
-    const blocking = index === "0" ? {} : { index, waitMs: WAIT_MS };
+    const blocking = index === "0" ? {} : { index, waitMs: BLOCKING_QUERY_WAIT_MS };
     index = "0"; // If this query fails, the next one may reach another agent, which has another index.
     lastQueryMs = clock.monoMs();
     const response = await query({ signal, ...blocking });

@@ -4,17 +4,10 @@
  */
 import { childController } from "./child-signal.js";
 import type { Clock } from "./clock.js";
-import { every } from "./loops.js";
+import { BLOCKING_QUERY_WAIT_MS, type BlockingQueryOptions, every } from "./loops.js";
 
-/** If `index` is set, the query waits at most `waitMs` for a change. */
-export type BlockingQuery<T> = (options: {
-  signal: AbortSignal;
-  index?: string;
-  waitMs?: number;
-}) => Promise<{ value: T; index: string }>;
+export type BlockingQuery<T> = (options: BlockingQueryOptions) => Promise<{ value: T; index: string }>;
 
-/** The wait is far below the 10 minutes that Consul and Nomad allow, so that a half-open connection is noticed. */
-const WAIT_MS = 60_000;
 /** This pause limits the query rate if the list changes often. */
 const MIN_QUERY_INTERVAL_MS = 1_000;
 
@@ -51,7 +44,7 @@ export class WatchedList<T> {
   async #watch(signal: AbortSignal): Promise<void> {
     const queryOnce = async (): Promise<void> => {
       const { index = "" } = this.#cached ?? {};
-      const read = await this.query({ signal, index, waitMs: WAIT_MS }).catch(() => undefined);
+      const read = await this.query({ signal, index, waitMs: BLOCKING_QUERY_WAIT_MS }).catch(() => undefined);
       if (signal.aborted || read?.index === index) return;
       if (read === undefined) this.forget();
       else this.#cached = read;

@@ -21,19 +21,20 @@ const HEALTH_CHECK_PATH = "/grpc.health.v1.Health/Check";
 /** Some clients accept only 8 KB of trailers, in which a space is encoded as three bytes. */
 const MAX_DETAILS_BYTES = 4 * 1024;
 
+export interface CallGuardDeps {
+  /** `calls` limits the unary calls and `streams` the streaming ones. Both can be the same object. */
+  calls: CallLimits;
+  streams: CallLimits;
+  connections: Connections;
+  clock: Pick<Clock, "monoMs">;
+  /** Receives the method path and the status code once for each call. */
+  onResponse?: ((path: string, code: number) => void) | undefined;
+}
+
 export class CallGuard {
   readonly #open = new Map<InterceptedCall, { isStream: boolean; end: (code: status, details: string) => void }>();
 
-  constructor(
-    private readonly deps: {
-      calls: CallLimits;
-      streams: CallLimits;
-      connections: Connections;
-      clock: Pick<Clock, "monoMs">;
-      /** Receives the method path and the status code once for each call. */
-      onResponse?: ((path: string, code: number) => void) | undefined;
-    },
-  ) {}
+  constructor(private readonly deps: CallGuardDeps) {}
 
   /**
    * Ends the open calls, or only the streams, with the given status. At shutdown, grpc-js would either wait forever for

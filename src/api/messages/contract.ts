@@ -50,29 +50,26 @@ function clusterFieldsOf(
   };
 }
 
-/** Nodes as bytes, by the record that each of them signed last. They go when the record does. */
-const ENCODED = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
+/** Encodes the response of List, and reuses a node's bytes from the previous call if its view has not changed. */
+export class ListEncoder {
+  /** The key is the node's latest signed record, so an entry is garbage-collected together with that record. */
+  readonly #encodedNodes = new WeakMap<object, { view: NodeView; bytes: Uint8Array }>();
 
-/** The same list as bytes. A node is encoded again only if something in its view is new. */
-export function encodedListOf(
-  views: readonly NodeView[],
-  outages: readonly DependencyOutage[] = [],
-  cache?: ClusterCache,
-): Buffer {
-  // Protobuf decodes concatenated messages as one message whose repeated fields are joined.
-  return Buffer.concat([
-    ...views.map(encodedNodeOf),
-    NodesStateResponse.encode(clusterFieldsOf(views, outages, cache)).finish(),
-  ]);
-}
+  /** Returns the same bytes as encoding the result of `listMessageOf`. */
+  encode(views: readonly NodeView[], outages: readonly DependencyOutage[] = [], cache?: ClusterCache): Buffer {
+    const nodes = views.map((view) => this.#encodeNode(view));
+    // Protobuf decodes concatenated messages as one message whose repeated fields are joined.
+    return Buffer.concat([...nodes, NodesStateResponse.encode(clusterFieldsOf(views, outages, cache)).finish()]);
+  }
 
-function encodedNodeOf(view: NodeView): Uint8Array {
-  const record = view.state ?? view.beacon;
-  const known = record === undefined ? undefined : ENCODED.get(record);
-  if (known !== undefined && isShallowEqual(known.view, view)) return known.bytes;
-  const bytes = NodesStateResponse.encode({ states: [messageOf(view)] }).finish();
-  if (record !== undefined) ENCODED.set(record, { view, bytes });
-  return bytes;
+  #encodeNode(view: NodeView): Uint8Array {
+    const record = view.state ?? view.beacon;
+    const cached = record === undefined ? undefined : this.#encodedNodes.get(record);
+    if (cached !== undefined && isShallowEqual(cached.view, view)) return cached.bytes;
+    const bytes = NodesStateResponse.encode({ states: [messageOf(view)] }).finish();
+    if (record !== undefined) this.#encodedNodes.set(record, { view, bytes });
+    return bytes;
+  }
 }
 
 /**

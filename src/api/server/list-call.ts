@@ -1,5 +1,5 @@
 /** Implements ClusterService.List, which returns every node with its signed records. */
-import { encodedListOf } from "../messages/contract.js";
+import { ListEncoder } from "../messages/contract.js";
 import { AS_BYTES, ClusterServiceDefinition } from "../messages/service-definition.js";
 import type { CallContext } from "./calls.js";
 import type { ClusterReader } from "./cluster-reader.js";
@@ -7,6 +7,7 @@ import type { ClusterReader } from "./cluster-reader.js";
 export const ListDefinition = { ...ClusterServiceDefinition.List, ...AS_BYTES };
 
 export function listCall(reader: ClusterReader) {
+  const encoder = new ListEncoder();
   return async (_request: unknown, { signal }: CallContext) =>
-    encodedListOf(await reader.list({ signal }), reader.silent?.(), reader.cache);
+    encoder.encode(await reader.list({ signal }), reader.silent?.(), reader.cache);
 }

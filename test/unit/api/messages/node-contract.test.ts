@@ -6,12 +6,7 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { TRUST_STATES, type TrustState } from "../../../../src/beacon/trust/trust-state.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { legacyJson } from "../../../../src/api/messages/legacy-json.js";
-import {
-  encodedListOf,
-  listMessageOf,
-  messageOf,
-  type NodeStateMessage,
-} from "../../../../src/api/messages/contract.js";
+import { ListEncoder, listMessageOf, messageOf, type NodeStateMessage } from "../../../../src/api/messages/contract.js";
 import { viewOf } from "../../../../src/api/client/view-of.js";
 import { ancestorDecode } from "../../../harness/ancestor-decoder.js";
 import {
@@ -219,15 +214,16 @@ describe("messageOf", () => {
   );
 });
 
-describe("encodedListOf", () => {
+describe("ListEncoder", () => {
   test("gives the same bytes as encoding the whole list, also after a view has changed", () => {
     const whole = (views: readonly NodeView[]) =>
       Buffer.from(cluster.services.api.NodesStateResponse.encode(listMessageOf(views)).finish());
     const nodeRef = { name: "node-b", id: "b", address: "192.0.2.2", datacenter: "dc1", trust: "no-sidecar" } as const;
     const scored = { ...full, reputation: { score: 0.9, observers: 4 } };
-    const before = encodedListOf([full, unmeasured, nodeRef]);
+    const encoder = new ListEncoder();
+    const before = encoder.encode([full, unmeasured, nodeRef]);
     expect(before).toEqual(whole([full, unmeasured, nodeRef]));
-    expect(encodedListOf([{ ...full }, unmeasured, nodeRef])).toEqual(before);
+    expect(encoder.encode([{ ...full }, unmeasured, nodeRef])).toEqual(before);
     const changed: NodeView[][] = [
       [scored, unmeasured, nodeRef],
       [{ ...scored, reputation: { score: 0.9, observers: 5 } }, unmeasured, nodeRef],
@@ -237,7 +233,7 @@ describe("encodedListOf", () => {
       [{ ...full, rotations: [rotation(5, 1, 9, "node-a")] }],
       [],
     ];
-    for (const views of changed) expect(encodedListOf(views)).toEqual(whole(views));
+    for (const views of changed) expect(encoder.encode(views)).toEqual(whole(views));
   });
 });
 

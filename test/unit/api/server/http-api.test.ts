@@ -4,7 +4,7 @@ import { connect, type LookupFunction } from "node:net";
 import { pino } from "pino";
 import { Gauge, Registry } from "prom-client";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { encodedListOf } from "../../../../src/api/messages/contract.js";
+import { ListEncoder } from "../../../../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
@@ -79,7 +79,7 @@ describe("protobufRoute", () => {
     expect(head).toMatch(/^HTTP\/1\.1 200 /);
     expect(head).toContain("\r\nibrl-grpc-port: 8000\r\n");
     expect(head).toContain("\r\nContent-Type: application/protobuf\r\n");
-    expect(Buffer.from(body, "latin1")).toEqual(encodedListOf(views));
+    expect(Buffer.from(body, "latin1")).toEqual(new ListEncoder().encode(views));
     expect(await ask({})).toMatch(/^HTTP\/1\.1 404 /);
   });
 });
