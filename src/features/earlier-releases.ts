@@ -1,7 +1,7 @@
 /**
- * Bandwidth tests and traffic counting were on by default once. A host that did them before its update goes on, until
- * somebody sets them. The first start after the update sees in the state directory what the host did, and stores it, so
- * that each later start decides the same.
+ * Release 0.1 had bandwidth tests and traffic counting on by default. A host that used them keeps them after an update,
+ * until its operator sets them. The first start detects their use from the files in the state directory and stores the
+ * result, so that every later start decides the same.
  */
 import { join } from "node:path";
 import { readDocument, readPrivate, writeDocument } from "../sidecar/disk/atomic-file.js";
@@ -10,7 +10,7 @@ import { SeriesFolder, TRAFFIC_REPORTS } from "./run-records/signed-series.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 
-/** By their names in the file, which has whether the host did it by default, and still does. */
+/** The keys are those of EARLIER_DEFAULTS_FILE, which stores for each one whether the 0.1 default still applies. */
 const EARLIER_DEFAULTS = {
   bandwidthTests: {
     setting: "bandwidth-test-mb",
@@ -28,18 +28,22 @@ const EARLIER_DEFAULTS = {
 
 interface Settings {
   stateDir: string;
+  /** The set names the settings that the operator has not set. */
   defaults: ReadonlySet<string>;
   bandwidthTestMb: number;
   countTraffic: boolean;
 }
 
-/** The settings with what the host goes on doing. What somebody sets always counts, from then on. Throws StateError. */
+/**
+ * Returns the settings with the 0.1 defaults that still apply to this host. Once the operator has set a value, its 0.1
+ * default never applies again. Throws StateError.
+ */
 export function withEarlierDefaults<S extends Settings>(
   settings: S,
   logger: { info(fields: object, message: string): void },
 ): S {
   const path = join(settings.stateDir, EARLIER_DEFAULTS_FILE);
-  // Null before the first start that asks, and if the file is not valid.
+  // The result is null at the first start, and if the file is invalid.
   const stored = readDocument(path, (fields) => fields);
   const all = Object.entries(EARLIER_DEFAULTS).map(([name, earlier]) => {
     const did = stored === null ? earlier.wasUsed(settings.stateDir) : stored[name] === true;

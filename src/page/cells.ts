@@ -1,4 +1,4 @@
-/** What each cell of the matrix says: the links from the hosts of its row to those of its column. */
+/** Computes the cells of the link matrix. Each cell summarizes the links from its row's hosts to its column's hosts. */
 import { signedDistanceUs } from "../beacon/quality/coordinate.js";
 import { SETTLED_PROBES } from "../beacon/quality/judged.js";
 import { isLossy } from "../beacon/diagnosis/link-issue.js";
@@ -11,18 +11,18 @@ import { milliseconds, shortText, sinceText, troubleText, valueOf, valueText } f
 
 export interface Cell {
   /**
-   * `wait`: too few probes; `tint` closes a gap in a cross, such as the way back of a lossy link; `was`: bad until a
-   * moment ago.
+   * This is the cell's CSS class. `wait` means too few probes so far, and `was` means bad until a moment ago. `tint`
+   * marks a cell without a fault in a suspect's row or column, such as the return path of a lossy link.
    */
   look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | Level | "tint" | "was";
-  /** Older than Consul's silence. */
+  /** The field is true if a link's values date from before the current Consul outage. */
   isOld: boolean;
   text: string;
-  /** In a sentence. */
+  /** This sentence describes the cell below the matrix and for screen readers. */
   said: string;
 }
 
-/** Up to the first, up to the second, more. */
+/** A good cell has one of three shades: up to the first threshold, up to the second, or above. */
 export const SHADES: Readonly<Record<Measure, readonly [number, number]>> = {
   latency: [1, 10],
   jitter: [1, 10],
@@ -30,11 +30,13 @@ export const SHADES: Readonly<Record<Measure, readonly [number, number]>> = {
   bandwidth: [100, 1_000],
 };
 
+/** The interface accumulates the links that fall into one cell. */
 interface Gathered {
   links: number;
   values: number[];
-  /** Each with the value that makes it bad. */
+  /** Each faulty link is listed with the value that makes it faulty. */
   bad: { text: string; said: string; level: Level }[];
+  /** This many links were bad until a moment ago. */
   was: number;
   unanswered: number;
   isOld: boolean;
@@ -88,7 +90,7 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
   );
 }
 
-/** The value that makes a link bad, or a sign for its kind. */
+/** Returns the value that makes a link bad, or a symbol for the kind of fault. */
 function cellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number): string {
   if (kind === "loss") return shortText(lossRatio, "loss");
   if (kind === "slow" || kind === "late-tail") return shortText(rttUs / 1_000, "latency");
@@ -107,7 +109,7 @@ function cellOf(
   if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", said: "the host itself" };
   const lost = [row, column].find(({ members }) => members.every((place) => missed.value.has(nameAt(place))));
   if (lost !== undefined) return { look: "bad", isOld: false, text: "×", said: lostText(lost) };
-  // An operator knows that the host is down, so the cell has no colour.
+  // The operator knows that the host is down, so the cell has no colour.
   if (unanswered > 0 && unanswered === links) return { look: "none", isOld: false, text: "×", said: "no answer" };
   values.sort((a, b) => a - b);
   const median = values[Math.floor((values.length - 1) / 2)];
@@ -138,7 +140,7 @@ function lostText({ label, members: [place = -1] }: Band): string {
   return trouble === undefined || trouble.kind === "no-answer" ? `${label} does not answer` : troubleText(trouble);
 }
 
-/** Two hosts that do not probe each other have an estimate, if both signed coordinates. */
+/** Describes a cell without links. Two single hosts get a latency estimate if both have signed coordinates. */
 function unmeasuredText(row: Band, column: Band): string {
   if (row.isGroup || column.isGroup) return "no link is measured";
   const [a, b] = [row, column].map(({ members }) => nodeAt(members[0] ?? -1)?.coordinate);

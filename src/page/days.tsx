@@ -1,6 +1,6 @@
 /**
- * The worst links on one time axis and one scale: the last day, the last hour, or the time around a fault. Half of the
- * round trips are below the line, 19 of 20 in the band.
+ * Charts the worst links on a common time axis and scale, for the last day, the last hour, or the time around a fault.
+ * The line is the median round-trip time, and the band reaches up to the 95th percentile.
  */
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -32,10 +32,11 @@ import { clockText, milliseconds, percent, shortMs, troubleText } from "./words.
 const STEP_MS = 300_000;
 const STEPS = 288;
 const DAY_MS = STEPS * STEP_MS;
-/** The last step changes until it is over. */
+/** The history is polled more often than it gains a step, because the current step still changes. */
 const READ_MS = 60_000;
-/** Links that are shown at first. */
+/** At most this many links are charted until the user asks for more. */
 const SHOWN = 5;
+/** The height is in units of the SVG view box. */
 const HIGH = 24;
 
 type Moments = readonly (LinkMoment | null)[];
@@ -50,7 +51,7 @@ interface Span {
 }
 
 const HOUR_MS = 3_600_000;
-/** The charts show at least so much before and after a fault. */
+/** The charts show at least this much time before and after a fault. */
 const MARGIN_MS = 300_000;
 const PERIODS = { day: "24 h", hour: "1 h" } as const;
 
@@ -58,7 +59,7 @@ function spanOf({ sinceMs, untilMs }: ListedFault, atMs: number): Span {
   return { sinceMs: sinceMs ?? atMs, untilMs: untilMs ?? atMs };
 }
 
-/** The part of the day that the charts show. Undefined: all of it. */
+/** Returns the time range that the charts show, or undefined for the whole day. */
 function zoomOf(shown: typeof period.value, atMs: number): Span | undefined {
   if (shown === "day") return undefined;
   if (shown === "hour") return { sinceMs: atMs - HOUR_MS, untilMs: atMs };
@@ -67,7 +68,10 @@ function zoomOf(shown: typeof period.value, atMs: number): Span | undefined {
   return { sinceMs: sinceMs - marginMs, untilMs: Math.min(atMs, untilMs + marginMs) };
 }
 
-/** The links at a fault's place. A host that has left has none any more, but this sidecar may have their history. */
+/**
+ * Returns the links that a fault affected. A host that has left has no current links, but this sidecar may still have
+ * their history.
+ */
 function pairsAt({ scope, nodes, sides }: ListedFault): Pair[] {
   const { links = [], nodes: hosts = [], self = "" } = cluster.value ?? {};
   const [first = "", second = ""] = nodes;
@@ -80,9 +84,9 @@ function pairsAt({ scope, nodes, sides }: ListedFault): Pair[] {
   return [...peers].filter((from) => from !== first).map((from) => ({ from, to: first }));
 }
 
-/** Reads the links' days now and then, as long as they are shown. */
+/** Polls the last day's history of the given links while the component is mounted. */
 export function useDays(pairs: readonly Pair[]): (pair: Pair) => Moments {
-  // Of these links, and no others: a page can stay open for months.
+  // Only the shown links are held in memory, because a page can stay open for months.
   const [read, setRead] = useState<ReadonlyMap<string, Moments>>(new Map());
   const key = pairs.map(({ from, to }) => `${from} ${to}`).join("\n");
   useEffect(() => {
@@ -105,8 +109,8 @@ export function useDays(pairs: readonly Pair[]): (pair: Pair) => Moments {
 }
 
 /**
- * The bad links, the worst first; if none is bad, those that just were, then the slowest. The order stays until the
- * verdict changes.
+ * Returns the faulty links, worst first. If there are none, it returns the recently faulty ones and then the slowest.
+ * The order stays fixed until the verdict changes.
  */
 function useWorst(): { pairs: Pair[]; isBad: boolean } {
   const kept = useRef<{ key: string; pairs: Pair[] }>({ key: "", pairs: [] });
@@ -212,17 +216,18 @@ function clusterText(verdict: Verdict | undefined): string {
   return state === "consul-silent" ? "old values" : waiting > 0 ? "measuring" : "all good";
 }
 
+/** Returns the top of the charts' scale: the highest 95th percentile, but at least 1 ms. */
 export function highestUs(days: readonly Moments[]): number {
   return Math.max(1_000, ...days.flatMap((moments) => moments.map((moment) => moment?.p95Us ?? 0)));
 }
 
-/** How many links were faulty at each time, by what both ends signed. */
+/** Charts how many links were faulty at each time, according to the faults that their ends signed. */
 function Cluster({ zoom }: { zoom: Span | undefined }) {
   const { atMs = 0, verdict } = cluster.value ?? {};
   const { hosts = 0, past = [], pastDegraded = [] } = verdict ?? {};
   const faults = [
     ...past,
-    // In the whole day, a few seconds would look like five minutes.
+    // The whole-day view omits brief interruptions, because a few seconds would look like five minutes.
     ...pastDegraded.filter((fault) => zoom !== undefined || !isInterruption(fault)),
     ...badLinks.value.map(({ to, level, sinceMs = atMs }) => ({
       level,
@@ -264,7 +269,8 @@ export function Day({
   const high = (us: number): number => (HIGH - 1) * Math.min(1, us / highest);
   const columns = zoom === undefined ? daySteps(atMs) : columnsOf(zoom);
   const moments = columns.map(({ sinceMs }) => ofDay[stepOf(sinceMs, atMs)] ?? null);
-  // The signed faults have exact times. The averages of five minutes miss a short fault, and outlast a long one.
+  // Signed faults take precedence, because their times are exact. Five-minute averages miss a short fault and outlast a
+  // long one.
   const faults = faultsOf(from, to);
   const levels = columns.map((column, i): Level | undefined => {
     const own = faults.filter((fault) => overlaps(fault, column));
@@ -276,7 +282,7 @@ export function Day({
     const isLost = p50Us === undefined || isLossy(Math.max(toLossRatio, fromLossRatio));
     return isLost || isSlow(p50Us, usualUs ?? p50Us) ? "bad" : undefined;
   });
-  // Loss does not show in the times of what arrived.
+  // A fault that is not slowness does not show in round-trip times, so its bar gets the full height.
   const heights = moments.map((moment, i) =>
     levels[i] !== undefined && !isSlow(moment?.p50Us ?? 0, usualUs ?? 0)
       ? HIGH
@@ -304,7 +310,7 @@ export function Day({
   );
 }
 
-/** A chart has as many columns as the day has steps, whatever time it shows. */
+/** Splits the range into chart columns. A chart always has as many columns as the day has steps. */
 function columnsOf({ sinceMs, untilMs }: Span): Span[] {
   const widthMs = (untilMs - sinceMs) / STEPS;
   return Array.from({ length: STEPS }, (_, i) => ({
@@ -313,7 +319,7 @@ function columnsOf({ sinceMs, untilMs }: Span): Span[] {
   }));
 }
 
-/** The last one contains now. */
+/** Returns the columns of the whole-day view. The last one contains `atMs`. */
 function daySteps(atMs: number): Span[] {
   const untilMs = (Math.floor(atMs / STEP_MS) + 1) * STEP_MS;
   return columnsOf({ sinceMs: untilMs - DAY_MS, untilMs });
@@ -327,13 +333,13 @@ function stepOf(ms: number, atMs: number): number {
   return STEPS - 1 + Math.floor(ms / STEP_MS) - Math.floor(atMs / STEP_MS);
 }
 
-/** The steps of the day that the time touches. The last one is now. */
+/** Returns the indexes of the history steps that overlap the range. The day's last step contains `atMs`. */
 function stepsOf({ sinceMs, untilMs }: Span, atMs: number): number[] {
   const first = Math.max(0, stepOf(sinceMs, atMs));
   return Array.from({ length: Math.max(0, stepOf(untilMs, atMs) - first + 1) }, (_, i) => first + i);
 }
 
-/** `bad 06:20 to 06:35 and since 02:40 UTC`. */
+/** Describes the bad periods, such as `bad 06:20 to 06:35 and since 08:40 UTC`. */
 function badText(isBad: readonly boolean[], columns: readonly Span[]): string {
   const timeOf = (column: number): string => new Date(columns[column]?.sinceMs ?? 0).toISOString().slice(11, 16);
   const spans = isBad.flatMap((bad, column) => {
@@ -345,13 +351,13 @@ function badText(isBad: readonly boolean[], columns: readonly Span[]): string {
 }
 
 interface Heights {
-  /** In words, for those who do not see it. */
+  /** This text describes the chart for screen readers and in its tooltip. */
   said: string;
-  /** One value for each column, from the bottom. */
+  /** `band`, `degraded` and `bad` give one bar height per column. */
   band?: readonly number[];
   degraded: readonly number[];
   bad: readonly number[];
-  /** From the top. */
+  /** The median line has one y coordinate per column, measured from the top. */
   line?: readonly (number | undefined)[];
 }
 

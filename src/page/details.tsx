@@ -1,4 +1,4 @@
-/** A link or a host in detail. It covers the last 24 hours and never the map. Escape closes it. */
+/** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { UNDATED } from "../cli/views/nodes/silence.js";
@@ -24,11 +24,11 @@ const EVIDENCE = {
 export function Details() {
   const section = useRef<HTMLElement>(null);
   const what = chosen.value;
-  // Before anything can be typed.
+  // A layout effect installs the handler before the user can press a key.
   useLayoutEffect(() => {
     if (what === undefined) return undefined;
     section.current?.querySelector("h2")?.focus();
-    // Wherever the focus is: what is drawn anew loses it.
+    // The handler is on the document, because an element that is rendered again can lose the focus.
     const onKeyDown = ({ key, defaultPrevented }: KeyboardEvent): void => {
       if (key === "Escape" && !defaultPrevented) closeDetails();
     };

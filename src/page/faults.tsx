@@ -1,4 +1,4 @@
-/** The last day's faults, as `hypercore cluster faults` lists them. A click on one shows its time in the charts. */
+/** Lists the last day's faults as `hypercore cluster faults` does. A click on one zooms the charts to its time. */
 import { computed } from "@preact/signals";
 import { faultListOf, type ListedFault } from "../cli/views/nodes/fault-list.js";
 import { chosen, cluster, period } from "./state.js";
@@ -9,7 +9,7 @@ export const faults = computed(() => (cluster.value === undefined ? [] : faultLi
 function show(fault: ListedFault): void {
   chosen.value = undefined;
   period.value = fault;
-  // The charts may be hidden until the page is drawn again. The focus scrolls to them.
+  // The charts can be hidden until the next render. Focusing them also scrolls them into view.
   setTimeout(() => document.getElementById("days")?.focus());
 }
 

@@ -1,6 +1,6 @@
 /**
- * The first thing to read: who is the suspect, what proves it, and what to do. As high in every state, so that nothing
- * below it moves.
+ * Shows the status line at the top of the page: the suspect, the evidence, and what to do. The header has the same
+ * height in every state, so that nothing below it moves.
  */
 import { useEffect } from "preact/hooks";
 import { ageMs, cluster, isOld, nowMs, shortName } from "./state.js";
@@ -35,18 +35,18 @@ function said(): Omit<Sentence, "look"> & { mark: Mark; isBand: boolean; title: 
       title: "No news",
     };
   const sentence = sentenceOf(state.verdict, state.atMs);
-  // One link is less than a host.
+  // A single bad link is less serious than a bad host, so it gets no coloured band.
   const { state: name, findings } = state.verdict;
   const isBand = sentence.look === "bad" && (name !== "links-bad" || findings[0]?.scope !== "link");
   return { ...sentence, mark: sentence.look, isBand, title: sentence.suspect };
 }
 
-/** More letters than this are written smaller, so that all fits into the same height. */
+/** Texts with more characters than these get a smaller font, so that the header keeps its height. */
 const [LONG_NAME, LONG_PROOF, LONG_ADVICE] = [36, 170, 80];
-/** So long a suspect has two lines, and leaves one for a proof of normal size. */
+/** A suspect of more than 52 characters takes two lines, which leaves one line for evidence in the normal font. */
 const [TWO_LINES, SHORT_PROOF] = [52, 80];
 
-/** Lines do not end inside names, nor between a number and its unit. */
+/** Wraps hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
 function whole(text: string) {
   return text
     .split(/(\S*-\S*|\S+ (?:%|(?:ms|s|min|h|UTC)\b)\S*)/)

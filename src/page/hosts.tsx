@@ -1,4 +1,4 @@
-/** All hosts: the bad ones first, or sorted by a column, and filtered by text. */
+/** Shows the table of all hosts, with a text filter. Bad hosts come first unless the user sorts by another column. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import type { LiveNode } from "../sidecar/view/live-state.js";
@@ -8,20 +8,20 @@ import { megabits, shortMs, shortText, stateOf } from "./words.js";
 
 interface Column {
   name: string;
-  /** Unknown values come last, in both directions. */
+  /** Returns the sort key. Hosts for which it is undefined come last in both directions. */
   value: (node: LiveNode) => number | string | undefined;
   text: (node: LiveNode) => string;
-  /** Wide enough for most values, so that a new one moves no column. The last column has the rest. */
+  /** The width fits most values, so that an update moves no column. The last column has none and takes the rest. */
   rem?: number;
   isNumber?: true;
-  /** Not shown if no host has a value. */
+  /** The column is hidden if no host has a value for it. */
   isRare?: true;
 }
 
 const known = <T,>(value: T | undefined, write: (value: T) => string): string =>
   value === undefined ? "–" : write(value);
 
-/** A column of numbers, whose text is the value written. */
+/** Builds a numeric column that shows its value as `write` formats it. */
 function numbers({
   write,
   ...column
@@ -170,7 +170,10 @@ function sorted(nodes: readonly LiveNode[]): LiveNode[] {
   });
 }
 
-/** Sorts anew only if the verdict, the choice or the members change, and never under the pointer or the focus. */
+/**
+ * Returns the nodes in a stable order. They are sorted again if the user changes the sorting or the filter. A new
+ * verdict or number of nodes sorts them too, but not while the table is hovered or focused.
+ */
 function useSteady(nodes: readonly LiveNode[], at: Element | null): LiveNode[] {
   const kept = useRef<{ reason: string; choice: string; names: string[] }>({ reason: "", choice: "", names: [] });
   const choice = `${order.value.by} ${order.value.isDown} ${filter.value}`;
@@ -190,7 +193,7 @@ function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured,
   return freeKbit === undefined ? limit : `${megabits(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
 }
 
-/** Two names, then a number. What was on a dead host does not run. */
+/** Names the first two workloads and counts the rest. Those of a host that is down are marked with "ran". */
 function workText({ workloads, isCurrent }: LiveNode): string {
   if (workloads === undefined) return "–";
   const names = workloads.filter(({ status }) => status === "running" || status === "pending").map((work) => work.name);

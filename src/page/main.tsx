@@ -1,4 +1,6 @@
-/** The page: first whether it is the network, then which host or link, then everything else. */
+/**
+ * This is the web page's entry point. It shows whether the network is at fault, then which host or link, then the rest.
+ */
 import { signal } from "@preact/signals";
 import { render } from "preact";
 import { Days } from "./days.js";

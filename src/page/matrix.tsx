@@ -1,6 +1,7 @@
 /**
- * The matrix of links: the row sends to the column. One red cell is a link, a cross is a host, a broad cross a group of
- * hosts. It is a table with one Tab stop: arrows move, Enter opens what is there, Escape goes back.
+ * Shows the matrix of links, in which each row sends to each column. One red cell is a bad link, a cross is a bad host,
+ * and a broad cross is a group of hosts. The table has one Tab stop: arrow keys move, Enter opens a cell, and Escape
+ * goes back.
  */
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
@@ -9,14 +10,14 @@ import { type Cell, cellsOf, SHADES } from "./cells.js";
 import { choose, cluster, isOld, justOver, type Measure, measure, MEASURES, nameAt, shared } from "./state.js";
 import { megabits } from "./words.js";
 
-/** What was opened, one in the other: the hosts of the rows and those of the columns, by name. */
+/** This stack has one entry for each group cell that the user has opened: the host names of its row and its column. */
 const opened = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
-/** The cell that has the Tab stop. Column -1 has the names. */
+/** This cell has the Tab stop. Column -1 holds the row names. */
 const focused = signal<readonly [row: number, column: number]>([0, 0]);
 const pointed = signal<readonly [row: number, column: number] | undefined>(undefined);
 const widthRem = signal(36);
 
-/** A host that was bad stays out of its group until the map forgets the fault. */
+/** These hosts get their own row instead of staying in a group. A host keeps it for five minutes after its fault. */
 const pulled = computed(() => {
   const { verdict } = cluster.value ?? {};
   if (verdict === undefined) return { suspects: [], ends: [] };
@@ -26,7 +27,7 @@ const pulled = computed(() => {
     ...left.map(({ from, to }) => [from.name, to.name]),
     ...justOver.value.map(({ node, from, to }) => (node === undefined ? [from, to] : [node])),
   ];
-  // Of several links with a common end, that one comes first.
+  // A host that is an end of several bad links comes first.
   const counts = new Map<string, number>();
   for (const name of ends.flat()) counts.set(name, (counts.get(name) ?? 0) + 1);
   return { suspects, ends: [...counts].sort(([, a], [, b]) => b - a).map(([name]) => name) };
@@ -42,7 +43,7 @@ const grid = computed((): Grid | undefined => {
   const state = cluster.value;
   if (state === undefined) return undefined;
   const hosts = state.nodes;
-  // Without a sidecar, a host has no links. Those of other clusters are not measured from here.
+  // Hosts without a sidecar have no links, and hosts of other clusters are not probed, so both are left out.
   const missed = new Set(state.verdict.missed.map(({ node }) => node));
   const all = hosts.flatMap(({ name, publicKey, trust }, place) =>
     (publicKey === undefined && !missed.has(name)) || trust === "federated" ? [] : [place],
@@ -60,7 +61,7 @@ const grid = computed((): Grid | undefined => {
 
 const namesOf = ({ members }: Band): string[] => members.map(nameAt);
 
-/** A link or a host in detail, a group by its members. */
+/** Opens the details of a link or a host, or drills down into a group. */
 function open([row, column]: readonly [number, number]): void {
   const { rows = [], columns = [] } = grid.value ?? {};
   const from = rows[row];
@@ -94,7 +95,7 @@ export function Matrix() {
       const rem = Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
       widthRem.value = (table.current?.parentElement?.clientWidth ?? 0) / rem;
     };
-    fit(); // before the first picture, so that no column moves after it
+    fit(); // measuring before the first paint keeps the columns from moving after it
     const watcher = new ResizeObserver(fit);
     if (table.current?.parentElement) watcher.observe(table.current.parentElement);
     return () => watcher.disconnect();
@@ -118,13 +119,13 @@ export function Matrix() {
     else return;
     event.preventDefault();
   };
-  /** What both kinds of cells do. */
+  /** Row headers and data cells share these props. */
   const cellProps = (row: number, column: number) => ({
     tabIndex: row === atRow && column === atColumn ? 0 : -1,
     "aria-describedby": "cell",
     onFocus: () => (pointed.value = focused.value = [row, column]),
     onMouseEnter: () => (pointed.value = [row, column]),
-    // A finger chooses a cell first. The button below the map opens it.
+    // On a touch screen, a tap only selects the cell. The button below the matrix opens it.
     onClick: () => matchMedia("(hover: none)").matches || open([row, column]),
   });
   return (
@@ -209,9 +210,10 @@ const NO_CELL: Cell = { look: "none", isOld: false, text: "", said: "" };
 const nameClass = ({ isSuspect }: Band): string => (isSuspect ? "suspect" : "");
 
 const pen = document.createElement("canvas").getContext("2d");
+/** Measuring text is slow, so each glyph's width in rem is cached, keyed by font weight and glyph. */
 const widths = new Map<string, number>();
 
-/** How wide the text is in this browser's font, 13 px high. */
+/** Returns the text's width in rem, in the page's font at 13 px. */
 function remOf(text: string, isBold = false): number {
   return Array.from(text).reduce((sum, letter) => {
     const key = `${isBold ? "600" : "400"} ${letter}`;
@@ -225,27 +227,27 @@ function remOf(text: string, isBold = false): number {
   }, 0);
 }
 
-/** Normal, small, or only for screen readers. */
+/** Returns the CSS class that fits the text into its cell: normal, small, or visible only to screen readers. */
 function textClass(text: string, isBold: boolean, roomRem: number): string {
   const rem = remOf(text, isBold);
   if (rem + 0.25 <= roomRem) return "";
   return rem * SMALL + 0.125 <= roomRem ? " small" : " mute";
 }
-/** 11 px, and a little closer. */
+/** Small text has this fraction of the normal width, because it is 11 px with tighter spacing. */
 const SMALL = 0.82;
 
 interface Sizes {
   nameRem: number;
-  /** Of a full column and a full row. */
+  /** These are the width of a full column and the height of a full row. */
   widthRem: number;
   heightRem: number;
-  /** If the names do not fit above the columns: of the groups. */
+  /** If the names do not fit above the columns, these letters stand for them. The field is absent otherwise. */
   letters?: readonly (string | undefined)[];
-  /** Columns that have their names above the letters. At the right edge, names end with their column. */
+  /** These columns show their name above the letters: centred, or right-aligned at the table's edge. */
   flags: ReadonlyMap<number, "middle" | "end">;
 }
 
-/** With more than that, the ends of long names are cut off. */
+/** Row names get at most this fraction of the width and are cut off beyond it. Narrow screens give them more. */
 const [NAME_SHARE, NARROW_SHARE, NARROW_REM] = [0.34, 0.4, 30];
 
 function sizesOf(rows: readonly Band[], columns: readonly Band[], allRem: number): Sizes {
@@ -323,7 +325,7 @@ function Legend() {
   );
 }
 
-/** In words, what the pointer or the focus is on. */
+/** Describes in words the cell that has the pointer or the focus. */
 function Pointed() {
   const { rows = [], columns = [], cells = [] } = grid.value ?? {};
   const at = pointed.value;

@@ -1,4 +1,4 @@
-/** What the page knows and shows: the cluster as the sidecar sends it, and what the user has chosen. */
+/** Holds the page's state as signals: the cluster as the sidecar streams it, and what the user has selected. */
 import { computed, signal } from "@preact/signals";
 import { isInterruption } from "../beacon/diagnosis/past.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
@@ -8,23 +8,23 @@ import { sharedBeginning } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.js";
 
 export const cluster = signal<LiveState | undefined>(undefined);
-/** When the last state came, and now, by this computer's clock. */
+/** These two times are by the browser's clock: when the last state arrived, and the latest one-second tick. */
 const cameAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
-/** How old the state is. */
+/** This is the time since the last state arrived. */
 export const ageMs = computed(() => Math.max(0, tickMs.value - cameAtMs.value));
-/** By the sidecar's clock: this computer's may be wrong. */
+/** The current time follows the sidecar's clock, because the browser's may be wrong. */
 export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + ageMs.value);
 
 const [SILENCE_MS, PER_HOST_MS] = [10_000, 30];
-/** Nothing came for several times as long as usual: a large cluster's states come less often. */
+/** The state is stale if none has arrived for several update intervals. Large clusters are updated less often. */
 export const isOld = computed(() => ageMs.value > SILENCE_MS + PER_HOST_MS * (cluster.value?.nodes.length ?? 0));
 
 export const MEASURES = ["latency", "loss", "jitter", "bandwidth"] as const;
 export type Measure = (typeof MEASURES)[number];
 export const measure = signal<Measure>("latency");
 
-/** What the details show. */
+/** The details panel shows this host or link. */
 export type Chosen = { node: string } | { from: string; to: string };
 export const chosen = signal<Chosen | undefined>(undefined);
 let opener: Element | null = null;
@@ -34,17 +34,17 @@ export function choose(what: Chosen): void {
   chosen.value = what;
 }
 
-/** The focus returns to what opened the details. */
+/** Closes the details panel and returns the focus to the element that opened it. */
 export function closeDetails(): void {
   chosen.value = undefined;
-  // What opened them may be hidden until the page is drawn again.
+  // That element can be hidden until the next render.
   setTimeout(() => opener instanceof HTMLElement && opener.focus());
 }
 
-/** The time that the charts show: the last day, the last hour, or the time around a fault. */
+/** The charts show the last day, the last hour, or the time around this fault. */
 export const period = signal<"day" | "hour" | ListedFault>("day");
 
-/** A host is good again for so long before the map forgets it. */
+/** The matrix still marks a fault for this long after it has ended. */
 const OVER_MS = 300_000;
 export const justOver = computed((): readonly PastFault[] => {
   const { verdict, atMs = 0 } = cluster.value ?? {};
@@ -56,14 +56,14 @@ const links = computed(() => {
   return new Map(all.map((link) => [pairKey(nameAt(link.a), nameAt(link.b)), link]));
 });
 
-/** In any order. */
+/** The order of the two names does not matter. */
 export function linkBetween(a: string, b: string): LiveLink | undefined {
   return links.value.get(pairKey(a, b));
 }
 
 const SILENCE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio: 1, signers: [] } as const;
 
-/** Hosts that do not answer. If only its Consul agent is down, the host still does. */
+/** The map has an issue for each unresponsive host, keyed by name. A host whose Consul agent alone is down has none. */
 export const missed = computed(() => {
   const { verdict, self = "" } = cluster.value ?? {};
   return new Map(
@@ -76,14 +76,14 @@ export const missed = computed(() => {
   );
 });
 
-/** The worst first. Soon nobody probes a host that does not answer: it has one, from here. */
+/** Lists all link issues, worst first. Peers soon stop probing an unresponsive host, so it appears as one link. */
 export const badLinks = computed((): LinkIssue[] => {
   const { bad = [], degraded = [] } = cluster.value?.verdict ?? {};
   return [...missed.value.values(), ...bad, ...degraded];
 });
 const troubles = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
 
-/** In any order. */
+/** Returns the issue of the link, or of an unresponsive end. The order of the two names does not matter. */
 export function troubleBetween(a: string, b: string): LinkIssue | undefined {
   return missed.value.get(a) ?? missed.value.get(b) ?? troubles.value.get(pairKey(a, b));
 }
@@ -92,11 +92,11 @@ export function pairKey(a: string, b: string): string {
   return a < b ? `${a} ${b}` : `${b} ${a}`;
 }
 
-/** What all names begin with. The headline, the details and the list of hosts have whole names. */
+/** All host names start with this prefix. The matrix and the charts omit it to save space. */
 export const shared = computed(() => sharedBeginning(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(shared.value.length);
 
-/** When the link was bad or degraded in the last day, and since when it is. */
+/** Returns the periods of the last day in which the link was bad or degraded, including a current one. */
 export function faultsOf(from: string, to: string): Pick<PastFault, "level" | "sinceMs" | "untilMs">[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
   const now = troubleBetween(from, to);
@@ -107,7 +107,7 @@ export function faultsOf(from: string, to: string): Pick<PastFault, "level" | "s
   ];
 }
 
-/** Whether the link was part of the fault's place. */
+/** Returns true if the link was within the fault's scope. */
 export function isOf(past: PastFault, from: string, to: string): boolean {
   if (past.sides !== undefined) return past.sides.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
   if (past.scope === "cluster") return true;
@@ -124,7 +124,7 @@ export function nameAt(place: number): string {
   return nodeAt(place)?.name ?? "";
 }
 
-/** Changes only if the verdict does, not with each new value. Lists are sorted anew then. */
+/** The key changes with the verdict but not with each new measurement. Lists are sorted again when it changes. */
 export const verdictKey = computed(() => {
   const { state, level, missed = [], suspects = [] } = cluster.value?.verdict ?? {};
   const names = [...missed, ...suspects].map(({ node }) => node);
@@ -136,7 +136,7 @@ export const verdictKey = computed(() => {
   ].join("\n");
 });
 
-/** The browser connects again by itself. */
+/** Subscribes to the sidecar's stream of states. The browser reconnects by itself. */
 export function listen(): void {
   const source = new EventSource("/page/live");
   source.onmessage = ({ data }) => {
@@ -146,7 +146,7 @@ export function listen(): void {
   setInterval(() => (tickMs.value = Date.now()), 1_000);
 }
 
-/** Rejects with the server's own words. */
+/** Sends a GET, or a POST if there is a body. Rejects with the error message in the server's response. */
 export async function ask<T>(path: string, body?: string): Promise<T> {
   const response = await fetch(path, body === undefined ? {} : { method: "POST", body });
   const answer = (await response.json()) as T & { error?: string };

@@ -1,4 +1,4 @@
-/** Sentences and values of the page. */
+/** Formats the page's values and host states. */
 import { age, megabits, milliseconds, percent } from "../cli/terminal/wording.js";
 import { FAULTS } from "../cli/views/nodes/silence.js";
 import { type Sentence, sentenceOf } from "../cli/views/nodes/verdict.js";
@@ -11,7 +11,10 @@ import type { Measure } from "./state.js";
 export { age, clockText, megabits, milliseconds, percent, sentenceOf, sinceText, troubleText };
 export type { Sentence };
 
-/** From `a` to `b`, or back: ms, Mbit/s, or 0..1. Undefined: not measured. */
+/**
+ * Returns the link's value from `a` to `b`, or the reverse if `isBack`: in ms, in Mbit/s, or as a loss ratio. Returns
+ * undefined if it was not measured.
+ */
 export function valueOf(link: LiveLink | undefined, measure: Measure, isBack: boolean): number | undefined {
   if (link === undefined) return undefined;
   const value = {
@@ -29,18 +32,18 @@ export function valueText(value: number | undefined, measure: Measure): string {
   return value === undefined ? "not measured" : WRITE[measure](value);
 }
 
-/** For a cell, without a unit, because it is the same in all cells: `0.45`, `1.4`, `33`, `12%`. */
+/** Formats a value for a matrix cell, such as `0.45`, `33` or `12%`. The unit is shown once above the matrix. */
 export function shortText(value: number, measure: Measure): string {
   if (measure === "loss") return `${Number((100 * value).toPrecision(value < 0.01 ? 1 : 2))}%`;
   return value < 10 ? value.toFixed(value < 1 ? 2 : 1) : value.toFixed(0);
 }
 
-/** For lists: digits that say nothing would only flicker. */
+/** Formats a latency with few digits, because more would only flicker in a list. */
 export function shortMs(us: number): string {
   return `${shortText(us / 1_000, "latency")} ms`;
 }
 
-/** How the host's peers see it, by the verdict; a host without a sidecar by Consul. */
+/** Describes a host's state according to the verdict. A host without a sidecar gets its status from Consul. */
 export function stateOf({ name, alive, fault, latencyUs }: LiveNode, verdict: Verdict): [text: string, isBad: boolean] {
   const missed = verdict.missed.find(({ node }) => node === name);
   if (missed?.cause !== undefined) return [KIND_WORDS[missed.cause.kind].short, true];
@@ -54,7 +57,7 @@ export function stateOf({ name, alive, fault, latencyUs }: LiveNode, verdict: Ve
   const refused = verdict.refused.find(({ node }) => node === name);
   if (refused !== undefined) return [`not trusted: ${refused.trust}`, true];
   if (fault?.isMaintenance === true) return ["in maintenance", false];
-  // What only this host's probes miss is a matter of the link.
+  // If only this sidecar's probes go unanswered, the link is at fault and not the host.
   if (fault !== undefined && (fault.what !== "no-answer" || alive !== true))
     return [FAULTS[fault.what].text, fault.what !== "removed"];
   if (alive !== true) return [alive === false ? "down" : "unknown", false];

@@ -1,4 +1,4 @@
-/** What runs where and why, and a policy tried out on the cluster as it is. */
+/** Shows two tabs: the workloads with the reason for their placement, and a dry run of a policy on the cluster. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { ask, cluster, nowMs } from "./state.js";
@@ -43,9 +43,9 @@ interface Placed {
   name: string;
   node: string;
   status: string;
-  /** Otherwise the node does not answer, and the status is the last known. */
+  /** The field is false if the node is unresponsive. The status is then the last known one. */
   isCurrent: boolean;
-  /** If a sidecar placed it. */
+  /** The field is present only if a sidecar placed the workload. */
   decisionId?: string;
 }
 

@@ -1,5 +1,5 @@
 /**
- * This node's tests of bandwidth, and when it tests next, so that a restart neither loses results nor repeats tests.
+ * Stores this node's bandwidth test results and schedule, so that a restart neither loses results nor repeats tests.
  */
 import { join } from "node:path";
 import { hasFields, int, type Of } from "../../beacon/records/fields.js";
@@ -15,14 +15,15 @@ export interface Transfer extends Of<typeof transfer> {}
 
 export interface KeptTests {
   tests: readonly BandwidthTest[];
-  /** By node name. */
+  /** Each entry pairs a peer's node name with the time of its next test. */
   turns: readonly (readonly [string, Turn])[];
-  /** What tests sent and received. */
+  /** The bytes that recent tests sent and received count against the daily budget. */
   transfers: readonly Transfer[];
 }
 
 /**
- * Empty if the file is not such a list: the nodes are soon tested again. Throws StateError if the file cannot be read.
+ * Returns an empty state if the file is missing or invalid, so the peers are soon tested again. Throws StateError if
+ * the file cannot be read.
  */
 export function readBandwidthTests(stateDir: string): KeptTests {
   const read = ({ tests, turns, transfers }: Record<string, unknown>): KeptTests => ({
@@ -33,7 +34,7 @@ export function readBandwidthTests(stateDir: string): KeptTests {
   return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
 }
 
-/** Throws StateError. */
+/** Throws StateError if the file cannot be written. */
 export function writeBandwidthTests(stateDir: string, kept: KeptTests): void {
   writeDocument(join(stateDir, BANDWIDTH_FILE), kept);
 }

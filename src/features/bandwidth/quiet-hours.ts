@@ -1,13 +1,13 @@
-/** Which hours of the day are quiet on this node, by its own traffic since the sidecar started. Pure. */
+/** Learns which hours of the day have the least traffic on this node. Nothing is stored, so a restart starts over. */
 
 const HOURS = 24;
 const QUIET_HOURS = 8;
 const HOUR_MS = 3_600_000;
-/** Of a new day in the average of an hour. */
+/** Each new day has this weight in an hour's exponentially weighted moving average. */
 const NEW_SHARE = 1 / 4;
 
 export class QuietHours {
-  /** Average rate of each hour of the day, by UTC. */
+  /** The map holds the average rate in kbit/s, keyed by hour of the day (UTC). */
   readonly #averages = new Map<number, number>();
   #hour = 0;
   #rates: number[] = [];
@@ -24,7 +24,7 @@ export class QuietHours {
     this.#rates.push(kbit);
   }
 
-  /** Whether this is one of the quietest. In the first day, every hour is. */
+  /** Returns true in the eight quietest hours of the day, and in every hour until a whole day has been observed. */
   isQuiet(nowMs: number): boolean {
     const own = this.#averages.get(Math.floor(nowMs / HOUR_MS) % HOURS);
     if (own === undefined || this.#averages.size < HOURS) return true;

@@ -1,16 +1,16 @@
 /**
- * Finds the rate of a transfer from how much has arrived at which time, and when it has become steady. Pure. TCP begins
- * slowly, and buffers and token buckets let the first part through faster than the rest. So the time is divided into
- * windows, and the rate is that of the last ones, once most of them are alike.
+ * Estimates the steady rate of a transfer from the number of octets received over time. TCP starts slowly, and buffers
+ * and token buckets let the first part through faster than the rest. The transfer is therefore cut into windows, and
+ * the rate comes from the latest windows once most of them agree.
  */
 
 export interface Span {
-  /** The part that was judged: octets that had arrived at its beginning and at its end. */
+  /** The rate was measured between these two offsets of the transfer, in octets. */
   from: number;
   to: number;
-  /** Of IP packets, as if all had 1,500 octets. */
+  /** The rate is in kbit/s and includes IP and TCP headers, assuming packets of 1,500 octets. */
   kbit: number;
-  /** Otherwise the time was over before, and the rate could be higher. */
+  /** The field is false if the test ended before the rate settled. The true rate can then be higher. */
   isSteady: boolean;
 }
 
@@ -20,21 +20,23 @@ interface Mark {
 }
 
 const WINDOW_MS = 50;
-/** On slow links a window is longer, because a few packets more or less must not count. */
+/** A window lasts until this much has arrived, so that on slow links a few packets do not change its rate. */
 const WINDOW_OCTETS = 150_000;
+/** The rate is steady if 6 of the last 8 windows are within 6 % of the fastest of these six. */
 const WINDOWS = 8;
 const ALIKE_WINDOWS = 6;
 const SPREAD = 0.06;
+/** After this time, the meter stops waiting for a steady rate. */
 const LONG_MS = 2_000;
-/** While less than this has arrived, it takes twice as long. */
+/** The timeout is doubled while fewer octets than this have arrived. */
 const LONG_OCTETS = 4_000_000;
-/** A packet of 1,500 octets carries 1,448 of TCP. */
+/** A packet of 1,500 octets carries 1,448 octets of TCP payload. */
 const IP_SHARE = 1_500 / 1_448;
 
 export class RateMeter {
   readonly #marks: Mark[] = [];
 
-  /** `octets`: all that have arrived. Whether a window has ended. */
+  /** Records that `octets` have arrived in total by `atMs`. Returns true if this ends a window. */
   count(atMs: number, octets: number): boolean {
     const last = this.#marks.at(-1);
     if (last !== undefined && (atMs - last.atMs < WINDOW_MS || octets - last.octets < WINDOW_OCTETS)) return false;
@@ -42,7 +44,7 @@ export class RateMeter {
     return true;
   }
 
-  /** Undefined while it takes longer. */
+  /** Returns the steady rate or, after the timeout, the unsteady one. Returns undefined while the test must go on. */
   result(): Span | undefined {
     const [first, last] = [this.#marks[0], this.#marks.at(-1)];
     if (first === undefined || last === undefined) return undefined;
@@ -52,7 +54,7 @@ export class RateMeter {
     return forMs >= (last.octets < LONG_OCTETS ? 2 : 1) * LONG_MS ? this.rest() : undefined;
   }
 
-  /** The second half of the time. Undefined if nothing has arrived for long enough. */
+  /** Returns the rate over the second half of the transfer's time, or undefined if that half has no whole window. */
   rest(): Span | undefined {
     const [first, last] = [this.#marks[0], this.#marks.at(-1)];
     const half = this.#marks.find(({ atMs }) => atMs * 2 >= (first?.atMs ?? 0) + (last?.atMs ?? 0));
@@ -70,7 +72,7 @@ export class RateMeter {
       const alike = byRate.slice(i, i + ALIKE_WINDOWS);
       const [slowest, fastest] = [alike[0]?.kbit ?? 0, alike.at(-1)?.kbit ?? 0];
       if (fastest - slowest > SPREAD * fastest) continue;
-      // With those between them: if one was late, the next one is too fast.
+      // The span includes the outliers between them, because a late window makes the next one too fast.
       const between = windows.filter((window) => alike.includes(window));
       return spanOf(between[0]?.begin as Mark, between.at(-1)?.end as Mark, true);
     }
@@ -78,7 +80,7 @@ export class RateMeter {
   }
 }
 
-/** In kbit/s of IP packets. */
+/** Returns the rate in kbit/s, including IP and TCP headers. */
 export function kbitBetween(begin: Mark, end: Mark): number {
   return ((end.octets - begin.octets) * 8 * IP_SHARE) / (end.atMs - begin.atMs);
 }

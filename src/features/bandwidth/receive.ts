@@ -1,4 +1,4 @@
-/** The tester's end of a test: receives as much as the other node can send, until the rate is steady. */
+/** Runs the tester's end of a bandwidth test: receives as much as the peer can send, until the rate is steady. */
 import { connect, type Socket } from "node:net";
 import { type Span, RateMeter } from "./rate-meter.js";
 import { CONNECTIONS, line, Lines, macOf, type Message, WHOLE_MS } from "./wire.js";
@@ -6,19 +6,19 @@ import { CONNECTIONS, line, Lines, macOf, type Message, WHOLE_MS } from "./wire.
 export interface TestOrder {
   address: string;
   port: number;
-  /** This node's, in hex. */
+  /** This is the tester's own public key, in hex. */
   publicKey: string;
-  /** Of the pair, for what this node asks. */
+  /** The two nodes share this secret key. It authenticates the tester's request. */
   key: Uint8Array;
-  /** Of the test: 32 bits. */
+  /** The test's ID is a random 32-bit number. */
   id: number;
-  /** The test ends when so much has arrived. */
+  /** The test ends early once this much has arrived. */
   mostOctets: number;
 }
 
 export type TestResult = ({ ok: true; octets: number } & Span) | { ok: false; octets: number; reason: string };
 
-/** Never rejects. */
+/** Runs one test against the peer. Never rejects: a failure resolves with its reason. */
 export function receive(order: TestOrder, signal: AbortSignal): Promise<TestResult> {
   return new Promise((resolve) => {
     const sockets: Socket[] = [];
@@ -43,7 +43,7 @@ export function receive(order: TestOrder, signal: AbortSignal): Promise<TestResu
       const span = meter.result() ?? (octets >= order.mostOctets ? meter.rest() : undefined);
       if (span === undefined) return;
       result = { ok: true, octets, ...span };
-      sockets[0]?.write(line({ ...span })); // then the other node closes the connections
+      sockets[0]?.write(line({ ...span })); // the sender closes the connections when it reads this line
     };
     const answer = (socket: Socket, message: Message): boolean => {
       if (typeof message["salt"] === "string")

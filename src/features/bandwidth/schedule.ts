@@ -1,29 +1,30 @@
 /**
- * When this node tests which other one. Pure. Each node draws its times at random, so no node can choose its testers.
- * On average a node is tested by three others a day. A new node is tested by three within the first minutes.
+ * Decides when this node tests which peer. Each node picks its times at random, so no node can choose its testers. On
+ * average, a node is tested three times a day, and a new node three times within its first minutes.
  */
 
 import { isPast } from "../../beacon/records/record.js";
 
 const TESTS_A_DAY = 3;
 export const DAY_MS = 86_400_000;
-/** Between two tests of the same pair. */
 const LEAST_DAYS = 0.5;
+/** A new peer's first test is due within this time, multiplied by the schedule's stretch factor. */
 const FIRST_MS = 120_000;
-/** Between two attempts at first, and at most. */
+/** The delay between attempts starts at the minimum and grows by half the time for which the test has failed. */
 const RETRY_MS = 20_000;
 const LAST_RETRY_MS = 3_600_000;
 
+/** This is the schedule entry of one peer. It is stored on disk, with times in Unix milliseconds. */
 export interface Turn {
   dueMs: number;
-  /** Since when it has been tried in vain. */
+  /** The first failed attempt was at this time. The field is absent unless the test is being retried. */
   triedSinceMs?: number;
 }
 
 export class TestSchedule {
   readonly #turns: Map<string, Turn>;
 
-  /** `before`: from an earlier run of this sidecar, by node name. */
+  /** `before` is the schedule that the sidecar's previous run stored, keyed by node name. */
   constructor(
     private readonly random: () => number,
     before: Iterable<readonly [string, Turn]> = [],
@@ -31,13 +32,13 @@ export class TestSchedule {
     this.#turns = new Map(before);
   }
 
-  /** Of these nodes the one whose turn it is. */
+  /** Returns a random one of the named peers whose test is due, or undefined if none is. */
   next(names: readonly string[], nowMs: number): string | undefined {
     for (const name of names) {
       if (!this.#turns.has(name))
         this.#turns.set(name, { dueMs: nowMs + this.random() * this.#share(names) * FIRST_MS });
     }
-    // A turn that is later than any that can be drawn is of a clock that was ahead.
+    // A time later than any that could be scheduled comes from a clock that was ahead, so it counts as due.
     const latestMs = nowMs + this.#mostDays(names) * DAY_MS;
     const due = names.filter((name) => {
       const { dueMs = Infinity } = this.#turns.get(name) ?? {};
@@ -47,15 +48,15 @@ export class TestSchedule {
   }
 
   /**
-   * The next time is drawn from a wide range: after all were tested at the start, the tests are soon spread over the
-   * days.
+   * Schedules the peer's next test. The time is sampled from a wide range, so that tests which all ran at the start
+   * soon spread over the days.
    */
   tested(name: string, names: readonly string[], nowMs: number): void {
     const days = LEAST_DAYS + (this.#mostDays(names) - LEAST_DAYS) * this.random();
     this.#turns.set(name, { dueMs: nowMs + days * DAY_MS });
   }
 
-  /** Returns for how long it has failed in this turn, which ends after a day. */
+  /** Schedules a retry, or gives up until the next regular test after a day. Returns how long it has failed, in ms. */
   failed(name: string, names: readonly string[], nowMs: number): number {
     const { triedSinceMs: before = nowMs } = this.#turns.get(name) ?? {};
     const triedSinceMs = isPast(before, nowMs) ? Math.min(before, nowMs) : nowMs;
@@ -66,7 +67,7 @@ export class TestSchedule {
     return forMs;
   }
 
-  /** For the next run. Without nodes that have been gone for long. */
+  /** Returns the entries to store on disk. Entries that have been overdue for a week are dropped. */
   all(nowMs: number): [string, Turn][] {
     return [...this.#turns].filter(([, { dueMs }]) => nowMs - dueMs < 7 * DAY_MS);
   }
@@ -75,7 +76,7 @@ export class TestSchedule {
     return 2 * this.#share(names) - LEAST_DAYS;
   }
 
-  /** So many times as long as if all others would test a node three times a day. */
+  /** Returns the factor that stretches the intervals, so that all peers together test a node three times a day. */
   #share(names: readonly string[]): number {
     return Math.max(1, names.length / TESTS_A_DAY);
   }

@@ -1,5 +1,6 @@
 /**
- * The tested node's end of tests: sends to nodes that it knows, one at a time, and measures by what they acknowledge.
+ * Runs the tested node's end of a bandwidth test: sends data to one known peer at a time, and measures the rate from
+ * that peer's acknowledgements.
  */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -11,7 +12,7 @@ import { kbitBetween } from "./rate-meter.js";
 import { CONNECTIONS, isCount, isMacOf, line, LINE_MS, Lines, type Message, WHOLE_MS } from "./wire.js";
 
 export interface SentTest {
-  /** The tester's public key, in hex. */
+  /** This is the tester's public key, in hex. */
   tester: string;
   id: number;
   kbit: number;
@@ -19,11 +20,11 @@ export interface SentTest {
 }
 
 export interface SenderDeps {
-  /** Of the pair, for what the other node asks. Undefined: it is not known here. */
+  /** Returns the shared key that authenticates this tester's requests, or undefined if the tester is unknown. */
   keyOf(publicKey: string): Uint8Array | undefined;
-  /** Why this node sends nothing now. Undefined: it does, and `ended` is called afterwards. */
+  /** Returns the reason to refuse a test, or undefined to accept it. `ended` is called for each accepted test. */
   refuse(tester: string): string | undefined;
-  /** `result`: undefined if the tester broke off. */
+  /** `octets` is how much was sent. `result` is undefined if the test ended without a valid rate. */
   ended(octets: number, result: SentTest | undefined): void;
 }
 
@@ -33,16 +34,19 @@ interface Running {
   sockets: Set<Socket>;
   beganMs: number;
   deadline: NodeJS.Timeout;
-  /** What the tester has said. */
+  /** The tester has sent this many lines since the test began. */
   lines: number;
-  /** When it was acknowledged that so many octets had arrived. */
+  /** The map gives the time at which each octet count was acknowledged, by performance.now(). */
   arrived: Map<number, number>;
 }
 
-/** Acknowledgements come late if this process is busy. A tester that says a little too much is not worth a dispute. */
+/**
+ * The sender signs the tester's rate if its own is within this fraction of it. Its own is inexact, because a busy
+ * process reads acknowledgements late.
+ */
 const NEAR_SHARE = 0.2;
 const OCTETS_AT_ONCE = 256 * 1024;
-/** A tester sends at most one each 50 ms: 240 in a whole test. */
+/** An honest tester sends at most one line per 50 ms, which is 240 in a whole test. */
 const MOST_LINES = 500;
 
 export class BandwidthSender {
@@ -52,10 +56,10 @@ export class BandwidthSender {
 
   constructor(private readonly deps: SenderDeps) {}
 
-  /** Rejects with the system's error. */
+  /** Rejects with the system's error if the port cannot be bound. */
   async listen({ host, port }: HostPort): Promise<void> {
     await once(this.#server.listen(port, host), "listening");
-    this.#server.on("error", () => {}); // of a connection that could not be accepted
+    this.#server.on("error", () => {}); // a connection that could not be accepted is no reason to stop
   }
 
   async close(): Promise<void> {
@@ -104,11 +108,12 @@ export class BandwidthSender {
     }
     const test = running ?? this.#begin(tester, id);
     test.sockets.add(socket);
-    this.#connections.working(`${socket.remoteAddress ?? ""}:${socket.remotePort}`); // until it closes
+    // the connection counts as busy until it closes
+    this.#connections.working(`${socket.remoteAddress ?? ""}:${socket.remotePort}`);
     socket.on("close", () => this.#end(test, undefined));
     socket.write(line({ go: true }));
     const octets = randomBytes(OCTETS_AT_ONCE);
-    // One write in a turn of the event loop: on a link that takes all at once, nothing else would run.
+    // Each event loop iteration does one write. Otherwise a link that never blocks would starve all other work.
     const send = (): void => void socket.write(octets, (error) => error ?? setImmediate(send));
     send();
     return test;
@@ -129,7 +134,8 @@ export class BandwidthSender {
     if (begin === undefined || end === undefined || end <= begin || to > octetsOf(test) || kbit > MAX_U32)
       return this.#end(test, undefined);
     const last = { atMs: end, octets: to };
-    // Acknowledgements that are read together can give any rate. Only the whole test can show more than the tester says.
+    // Acknowledgements that are read together can yield any rate. The sender therefore exceeds the tester's figure only
+    // as far as the mean of the whole test does.
     const most = Math.max(kbit, kbitBetween({ atMs: test.beganMs, octets: 0 }, last));
     const own = Math.round(Math.min(most, kbitBetween({ atMs: begin, octets: from }, last)));
     const isNear = Math.abs(own - kbit) <= NEAR_SHARE * kbit;
@@ -141,7 +147,8 @@ export class BandwidthSender {
     this.#running = undefined;
     clearTimeout(test.deadline);
     const octets = octetsOf(test);
-    for (const socket of test.sockets) socket.resetAndDestroy(); // what the kernel still has to send would take seconds on a slow link
+    // a graceful close would send the kernel's buffer, for seconds on a slow link
+    for (const socket of test.sockets) socket.resetAndDestroy();
     this.deps.ended(octets, result);
   }
 }

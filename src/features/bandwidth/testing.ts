@@ -1,7 +1,7 @@
 /**
- * Tests the bandwidth of other nodes, and lets them test this one: never beside users' traffic, within a daily budget,
- * one test at a time. Its results go into the signed state. The transfer itself is in receive.ts and sender.ts, and who
- * is tested when in schedule.ts.
+ * Tests the bandwidth of peers and lets them test this node: one test at a time, only while the uplink is idle, and
+ * within a daily budget. The results go into the signed state. receive.ts and sender.ts do the transfer, and
+ * schedule.ts decides when each peer is tested.
  */
 import { TESTS_KEPT_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isPast, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
@@ -25,39 +25,43 @@ export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "logger"
   self: Pick<Self, "key">;
   receive: typeof receive;
   sender(deps: SenderDeps): Pick<BandwidthSender, "listen" | "close">;
-  /** Where this node answers probes, with UDP. Tests use the same port number with TCP. */
+  /** Returns the address of this node's UDP probe port. Tests use the same port number with TCP. */
   contact(): HostPort | undefined;
-  /** The nodes that this one probes, and any node that it knows, by public key. */
+  /** Returns the peers that this node probes, which are also the ones that it tests. */
   observed(): readonly ProbePeer[];
+  /** Returns any known node by its public key, whether this node probes it or not. */
   known(publicKey: string): ProbePeer | undefined;
-  /** Whether the node, by its name, has signed a test by anyone. Otherwise it makes none, and refuses nobody. */
+  /**
+   * Returns true if the named node has signed a test in which it was the sender. A failed test counts as a refusal only
+   * for such a node.
+   */
   takesPart(name: string): boolean;
   uplink: {
-    /** The most that was sent or received in the last minute, in kbit/s. Undefined: unknown. */
+    /** Returns the highest rate sent or received in the last minute, in kbit/s, or undefined if it is unknown. */
     recentKbit(): number | undefined;
-    /** What is on the way now does not count as traffic of users. */
+    /** Discards the current sample, so that a test's traffic does not count as the workloads'. */
     restart(): void;
   };
-  /** By the tests until now. */
+  /** Returns this node's capacity according to the tests so far, or undefined if it is unknown. */
   capacityKbit(): number | undefined;
-  /** What is probed meanwhile waits behind the test. */
+  /** Pauses latency probes, which would queue behind the test's traffic. A time of 0 resumes them. */
   pauseProbes(forMs: number): void;
-  /** For a day, sent and received. */
+  /** Tests may send and receive this much in 24 hours. */
   budgetOctets: number;
   kept: KeptTests;
   keep(all: KeptTests): void;
-  /** Where other nodes can test this one, and where the results are kept. */
+  /** These logs report failures to listen on the test port and to write the results to disk. */
   port: Pick<HealthLog, "onResult">;
   disk: Pick<HealthLog, "onResult">;
 }
 
 const LOOK_MS = 10_000;
-/** A node that was never tested before, and cannot be tested for so long, has refused. */
+/** A peer without an earlier result counts as refusing once its tests have failed for this long. */
 const REFUSED_MS = 600_000;
-/** A node that uses less than this share of what it can is idle. Before that is known: less than this rate. */
+/** A node is idle while it uses at most a tenth of its capacity or 1 Mbit/s, whichever is more. */
 const IDLE_SHARE = 0.1;
 const IDLE_KBIT = 1_000;
-/** A test is not begun with less. */
+/** No test starts if less than this is left of the daily budget. */
 const LEAST_OCTETS = 5_000_000;
 
 export class BandwidthTesting {
@@ -75,7 +79,7 @@ export class BandwidthTesting {
     this.#transfers = kept.transfers;
   }
 
-  /** For the signed state. */
+  /** Returns the unexpired results for the signed state, oldest first. */
   tests(): readonly BandwidthTest[] {
     const nowMs = this.deps.clock.nowMs();
     return this.#tests
@@ -83,12 +87,12 @@ export class BandwidthTesting {
       .sort((a, b) => a.endedAtMs - b.endedAtMs);
   }
 
-  /** Until the signal aborts. Never rejects. */
+  /** Runs and serves tests until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, contact, uplink } = this.deps;
     await every(clock, LOOK_MS, async () => {
       const at = contact();
-      if (at === undefined || isLoopback(at.host)) return; // which carries any amount, and says nothing of a network
+      if (at === undefined || isLoopback(at.host)) return; // a test over loopback says nothing about the network
       await this.#open(at);
       const recentKbit = uplink.recentKbit();
       if (recentKbit !== undefined) this.#quiet.note(clock.nowMs(), recentKbit);
@@ -97,7 +101,7 @@ export class BandwidthTesting {
     await this.#listening?.sender.close();
   }
 
-  /** Follows the port of the probes to another address. Tries again later if it fails. */
+  /** Listens on the probe port's current address, moving if that has changed. The next poll retries a failure. */
   async #open(at: HostPort): Promise<void> {
     if (this.#listening?.at.host === at.host && this.#listening.at.port === at.port) return;
     await this.#listening?.sender.close();
@@ -150,7 +154,8 @@ export class BandwidthTesting {
       this.#schedule.tested(peer.name, names, endedAtMs);
       return this.#add({ ...test, kbit: result.kbit, isSteady: result.isSteady });
     }
-    // A node that lets only its friends test it must not look good for long. An earlier result counts for another day.
+    // A node that lets only its friends test it must not look good for long, so a refusal is recorded. An earlier
+    // result stays valid for one more day.
     const wasTested = this.#tests.some(({ peer: tested, hasSent }) => tested === peer.name && !hasSent);
     const failedForMs = this.#schedule.failed(peer.name, names, endedAtMs);
     if (this.deps.takesPart(peer.name) && failedForMs >= (wasTested ? DAY_MS : REFUSED_MS))
@@ -169,7 +174,7 @@ export class BandwidthTesting {
     this.#add({ id, peer: peer.name, endedAtMs: clock.nowMs(), kbit, isSteady, hasSent: true });
   }
 
-  /** Undefined: a test can begin. */
+  /** Returns why no test can start, or undefined if one can. */
   #whyNot(): string | undefined {
     const recentKbit = this.deps.uplink.recentKbit();
     const idleKbit = Math.max(IDLE_KBIT, IDLE_SHARE * (this.deps.capacityKbit() ?? 0));
@@ -199,7 +204,7 @@ export class BandwidthTesting {
   }
 
   #add(test: BandwidthTest): void {
-    // Those that are not counted, because a clock was wrong, are the first to go.
+    // Results dated in the future come from a wrong clock. They go first in the list, so they are dropped first.
     const later = this.#tests.filter(({ endedAtMs }) => !isPast(endedAtMs, this.deps.clock.nowMs()));
     this.#tests = [...later, ...this.tests(), test].slice(-MAX_BANDWIDTH_TESTS);
     this.#keep();

@@ -1,7 +1,7 @@
 /**
- * How much of this node's bandwidth is in use: the 95th percentile of the last hour's rates, as the kernel counts what
- * leaves through the interface that has the node's address. What a workload sends within its promise is not counted,
- * because it is in the promises.
+ * Measures how much of this node's bandwidth is in use: the 95th percentile of the last hour's send rates on the
+ * interface that has the node's address. Traffic that a workload sends within its reservation is subtracted, because
+ * the reservation already accounts for it.
  */
 import { networkInterfaces } from "node:os";
 import { percentile } from "../../beacon/quality/statistics.js";
@@ -12,15 +12,18 @@ import { isLoopback } from "../../runtime/loopback.js";
 import { measured, type Reading, unmeasured } from "../../sidecar/measure/reading.js";
 
 const RATE_MS = 10_000;
-/** Of an hour. */
+/** These samples cover one hour. */
 const KEPT_RATES = 360;
 const SHARE = 0.95;
-/** In a minute. */
+/** These samples cover one minute. */
 const RECENT_RATES = 6;
 
 export interface UplinkDeps {
   interfaces: () => Promise<Reading<InterfaceCounters[]>>;
-  /** By allocation, so far. Empty if traffic is not counted: then all of it is in use beside the promises. */
+  /**
+   * Returns the traffic so far, keyed by allocation ID. The map is empty if traffic is not counted, and nothing is then
+   * subtracted for reservations.
+   */
   traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
   clock: Pick<Clock, "monoMs">;
 }
@@ -35,13 +38,16 @@ interface Count {
 
 export class Uplink {
   readonly #rates: number[] = [];
-  /** Of everything, in the direction that had more. */
+  /** These rates include reserved traffic. Each is the higher of the send and the receive rate, in kbit/s. */
   #recent: number[] = [];
   #last: Count | undefined;
 
   constructor(private readonly deps: UplinkDeps) {}
 
-  /** In kbit/s. `promised`: to each allocation on this node, in kbit/s. Rejects only if aborted. */
+  /**
+   * Returns the bandwidth in use beyond reservations, in kbit/s. `reserved` gives each local allocation's reservation
+   * in kbit/s. Rejects only if the signal aborts.
+   */
   async used(address: string, promised: ReadonlyMap<string, number>, signal: AbortSignal): Promise<Reading<number>> {
     if (isLoopback(address)) return measured(0); // nothing leaves the host
     const { clock, interfaces, traffic } = this.deps;
@@ -75,13 +81,14 @@ export class Uplink {
   }
 
   /**
-   * The highest rate of the last minute, sent or received, in kbit/s. Undefined if it is not known for a whole minute.
+   * Returns the highest rate sent or received in the last minute, in kbit/s, or undefined until a whole minute has been
+   * sampled.
    */
   recentKbit(): number | undefined {
     return this.#recent.length < RECENT_RATES ? undefined : Math.max(...this.#recent);
   }
 
-  /** What was sent since the last count is not counted. */
+  /** Discards the last sample, so that the traffic since then is not counted. */
   restart(): void {
     this.#last = undefined;
   }
@@ -89,7 +96,8 @@ export class Uplink {
   #count(now: Count, promised: ReadonlyMap<string, number>): void {
     const last = this.#last;
     this.#last = now;
-    if (last === undefined || last.name !== now.name || now.sentBytes < last.sentBytes) return; // another interface, or its counter began anew
+    // the interface changed, or its counter was reset
+    if (last === undefined || last.name !== now.name || now.sentBytes < last.sentBytes) return;
     const forMs = now.atMs - last.atMs;
     const kbit = (bytes: number) => (bytes * 8) / forMs;
     const withinPromises = [...promised].reduce((sum, [allocation, limit]) => {

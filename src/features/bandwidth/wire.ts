@@ -1,19 +1,21 @@
 /**
- * What two nodes say to each other in a test of bandwidth: lines of JSON over each of its TCP connections, and then
- * random octets.
+ * Defines the protocol of a bandwidth test. Each TCP connection carries JSON lines, and then random octets from the
+ * tested node.
  *
  *   node   {"salt":"9f…"}                                     │ tester  {"key":"3b…","id":77,"mac":"c4…"}
  *   node   {"go":true}, random octets …   or {"no":"busy"}    │ tester  {"octets":6000000} after each window (first connection only)
  *                                                             │         {"from":…,"to":…,"kbit":940000,"isSteady":true} at the end
  *
- * The node sends nothing more than a salt to hosts that do not have the key of the pair. TCP makes sure that it sends
- * only to the host that asked.
+ * A host that lacks the two nodes' shared key gets only the salt and a refusal. TCP's handshake ensures that the data
+ * goes to the host that requested it, not to a spoofed address.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 
+/** A test uses this many parallel TCP connections. */
 export const CONNECTIONS = 4;
-/** Of either side for a line, and for the whole. */
+/** The sender waits this long for the tester's request line. */
 export const LINE_MS = 3_000;
+/** Both ends abort a test after this time. */
 export const WHOLE_MS = 12_000;
 
 const DOMAIN = "hypercore-ibrl bandwidth test v1";
@@ -33,11 +35,14 @@ export function isMacOf(mac: unknown, key: Uint8Array, salt: string, id: number)
 
 export type Message = Readonly<Record<string, unknown>>;
 
-/** Takes lines from a stream of octets. What follows the last complete line stays. */
+/** Splits a byte stream into JSON lines, and buffers an incomplete line until the rest arrives. */
 export class Lines {
   #held = "";
 
-  /** The first complete line, and how many of these octets belong to it. Throws a RangeError if it is too long. */
+  /**
+   * Returns the next complete line's message and how many of `octets` it used, or undefined if the line is incomplete.
+   * Throws RangeError if the line is too long.
+   */
   read(octets: Uint8Array): { message: Message; length: number } | undefined {
     const end = octets.indexOf(10);
     this.#held += Buffer.from(end === -1 ? octets : octets.subarray(0, end)).toString("latin1");

@@ -1,4 +1,4 @@
-/** One connection to a federation: a stream of statements, and the list of nodes, which federation.ts verifies. */
+/** Connects a member to a federation server: it streams statements and fetches the node list, unverified. */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { pemAt } from "../../agents/pem.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -11,11 +11,11 @@ import { BeaconNetworkDefinition } from "../../api/messages/service-definition.j
 type StatementMessage = ibrl.v1.NetworkStatement.$Properties;
 type AnswerMessage = ibrl.v1.NetworkAnswer.$Properties;
 
-/** 10,000 nodes with their proofs are about 10 MB. */
+/** A list of 10,000 nodes with their Merkle proofs has about 10 MB. */
 const MAX_ANSWER_BYTES = 32 * 1024 * 1024;
 const ANSWER_WITHIN_MS = 10_000;
 
-/** The network refuses, and trying again does not help. */
+/** With these statuses the server refuses the member, and a retry does not help. */
 const REFUSALS: ReadonlySet<status> = new Set([status.PERMISSION_DENIED, status.UNAUTHENTICATED, status.UNIMPLEMENTED]);
 
 class NetworkError extends Error {
@@ -30,8 +30,8 @@ class NetworkError extends Error {
 }
 
 /**
- * For a URL with grpc or grpcs. The files are read for each connection, so that new certificates are used. Throws if
- * one cannot be used.
+ * Connects to a grpc or grpcs URL. The TLS files are read for each connection, so that renewed certificates take
+ * effect. Throws if one of them is unusable.
  */
 export function connectNetwork(
   url: URL,
@@ -52,7 +52,7 @@ export interface NetworkListing {
   nodes: readonly (Statement & { index: number; proof: readonly Uint8Array[] })[];
 }
 
-/** After the end of the connection every call rejects. */
+/** The client is one gRPC connection with one Heartbeat stream. Once the stream has ended, send() always rejects. */
 export class NetworkClient extends GrpcConnection {
   readonly #stream: ClientDuplexStream<StatementMessage, AnswerMessage>;
   #waiting: { resolve: (answer: AnswerMessage) => void; reject: (error: Error) => void } | undefined;
@@ -75,7 +75,10 @@ export class NetworkClient extends GrpcConnection {
     this.#stream.on("end", () => this.#end(new NetworkError("ended", true, "the federation ended the stream")));
   }
 
-  /** Resolves with the nonce for the next statement. An empty one only asks for it. Rejects with NetworkError. */
+  /**
+   * Sends a statement and resolves with the nonce for the next one. An empty statement only requests a nonce. Rejects
+   * with FederationError.
+   */
   async send(statement: StatementMessage): Promise<Uint8Array> {
     const timer = setTimeout(
       () => this.#end(new NetworkError("timeout", true, "the federation did not answer within 10 s")),

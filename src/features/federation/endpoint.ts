@@ -1,6 +1,6 @@
 /**
- * The URL of `--beacon-endpoint`. With grpc and grpcs this node is a member of the federation there (federation.ts).
- * With http, https and tcp only reachability is checked: an answer below 500, or a connection.
+ * Handles the URL of `--beacon-endpoint`. With grpc and grpcs, this node joins the federation there (member.ts). With
+ * http, https and tcp, it only checks for a response below 500 or an accepted connection.
  */
 import { once } from "node:events";
 import { createConnection } from "node:net";
@@ -13,7 +13,7 @@ const SCHEMES = ["grpc:", "grpcs:", "http:", "https:", "tcp:"];
 const CHECK_MS = 15_000;
 const DEADLINE_MS = 5_000;
 
-/** Undefined for an empty text, which is no network. Throws SettingsError. */
+/** Returns undefined for an empty text, which means no federation. Throws SettingsError. */
 export function parseBeaconEndpoint(text: string): URL | undefined {
   if (text === "") return undefined;
   const url = URL.canParse(text) ? new URL(text) : undefined;
@@ -36,7 +36,7 @@ export function connectionTo({ state }: Pick<HealthLog, "state">): "connecting" 
   return state === "up" ? "connected" : state === "unknown" ? "connecting" : "unreachable";
 }
 
-/** For http, https and tcp: one check, and the time until the next one. */
+/** Checks an http, https or tcp endpoint once, then waits until the next check is due. Rejects if it is unreachable. */
 export async function reachability(
   url: URL,
   clock: Pick<Clock, "sleep">,

@@ -1,7 +1,7 @@
 /**
- * This node in a federation of clusters. It sends each new beacon, and reads the nodes of
- * other clusters from the network's list. Each is verified here: signatures, age, and that the root signed by the network
- * includes it. Only the network confirms that a key is its node's, so these nodes are `federated` and not trusted.
+ * Makes this node a member of a federation of clusters. The member sends each new beacon to the federation server and
+ * reads the other clusters' nodes from its list. It verifies each node's signatures, age and inclusion in the signed
+ * Merkle root. Only the server confirms that a key belongs to its node, so these nodes are `federated`, not trusted.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Logger } from "pino";
@@ -17,9 +17,9 @@ import { type Beacon, isPast } from "../../beacon/records/record.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import type { FederationSettings } from "./settings.js";
 
-/** Statements between two lists. */
+/** The member fetches the node list after every third statement. */
 const LIST_EVERY = 3;
-/** Verified between two turns of the event loop. */
+/** The member yields to the event loop after verifying this many nodes. */
 const BATCH = 8;
 
 export interface FederationDeps {
@@ -43,7 +43,7 @@ export class Federation {
 
   constructor(private readonly deps: FederationDeps) {}
 
-  /** Until the connection fails or the signal aborts. `connected` is called after each accepted statement. */
+  /** Sends statements until the connection fails or the signal aborts. Calls `connected` after each accepted one. */
   async session(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
     const { self, attestor, clock, metrics, tlsFiles, intervalMs } = this.deps;
     const network = connectNetwork(url, tlsFiles, signal);
@@ -66,7 +66,7 @@ export class Federation {
     }
   }
 
-  /** Rejects if the root is not valid: nothing of that list is used. */
+  /** Verifies the list and replaces the known remote nodes. Rejects, and uses none of it, if its root is invalid. */
   async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
     const { clock, metrics, logger, networkKeys, onListed } = this.deps;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
@@ -91,7 +91,7 @@ export class Federation {
     metrics.networkRefused.inc(refused);
   }
 
-  /** Without nodes whose names are taken in this cluster. */
+  /** Returns the unexpired nodes of other clusters, except those whose name a local node has. */
   views(local: readonly NodeView[]): NodeView[] {
     const names = new Set(local.map(({ name }) => name));
     const nowMs = this.deps.clock.nowMs();
@@ -104,7 +104,7 @@ export class Federation {
   }
 }
 
-/** The list of before holds until the next one. */
+/** Ignores the error of an overloaded server: the previous list stays in use until the next one arrives. */
 function unlessBusy(error: Error & { code?: string }): undefined {
   if (error.code !== "RESOURCE_EXHAUSTED") throw error;
 }

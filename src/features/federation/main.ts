@@ -1,6 +1,5 @@
 /**
- * The composition root of `hypercore beacon serve`: a server of a federation of clusters, with a
- * Consul cluster as its store.
+ * This is the composition root of `hypercore beacon serve`, a federation server that stores its members in Consul KV.
  * It is not a sidecar: it measures nothing, places nothing, and signs for no node.
  */
 import { status } from "@grpc/grpc-js";
@@ -35,18 +34,18 @@ import { makeStateFolder } from "../../sidecar/disk/atomic-file.js";
 import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
 import type { Workloads } from "../placement/workloads.js";
 
-/** Each member has one connection with one stream. Its other calls are short, and have the limits of every server. */
+/** Each member holds one connection with one stream. Its other calls are short and have the default limits. */
 const CONNECTIONS = { total: 4_096, perClient: 1_024 };
 const STREAMS = { open: CONNECTIONS.total, openPerClient: CONNECTIONS.perClient };
 /**
- * Above the bounds that refuse by name and are counted: a statement's and a proof file's. gRPC refuses what is larger
- * unread.
+ * gRPC rejects larger requests unread. The limit is above those for a statement and for a file of run records, so that
+ * an oversized one is refused with a reason and counted.
  */
 const MAX_REQUEST_BYTES = 1024 * 1024;
 const DRAIN_MS = 2_000;
 
 export type NetworkSettings = CoreSettings & {
-  /** Paths of signed allow-lists, one of each member cluster. */
+  /** These are the paths of the signed allow-lists, one per member cluster. */
   admit: readonly string[];
 };
 

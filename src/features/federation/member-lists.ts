@@ -1,6 +1,7 @@
 /**
- * The allow-lists of a federation's member clusters, read from files at the start and again while it runs. A newer
- * list replaces the one before. If a file cannot be used, the list before it still counts, and the log says why once.
+ * Loads the allow-lists of a federation's member clusters from files, at the start and again while the server runs. A
+ * newer list replaces its predecessor. If a file is unusable, the previous list stays in force until it expires, and
+ * the reason is logged once.
  */
 import { readUpTo, SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.js";
@@ -8,15 +9,16 @@ import type { Clock } from "../../runtime/clock.js";
 import { SettingsError } from "../../runtime/settings.js";
 
 export class MemberLists {
-  /** In the order of the files. */
+  /** The lists are in the same order as the paths. */
   #held: AllowList[];
+  /** The map holds the last logged error, keyed by path. */
   readonly #logged = new Map<string, string>();
 
-  /** Throws SettingsError that names the file. */
+  /** Throws a SettingsError that names the file if a list is unusable. */
   constructor(
     private readonly deps: {
       paths: readonly string[];
-      /** Keys whose signature counts, in hex. */
+      /** A list must be signed by one of these public keys, in hex. */
       operators: ReadonlySet<string>;
       clock: Pick<Clock, "nowMs">;
       logger: { info(fields: object, message: string): void; error(fields: object, message: string): void };
@@ -29,7 +31,7 @@ export class MemberLists {
     return this.#held;
   }
 
-  /** Whether a list changed or expired. */
+  /** Reads the files again. Returns true if a list has changed or expired. */
   look(): boolean {
     const { paths, logger } = this.deps;
     const next = paths.map((path, i) => {

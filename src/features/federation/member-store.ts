@@ -1,7 +1,6 @@
 /**
- * The nodes of a federation on one of its servers. The member clusters' signed allow-lists say which key signs for
- * which node. Statements are verified here, and the newest of each node is kept. Pure but for its memory, which those
- * lists limit.
+ * Holds the newest verified statement of each member in a federation server's memory. The member clusters' signed
+ * allow-lists say which key may sign for which node, and so also bound that memory.
  */
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ATTESTATION } from "../../beacon/trust/attestation.js";
@@ -15,7 +14,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef } from "../../sidecar/self/self.js";
 import type { Nonces } from "./nonces.js";
 
-/** `flood` is found by service.ts, all others here. */
+/** These are the reasons to refuse a statement. service.ts detects `flood`, and MemberStore all the others. */
 export const NETWORK_REFUSALS = [
   "oversized",
   "malformed-envelope",
@@ -39,15 +38,15 @@ type Accepted = { ok: true; member: Member } | { ok: false; reason: NetworkRefus
 
 export interface ListedMembers {
   sealedRoot: Uint8Array;
-  /** In the order of datacenter and node: the order of the leaves. */
+  /** The members are sorted by datacenter and node, which is the order of the Merkle leaves. */
   members: readonly { member: Member; proof: readonly Uint8Array[] }[];
 }
 
-/** A list is signed once for all requests within this time. */
+/** The signed list is cached for this long, so that many requests share one signature. */
 const LIST_FOR_MS = 1_000;
 
 export class MemberStore {
-  /** By the whole key's hex: the node that it signs for. */
+  /** The map gives the node that each admitted public key (hex) may sign for. */
   #places: ReadonlyMap<string, NodeRef> = new Map();
   readonly #members = new Map<string, Member>();
   #listed: { atMs: number; listing: ListedMembers } | undefined;
@@ -78,12 +77,12 @@ export class MemberStore {
     this.#listed = undefined;
   }
 
-  /** Every key on a list, in hex. */
+  /** Returns all public keys on the allow-lists, in hex. */
   get admitted(): ReadonlySet<string> {
     return new Set(this.#places.keys());
   }
 
-  /** Takes a node's statement, with a nonce of this server. Never throws. */
+  /** Verifies and stores a member's statement, which must contain a fresh nonce of this server. Never throws. */
   accept(statement: Statement): Accepted {
     const result = this.#open(statement);
     if (!result.ok) return result;
@@ -100,7 +99,7 @@ export class MemberStore {
     return result;
   }
 
-  /** Takes a statement that another server of this network accepted, if it is newer. */
+  /** Stores a statement read from KV if it is valid and newer, and returns whether it did. Its nonce is not checked. */
   adopt(statement: Statement): boolean {
     const result = this.#open(statement);
     if (!result.ok) return false;
@@ -111,7 +110,7 @@ export class MemberStore {
     return true;
   }
 
-  /** All nodes whose beacon has not expired. */
+  /** Returns all members whose beacon has not expired, with Merkle proofs under a signed root. */
   list(): ListedMembers {
     const { clock, identity } = this.deps;
     const monoMs = clock.monoMs();
@@ -133,7 +132,7 @@ export class MemberStore {
     return this.list().members.map(({ member: { beacon } }) => viewOf(beacon, trust));
   }
 
-  /** The allow-lists are checked first, so that other keys cost no verification. */
+  /** Checks the allow-lists before the signatures, so that an unknown key costs no verification. */
   #open(statement: Statement): Accepted {
     const { sealedBeacon, sealedAttestation } = statement;
     if (sealedBeacon.length > BEACON.maxBytes || sealedAttestation.length > ATTESTATION.maxBytes) {
@@ -147,7 +146,7 @@ export class MemberStore {
     const place = this.#places.get(Buffer.from(key).toString("hex"));
     if (place === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");
     const result = verifyMember(statement, { nowMs: this.deps.clock.nowMs(), ...place });
-    // Its reasons are all among NETWORK_REFUSALS.
+    // The cast is safe because FEDERATION_REFUSALS has every reason that this verification gives.
     return result.ok ? result : refuse(result.reason as NetworkRefusal, result.detail);
   }
 }

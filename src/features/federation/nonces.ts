@@ -1,7 +1,7 @@
 /**
- * The numbers that a federation's server gives its members to sign, so that no old statement is taken. They need no
- * memory: time and random bytes with an HMAC by this process. So a flood of requests cannot push out another member's.
- * One is valid for a minute. It is not used twice, because a record must be newer than the one before.
+ * Issues the nonces that members sign to prove that a statement is fresh. A nonce is a timestamp and random bytes with
+ * an HMAC, so the server stores nothing and a flood of requests cannot evict another member's nonce. Used nonces need
+ * no tracking, because each statement must be newer than the previous one.
  */
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 
@@ -21,7 +21,7 @@ export class Nonces {
     return Buffer.concat([body, this.#mac(body)]);
   }
 
-  /** Lower-case hex. */
+  /** Returns true if this process issued the nonce, given in hex, within the last minute. */
   isFresh(nonce: string): boolean {
     const bytes = Buffer.from(nonce, "hex");
     if (bytes.length !== 8 + RANDOM_BYTES + MAC_BYTES) return false;

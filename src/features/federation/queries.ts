@@ -1,7 +1,7 @@
 /**
- * What a federation answers besides its list of nodes: their order by a policy, and whether a file of run records
- * is valid. Both use the keys on the member clusters' allow-lists. The network signs the decision, which can be
- * replayed anywhere.
+ * Serves a federation server's two queries: ranking its members by a policy, and verifying a file of run records. Both
+ * trust the keys on the member clusters' allow-lists. The server signs the ranking as a decision, which anyone can
+ * replay.
  */
 import { once } from "node:events";
 import { Worker } from "node:worker_threads";
@@ -14,11 +14,11 @@ import type { PolicyAnswer, PolicyQuestion, ProofAnswer, ProofQuestion } from ".
 import type { NetworkDeps } from "./service.js";
 
 const WASM_MAGIC = Buffer.from("\0asm");
-/** More than the longest valid policy file. */
+/** The limit is above the size of the largest valid policy file. */
 const MAX_POLICY_BYTES = 64 * 1024;
-/** A run log has at most 96 entries of a few hundred bytes. */
+/** A run log has at most 96 segments of a few hundred bytes each. */
 const MAX_PROOF_BYTES = 512 * 1024;
-/** Questions that wait for each thread. */
+/** Each worker thread takes this many queries at once, including the one that it is working on. */
 const MAX_WAITING = 16;
 
 export function queryCalls({
@@ -29,7 +29,7 @@ export function queryCalls({
 }: NetworkDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
   const policies = new QueryThread<PolicyQuestion, PolicyAnswer>("policies are being applied");
   const proofs = new QueryThread<ProofQuestion, ProofAnswer>("run records are being verified");
-  // Their keys are on an allow-list, so the network itself trusts them.
+  // The members' keys are on an allow-list, so the server itself treats them as pinned.
   const views = () => memberStore.views("pinned");
   return {
     QueryPolicy: async ({ policy: asked }) => {
@@ -54,7 +54,9 @@ export function queryCalls({
   };
 }
 
-/** A thread that answers one question after the other. It starts with the first one, and again after it ended. */
+/**
+ * Runs queries one at a time in a worker thread. The thread starts with the first query, and again if it has exited.
+ */
 class QueryThread<Q, A> {
   #thread: { worker: Worker; ended: AbortSignal } | undefined;
   readonly #turns = new Semaphore(1);
@@ -63,8 +65,8 @@ class QueryThread<Q, A> {
   constructor(private readonly work: string) {}
 
   /**
-   * Each question is made when the last one is answered, because the nodes in it can have megabytes. Rejects with
-   * CallError if too many wait, and if the thread ends before its answer.
+   * Calls `question` only when the worker is free, because a request's node list can take megabytes. Rejects with
+   * CallError if the queue is full, and also rejects if the worker exits before it responds.
    */
   async ask(question: () => Q): Promise<A> {
     if (this.#waiting >= MAX_WAITING)
@@ -79,7 +81,7 @@ class QueryThread<Q, A> {
 
   async #exchange(question: Q): Promise<A> {
     const { worker, ended } = (this.#thread ??= this.#start());
-    worker.ref(); // keeps the process alive only while an answer is expected
+    worker.ref(); // the worker keeps the process alive only while a response is pending
     worker.postMessage(question);
     try {
       const [answer] = (await once(worker, "message", { signal: ended })) as [A];
@@ -90,12 +92,12 @@ class QueryThread<Q, A> {
   }
 
   #start(): { worker: Worker; ended: AbortSignal } {
-    // Most of what such work allocates is garbage at once. By itself V8 would let the thread gather 13 MB more of it.
+    // Most of this work's objects are short-lived. V8's default young generation would hold 13 MB more garbage.
     const worker = new Worker(new URL("./query-worker.js", import.meta.url), {
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     const ending = new AbortController();
-    // It comes before the exit, and who waits for the answer hears of it. The next question needs another thread.
+    // "error" fires before "exit" and rejects the pending query. The next query must start a new thread.
     worker.on("error", () => (this.#thread = undefined));
     worker.once("exit", () => {
       if (this.#thread?.worker === worker) this.#thread = undefined;

@@ -1,6 +1,6 @@
 /**
- * The thread that works for queries.ts: it orders a network's nodes by a policy, and verifies files of run records.
- * Anybody can ask, and an answer takes a tenth of a second for 1,000 nodes.
+ * This worker thread ranks a federation's nodes by a policy and verifies files of run records, for queries.ts. The work
+ * is off the main thread because anyone may send a query, and one takes 0.1 s for 1,000 nodes.
  */
 import { constants, setPriority } from "node:os";
 import { parentPort } from "node:worker_threads";
@@ -24,17 +24,18 @@ export type PolicyAnswer = ibrl.v1.StoredDocument.$Properties | { problems: stri
 
 export interface ProofQuestion {
   file: Uint8Array;
-  /** Hex of whole keys. */
+  /** The records must be signed by one of these public keys, in hex. */
   trusted: ReadonlySet<string>;
 }
 export type ProofAnswer = ibrl.v1.NetworkProofVerdict.$Properties;
 
-/** The name in the signed decision. The key is the network's. */
+/** A signed decision names its decider. The federation server is not a node, so it uses this fixed name. */
 const DECIDER = { node: "beacon-network", datacenter: "beacon-network" };
 
 const port = parentPort;
 if (port === null) throw new Error("this module runs as a worker");
-if (process.platform === "linux") setPriority(0, constants.priority.PRIORITY_BELOW_NORMAL); // of this thread; elsewhere of the process
+// other systems would lower the whole process's priority
+if (process.platform === "linux") setPriority(0, constants.priority.PRIORITY_BELOW_NORMAL);
 
 port.on("message", (question: PolicyQuestion | ProofQuestion) => {
   if ("file" in question) port.postMessage(verify(question));

@@ -1,7 +1,7 @@
 /**
- * The records of a federation of clusters. A node's statement is its short signed record (the
- * beacon) with an attestation that it is fresh. The network signs the Merkle root over all statements. A leaf is the
- * SHA-256 of two hashes: that of the signed beacon, and that of the signed attestation. Pure.
+ * Defines the records of a federation. A member's statement is its signed beacon plus an attestation that proves it is
+ * fresh. The server signs the Merkle root over all statements. A leaf is the SHA-256 of the signed beacon's hash
+ * followed by the signed attestation's hash.
  */
 import { createHash, type KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
@@ -33,7 +33,7 @@ export const NETWORK_ROOT: Purpose<NetworkRoot> = {
   ...payload(() => wire.NetworkRoot, message(root)),
 };
 
-/** The network's own, with which it signs roots and decisions. */
+/** The federation server signs Merkle roots and decisions with this key pair. */
 export interface KeyPair {
   publicKey: Uint8Array;
   privateKey: KeyObject;
@@ -44,13 +44,13 @@ export interface Statement {
   sealedAttestation: Uint8Array;
 }
 
-/** A verified statement: both records have the same key, node, epoch and sequence. */
+/** This is a statement after verification: both records have the same key, node, epoch and sequence. */
 export interface Member {
   beacon: Verified<Beacon>;
   attestation: Signed<Attestation>;
 }
 
-/** Checks the age of the beacon only: whoever made the attestation's nonce checks that it is fresh. Never throws. */
+/** Verifies both signatures and the beacon's age. The nonce is left to the server that issued it. Never throws. */
 export function verifyMember(
   { sealedBeacon, sealedAttestation }: Statement,
   context: VerifyContext,
@@ -77,7 +77,7 @@ export function leafOf({ beacon, attestation }: Member): Uint8Array {
     .digest();
 }
 
-/** Of a node that is known by its beacon alone. */
+/** Returns the view of a remote node, of which only the beacon is known. */
 export function viewOf(beacon: Verified<Beacon>, trust: "federated" | "pinned"): NodeView {
   const { datacenter } = beacon.record;
   return { name: federatedName(beacon.record), id: "", address: "", datacenter, trust, beacon };

@@ -1,6 +1,6 @@
 /**
- * The calls of a federation's server. A refused statement ends its call and is counted, and so is a stream that
- * sends too many. The port limits connections and calls.
+ * Implements the gRPC calls of a federation server. A refused statement ends its call and is counted, as is a stream
+ * that sends too fast. GrpcPort limits the connections and calls.
  */
 import { status } from "@grpc/grpc-js";
 import { AS_BYTES, BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
@@ -13,10 +13,11 @@ import type { Nonces } from "./nonces.js";
 import { queryCalls } from "./queries.js";
 import type { KeyPair, Member } from "./record.js";
 
-/** A node sends one every measurement interval: 5 s by default, at least 200 ms. */
+/** A member sends one statement per measurement interval, which is 5 s by default and at least 200 ms. */
 const STATEMENTS_PER_S = 5;
 const BURST = 10;
 
+/** The server's ListNodes handler returns encoded bytes, so that all callers can share one encoding. */
 export const NetworkCallsDefinition = {
   ...BeaconNetworkDefinition,
   ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...AS_BYTES },
@@ -33,10 +34,10 @@ export interface NetworkDeps {
 
 export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDefinition> {
   const { memberStore, nonces, clock, onAccepted, onRefused } = deps;
-  /** For all who ask while the list stays the same. */
+  /** The encoded list is cached until the list changes. */
   let listed: { listing: ListedMembers; bytes: Buffer } | undefined;
 
-  /** An empty statement only asks for a nonce. */
+  /** An empty statement only requests a nonce. */
   const answerTo = (statement: ibrl.v1.NetworkStatement.$Properties): ibrl.v1.NetworkAnswer.$Properties => {
     const sealedBeacon = statement.sealed_beacon ?? new Uint8Array();
     const sealedAttestation = statement.sealed_attestation ?? new Uint8Array();

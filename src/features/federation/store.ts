@@ -1,7 +1,7 @@
 /**
- * A federation's nodes in the KV of the Consul cluster that it runs on. After a restart, and on the network's other
- * servers, they are read from there and verified again. A node is written if it or its epoch is new, and then once a
- * minute: each statement would be too many writes.
+ * Persists a federation's members in the KV of the Consul cluster that its servers use. A restarted server and the
+ * other servers read them from there and verify them again. Writing every statement would overload Raft, so a member is
+ * written when it or its epoch is new, and then once a minute.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { documentFields, NETWORK_PREFIX, networkKey } from "../../beacon/records/consul-documents.js";
@@ -14,15 +14,15 @@ import type { MemberStore } from "./member-store.js";
 
 const READ_EVERY_MS = 5_000;
 const WRITE_EVERY_MS = 60_000;
-/** Each second; well below what Raft can take. */
+/** With one sync per second, this stays well below what Raft can take. */
 const WRITES_A_TURN = 16;
-/** Verified between two turns of the event loop, which also serves the members. */
+/** The store yields after verifying this many members, because the event loop also serves their calls. */
 const BATCH = 16;
 
 export class NetworkStore {
-  /** By KV key: not written yet. */
+  /** These statements are not written yet. The map is keyed by KV key. */
   readonly #due = new Map<string, Member>();
-  /** By KV key: the last write. */
+  /** The map records the last write of each KV key. */
   readonly #written = new Map<string, { epoch: number; atMs: number }>();
   #read = new ReceivedRecords<{ ok: true }>();
   #nextReadMs = Number.NEGATIVE_INFINITY;
@@ -39,12 +39,15 @@ export class NetworkStore {
     this.#due.set(networkKey(member.beacon.record), member);
   }
 
-  /** After a change of the allow-lists: nodes that were refused may be accepted now. */
+  /** Makes the next read verify all documents again, because a new allow-list can admit nodes that were refused. */
   lookAgain(): void {
     this.#read = new ReceivedRecords();
   }
 
-  /** Each second. Rejects with ConsulError: without Consul the network continues from memory. */
+  /**
+   * Reads KV if that is due, then writes pending members. Rejects with ConsulError; the server then keeps serving from
+   * memory.
+   */
   async turn(signal: AbortSignal): Promise<void> {
     const { clock } = this.deps;
     if (clock.monoMs() >= this.#nextReadMs) {
@@ -54,7 +57,7 @@ export class NetworkStore {
     await this.write(signal);
   }
 
-  /** Rejects with ConsulError. */
+  /** Passes new and changed documents in KV to the member store. Rejects with ConsulError. */
   async read(signal: AbortSignal): Promise<void> {
     const { value } = await requireComplete(
       this.deps.consul.kvList(NETWORK_PREFIX, { signal, maxValueBytes: 16 * 1024 }),
@@ -77,7 +80,7 @@ export class NetworkStore {
     this.#read.keepOnly(new Set(value.map(({ key }) => key)));
   }
 
-  /** As many as can be written in a turn. Rejects with ConsulError. */
+  /** Writes at most MAX_WRITES_PER_SYNC of the members that are due. Rejects with ConsulError. */
   async write(signal: AbortSignal): Promise<void> {
     const { consul, clock } = this.deps;
     let writes = 0;

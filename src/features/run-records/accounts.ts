@@ -1,37 +1,37 @@
 /**
- * Turns the kernel's counters, which can restart at 0, into totals that only grow: for each allocation, for its traffic
- * with each peer, and for peers' allocations. Each read also returns the difference to the one before.
+ * Turns the kernel's byte counters, which can restart at 0, into traffic deltas and into a total per local allocation
+ * that only grows.
  */
 import { addTraffic } from "../../beacon/proofs/proof-record.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Carried } from "../../beacon/proofs/usage-record.js";
 import { type Counted, type Counter, counterId } from "./counters.js";
 
-/** How many ended allocations to keep. */
+/** The totals of this many ended allocations stay in memory. */
 const KEPT_TOTALS = 1_000;
 
-/** Since the read before. */
+/** A delta is the traffic that one counter group saw between two reads of the kernel's counters. */
 export interface Added extends Carried {
   of: Counted["of"];
-  /** How long it was counted; only of allocations here. */
+  /** The counters ran for this long. The time is 0 at their first read, because their start is unknown. */
   meteredMs: number;
 }
 
 export class TrafficAccounts {
   #counted: readonly { of: Counted["of"]; counters: readonly (readonly [id: string, Counter["direction"]])[] }[] = [];
-  /** By counter: the kernel's last value. */
+  /** The map holds the kernel's last value in bytes, keyed by counterId(). */
   readonly #last = new Map<string, number>();
-  /** In the order in which they were counted last. */
+  /** The map is keyed by allocation ID, with the least recently counted allocation first. */
   readonly #totals = new Map<string, Traffic>();
-  /** Monotonic; undefined before the first read, and after one that failed. */
+  /** This monotonic time is undefined before the first read and after reset(). */
   #readAtMs: number | undefined;
 
-  /** By allocation of this node, since this process began. */
+  /** Returns the traffic of each local allocation since this process started, keyed by allocation ID. */
   get totals(): ReadonlyMap<string, Traffic> {
     return this.#totals;
   }
 
-  /** From the next read on. The newest totals of ended allocations are kept. */
+  /** Sets the groups that the next update() accounts for, and drops the oldest totals of ended allocations. */
   follow(counted: readonly Counted[]): void {
     this.#counted = counted.map(({ of, counters }) => ({
       of,
@@ -43,7 +43,10 @@ export class TrafficAccounts {
     for (const allocation of [...this.#totals.keys()].slice(0, Math.max(0, surplus))) this.#totals.delete(allocation);
   }
 
-  /** `counts`: from the kernel, by counterId. A missing one was not counted. */
+  /**
+   * Returns each group's traffic since the previous call. `counts` holds the kernel's byte counters, keyed by
+   * counterId(). A group is skipped if one of its counters is missing.
+   */
   take(counts: ReadonlyMap<string, number>, monoMs: number): Added[] {
     const elapsedMs = this.#readAtMs === undefined ? 0 : Math.max(0, Math.round(monoMs - this.#readAtMs));
     this.#readAtMs = monoMs;
@@ -52,7 +55,6 @@ export class TrafficAccounts {
       const known = counters.every(([id]) => this.#last.has(id));
       const sum = (direction: Counter["direction"]) =>
         counters.reduce((bytes, [id, way]) => (way === direction ? bytes + this.#growth(id, counts) : bytes), 0);
-      // Counts from the first read that has it. The time before is unknown.
       return [{ of, bytesIn: sum("in"), bytesOut: sum("out"), meteredMs: known ? elapsedMs : 0 }];
     });
     for (const id of this.#ids) {
@@ -64,7 +66,7 @@ export class TrafficAccounts {
     return added;
   }
 
-  /** The table is gone. Its counts since the last read are lost, and counting starts again. */
+  /** Forgets the last read because the nftables table is gone. The traffic since that read is lost; the totals stay. */
   lost(): void {
     this.#last.clear();
     this.#readAtMs = undefined;

@@ -1,6 +1,6 @@
 /**
- * The run records of one allocation, in the code its chain or run log: samples and events become signed segments.
- * Unsigned data is only in memory. If the sidecar is killed, the log continues from its last segment, with a gap.
+ * Builds the run log of one allocation: a hash chain of signed run records ("segments") made from samples and task
+ * events. Unsigned samples are only in memory, so after a crash the log continues from its last segment with a gap.
  */
 import { createHash } from "node:crypto";
 import type { Signed } from "../../beacon/records/envelope.js";
@@ -18,38 +18,38 @@ import type { AllocationUsage } from "../../agents/nomad/api.js";
 import { openOwn, RUN_LOGS, type RunLog, type Signer, signNext } from "./signed-series.js";
 import type { AllocationRun } from "./allocation-run.js";
 
-/** How many segments to keep on disk. The oldest are deleted first. */
+/** The oldest segments are deleted from disk when a log has more than this many. */
 export const KEPT_SEGMENTS = 96;
-/** Samples in one segment, which has one signature and one write to disk. */
+/** Samples are batched, because each segment costs one signature and one disk write. */
 const SEGMENT_SAMPLES = 10;
-/** Half of a segment is for events. Each counts 64 bytes beside its names, so that there are at most 512. */
+/** Events may fill half of a segment. Each one counts 64 bytes plus its names, so a segment has at most 512. */
 const SEGMENT_EVENT_BYTES = 32 * 1024;
 const EVENT_BYTES = 64;
-/** If a sample is later than this many periods, the time before it is a gap without observation. */
+/** A sample that comes more than this many sample intervals after the previous one is recorded as a gap. */
 const GAP_PERIODS = 2.5;
-/** Reasons for a gap: the sidecar did not run or had not joined a cluster, or Nomad did not answer. */
+/** A gap is "not-watched" if the sidecar was down or outside a cluster, and "no-answer" if Nomad did not respond. */
 const NOT_WATCHED = "not-watched";
 const NO_ANSWER = "no-answer";
 const ENDED: ReadonlySet<string> = new Set(["complete", "failed"]);
 
 export interface Signing extends Signer {
-  /** The node's own, as it stands. */
+  /** This is the node's current beacon, which each new segment references by its hash. */
   beacon: { hash: string; sealed: Uint8Array };
 }
 
 export class AllocationChain {
   #log: RunLog = { segments: [], beacons: [], eventsUntilNs: {} };
   #last: Signed<ProofSegment> | undefined;
-  /** Of each segment, the hash of the beacon that it names. */
+  /** The list has, for each stored segment, the hash of the beacon that it references. */
   #named: readonly string[] = [];
   #spans: ProofSpan[] = [];
   #run: AllocationRun | undefined;
-  /** Counted, and in no span yet. */
+  /** This traffic has been counted but is not part of a span yet. */
   #traffic: Traffic | undefined;
 
   /**
-   * Throws if the stored segments are not a valid log of this node, because nothing can then be added. `write` returns
-   * when the data is on disk.
+   * Throws if the stored segments are not a valid log of this node, because nothing can be appended to them. `write`
+   * must return only when the data is on disk.
    */
   constructor(
     private readonly sampleMs: number,
@@ -76,14 +76,14 @@ export class AllocationChain {
     return this.#log.decision !== undefined;
   }
 
-  /** On the disk with the next segment. */
+  /** Attaches the signed placement decision, which is written to disk with the next segment. */
   takeDecision(sealed: Uint8Array): void {
     this.#log = { ...this.#log, decision: sealed };
   }
 
   /**
-   * `usage`: absent if Nomad reports none. `traffic`: since the last sample; absent if it is not counted. Signs a
-   * segment if it is due, and then throws what `write` throws.
+   * Adds one sample, and signs a segment if one is due. Throws what `write` throws. `usage` is undefined if Nomad
+   * reports none. `traffic` covers the time since the last sample, and is undefined if traffic is not counted.
    */
   see(
     run: AllocationRun,
@@ -105,7 +105,7 @@ export class AllocationChain {
       this.#seal(run, nowMs, signing);
   }
 
-  /** Signs the rest. */
+  /** Signs the samples that are not in a segment yet. */
   flush(nowMs: number, signing: Signing): void {
     if (this.#run !== undefined && !this.ended && this.#spans.length > 0) this.#seal(this.#run, nowMs, signing);
   }
@@ -172,7 +172,7 @@ export class AllocationChain {
       eventsUntilNs: this.#untilNs(run),
     };
     this.write(log);
-    // Of one that has ended, nothing more is written.
+    // An ended allocation's log is never written again, so its segments need not stay in memory.
     this.#log = ended === "" ? log : { ...log, segments: [] };
     [this.#last, this.#spans, this.#named] = [signed, [], named];
   }
@@ -187,7 +187,7 @@ export class AllocationChain {
       .sort((a, b) => a.atMs - b.atMs);
   }
 
-  /** A task can have the name of something that every object inherits, such as `constructor`. */
+  /** Uses hasOwn because a task can be named like an inherited property, such as `constructor`. */
   #recordedUntilNs(task: string): number {
     return (Object.hasOwn(this.#log.eventsUntilNs, task) ? this.#log.eventsUntilNs[task] : undefined) ?? 0;
   }
@@ -200,7 +200,7 @@ export class AllocationChain {
   }
 }
 
-/** The events of each segment. There is at least one segment, and more if the events do not fit into one. */
+/** Splits the events into batches that each fit into a segment. Returns at least one batch, which can be empty. */
 function inSegments(events: readonly ProofEvent[]): ProofEvent[][] {
   const parts: ProofEvent[][] = [];
   let [part, sizeBytes] = [[] as ProofEvent[], 0];
@@ -220,7 +220,7 @@ function sha256(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
 
-/** The first task's start, as far as Nomad remembers it. */
+/** Returns the earliest task start that Nomad still reports, in Unix milliseconds. */
 function startOf({ tasks }: AllocationRun): number {
   const told = tasks.flatMap(({ events }) => events).filter(({ type }) => type === "Started");
   return Math.min(

@@ -1,10 +1,10 @@
-/** What a run record says about an allocation, from Nomad's list. Times are Unix milliseconds. */
+/** Extracts from a Nomad allocation the fields that go into its run records. */
 import { createHash } from "node:crypto";
 import type { ProofSubject } from "../../beacon/proofs/proof-record.js";
 import type { NodeAllocation, TaskState } from "../../agents/nomad/api.js";
 import { readMeta } from "../../agents/nomad/job-meta.js";
 
-/** `driver`: of its tasks, joined by a comma if they differ. */
+/** An allocation that has started. `driver` lists its tasks' distinct drivers, separated by commas. */
 export interface AllocationRun extends Omit<ProofSubject, "node" | "datacenter">, Pick<NodeAllocation, "clientStatus"> {
   tasks: readonly TaskRun[];
 }
@@ -14,7 +14,7 @@ export interface TaskRun extends Pick<TaskState, "startedAtMs" | "finishedAtMs" 
   events: readonly Omit<TaskState["events"][number], "message">[];
 }
 
-/** Undefined if no task of it has started. */
+/** Returns undefined if none of the allocation's tasks has started. */
 export function runOf({ id, jobId, job, drivers, meta, tasks, ...more }: NodeAllocation): AllocationRun | undefined {
   if (![...tasks.values()].some(({ startedAtMs }) => startedAtMs !== undefined)) return undefined;
   const { namespace, taskGroup, jobVersion, clientStatus } = more;
@@ -33,7 +33,7 @@ export function runOf({ id, jobId, job, drivers, meta, tasks, ...more }: NodeAll
   };
 }
 
-/** What Nomad's servers add to a job: it changes while the same job runs. */
+/** Nomad's servers set these job fields and can change them while the same job runs. */
 const SERVERS_OWN = new Set([
   "Status",
   "StatusDescription",
@@ -47,7 +47,7 @@ const SERVERS_OWN = new Set([
   "JobModifyIndex",
 ]);
 
-/** SHA-256 of the job as Nomad has it, without what its servers add: sorted keys, no white space. */
+/** Returns the SHA-256 of the job's JSON without the server-set fields, with sorted keys and no white space. */
 function hashOf(job: NodeAllocation["job"]): string {
   const submitted = Object.fromEntries(Object.entries(job).filter(([name]) => !SERVERS_OWN.has(name)));
   const sorted = (_: string, value: unknown): unknown =>

@@ -1,4 +1,4 @@
-/** The event PROOF_VERIFY, which is the one call of run records. */
+/** Handles the PROOF_VERIFY event, the only API call of the run records feature. */
 import { status } from "@grpc/grpc-js";
 import { CallError } from "../../api/server/calls.js";
 import { eventHandler } from "../../api/server/event-calls.js";

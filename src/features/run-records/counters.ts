@@ -1,9 +1,11 @@
 /**
- * Which addresses and ports the kernel counts, from this node's allocations and its peers' workloads. nft-table.ts does
- * the counting.
+ * Derives the addresses and ports that the kernel must count from this node's allocations and its peers' workloads.
+ * nft-table.ts does the counting. There are four kinds of counter:
  *
- *   served   host port of an allocation here          own   address of an allocation with a network of its own
- *   peer     of the served, what one peer exchanged   far   host port of an allocation on a peer, from this node's address
+ *   served   all traffic at a host port of a local allocation
+ *   own      all traffic at the address of a local allocation in bridge mode
+ *   peer     traffic between a host port of a local allocation and one peer
+ *   far      traffic between this node's address and a host port of a peer's allocation
  */
 import { isIP, isIPv6, SocketAddress } from "node:net";
 import type { Endpoint, NodeState } from "../../beacon/records/record.js";
@@ -12,42 +14,43 @@ import type { PeerReach } from "../../sidecar/probe/links/reach-history.js";
 
 export type SetKind = "served" | "own" | "peer" | "far";
 
-/** One element of one of the table's sets. In and out are the workload's. */
+/** A counter is one element of an nftables set. Its direction is as seen from the workload. */
 export interface Counter {
   kind: SetKind;
   direction: "in" | "out";
-  /** The workload's. */
+  /** This is the workload's address. */
   address: string;
   port?: number;
-  /** At the other end. */
+  /** This is the address of the other end of the connection. */
   other?: string;
 }
 
-/** An allocation here, as Nomad has it. */
 export interface LocalAllocation {
   id: string;
   job: string;
   namespace: string;
   endpoints: readonly Endpoint[];
-  /** Of its own network (bridge mode): all that it exchanges passes there. */
+  /** An allocation in bridge mode has its own address, through which all its traffic passes. */
   ownAddress?: string;
 }
 
-/** A trusted node, from its signed record. */
+/** A peer is a trusted node, described by its signed state. */
 export interface PeerNode {
   key: string;
   node: string;
   address: string;
-  /** Where its workloads can be reached too. */
+  /** The peer's workloads can also be reached at this second address. */
   otherAddress?: string;
   /**
-   * The nodes that this one has a link with, whose counts are compared. Absent: none of its workloads are counted here.
+   * The field is present only for peers that have a link with this node, whose counts are compared with this node's. No
+   * workloads of other peers are counted here.
    */
   workloads?: readonly { id: string; endpoints?: readonly Endpoint[] }[];
 }
 
+/** A group holds the kernel counters that add up to one traffic figure. */
 export interface Counted {
-  /** One total of it: an allocation's, its share with one peer, or an allocation of a peer. */
+  /** The figure is of a local allocation, of its traffic with one peer, or of a peer's allocation (`far`). */
   of:
     | { allocation: LocalAllocation; peer?: Pick<UsagePeer, "key" | "node"> }
     | { far: { key: string; node: string; allocation: string } };
@@ -55,15 +58,15 @@ export interface Counted {
 }
 
 /**
- * Elements of the kernel's sets: a node with more pairs of workload and peer counts its workloads, and no peers. As
- * many more are for the workloads of peers, each of which has its share.
+ * This limits the kernel's set elements. If pairs of workload and peer need more, the node counts its workloads but not
+ * their traffic per peer. The same limit applies again to the workloads of all peers together.
  */
 const MAX_PAIRS = 16_384;
 
 /**
- * A node's addresses are the one that Consul has, and the one where it answers this node's probes. Its record alone
- * could name any host, whose traffic would then count as the node's. It is believed only while Consul's address is not
- * known.
+ * Returns a peer's addresses: the one in Consul's catalog, and the one at which it replies to this node's probes. Its
+ * signed state alone could name any host, whose traffic would then count as the peer's. That self-reported address is
+ * therefore trusted only while Consul's is unknown.
  */
 export function addressesOf(
   { address, probe }: Pick<NodeState, "address" | "probe">,
@@ -77,7 +80,7 @@ export function addressesOf(
   return { address: own, ...(otherAddress === undefined || otherAddress === own ? {} : { otherAddress }) };
 }
 
-/** Only valid IP addresses and ports, because they become part of a command for nft. */
+/** Returns the counters to install. Invalid addresses and ports are dropped, because they go into nft commands. */
 export function countersFor(all: {
   address: string;
   allocations: readonly LocalAllocation[];
@@ -111,7 +114,7 @@ export function countersFor(all: {
       return counters.length === 0 ? [] : [{ of: { allocation, peer: { key, node } }, counters }];
     }),
   );
-  // An address that two nodes claim is neither's.
+  // An address that two nodes claim is counted for neither.
   const ownerOf = new Map<string, string | undefined>([[address, undefined]]);
   for (const { key, address: first, otherAddress = first } of others)
     for (const at of new Set([first, canonical(otherAddress)]))
@@ -131,7 +134,7 @@ export function counterId({ kind, direction, address, port, other }: { [K in key
   return [kind, direction, address, port, other].join(" ");
 }
 
-/** In the spelling that nft prints. */
+/** Returns the address as nft prints it, or undefined if it is not an IP address or has an IPv6 zone. */
 function canonical(address: string): string | undefined {
   const family = isIP(address);
   if (family === 0 || address.includes("%")) return undefined;
@@ -159,8 +162,8 @@ function sizeOf(counted: readonly Counted[]): number {
 }
 
 /**
- * By peer. Each peer has a share, so that one with many ports does not displace the others. An unused share is given to
- * the others.
+ * Selects the groups that fit into MAX_COUNTERS by max-min fairness, so that a peer with many ports cannot displace the
+ * others. A share that one peer leaves unused goes to the others.
  */
 function shared(byPeer: readonly Counted[][]): Counted[] {
   let left = MAX_PAIRS;

@@ -24,7 +24,7 @@ export interface RunRecords extends Feature {
   traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
 }
 
-/** Throws StateError. */
+/** Throws StateError if the state directory cannot be read. */
 export function createRunRecords(core: Core, settings: RunRecordSettings): RunRecords {
   const { runtime, agents, self, view } = core;
   const { stateDir } = core.settings;
@@ -98,7 +98,7 @@ function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core):
       folder.prune();
     },
   });
-  // The nodes that this one has a link with.
+  // Workloads are counted only for the peers that this node has a link with.
   const peers = () => {
     const [linked, reach] = [probe.linked(), probe.reach()];
     return probe.peers().map(({ key, record }): PeerNode => ({

@@ -1,18 +1,18 @@
 /**
- * An nftables table that accepts every packet and counts those whose addresses and ports are in its sets. An `nft`
- * process owns it. If the sidecar ends for any reason, that process ends too, and the kernel deletes the table. Other
- * programs cannot change it. Needs CAP_NET_ADMIN. See nft(8); tested with 1.0.6.
+ * Manages an nftables table that accepts every packet and counts those whose addresses and ports are in its sets. An
+ * `nft` child process owns the table, so other programs cannot change it. If the sidecar ends for any reason, that
+ * process ends too and the kernel deletes the table. This needs CAP_NET_ADMIN. See nft(8); tested with 1.0.6.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { isIPv6 } from "node:net";
 import { type Counter, counterId, type SetKind } from "./counters.js";
 
-/** The fields that must match, in nft's syntax. ADDR is `ip` or `ip6`. */
+/** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
 const SETS: Readonly<Record<`${SetKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>> = {
   served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
   served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
-  // An allocation with its own network: after the host port is translated to it, and before its answer is translated
-  // back.
+  // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
+  // response is translated back.
   own_in: { hook: "after", match: ["ADDR daddr"] },
   own_out: { hook: "before", match: ["ADDR saddr"] },
   peer_in: { hook: "before", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
@@ -20,7 +20,7 @@ const SETS: Readonly<Record<`${SetKind}_${"in" | "out"}`, { hook: "before" | "af
   far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
   far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
 };
-/** Outside address translation (priorities -100 and 100) and connection tracking (-200). */
+/** The chains run before and after address translation (priorities -100 and 100) and connection tracking (-200). */
 const HOOKS = {
   before: "type filter hook prerouting priority -350",
   after: "type filter hook postrouting priority 350",
@@ -32,16 +32,15 @@ const FAMILIES = [
 
 const TIMEOUT_MS = 5_000;
 const POLL_MS = 20;
-/** 16,384 elements are about 4 MB. */
+/** A listing of 16,384 set elements has about 4 MB. */
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
-/** Elements in one command. */
 const BATCH = 200;
 const KEPT_ERROR_CHARS = 400;
 
 export class NftError extends Error {
   override readonly name = "NftError";
   constructor(
-    /** `missing`: the program. `permission`: CAP_NET_ADMIN. */
+    /** The code is `missing` if nft is not installed, and `permission` if CAP_NET_ADMIN is lacking. */
     readonly code: "missing" | "permission" | "refused" | "timeout",
     message: string,
   ) {
@@ -54,7 +53,7 @@ export class NftTable {
   #stderr = "";
 
   constructor(
-    /** Of the table: letters, digits and _. */
+    /** The table's name may contain letters, digits and underscores. */
     private readonly name: string,
     private readonly env: NodeJS.ProcessEnv,
   ) {}
@@ -63,7 +62,7 @@ export class NftTable {
     return this.#owner !== undefined && this.#owner.exitCode === null && this.#owner.signalCode === null;
   }
 
-  /** Resolves when the table exists, without elements. Rejects with NftError. */
+  /** Creates the table with empty sets, and resolves when it exists. Rejects with NftError. */
   async open(signal: AbortSignal): Promise<void> {
     await this.close();
     this.#stderr = "";
@@ -89,7 +88,7 @@ export class NftTable {
     }
   }
 
-  /** Bytes by `counterId`. Rejects with NftError. After the next `open`, counters start at 0. */
+  /** Returns the byte counters, keyed by counterId(). They restart at 0 with each open(). Rejects with NftError. */
   async read(signal: AbortSignal): Promise<Map<string, number>> {
     const listed = await this.#list(signal);
     if (listed === undefined) throw this.#refusal();
@@ -136,8 +135,8 @@ export class NftTable {
   }
 
   /**
-   * Undefined if there is no such table, or no permission to see it. As text, because 1.0.6 prints invalid JSON for a
-   * table with an owner.
+   * Returns undefined if the table does not exist or may not be read. The listing is text, because nft 1.0.6 prints
+   * invalid JSON for a table with an owner.
    */
   #list(signal: AbortSignal): Promise<string | undefined> {
     return new Promise((resolve, reject) => {
@@ -155,7 +154,7 @@ export class NftTable {
 
   #refusal(): NftError {
     const said = this.#stderr.replace(/\s+/g, " ").trim();
-    // nft says it several times over, in fragments.
+    // nft repeats this error in fragments, so a clear message replaces its output.
     if (/not permitted/i.test(said)) return new NftError("permission", "this needs the capability CAP_NET_ADMIN");
     return new NftError("refused", `nft: ${said === "" ? "the process has ended, and its table is gone" : said}`);
   }
@@ -195,7 +194,10 @@ function elementText({ address, port, other }: Counter): string {
   return [address, port, other].filter((part) => part !== undefined).join(" . ");
 }
 
-/** `set NAME {`, then its elements as `ADDRESS . PORT . ADDRESS counter packets N bytes N`. */
+/**
+ * Parses an nft listing into bytes by counterId(). After `set NAME {`, each element has the form `ADDRESS . PORT .
+ * ADDRESS counter packets N bytes N`.
+ */
 export function countsIn(listed: string): Map<string, number> {
   const counts = new Map<string, number>();
   for (const section of listed.split(/^\s*set /m).slice(1)) {

@@ -1,11 +1,11 @@
 /**
- * PROOF_VERIFY: whether a hash is that of the newest run record of a workload, by its node's signed state. Files are
- * verified by beacon/proofs/proof-file.ts.
+ * Serves PROOF_VERIFY: checks a hash against the newest run record that a workload's node names in its signed state.
+ * Exported files of run records are verified by beacon/proofs/proof-file.ts instead.
  */
 import { isTrusted, type NodeView, registryHash } from "../../beacon/trust/node-view.js";
 
 export interface ProofCheck {
-  /** Whether a trusted node has this hash for the workload in its signed state. */
+  /** The field is true if a trusted node's signed state has this hash for the workload. */
   newest: boolean;
   registryHash: string;
 }
@@ -24,7 +24,10 @@ export class ProofChecks {
     private readonly onChecked: (result: Result, elapsedMs: number) => void,
   ) {}
 
-  /** `workload`: Nomad's allocation or job; `proofHash`: hex. Rejects with ProofCheckError, and as `nodes` does. */
+  /**
+   * `workload` is a Nomad allocation ID or job ID, and `proofHash` is hex. Rejects with ProofCheckError if no trusted
+   * node runs the workload.
+   */
   async check(workload: string, proofHash: string): Promise<ProofCheck> {
     const startedMs = this.clock.monoMs();
     const report = (result: Result): void => this.onChecked(result, this.clock.monoMs() - startedMs);

@@ -1,6 +1,6 @@
 /**
- * Records what runs on this node: samples its allocations each --proof-interval and adds to the run log of each. Never
- * rejects. If a run log cannot be continued, the allocation is left out, and the others are recorded.
+ * Samples this node's Nomad allocations at every --proof-interval and appends to their run logs. If one log cannot be
+ * continued, that allocation is skipped and the others are still recorded.
  */
 import { referenceTo } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
@@ -18,12 +18,12 @@ export class ProofRecorder {
   readonly #folder: SeriesFolder<RunLog>;
   readonly #root: RootPublisher;
   readonly #chains = new Map<string, AllocationChain>();
-  /** The last error that was logged of those that affect all allocations. */
+  /** This is the last logged error that affected all allocations. The same error is not logged twice in a row. */
   #logged: string | undefined;
-  /** By allocation: what its chain was told of. */
+  /** The map holds each allocation's traffic total at its previous sample, keyed by allocation ID. */
   readonly #carried = new Map<string, Traffic>();
 
-  /** Throws StateError. */
+  /** Throws StateError if the directory of run logs cannot be read. */
   constructor(
     private readonly shared: RunRecordsContext,
     /** By allocation, since this process started. Empty if nothing is counted. Never rejects. */
@@ -33,7 +33,7 @@ export class ProofRecorder {
     this.#root = new RootPublisher(shared, this.#folder);
   }
 
-  /** Until the signal aborts. Then the rest is signed. */
+  /** Samples until the signal aborts, then signs the remaining samples. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.shared.runtime;
     await every(clock, this.shared.settings.proofIntervalMs, async () => {
@@ -53,7 +53,7 @@ export class ProofRecorder {
     return signing && newest && { ...signing, beacon: newest.beacon };
   }
 
-  /** Of an allocation that runs here. */
+  /** Returns a reference to the newest run record of a local allocation, or undefined if it has none. */
   proofOf(allocation: string): ProofReference | undefined {
     const newest = this.#chains.get(allocation)?.newest;
     return newest === undefined ? undefined : referenceTo(newest);
@@ -69,7 +69,7 @@ export class ProofRecorder {
     const listed = new Set(allocations.map(({ id }) => id));
     for (const known of [this.#chains, this.#carried])
       for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
-    // Nomad has forgotten the others. A second log of an allocation would contradict the first.
+    // A log stays while Nomad lists its allocation, because a second log for it would contradict the first.
     for (const old of this.#folder.prune((allocation) => listed.has(allocation))) this.#root.drop(old);
   }
 
@@ -80,25 +80,25 @@ export class ProofRecorder {
     const { allocation } = run;
     const chain = this.#chainOf(allocation);
     if (chain.ended) return;
-    // Without a value, this time becomes a gap at the next sample or at the end.
+    // If Nomad reports no usage, the next sample or the allocation's end can record this time as a gap.
     const usage =
       run.clientStatus === "running" ? await nomad.usage(allocation, { signal }).catch(() => undefined) : undefined;
     if (run.decisionId !== undefined && !chain.hasDecision) {
-      // Without Consul: try again at the next sample.
+      // If Consul does not respond, the next sample tries again.
       const stored = await storedIn(consul)
         .decision(run.decisionId, { signal })
         .catch(() => undefined);
       const decision = stored && sealedDecisionIn(stored);
       if (decision !== undefined) chain.takeDecision(decision);
     }
-    const signing = this.#signing; // the key can have changed
+    const signing = this.#signing; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;
     const traffic = since(this.#carried.get(allocation), counted);
     if (counted !== undefined) this.#carried.set(allocation, counted);
     this.#change(allocation, chain, () => chain.see(run, usage, this.shared.runtime.clock.nowMs(), signing, traffic));
   }
 
-  /** Throws if the log on disk cannot be continued. */
+  /** Returns the allocation's chain, loading it on first use. Throws if the log on disk cannot be continued. */
   #chainOf(allocation: string): AllocationChain {
     const { settings, self } = this.shared;
     const chain =
@@ -110,6 +110,7 @@ export class ProofRecorder {
     return chain;
   }
 
+  /** Runs `change` on the chain. If that signs a segment, the metrics and the Merkle root are updated. */
   #change(allocation: string, chain: AllocationChain, change: () => void): void {
     const { metrics } = this.shared;
     const { clock } = this.shared.runtime;
@@ -122,7 +123,7 @@ export class ProofRecorder {
     if (chain.newest !== undefined) this.#root.take(allocation, chain.newest.hash);
   }
 
-  /** A failure affects only this allocation. Its file is then read again at the next sample. */
+  /** Confines a failure of `act` to this allocation, whose file is then read again at the next sample. */
   async #alone(allocation: string, act: () => Promise<void> | void): Promise<void> {
     try {
       await act();
@@ -132,7 +133,6 @@ export class ProofRecorder {
     }
   }
 
-  /** Once for each reason. */
   #log(error: unknown, signal: AbortSignal): void {
     const reason = error instanceof Error ? error.message : String(error);
     if (signal.aborted || this.#logged === reason) return;

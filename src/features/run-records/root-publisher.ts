@@ -1,6 +1,6 @@
 /**
- * Publishes a signed Merkle root of the newest segments of all run logs. A reader of the root can later detect a
- * replaced run log. It is written after a new segment, at most once per publish interval.
+ * Publishes a signed Merkle root over the newest segment of every run log. Anyone who stores the root can later detect
+ * a replaced log.
  */
 import { createHash } from "node:crypto";
 import { proofRootKey } from "../../beacon/records/consul-documents.js";
@@ -12,7 +12,7 @@ import type { RunRecordsContext } from "./context.js";
 import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed-series.js";
 
 export class RootPublisher {
-  /** By allocation, the hash of its newest segment on the disk. */
+  /** The map holds the hash of each allocation's newest segment on disk, keyed by allocation ID. */
   readonly #newest: Map<string, string>;
   readonly #health: HealthLog;
   #changed = false;
@@ -36,7 +36,10 @@ export class RootPublisher {
     this.#changed = this.#newest.delete(allocation) || this.#changed;
   }
 
-  /** Never rejects. After an error, the next root is written instead. */
+  /**
+   * Writes the root to disk and KV if it has changed, at most once per publish interval. Never rejects: after an error,
+   * a later call writes the root that is current then.
+   */
   async offer({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
     const { settings, runtime: base, agents, self } = this.shared;
     const monoMs = base.clock.monoMs();
@@ -61,7 +64,7 @@ export class RootPublisher {
   }
 }
 
-/** None if the file cannot be read: that is reported when its log is continued. */
+/** Returns the allocation's map entry, or none if its file is unreadable. The recorder reports such a file. */
 function newestIn(logs: SeriesFolder<RunLog>, allocation: string): [string, string][] {
   try {
     const last = logs.read(allocation)?.segments.at(-1);

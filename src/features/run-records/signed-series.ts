@@ -1,6 +1,6 @@
 /**
- * What this node signs about its workloads, on its disk. There are two series, RUN_LOGS and TRAFFIC_REPORTS, and one code
- * that writes, lists, verifies and prunes them. Files are replaced as a whole, so that a series continues from its last
+ * Stores the two series of records that this node signs about its workloads, RUN_LOGS and TRAFFIC_REPORTS, with the
+ * same code to write, list, verify and prune them. Files are replaced atomically, so a series always continues from a
  * complete record.
  */
 import type { KeyObject } from "node:crypto";
@@ -18,37 +18,37 @@ import {
   writeAtomically,
 } from "../../sidecar/disk/atomic-file.js";
 
-/** `R`: what is signed. `F`: what a file has. */
+/** Describes one series of files. `R` is the type of the signed record, and `F` that of a file's content. */
 interface Series<R, F> {
-  /** What people call one of its records. */
+  /** Error messages call a record of the series by this name. */
   title: string;
   purpose: Purpose<R>;
+  /** The files are in this subdirectory of the state directory. */
   folder: string;
-  /** Of a file, without its ending. */
+  /** A file's name without its extension must match this pattern. */
   name: RegExp;
   ending: string;
-  /** Oldest first. */
+  /** Sorts the names, oldest first. */
   inOrder: (names: string[], mtimeMs: (name: string) => number) => string[];
-  /** How many files to keep. */
   keep: number;
-  /** Null if there is no file. Not verified. Throws StateError. */
+  /** Returns the content without verifying signatures, or null if the file does not exist. Throws StateError. */
   read: (path: string) => F | null;
   text: (content: F) => string;
 }
 
-/** The log of one allocation. */
+/** A run log holds the signed run records of one allocation, and the records that they reference. */
 export interface RunLog {
-  /** As they were signed, oldest first. */
+  /** The segments are in their signed encoding, oldest first. */
   segments: readonly Uint8Array[];
-  /** The signed beacons that they name, in that order. */
+  /** These are the signed beacons that the segments reference, in order of first use. */
   beacons: readonly Uint8Array[];
-  /** The signed decision that placed the job. Absent if there is none, or if it could not be read yet. */
+  /** This signed decision placed the job. The field is absent if there is none, or if it could not be read yet. */
   decision?: Uint8Array;
-  /** By task: the last event of Nomad's that is in the log. */
+  /** For each task name, this gives the Unix time of the newest Nomad event in the log. */
   eventsUntilNs: Readonly<Record<string, number>>;
 }
 
-/** Run records: a file for the log of each allocation, by its ID. */
+/** Each allocation's run log is one file, named after the allocation ID. */
 export const RUN_LOGS: Series<ProofSegment, RunLog> = {
   title: "run record",
   purpose: PROOF,
@@ -83,7 +83,7 @@ export const RUN_LOGS: Series<ProofSegment, RunLog> = {
     }),
 };
 
-/** A file for each part of a period, by statementName(). */
+/** Each traffic report is one file, named after its period's start and its part number. */
 export const TRAFFIC_REPORTS: Series<UsageStatement, Uint8Array> = {
   title: "traffic report",
   purpose: USAGE,
@@ -91,7 +91,7 @@ export const TRAFFIC_REPORTS: Series<UsageStatement, Uint8Array> = {
   name: /^\d{1,16}-\d{1,6}$/,
   ending: "",
   inOrder: (names) => names.sort(new Intl.Collator("en", { numeric: true }).compare),
-  /** A month of hours. */
+  /** With hourly reports, this is 31 days. */
   keep: 744,
   read: (path) => {
     const content = readPrivate(path);
@@ -100,7 +100,7 @@ export const TRAFFIC_REPORTS: Series<UsageStatement, Uint8Array> = {
   text: base64,
 };
 
-/** The files of a series. */
+/** Lists, reads, writes and prunes the files of one series in the state directory. */
 export class SeriesFolder<F> {
   readonly #path: string;
 
@@ -111,7 +111,7 @@ export class SeriesFolder<F> {
     this.#path = join(stateDir, series.folder);
   }
 
-  /** The names, oldest first. Throws StateError. */
+  /** Returns the names without their extension, oldest first. Throws StateError. */
   list(): string[] {
     const { name: rule, ending, inOrder } = this.series;
     const names = namesIn(this.#path)
@@ -123,12 +123,12 @@ export class SeriesFolder<F> {
     );
   }
 
-  /** Null if there is none. Not verified. Throws StateError. */
+  /** Returns the content without verifying signatures, or null if the file does not exist. Throws StateError. */
   read(name: string): F | null {
     return this.series.read(this.#file(name));
   }
 
-  /** On the disk when it returns. Throws StateError. */
+  /** Returns when the file is on disk. Throws StateError. */
   write(name: string, content: F): void {
     makeStateFolder(this.#path);
     writeAtomically(this.#file(name), this.series.text(content));
@@ -150,7 +150,7 @@ export class SeriesFolder<F> {
   }
 }
 
-/** This node, while it may sign. */
+/** This is the identity under which the node signs while it is allowed to publish. */
 export interface Signer {
   node: string;
   datacenter: string;
@@ -158,7 +158,7 @@ export interface Signer {
   identity: { publicKey: Uint8Array; privateKey: KeyObject };
 }
 
-/** Signs this node's next record. */
+/** Signs a record and verifies the result, so that the node never stores a record that others would reject. */
 export function signNext<R>(
   { title, purpose }: Pick<Series<R, never>, "title" | "purpose">,
   record: R,
@@ -169,7 +169,7 @@ export function signNext<R>(
   throw new Error(`this node's own ${title} fails verification: ${checked.reason}: ${checked.detail}`);
 }
 
-/** Verifies a record that this node signed before. Throws if it did not, because no next one can then name it. */
+/** Verifies a stored record. Throws unless this node signed it, because no new record may then be chained to it. */
 export function openOwn<R>(
   { purpose }: Pick<Series<R, never>, "purpose">,
   sealed: Uint8Array,
@@ -181,15 +181,15 @@ export function openOwn<R>(
   throw new Error(`signed by key ${one.signed.key.hex}, which is not this node's`);
 }
 
-/** The last published root over the newest run records. */
+/** This is the last published Merkle root over the newest run records, as stored on disk. */
 export interface KeptRoot {
   sealed: Uint8Array;
-  /** Hex hashes of segments, in their order. */
+  /** The leaves are the hex hashes of the segments, in tree order. */
   leaves: readonly string[];
 }
 const ROOT_FILE = join(RUN_LOGS.folder, "root.json");
 
-/** Null if none was published, or if the file is not valid. Throws StateError if it cannot be read. */
+/** Returns null if no root was published or the file is invalid. Throws StateError if it cannot be read. */
 export function readRoot(stateDir: string): KeptRoot | null {
   return readDocument(join(stateDir, ROOT_FILE), ({ sealed, leaves }) =>
     typeof sealed === "string" && Array.isArray(leaves)
@@ -198,13 +198,13 @@ export function readRoot(stateDir: string): KeptRoot | null {
   );
 }
 
-/** Throws StateError. */
+/** Throws StateError if the file cannot be written. */
 export function writeRoot(stateDir: string, { sealed, leaves }: KeptRoot): void {
   makeStateFolder(join(stateDir, RUN_LOGS.folder));
   writeAtomically(join(stateDir, ROOT_FILE), documentText({ sealed: base64(sealed), leaves }));
 }
 
-/** On one line, because there are many and they are long. */
+/** The JSON is not indented, because these files are many and long. */
 function documentText(fields: object): string {
   return `${JSON.stringify({ v: 1, ...fields })}\n`;
 }

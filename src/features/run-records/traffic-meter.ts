@@ -1,7 +1,7 @@
 /**
- * Counts the traffic of this node's allocations with the kernel, for run records and traffic reports. Reads the
- * counters every period, at the end of each report, and when an allocation starts or ends. Never rejects. If nothing
- * can be counted, traffic is unknown, not 0.
+ * Counts the traffic of this node's allocations with nftables, for run records and traffic reports. The counters are
+ * read at every sample interval, at the end of each report period, and when an allocation starts or ends. If counting
+ * is impossible, traffic is unknown, not 0.
  */
 import type { Traffic } from "../../beacon/records/record.js";
 import { childController } from "../../runtime/child-signal.js";
@@ -15,9 +15,9 @@ import { trafficHealth } from "./traffic-telemetry.js";
 import type { UsageLedger } from "./usage-ledger.js";
 import type { UsagePublisher } from "./usage-publisher.js";
 
-/** Time before trying to create the table again. */
+/** Two attempts to create the nftables table are at least this far apart. */
 const RETRY_MS = 60_000;
-/** A task that starts and ends within this time can be missed. */
+/** New counters are first read after this delay. A task that starts and ends within it can be missed. */
 const SETTLE_MS = 50;
 const MIN_SLEEP_MS = 20;
 const NEWEST_REPORT = "the newest report";
@@ -27,7 +27,7 @@ export class TrafficMeter {
   readonly #health: ReturnType<typeof trafficHealth>;
   readonly #accounts = new TrafficAccounts();
   #allocations: readonly LocalAllocation[] = [];
-  /** What the kernel's sets contain. */
+  /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
   #asked = new Map<string, Counter>();
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #readAtMs: number | undefined;
@@ -46,13 +46,13 @@ export class TrafficMeter {
     this.#health = trafficHealth(agents.consulHealth.health("traffic meter"), base.logger);
   }
 
-  /** By allocation, since this process started. */
+  /** Reads the counters, and returns the traffic since this process started, keyed by allocation ID. */
   async totals(signal: AbortSignal): Promise<ReadonlyMap<string, Traffic>> {
     await this.#read(signal);
     return this.#accounts.totals;
   }
 
-  /** Until the signal aborts. Then the last counts are reported and the table is deleted. */
+  /** Counts until the signal aborts, then reports the last counts and deletes the table. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#watch(signal), this.#loop(signal)]);
     await this.#read(new AbortController().signal);
@@ -69,7 +69,7 @@ export class TrafficMeter {
       if (this.#changed) {
         this.#changed = false;
         await base.clock.sleep(SETTLE_MS, signal);
-        await this.#read(signal); // the first read of new counters starts their time
+        await this.#read(signal); // metered time starts at a counter's first read
       }
       this.shared.metrics.trafficMetered.set(this.#table.isOpen);
       if (self.signing !== undefined) await this.publisher.offer(self.signing, signal);
@@ -94,12 +94,13 @@ export class TrafficMeter {
       this.#changed = true;
       this.#wake();
     };
-    // Other parts report that Nomad is away; counting continues.
+    // Other loops report an outage of Nomad. Counting continues with the last known allocations.
     const ended = (error: unknown) => void (isAway = error !== undefined);
     const apartMs = () => (isAway ? Math.min(settings.proofIntervalMs, 5_000) : 200);
     return watchBlocking(base.clock, apartMs, ask, take, { onResult: ended })(signal);
   }
 
+  /** Reads the counters after any read in progress, so that two reads never overlap. */
   #read(signal: AbortSignal): Promise<void> {
     this.#reading = this.#reading.then(() => this.#readOnce(signal));
     return this.#reading;
@@ -108,7 +109,7 @@ export class TrafficMeter {
   async #readOnce(signal: AbortSignal): Promise<void> {
     const { clock } = this.shared.runtime;
     const own = this.shared.self.node;
-    if (own === undefined) return; // it has not joined
+    if (own === undefined) return; // the node is not known before the first measurement
     try {
       if (!this.#table.isOpen) {
         if (clock.monoMs() < this.#retryAtMs) return;
@@ -118,10 +119,10 @@ export class TrafficMeter {
         this.#readAtMs = undefined;
         await this.#table.open(signal);
       }
-      // Each read starts a process: not without counters.
+      // Each read starts an nft process, so it is skipped if there are no counters.
       const counts = this.#asked.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
       this.#health.up();
-      // Elements that the kernel does not have are added again.
+      // Counters that the kernel lacks are forgotten here, so that they are added again below.
       for (const id of this.#asked.keys()) if (!counts.has(id)) this.#asked.delete(id);
       this.#report(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
     } catch (error) {

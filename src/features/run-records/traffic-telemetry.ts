@@ -1,4 +1,7 @@
-/** The log of the traffic meter. A host that cannot count is not a fault: one line says what is missing. */
+/**
+ * Wraps the traffic meter's health log. A host that lacks nft or CAP_NET_ADMIN is not faulty, so it logs one info line
+ * instead of an error.
+ */
 import type { Logger } from "pino";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { NftError } from "./nft-table.js";

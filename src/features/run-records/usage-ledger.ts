@@ -1,6 +1,6 @@
 /**
- * The traffic report of the current period: adds counts, signs the report, and begins a new one at the end of the
- * period. A report is on disk before it is published. After a restart within the period, it continues.
+ * Maintains the traffic report of the current period: adds traffic to it, signs it, and starts a new one when the
+ * period ends. After a restart within the period, the stored report is continued.
  */
 import type { Signed } from "../../beacon/records/envelope.js";
 import { RecordError } from "../../beacon/records/fields.js";
@@ -23,34 +23,36 @@ import { signNext, type Signer, TRAFFIC_REPORTS } from "./signed-series.js";
 import type { Added } from "./accounts.js";
 
 export interface UsageLedgerDeps {
-  /** Undefined while this node is in no cluster, or another process uses its key. */
+  /** Returns undefined while this node is in no cluster, or another process uses its key. */
   signing: () => Signer | undefined;
   /**
-   * The present price for traffic with this peer, by its key, or with hosts outside of the cluster; undefined if
-   * unknown.
+   * Returns the current price in micro-USD per GB for traffic with the peer that has this key, or without a key for
+   * traffic that leaves the cluster. Returns undefined if the price is unknown.
    */
   price: (peer?: string) => number | undefined;
-  /** Nobody set it. */
+  /** Returns true if the operator has set no price. */
   isDefaultPrice?: () => boolean;
   periodMs: number;
-  /** How many parts of this period are on disk. */
+  /** Returns how many parts of this period's report are on disk. */
   partsOf?: (periodStartMs: number) => number;
-  /** The newest report on disk; null if there is none. */
+  /** This is the newest report on disk, or null if there is none. */
   last: Signed<UsageStatement> | null;
-  /** On disk when it returns. If it throws, it is written again with the next one. */
+  /** Must return only when the report is on disk. If it throws, the next add() writes the report again. */
   write: (statement: Signed<UsageStatement>) => void;
-  /** Called for each count that no report can contain. The other counts are reported. */
+  /** Is called for each delta that no valid report can contain. The other deltas are still reported. */
   onLeftOut: (item: string, error: RecordError) => void;
 }
 
 /**
- * Estimated size at which a report is full. With its envelope and one more entry it is still less than USAGE.maxBytes.
+ * A part is full at this estimated size. With its envelope and one more entry, it still fits the limit of a signed
+ * traffic report.
  */
 const FULL_BYTES = 240 * 1024;
-/** Size of an entry without its names, except an ID as long as a UUID. */
+/** This is the estimated size of an entry with an allocation ID as long as a UUID, but without names. */
 const ENTRY_BYTES = 112;
 const UUID_BYTES = 36;
 
+/** An open report is the part of the current period's report that still receives traffic. */
 interface Open extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
   sizeBytes: number;
   rows: Map<string, UsageRow & { peers: UsagePeer[] }>;
@@ -59,30 +61,31 @@ interface Open extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs"
 
 export class UsageLedger {
   #open: Open | undefined;
-  /** Of the newest statement that was signed. */
+  /** The next part references this most recently signed report by its hash. */
   #last: Signed<UsageStatement> | null;
-  /** By period and part: signed, but not yet on disk. */
+  /** These reports are signed but not on disk yet. The map is keyed by file name. */
   readonly #unwritten = new Map<string, Signed<UsageStatement>>();
 
   constructor(private readonly deps: UsageLedgerDeps) {
     const { last, periodMs } = deps;
     this.#last = last;
-    // A statement of another period's length is left as it is.
+    // A report that was made with another --usage-period is not continued.
     if (last !== null && last.record.periodMs === periodMs && !isClosed(last.record)) this.#open = opened(last.record);
   }
 
   /**
-   * Adds the counts from `fromMs` to `toMs` (Unix milliseconds). Throws what `write` throws; the counts are then still
-   * added.
+   * Adds the traffic counted from `fromMs` to `toMs` (Unix milliseconds). Throws what `write` throws, but the traffic
+   * is added even then.
    */
   add(added: readonly Added[], fromMs: number, toMs: number): void {
-    // Reads happen at a period's end and just after it. The counts belong to the period that contains the middle.
+    // A read can come just after a period's end, so the traffic goes to the period that contains its midpoint.
     const start = periodOf((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
     if (this.#open !== undefined && start > this.#open.periodStartMs) {
       const endMs = this.#open.periodStartMs + this.deps.periodMs;
-      if (fromMs <= endMs) this.#open.untilMs = endMs; // counting continued after the end, and belongs to the next period
+      if (fromMs <= endMs) this.#open.untilMs = endMs; // counting covered the period up to its end
       this.#close();
-    } else if (this.#open !== undefined && !isPast(this.#open.periodStartMs, toMs)) this.#close(); // the clock was ahead
+      // the clock had been ahead
+    } else if (this.#open !== undefined && !isPast(this.#open.periodStartMs, toMs)) this.#close();
     if (this.#open === undefined && added.length === 0) return this.#write();
     const at = (this.#open ??= this.#begin(start, this.deps.partsOf?.(start) ?? 0));
     at.untilMs = Math.min(at.periodStartMs + this.deps.periodMs, Math.max(at.untilMs, toMs));
@@ -106,7 +109,7 @@ export class UsageLedger {
     }
   }
 
-  /** Throws RecordError, before it adds anything, if a report cannot contain these counts. */
+  /** Throws RecordError, before it adds anything, if a report cannot contain this delta. */
   #enter({ of, ...more }: Added): void {
     const { bytesIn, bytesOut } = more;
     const count = (entry: UsageRow | UsageSeen) => {
@@ -144,7 +147,7 @@ export class UsageLedger {
     } else carry(peer, more);
   }
 
-  /** What stands there, or `empty`: where this part of the period is full, in the next one. */
+  /** Returns the entry with this ID, inserting `empty` if there is none. Starts the next part if this one is full. */
   #room<K extends "rows" | "seen">(
     list: K,
     id: string,
@@ -204,7 +207,7 @@ export class UsageLedger {
   }
 }
 
-/** In bytes. A character of a name can take three. */
+/** Estimates the entry's encoded size in bytes. One character of a name can take three bytes. */
 function sizeOf(entry: UsageRow | UsageSeen): number {
   const base = ENTRY_BYTES + Math.max(0, Buffer.byteLength(entry.allocation) - UUID_BYTES);
   if ("key" in entry) return base + entry.node.length;

@@ -1,6 +1,6 @@
 /**
- * Writes this node's newest traffic reports to KV: the current one at most once per publish interval, finished ones as
- * soon as the write limit allows. Deletes old ones.
+ * Writes this node's newest traffic reports to KV and deletes old ones. The open report is written at most once per
+ * publish interval, and a closed one as soon as the write limit allows.
  */
 import { usagePrefix } from "../../beacon/records/consul-documents.js";
 import {
@@ -18,18 +18,18 @@ import type { HealthLog } from "../../runtime/health-log.js";
 export interface UsagePublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
   clock: Pick<Clock, "monoMs">;
-  /** The publish interval. */
+  /** Returns the publish interval. */
   everyMs: () => number;
-  /** Within the node's share of Raft writes. */
+  /** Takes a token from the node's budget of Raft writes. Returns false if none is left. */
   mayWrite: () => boolean;
   health: Pick<HealthLog, "up" | "down">;
-  /** Periods to keep in KV. */
+  /** Returns how many periods stay in KV. */
   keep: () => number;
 }
 
 export class UsagePublisher {
   readonly #statements = new Map<string, { record: UsageStatement; document: string }>();
-  /** By key, what KV has; undefined before it was read. */
+  /** The map mirrors the documents in KV, keyed by report name. It is undefined until KV has been listed. */
   #stands: Map<string, string> | undefined;
   #openWrittenAtMs = Number.NEGATIVE_INFINITY;
 
@@ -42,7 +42,7 @@ export class UsagePublisher {
     });
   }
 
-  /** Never rejects. After an error it tries again later. */
+  /** Writes the reports that are due and deletes expired ones. Never rejects: the next call retries what failed. */
   async offer({ node, datacenter }: { node: string; datacenter: string }, signal: AbortSignal): Promise<void> {
     const { consul, mayWrite, health, keep } = this.deps;
     const prefix = usagePrefix(datacenter, node);
@@ -57,7 +57,7 @@ export class UsagePublisher {
         (a, b) => a - b,
       );
       const oldest = periods.at(-keep()) ?? periods[0] ?? 0;
-      // The older ones are written first, because each report names the hash of the one before.
+      // Older reports are written first, because each report contains the hash of its predecessor.
       const newest = [...this.#statements.keys()].at(-1);
       for (const [name, { record, document }] of this.#statements) {
         if (record.periodStartMs < oldest) this.#statements.delete(name);
