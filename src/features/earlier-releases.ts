@@ -26,7 +26,7 @@ const EARLIER_DEFAULTS = {
   },
 } as const;
 
-interface Settings {
+interface AffectedSettings {
   stateDir: string;
   /** The set names the settings that the operator has not set. */
   defaults: ReadonlySet<string>;
@@ -38,7 +38,7 @@ interface Settings {
  * Returns the settings with the 0.1 defaults that still apply to this host. Once the operator has set a value, its 0.1
  * default never applies again. Throws StateError.
  */
-export function withEarlierDefaults<S extends Settings>(
+export function withEarlierDefaults<S extends AffectedSettings>(
   settings: S,
   logger: { info(fields: object, message: string): void },
 ): S {

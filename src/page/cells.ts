@@ -6,8 +6,16 @@ import type { Level } from "../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import type { Band } from "../cli/views/nodes/fold.js";
 import type { LiveLink, LiveState } from "../sidecar/view/live-state.js";
-import { isOf, justOver, type Measure, missed, nameAt, nodeAt, troubleBetween } from "./state.js";
-import { milliseconds, shortText, sinceText, troubleText, valueOf, valueText } from "./words.js";
+import {
+  faultAffectsLink,
+  recentlyEndedFaults,
+  type LinkMetric,
+  unresponsiveHosts,
+  nameAt,
+  nodeAt,
+  issueBetween,
+} from "./state.js";
+import { milliseconds, shortText, sinceText, troubleText, linkValue, valueText } from "./words.js";
 
 export interface Cell {
   /**
@@ -19,11 +27,11 @@ export interface Cell {
   isOld: boolean;
   text: string;
   /** This sentence describes the cell below the matrix and for screen readers. */
-  said: string;
+  description: string;
 }
 
 /** A good cell has one of three shades: up to the first threshold, up to the second, or above. */
-export const SHADES: Readonly<Record<Measure, readonly [number, number]>> = {
+export const SHADE_THRESHOLDS: Readonly<Record<LinkMetric, readonly [number, number]>> = {
   latency: [1, 10],
   jitter: [1, 10],
   loss: [0, 0.01],
@@ -31,55 +39,60 @@ export const SHADES: Readonly<Record<Measure, readonly [number, number]>> = {
 };
 
 /** The interface accumulates the links that fall into one cell. */
-interface Gathered {
+interface CellLinks {
   links: number;
   values: number[];
   /** Each faulty link is listed with the value that makes it faulty. */
-  bad: { text: string; said: string; level: Level }[];
+  bad: { text: string; description: string; level: Level }[];
   /** This many links were bad until a moment ago. */
-  was: number;
+  recentlyBad: number;
   unanswered: number;
   isOld: boolean;
   isSettled: boolean;
 }
 
-export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: LiveState, measure: Measure): Cell[][] {
+export function cellsOf(
+  rows: readonly Band[],
+  columns: readonly Band[],
+  state: LiveState,
+  measure: LinkMetric,
+): Cell[][] {
   const { verdict, atMs } = state;
-  const silentMs = verdict.silent[0]?.sinceMs ?? -Infinity;
+  const outageSinceMs = verdict.silent[0]?.sinceMs ?? -Infinity;
   const gathered = rows.map(() =>
-    columns.map((): Gathered => ({
+    columns.map((): CellLinks => ({
       links: 0,
       values: [],
       bad: [],
-      was: 0,
+      recentlyBad: 0,
       unanswered: 0,
       isOld: false,
       isSettled: false,
     })),
   );
   const [rowOf, columnOf] = [rows, columns].map(
-    (bands) => new Map(bands.flatMap(({ members }, band) => members.map((place) => [place, band] as const))),
+    (bands) => new Map(bands.flatMap(({ members }, band) => members.map((index) => [index, band] as const))),
   );
   const add = (from: number, to: number, link: LiveLink, isBack: boolean): void => {
     const cell = gathered[rowOf?.get(from) ?? -1]?.[columnOf?.get(to) ?? -1];
     if (cell === undefined) return;
     const [a, b] = [nameAt(from), nameAt(to)];
-    const value = valueOf(link, measure, isBack);
+    const value = linkValue(link, measure, isBack);
     cell.links += 1;
     cell.isSettled ||= link.ends.some(({ sent }) => sent >= SETTLED_PROBES);
-    cell.isOld ||= link.ends.every(({ ageMs = Infinity }) => atMs - ageMs < silentMs);
+    cell.isOld ||= link.ends.every(({ ageMs = Infinity }) => atMs - ageMs < outageSinceMs);
     if (link.isUnanswered) cell.unanswered += 1;
-    const bad = troubleBetween(a, b);
-    const lossRatio = valueOf(link, "loss", isBack) ?? 0;
+    const bad = issueBetween(a, b);
+    const lossRatio = linkValue(link, "loss", isBack) ?? 0;
     // Loss can be in one direction only.
     if (bad !== undefined && (bad.kind !== "loss" || bad.level !== "bad" || bad.from.name === a || isLossy(lossRatio)))
       cell.bad.push({
         level: bad.level,
-        text: cellText(bad, bad.from.name === a || bad.level !== "bad" ? bad.lossRatio : lossRatio),
-        said: `${troubleText(bad)}${bad.sinceMs === undefined ? "" : ` ${sinceText(bad.sinceMs, atMs)}`}`,
+        text: faultCellText(bad, bad.from.name === a || bad.level !== "bad" ? bad.lossRatio : lossRatio),
+        description: `${troubleText(bad)}${bad.sinceMs === undefined ? "" : ` ${sinceText(bad.sinceMs, atMs)}`}`,
       });
     else if (value !== undefined && !link.isUnanswered) cell.values.push(value);
-    if (justOver.value.some((fault) => isOf(fault, a, b))) cell.was += 1;
+    if (recentlyEndedFaults.value.some((fault) => faultAffectsLink(fault, a, b))) cell.recentlyBad += 1;
   };
   for (const link of state.links) {
     add(link.a, link.b, link, false);
@@ -91,7 +104,7 @@ export function cellsOf(rows: readonly Band[], columns: readonly Band[], state: 
 }
 
 /** Returns the value that makes a link bad, or a symbol for the kind of fault. */
-function cellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number): string {
+function faultCellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number): string {
   if (kind === "loss") return shortText(lossRatio, "loss");
   if (kind === "slow" || kind === "late-tail") return shortText(rttUs / 1_000, "latency");
   if (kind === "large-packets") return `≤${packetBytes}`;
@@ -101,43 +114,46 @@ function cellText({ kind, rttUs = 0, packetBytes }: LinkIssue, lossRatio: number
 function cellOf(
   row: Band,
   column: Band,
-  { links, values, bad, was, unanswered, isOld, isSettled }: Gathered,
-  measure: Measure,
+  { links, values, bad, recentlyBad, unanswered, isOld, isSettled }: CellLinks,
+  measure: LinkMetric,
 ): Cell {
   const isCross = row.isSuspect || column.isSuspect;
   const isSelf = !row.isGroup && !column.isGroup && row.members[0] === column.members[0];
-  if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", said: "the host itself" };
-  const lost = [row, column].find(({ members }) => members.every((place) => missed.value.has(nameAt(place))));
-  if (lost !== undefined) return { look: "bad", isOld: false, text: "×", said: lostText(lost) };
+  if (isSelf) return { look: row.isSuspect ? "bad" : "self", isOld: false, text: "", description: "the host itself" };
+  const lost = [row, column].find(({ members }) =>
+    members.every((index) => unresponsiveHosts.value.has(nameAt(index))),
+  );
+  if (lost !== undefined) return { look: "bad", isOld: false, text: "×", description: unresponsiveText(lost) };
   // The operator knows that the host is down, so the cell has no colour.
-  if (unanswered > 0 && unanswered === links) return { look: "none", isOld: false, text: "×", said: "no answer" };
+  if (unanswered > 0 && unanswered === links)
+    return { look: "none", isOld: false, text: "×", description: "no answer" };
   values.sort((a, b) => a - b);
   const median = values[Math.floor((values.length - 1) / 2)];
   const worst = bad.find(({ level }) => level === "bad") ?? bad[0];
   const isOne = links === 1 && !row.isGroup && !column.isGroup;
-  const said =
+  const description =
     links === 0
       ? unmeasuredText(row, column)
       : isOne
-        ? (worst?.said ?? valueText(median, measure))
+        ? (worst?.description ?? valueText(median, measure))
         : [
             bad.length === 0 ? `${links} links, all good` : `${bad.length} of ${links} links ${worst?.level}`,
-            ...(worst === undefined ? [] : [worst.said]),
+            ...(worst === undefined ? [] : [worst.description]),
             ...(median === undefined ? [] : [`median ${valueText(median, measure)}`]),
           ].join(", ");
-  if (worst !== undefined) return { look: worst.level, isOld, text: worst.text, said };
+  if (worst !== undefined) return { look: worst.level, isOld, text: worst.text, description };
   const text = median === undefined ? "" : shortText(median, measure);
-  if (isCross) return { look: "tint", isOld: isOld && links > 0, text, said };
-  if (was > 0) return { look: "was", isOld, text, said: `${said}, was bad a moment ago` };
-  if (median === undefined) return { look: "none", isOld: false, text, said };
-  if (!isSettled) return { look: "wait", isOld, text, said: `${said}, still measuring` };
-  const [first, second] = SHADES[measure];
-  return { look: median <= first ? "good-1" : median <= second ? "good-2" : "good-3", isOld, text, said };
+  if (isCross) return { look: "tint", isOld: isOld && links > 0, text, description };
+  if (recentlyBad > 0) return { look: "was", isOld, text, description: `${description}, was bad a moment ago` };
+  if (median === undefined) return { look: "none", isOld: false, text, description };
+  if (!isSettled) return { look: "wait", isOld, text, description: `${description}, still measuring` };
+  const [first, second] = SHADE_THRESHOLDS[measure];
+  return { look: median <= first ? "good-1" : median <= second ? "good-2" : "good-3", isOld, text, description };
 }
 
-function lostText({ label, members: [place = -1] }: Band): string {
-  const trouble = missed.value.get(nameAt(place));
-  return trouble === undefined || trouble.kind === "no-answer" ? `${label} does not answer` : troubleText(trouble);
+function unresponsiveText({ label, members: [index = -1] }: Band): string {
+  const issue = unresponsiveHosts.value.get(nameAt(index));
+  return issue === undefined || issue.kind === "no-answer" ? `${label} does not answer` : troubleText(issue);
 }
 
 /** Describes a cell without links. Two single hosts get a latency estimate if both have signed coordinates. */

@@ -11,60 +11,60 @@ import { USUAL_LINKS, type Verdict } from "../beacon/diagnosis/verdict.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkMoment } from "../sidecar/probe/links/link-history.js";
 import {
-  ask,
+  fetchJson,
   badLinks,
-  choose,
-  chosen,
+  openDetails,
+  detailsTarget,
   cluster,
   faultsOf,
-  isOf,
-  justOver,
+  faultAffectsLink,
+  recentlyEndedFaults,
   linkBetween,
-  missed,
+  unresponsiveHosts,
   nameAt,
-  period,
+  chartPeriod,
   shortName,
-  troubleBetween,
+  issueBetween,
   verdictKey,
 } from "./state.js";
 import { clockText, milliseconds, percent, shortMs, troubleText } from "./words.js";
 
-const STEP_MS = 300_000;
-const STEPS = 288;
-const DAY_MS = STEPS * STEP_MS;
+const HISTORY_STEP_MS = 300_000;
+const STEPS_PER_DAY = 288;
+const DAY_MS = STEPS_PER_DAY * HISTORY_STEP_MS;
 /** The history is polled more often than it gains a step, because the current step still changes. */
-const READ_MS = 60_000;
+const HISTORY_POLL_INTERVAL_MS = 60_000;
 /** At most this many links are charted until the user asks for more. */
-const SHOWN = 5;
+const MAX_INITIAL_CHARTS = 5;
 /** The height is in units of the SVG view box. */
-const HIGH = 24;
+const CHART_HEIGHT = 24;
 
-type Moments = readonly (LinkMoment | null)[];
-interface Pair {
+type LinkHistory = readonly (LinkMoment | null)[];
+interface HostPair {
   from: string;
   to: string;
 }
 
-interface Span {
+interface TimeRange {
   sinceMs: number;
   untilMs: number;
 }
 
 const HOUR_MS = 3_600_000;
 /** The charts show at least this much time before and after a fault. */
-const MARGIN_MS = 300_000;
-const PERIODS = { day: "24 h", hour: "1 h" } as const;
+const FAULT_MARGIN_MS = 300_000;
+const PERIOD_LABELS = { day: "24 h", hour: "1 h" } as const;
 
-function spanOf({ sinceMs, untilMs }: ListedFault, atMs: number): Span {
+function faultRange({ sinceMs, untilMs }: ListedFault, atMs: number): TimeRange {
   return { sinceMs: sinceMs ?? atMs, untilMs: untilMs ?? atMs };
 }
 
 /** Returns the time range that the charts show, or undefined for the whole day. */
-function zoomOf(shown: typeof period.value, atMs: number): Span | undefined {
+function zoomRange(shown: typeof chartPeriod.value, atMs: number): TimeRange | undefined {
   if (shown === "day") return undefined;
   if (shown === "hour") return { sinceMs: atMs - HOUR_MS, untilMs: atMs };
-  const { sinceMs, untilMs } = spanOf(shown, atMs);
-  const marginMs = Math.max(MARGIN_MS, (untilMs - sinceMs) / 2);
+  const { sinceMs, untilMs } = faultRange(shown, atMs);
+  const marginMs = Math.max(FAULT_MARGIN_MS, (untilMs - sinceMs) / 2);
   return { sinceMs: sinceMs - marginMs, untilMs: Math.min(atMs, untilMs + marginMs) };
 }
 
@@ -72,7 +72,7 @@ function zoomOf(shown: typeof period.value, atMs: number): Span | undefined {
  * Returns the links that a fault affected. A host that has left has no current links, but this sidecar may still have
  * their history.
  */
-function pairsAt({ scope, nodes, sides }: ListedFault): Pair[] {
+function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
   const { links = [], nodes: hosts = [], self = "" } = cluster.value ?? {};
   const [first = "", second = ""] = nodes;
   if (scope === "link") return [{ from: first, to: second }];
@@ -85,15 +85,15 @@ function pairsAt({ scope, nodes, sides }: ListedFault): Pair[] {
 }
 
 /** Polls the last day's history of the given links while the component is mounted. */
-export function useDays(pairs: readonly Pair[]): (pair: Pair) => Moments {
+export function useLinkHistories(pairs: readonly HostPair[]): (pair: HostPair) => LinkHistory {
   // Only the shown links are held in memory, because a page can stay open for months.
-  const [read, setRead] = useState<ReadonlyMap<string, Moments>>(new Map());
+  const [read, setRead] = useState<ReadonlyMap<string, LinkHistory>>(new Map());
   const key = pairs.map(({ from, to }) => `${from} ${to}`).join("\n");
   useEffect(() => {
     const all = async (): Promise<void> => {
       const days = await Promise.all(
         pairs.map(({ from, to }) =>
-          ask<{ moments: Moments }>(`/page/day?${new URLSearchParams({ a: from, b: to }).toString()}`).then(
+          fetchJson<{ moments: LinkHistory }>(`/page/day?${new URLSearchParams({ a: from, b: to }).toString()}`).then(
             ({ moments }) => [`${from} ${to}`, moments] as const,
             () => undefined,
           ),
@@ -102,7 +102,7 @@ export function useDays(pairs: readonly Pair[]): (pair: Pair) => Moments {
       setRead(new Map(days.filter((day) => day !== undefined)));
     };
     void all();
-    const timer = setInterval(() => void all(), READ_MS);
+    const timer = setInterval(() => void all(), HISTORY_POLL_INTERVAL_MS);
     return () => clearInterval(timer);
   }, [key]);
   return ({ from, to }) => read.get(`${from} ${to}`) ?? [];
@@ -112,20 +112,25 @@ export function useDays(pairs: readonly Pair[]): (pair: Pair) => Moments {
  * Returns the faulty links, worst first. If there are none, it returns the recently faulty ones and then the slowest.
  * The order stays fixed until the verdict changes.
  */
-function useWorst(): { pairs: Pair[]; isBad: boolean } {
-  const kept = useRef<{ key: string; pairs: Pair[] }>({ key: "", pairs: [] });
+function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
+  const kept = useRef<{ key: string; pairs: HostPair[] }>({ key: "", pairs: [] });
   const { links = [] } = cluster.value ?? {};
   const bad = badLinks.value.map(({ from, to }) => ({ from: from.name, to: to.name }));
   const key = `${verdictKey.value}\n${links.length}`;
   if (kept.current.key !== key) {
-    const others = (): Pair[] =>
+    const others = (): HostPair[] =>
       links
         .map(({ a, b, rtt }) => {
           const [from, to] = [nameAt(a), nameAt(b)];
-          return { from, to, us: rtt?.p50Us ?? 0, was: Number(justOver.value.some((past) => isOf(past, from, to))) };
+          return {
+            from,
+            to,
+            us: rtt?.p50Us ?? 0,
+            was: Number(recentlyEndedFaults.value.some((past) => faultAffectsLink(past, from, to))),
+          };
         })
         .sort((x, y) => y.was - x.was || y.us - x.us)
-        .slice(0, SHOWN - 2);
+        .slice(0, MAX_INITIAL_CHARTS - 2);
     kept.current = { key, pairs: bad.length > 0 ? bad : others() };
   }
   return { pairs: kept.current.pairs, isBad: bad.length > 0 };
@@ -133,24 +138,24 @@ function useWorst(): { pairs: Pair[]; isBad: boolean } {
 
 const isAllShown = signal(false);
 
-export function Days() {
+export function HistoryCharts() {
   const { atMs = 0, verdict } = cluster.value ?? {};
-  const worst = useWorst();
-  const fault = typeof period.value === "string" ? undefined : period.value;
-  const zoom = zoomOf(period.value, atMs);
-  const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [pairsAt(fault), false];
-  const rows = (cluster.value?.nodes.length ?? 0) > 8 ? SHOWN : SHOWN - 2;
+  const worst = useWorstLinks();
+  const fault = typeof chartPeriod.value === "string" ? undefined : chartPeriod.value;
+  const zoom = zoomRange(chartPeriod.value, atMs);
+  const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
+  const rows = (cluster.value?.nodes.length ?? 0) > 8 ? MAX_INITIAL_CHARTS : MAX_INITIAL_CHARTS - 2;
   const shown = isAllShown.value && isBad ? pairs.slice(0, 50) : pairs.slice(0, rows);
-  const dayOf = useDays(shown);
+  const dayOf = useLinkHistories(shown);
   const { sinceMs, untilMs } = zoom ?? { sinceMs: atMs - DAY_MS, untilMs: atMs };
-  const steps = stepsOf({ sinceMs, untilMs }, atMs);
+  const steps = stepIndexesIn({ sinceMs, untilMs }, atMs);
   const highest = highestUs(shown.map((pair) => steps.map((step) => dayOf(pair)[step] ?? null)));
   const timeText = (ms: number): string => clockText(ms, ms).slice(0, 5);
   return (
-    <section class="days" aria-labelledby="days" hidden={chosen.value !== undefined}>
+    <section class="days" aria-labelledby="days" hidden={detailsTarget.value !== undefined}>
       <div class="head">
         <h2 id="days" tabIndex={-1}>
-          {fault ? `Around ${timeText(spanOf(fault, atMs).sinceMs)}` : zoom ? "Last hour" : "Last 24 hours"}
+          {fault ? `Around ${timeText(faultRange(fault, atMs).sinceMs)}` : zoom ? "Last hour" : "Last 24 hours"}
         </h2>
         <span class="unit">UTC, 0 to {shortMs(highest)}</span>
         <div class="choice" role="radiogroup" aria-label="Time">
@@ -159,10 +164,10 @@ export function Days() {
               <input
                 type="radio"
                 name="period"
-                checked={period.value === name}
-                onChange={() => (period.value = name)}
+                checked={chartPeriod.value === name}
+                onChange={() => (chartPeriod.value = name)}
               />
-              <span>{PERIODS[name]}</span>
+              <span>{PERIOD_LABELS[name]}</span>
             </label>
           ))}
         </div>
@@ -179,21 +184,21 @@ export function Days() {
           <span class={isBad ? (verdict?.isBad === true ? "bad" : "degraded") : ""}>
             {fault?.worst ?? clusterText(verdict)}
           </span>
-          <Cluster zoom={zoom} />
+          <ClusterChart zoom={zoom} />
         </li>
         {shown.map(({ from, to }) => {
           // Beside the time of a fault, present values would mislead.
-          const trouble = fault ? undefined : troubleBetween(from, to);
+          const issue = fault ? undefined : issueBetween(from, to);
           const rtt = fault ? undefined : linkBetween(from, to)?.rtt;
           return (
             <li key={`${from} ${to}`}>
-              <button onClick={() => choose({ from, to })}>
+              <button onClick={() => openDetails({ from, to })}>
                 {shortName(from)} → {shortName(to)}
               </button>
-              <span class={trouble?.level ?? ""}>
-                {trouble !== undefined ? troubleText(trouble) : rtt === undefined ? "" : shortMs(rtt.p50Us)}
+              <span class={issue?.level ?? ""}>
+                {issue !== undefined ? troubleText(issue) : rtt === undefined ? "" : shortMs(rtt.p50Us)}
               </span>
-              <Day from={from} to={to} moments={dayOf({ from, to })} highest={highest} zoom={zoom} />
+              <LinkChart from={from} to={to} moments={dayOf({ from, to })} highest={highest} zoom={zoom} />
             </li>
           );
         })}
@@ -210,19 +215,20 @@ export function Days() {
 function clusterText(verdict: Verdict | undefined): string {
   if (verdict === undefined) return "";
   const { hosts, measured, bad, degraded, state, waiting } = verdict;
-  if (missed.value.size > 0) return `${missed.value.size} of ${hosts.toLocaleString("en")} hosts missing`;
+  if (unresponsiveHosts.value.size > 0)
+    return `${unresponsiveHosts.value.size} of ${hosts.toLocaleString("en")} hosts missing`;
   if (bad.length > 0) return `${bad.length} of ${measured.toLocaleString("en")} links bad`;
   if (degraded.length > 0) return `${degraded.length} of ${measured.toLocaleString("en")} links degraded`;
   return state === "consul-silent" ? "old values" : waiting > 0 ? "measuring" : "all good";
 }
 
 /** Returns the top of the charts' scale: the highest 95th percentile, but at least 1 ms. */
-export function highestUs(days: readonly Moments[]): number {
+export function highestUs(days: readonly LinkHistory[]): number {
   return Math.max(1_000, ...days.flatMap((moments) => moments.map((moment) => moment?.p95Us ?? 0)));
 }
 
 /** Charts how many links were faulty at each time, according to the faults that their ends signed. */
-function Cluster({ zoom }: { zoom: Span | undefined }) {
+function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
   const { atMs = 0, verdict } = cluster.value ?? {};
   const { hosts = 0, past = [], pastDegraded = [] } = verdict ?? {};
   const faults = [
@@ -231,22 +237,22 @@ function Cluster({ zoom }: { zoom: Span | undefined }) {
     ...pastDegraded.filter((fault) => zoom !== undefined || !isInterruption(fault)),
     ...badLinks.value.map(({ to, level, sinceMs = atMs }) => ({
       level,
-      links: missed.value.has(to.name) ? Math.min(hosts - 1, USUAL_LINKS) : 1,
+      links: unresponsiveHosts.value.has(to.name) ? Math.min(hosts - 1, USUAL_LINKS) : 1,
       sinceMs,
       untilMs: atMs,
     })),
   ];
-  const columns = zoom === undefined ? daySteps(atMs) : columnsOf(zoom);
+  const columns = zoom === undefined ? wholeDayColumns(atMs) : columnsOf(zoom);
   const countsOf = (level: Level): number[] =>
     columns.map((column) =>
       faults.reduce((sum, fault) => sum + (fault.level === level && overlaps(fault, column) ? fault.links : 0), 0),
     );
   const [bad, degraded] = [countsOf("bad"), countsOf("degraded")];
   const most = Math.max(1, ...bad, ...degraded);
-  const heights = (counts: readonly number[]): number[] => counts.map((count) => (count / most) * 0.8 * HIGH);
+  const heights = (counts: readonly number[]): number[] => counts.map((count) => (count / most) * 0.8 * CHART_HEIGHT);
   return (
     <Chart
-      said={badText(
+      description={badPeriodsText(
         bad.map((count) => count > 0),
         columns,
       )}
@@ -256,19 +262,19 @@ function Cluster({ zoom }: { zoom: Span | undefined }) {
   );
 }
 
-export function Day({
+export function LinkChart({
   from,
   to,
   moments: ofDay,
   highest,
   zoom,
-}: Pair & { moments: Moments; highest: number; zoom?: Span | undefined }) {
+}: HostPair & { moments: LinkHistory; highest: number; zoom?: TimeRange | undefined }) {
   const { atMs = 0 } = cluster.value ?? {};
   const times = ofDay.flatMap((moment) => moment?.p50Us ?? []).sort((a, b) => a - b);
   const usualUs = times[Math.floor(times.length / 2)];
-  const high = (us: number): number => (HIGH - 1) * Math.min(1, us / highest);
-  const columns = zoom === undefined ? daySteps(atMs) : columnsOf(zoom);
-  const moments = columns.map(({ sinceMs }) => ofDay[stepOf(sinceMs, atMs)] ?? null);
+  const high = (us: number): number => (CHART_HEIGHT - 1) * Math.min(1, us / highest);
+  const columns = zoom === undefined ? wholeDayColumns(atMs) : columnsOf(zoom);
+  const moments = columns.map(({ sinceMs }) => ofDay[stepIndexOf(sinceMs, atMs)] ?? null);
   // Signed faults take precedence, because their times are exact. Five-minute averages miss a short fault and outlast a
   // long one.
   const faults = faultsOf(from, to);
@@ -276,7 +282,7 @@ export function Day({
     const own = faults.filter((fault) => overlaps(fault, column));
     if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : "degraded";
     const moment = moments[i] ?? null;
-    const near = { sinceMs: column.sinceMs - 2 * STEP_MS, untilMs: column.untilMs + STEP_MS };
+    const near = { sinceMs: column.sinceMs - 2 * HISTORY_STEP_MS, untilMs: column.untilMs + HISTORY_STEP_MS };
     if (moment === null || faults.some((fault) => overlaps(fault, near))) return undefined;
     const { p50Us, toLossRatio, fromLossRatio } = moment;
     const isLost = p50Us === undefined || isLossy(Math.max(toLossRatio, fromLossRatio));
@@ -285,7 +291,7 @@ export function Day({
   // A fault that is not slowness does not show in round-trip times, so its bar gets the full height.
   const heights = moments.map((moment, i) =>
     levels[i] !== undefined && !isSlow(moment?.p50Us ?? 0, usualUs ?? 0)
-      ? HIGH
+      ? CHART_HEIGHT
       : moment === null
         ? 0
         : Math.max(1, high(moment.p95Us ?? 0)),
@@ -299,48 +305,48 @@ export function Day({
   const isBad = levels.map((level) => level === "bad");
   return (
     <Chart
-      said={`${usual}; ${badText(isBad, columns)}`}
+      description={`${usual}; ${badPeriodsText(isBad, columns)}`}
       band={heightsOf()}
       degraded={heightsOf("degraded")}
       bad={heightsOf("bad")}
       line={moments.map((moment) =>
-        moment?.p50Us === undefined || high(moment.p50Us) < 2 ? undefined : HIGH - high(moment.p50Us),
+        moment?.p50Us === undefined || high(moment.p50Us) < 2 ? undefined : CHART_HEIGHT - high(moment.p50Us),
       )}
     />
   );
 }
 
 /** Splits the range into chart columns. A chart always has as many columns as the day has steps. */
-function columnsOf({ sinceMs, untilMs }: Span): Span[] {
-  const widthMs = (untilMs - sinceMs) / STEPS;
-  return Array.from({ length: STEPS }, (_, i) => ({
+function columnsOf({ sinceMs, untilMs }: TimeRange): TimeRange[] {
+  const widthMs = (untilMs - sinceMs) / STEPS_PER_DAY;
+  return Array.from({ length: STEPS_PER_DAY }, (_, i) => ({
     sinceMs: sinceMs + i * widthMs,
     untilMs: sinceMs + (i + 1) * widthMs,
   }));
 }
 
 /** Returns the columns of the whole-day view. The last one contains `atMs`. */
-function daySteps(atMs: number): Span[] {
-  const untilMs = (Math.floor(atMs / STEP_MS) + 1) * STEP_MS;
+function wholeDayColumns(atMs: number): TimeRange[] {
+  const untilMs = (Math.floor(atMs / HISTORY_STEP_MS) + 1) * HISTORY_STEP_MS;
   return columnsOf({ sinceMs: untilMs - DAY_MS, untilMs });
 }
 
-function overlaps(fault: Span, column: Span): boolean {
+function overlaps(fault: TimeRange, column: TimeRange): boolean {
   return fault.sinceMs <= column.untilMs && fault.untilMs >= column.sinceMs;
 }
 
-function stepOf(ms: number, atMs: number): number {
-  return STEPS - 1 + Math.floor(ms / STEP_MS) - Math.floor(atMs / STEP_MS);
+function stepIndexOf(ms: number, atMs: number): number {
+  return STEPS_PER_DAY - 1 + Math.floor(ms / HISTORY_STEP_MS) - Math.floor(atMs / HISTORY_STEP_MS);
 }
 
 /** Returns the indexes of the history steps that overlap the range. The day's last step contains `atMs`. */
-function stepsOf({ sinceMs, untilMs }: Span, atMs: number): number[] {
-  const first = Math.max(0, stepOf(sinceMs, atMs));
-  return Array.from({ length: Math.max(0, stepOf(untilMs, atMs) - first + 1) }, (_, i) => first + i);
+function stepIndexesIn({ sinceMs, untilMs }: TimeRange, atMs: number): number[] {
+  const first = Math.max(0, stepIndexOf(sinceMs, atMs));
+  return Array.from({ length: Math.max(0, stepIndexOf(untilMs, atMs) - first + 1) }, (_, i) => first + i);
 }
 
 /** Describes the bad periods, such as `bad 06:20 to 06:35 and since 08:40 UTC`. */
-function badText(isBad: readonly boolean[], columns: readonly Span[]): string {
+function badPeriodsText(isBad: readonly boolean[], columns: readonly TimeRange[]): string {
   const timeOf = (column: number): string => new Date(columns[column]?.sinceMs ?? 0).toISOString().slice(11, 16);
   const spans = isBad.flatMap((bad, column) => {
     if (!bad || isBad[column - 1] === true) return [];
@@ -350,9 +356,9 @@ function badText(isBad: readonly boolean[], columns: readonly Span[]): string {
   return spans.length === 0 ? "not bad in this time" : `bad ${spans.slice(-4).join(" and ")} UTC`;
 }
 
-interface Heights {
+interface ChartProps {
   /** This text describes the chart for screen readers and in its tooltip. */
-  said: string;
+  description: string;
   /** `band`, `degraded` and `bad` give one bar height per column. */
   band?: readonly number[];
   degraded: readonly number[];
@@ -361,28 +367,32 @@ interface Heights {
   line?: readonly (number | undefined)[];
 }
 
-function Chart({ said, band = [], degraded, bad, line = [] }: Heights) {
+function Chart({ description, band = [], degraded, bad, line = [] }: ChartProps) {
   const bars = (heights: readonly number[]): string =>
     heights
       .map((height, i) =>
-        height > 0 ? `M${STEPS - heights.length + i} ${HIGH}v${(-height).toFixed(1)}h1V${HIGH}z` : "",
+        height > 0
+          ? `M${STEPS_PER_DAY - heights.length + i} ${CHART_HEIGHT}v${(-height).toFixed(1)}h1V${CHART_HEIGHT}z`
+          : "",
       )
       .join("");
   return (
     <svg
-      viewBox={`0 0 ${STEPS} ${HIGH}`}
+      viewBox={`0 0 ${STEPS_PER_DAY} ${CHART_HEIGHT}`}
       preserveAspectRatio="none"
       shape-rendering="crispEdges"
       role="img"
-      aria-label={said}
+      aria-label={description}
     >
-      <title>{said}</title>
+      <title>{description}</title>
       <path class="usual" d={bars(band)} />
       <path class="degraded" d={bars(degraded)} />
       <path class="bad" d={bars(bad)} />
       <path
         class="median"
-        d={line.map((y, i) => (y === undefined ? "" : `M${STEPS - line.length + i} ${y.toFixed(1)}h1`)).join("")}
+        d={line
+          .map((y, i) => (y === undefined ? "" : `M${STEPS_PER_DAY - line.length + i} ${y.toFixed(1)}h1`))
+          .join("")}
       />
     </svg>
   );

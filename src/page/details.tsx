@@ -3,11 +3,30 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { UNDATED } from "../cli/views/nodes/silence.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
-import { Day, highestUs, useDays } from "./days.js";
-import { choose, chosen, closeDetails, cluster, linkBetween, nameAt, nowMs, troubleBetween } from "./state.js";
-import { age, clockText, milliseconds, percent, sinceText, stateOf, troubleText, valueOf, valueText } from "./words.js";
+import { LinkChart, highestUs, useLinkHistories } from "./days.js";
+import {
+  openDetails,
+  detailsTarget,
+  closeDetails,
+  cluster,
+  linkBetween,
+  nameAt,
+  nowMs,
+  issueBetween,
+} from "./state.js";
+import {
+  age,
+  clockText,
+  milliseconds,
+  percent,
+  sinceText,
+  hostStateText,
+  troubleText,
+  linkValue,
+  valueText,
+} from "./words.js";
 
-const STATES: Readonly<Record<LiveLink["state"], string>> = {
+const LINK_STATE_TEXTS: Readonly<Record<LiveLink["state"], string>> = {
   agreed: "Both hosts saw the same packets.",
   disputed: "The two hosts contradict each other",
   unconfirmed: "Only one host has measured.",
@@ -15,7 +34,7 @@ const STATES: Readonly<Record<LiveLink["state"], string>> = {
   unknown: "Not measured.",
 };
 
-const EVIDENCE = {
+const EVIDENCE_TEXTS = {
   equivocation: "Two records with the same number say different things",
   "id-collision": "Another key has the same key ID",
   "duplicate-process": "Two processes sign with this key",
@@ -23,7 +42,7 @@ const EVIDENCE = {
 
 export function Details() {
   const section = useRef<HTMLElement>(null);
-  const what = chosen.value;
+  const what = detailsTarget.value;
   // A layout effect installs the handler before the user can press a key.
   useLayoutEffect(() => {
     if (what === undefined) return undefined;
@@ -64,8 +83,8 @@ function Facts({ all }: { all: readonly (readonly [string, ComponentChildren])[]
 function LinkDetails({ from, to }: { from: string; to: string }) {
   const link = linkBetween(from, to);
   const isBack = link !== undefined && nameAt(link.a) !== from;
-  const bad = troubleBetween(from, to);
-  const moments = useDays([{ from, to }])({ from, to });
+  const bad = issueBetween(from, to);
+  const moments = useLinkHistories([{ from, to }])({ from, to });
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
   const end = (i: number): string | undefined => {
     const { sent = 0, received = 0, p50Us } = ends[i] ?? {};
@@ -76,7 +95,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   const text = (measure: "latency" | "jitter" | "loss" | "bandwidth", back: boolean): string =>
     link?.lossRatio === 1 && (measure === "latency" || measure === "jitter")
       ? "no answer"
-      : valueText(valueOf(link, measure, back), measure);
+      : valueText(linkValue(link, measure, back), measure);
   return (
     <>
       <h2 id="details" tabIndex={-1}>
@@ -87,7 +106,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
           {troubleText(bad)} {bad.sinceMs === undefined ? "" : sinceText(bad.sinceMs, nowMs.value)}
         </p>
       )}
-      <Day from={from} to={to} moments={moments} highest={highestUs([moments])} />
+      <LinkChart from={from} to={to} moments={moments} highest={highestUs([moments])} />
       {link === undefined ? (
         <p>These two hosts do not probe each other.</p>
       ) : (
@@ -103,12 +122,12 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
             [`Bandwidth to ${to}`, text("bandwidth", isBack)],
             [`Measured by ${from}`, end(0)],
             [`Measured by ${to}`, end(1)],
-            ["Trust", `${STATES[link.state]}${link.reason === undefined ? "" : `: ${link.reason}`}`],
+            ["Trust", `${LINK_STATE_TEXTS[link.state]}${link.reason === undefined ? "" : `: ${link.reason}`}`],
           ]}
         />
       )}
       <p>
-        <button onClick={() => choose({ from: to, to: from })}>
+        <button onClick={() => openDetails({ from: to, to: from })}>
           {to} → {from}
         </button>
       </p>
@@ -118,15 +137,15 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
 
 function HostDetails({ name }: { name: string }) {
   const { nodes = [], links = [], verdict } = cluster.value ?? {};
-  const place = nodes.findIndex((one) => one.name === name);
-  const node = nodes[place];
+  const index = nodes.findIndex((one) => one.name === name);
+  const node = nodes[index];
   if (node === undefined || verdict === undefined)
     return (
       <h2 id="details" tabIndex={-1}>
         {name} is gone
       </h2>
     );
-  const peers = links.filter(({ a, b }) => a === place || b === place);
+  const peers = links.filter(({ a, b }) => a === index || b === index);
   return (
     <>
       <h2 id="details" tabIndex={-1}>
@@ -134,14 +153,14 @@ function HostDetails({ name }: { name: string }) {
       </h2>
       <Facts
         all={[
-          ["State", stateOf(node, verdict)[0]],
+          ["State", hostStateText(node, verdict)[0]],
           ["Warning", node.hasUndatedKey && UNDATED],
           ["Trust", `${node.trust}${node.detail === undefined ? "" : `: ${node.detail}`}`],
           [
             "Evidence",
             node.evidence?.map(({ kind, seenAtMs }) => (
               <p key={kind}>
-                {EVIDENCE[kind]}, kept since {clockText(seenAtMs, nowMs.value)} UTC.{" "}
+                {EVIDENCE_TEXTS[kind]}, kept since {clockText(seenAtMs, nowMs.value)} UTC.{" "}
                 <code>hypercore trust evidence</code> has the records.
               </p>
             )),
@@ -161,16 +180,16 @@ function HostDetails({ name }: { name: string }) {
       {peers.length > 0 && <h3>Its links</h3>}
       <ul>
         {peers.map((link) => {
-          const other = nodes[link.a === place ? link.b : link.a]?.name ?? "";
-          const bad = troubleBetween(name, other);
+          const other = nodes[link.a === index ? link.b : link.a]?.name ?? "";
+          const bad = issueBetween(name, other);
           return (
             <li key={other}>
-              <button onClick={() => choose({ from: name, to: other })}>{other}</button>
+              <button onClick={() => openDetails({ from: name, to: other })}>{other}</button>
               <span class={bad === undefined ? "" : "bad"}>
                 {bad === undefined
                   ? link.isUnanswered
                     ? "no answer"
-                    : `${valueText(valueOf(link, "latency", false), "latency")}, ${percent(link.lossRatio ?? 0)} loss`
+                    : `${valueText(linkValue(link, "latency", false), "latency")}, ${percent(link.lossRatio ?? 0)} loss`
                   : troubleText(bad)}
               </span>
             </li>

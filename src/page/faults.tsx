@@ -1,14 +1,14 @@
 /** Lists the last day's faults as `hypercore cluster faults` does. A click on one zooms the charts to its time. */
 import { computed } from "@preact/signals";
 import { faultListOf, type ListedFault } from "../cli/views/nodes/fault-list.js";
-import { chosen, cluster, period } from "./state.js";
+import { detailsTarget, cluster, chartPeriod } from "./state.js";
 import { clockText } from "./words.js";
 
 export const faults = computed(() => (cluster.value === undefined ? [] : faultListOf(cluster.value.verdict)));
 
-function show(fault: ListedFault): void {
-  chosen.value = undefined;
-  period.value = fault;
+function zoomToFault(fault: ListedFault): void {
+  detailsTarget.value = undefined;
+  chartPeriod.value = fault;
   // The charts can be hidden until the next render. Focusing them also scrolls them into view.
   setTimeout(() => document.getElementById("days")?.focus());
 }
@@ -27,7 +27,7 @@ export function Faults() {
               {untilMs === null ? "now" : `${clockText(untilMs, atMs)} UTC`}
             </span>
             <span class="level">{level}</span>
-            <button onClick={() => show(fault)}>{text}</button>
+            <button onClick={() => zoomToFault(fault)}>{text}</button>
             <span class="quiet">{worst}</span>
           </li>
         );

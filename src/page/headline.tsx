@@ -3,12 +3,12 @@
  * height in every state, so that nothing below it moves.
  */
 import { useEffect } from "preact/hooks";
-import { ageMs, cluster, isOld, nowMs, shortName } from "./state.js";
+import { ageMs, cluster, isStale, nowMs, shortName } from "./state.js";
 import { age, clockText, type Sentence, sentenceOf } from "./words.js";
 
-type Mark = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
+type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
-const SHAPES: Readonly<Record<Mark, string>> = {
+const ICON_PATHS: Readonly<Record<StatusIcon, string>> = {
   good: "M16 29 25 38 41 20",
   wait: "M28 18v10l7 5",
   over: "M16 29 25 38 41 20",
@@ -17,9 +17,9 @@ const SHAPES: Readonly<Record<Mark, string>> = {
   lost: "M20 21a8 8 0 1 1 11 7q-3 2-3 5M28 42v1",
 };
 
-function said(): Omit<Sentence, "look"> & { mark: Mark; isBand: boolean; title: string } {
+function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: boolean; title: string } {
   const state = cluster.value;
-  const isLost = isOld.value;
+  const isLost = isStale.value;
   if (state === undefined) {
     const suspect = isLost ? "This sidecar does not answer." : "Asking the sidecar …";
     return { suspect, proof: "", advice: "", basis: "", mark: isLost ? "lost" : "wait", isBand: false, title: suspect };
@@ -42,20 +42,21 @@ function said(): Omit<Sentence, "look"> & { mark: Mark; isBand: boolean; title: 
 }
 
 /** Texts with more characters than these get a smaller font, so that the header keeps its height. */
-const [LONG_NAME, LONG_PROOF, LONG_ADVICE] = [36, 170, 80];
+const [LONG_SUSPECT_CHARS, LONG_EVIDENCE_CHARS, LONG_ADVICE_CHARS] = [36, 170, 80];
 /** A suspect of more than 52 characters takes two lines, which leaves one line for evidence in the normal font. */
-const [TWO_LINES, SHORT_PROOF] = [52, 80];
+const [TWO_LINE_SUSPECT_CHARS, ONE_LINE_EVIDENCE_CHARS] = [52, 80];
 
 /** Wraps hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
-function whole(text: string) {
+function withUnbreakableSpans(text: string) {
   return text
     .split(/(\S*-\S*|\S+ (?:%|(?:ms|s|min|h|UTC)\b)\S*)/)
     .map((part, i) => (i % 2 === 0 ? part : <span key={i}>{part}</span>));
 }
 
 export function Headline() {
-  const { suspect, proof, advice, basis, mark, isBand, title } = said();
-  const isLong = proof.length > (suspect.length > TWO_LINES ? SHORT_PROOF : LONG_PROOF);
+  const { suspect, proof, advice, basis, mark, isBand, title } = headerContent();
+  const isLong =
+    proof.length > (suspect.length > TWO_LINE_SUSPECT_CHARS ? ONE_LINE_EVIDENCE_CHARS : LONG_EVIDENCE_CHARS);
   useEffect(() => {
     document.title = title;
     document.querySelector("link[rel=icon]")?.setAttribute("href", `/page/icon.svg?look=${mark}`);
@@ -69,15 +70,17 @@ export function Headline() {
           ) : (
             <path class="box" d={mark === "degraded" ? "M28 1 56 54H0z" : "M2 2h52v52H2z"} />
           )}
-          <path class="sign" d={SHAPES[mark]} />
+          <path class="sign" d={ICON_PATHS[mark]} />
         </svg>
-        <div class={`said${advice.length > LONG_ADVICE ? " wordy" : ""}`}>
+        <div class={`said${advice.length > LONG_ADVICE_CHARS ? " wordy" : ""}`}>
           <h1>
-            <span class={`who${suspect.length > LONG_NAME ? " long" : ""}`}>{whole(suspect)}</span>{" "}
-            <span class={`proof${isLong ? " long" : ""}`}>{whole(proof)}</span>
+            <span class={`who${suspect.length > LONG_SUSPECT_CHARS ? " long" : ""}`}>
+              {withUnbreakableSpans(suspect)}
+            </span>{" "}
+            <span class={`proof${isLong ? " long" : ""}`}>{withUnbreakableSpans(proof)}</span>
           </h1>
-          <p>{whole(advice)}</p>
-          {basis !== "" && <p class="basis">{whole(basis)}</p>}
+          <p>{withUnbreakableSpans(advice)}</p>
+          {basis !== "" && <p class="basis">{withUnbreakableSpans(basis)}</p>}
         </div>
         {cluster.value !== undefined && (
           <div class="clock">

@@ -3,8 +3,8 @@ import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import type { LiveNode } from "../sidecar/view/live-state.js";
 import { dollars } from "../cli/terminal/wording.js";
-import { choose, cluster, verdictKey } from "./state.js";
-import { megabits, shortMs, shortText, stateOf } from "./words.js";
+import { openDetails, cluster, verdictKey } from "./state.js";
+import { megabits, shortMs, shortText, hostStateText } from "./words.js";
 
 interface Column {
   name: string;
@@ -12,75 +12,80 @@ interface Column {
   value: (node: LiveNode) => number | string | undefined;
   text: (node: LiveNode) => string;
   /** The width fits most values, so that an update moves no column. The last column has none and takes the rest. */
-  rem?: number;
+  widthRem?: number;
   isNumber?: true;
   /** The column is hidden if no host has a value for it. */
-  isRare?: true;
+  isOptional?: true;
 }
 
-const known = <T,>(value: T | undefined, write: (value: T) => string): string =>
+const textOrDash = <T,>(value: T | undefined, write: (value: T) => string): string =>
   value === undefined ? "–" : write(value);
 
 /** Builds a numeric column that shows its value as `write` formats it. */
-function numbers({
+function numberColumn({
   write,
   ...column
-}: Pick<Column, "name" | "rem" | "isRare"> & {
+}: Pick<Column, "name" | "widthRem" | "isOptional"> & {
   value: (node: LiveNode) => number | undefined;
   write: (value: number, node: LiveNode) => string;
 }): Column {
-  return { ...column, isNumber: true, text: (node) => known(column.value(node), (value) => write(value, node)) };
+  return { ...column, isNumber: true, text: (node) => textOrDash(column.value(node), (value) => write(value, node)) };
 }
 
 const stateText = (node: LiveNode): [string, boolean] =>
-  cluster.value === undefined ? ["", false] : stateOf(node, cluster.value.verdict);
+  cluster.value === undefined ? ["", false] : hostStateText(node, cluster.value.verdict);
 const COLUMNS: readonly Column[] = [
-  { name: "host", value: ({ name }) => name, text: ({ name }) => name, rem: 5 },
+  { name: "host", value: ({ name }) => name, text: ({ name }) => name, widthRem: 5 },
   {
     name: "state",
     value: (node) => `${stateText(node)[1] ? 0 : 1} ${node.name}`,
     text: (node) => `${stateText(node)[0]}${node.hasUndatedKey ? `, "known" has no date` : ""}`,
-    rem: 17,
+    widthRem: 17,
   },
-  numbers({
+  numberColumn({
     name: "latency",
     value: ({ latencyUs }) => latencyUs,
     write: (us, { isEstimated }) => `${isEstimated === true ? "~" : ""}${shortMs(us)}`,
-    rem: 5.5,
+    widthRem: 5.5,
   }),
-  numbers({ name: "jitter", value: ({ jitterUs }) => jitterUs, write: shortMs, rem: 5.5 }),
-  numbers({ name: "loss", value: ({ lossRatio }) => lossRatio, write: (ratio) => shortText(ratio, "loss"), rem: 5 }),
+  numberColumn({ name: "jitter", value: ({ jitterUs }) => jitterUs, write: shortMs, widthRem: 5.5 }),
+  numberColumn({
+    name: "loss",
+    value: ({ lossRatio }) => lossRatio,
+    write: (ratio) => shortText(ratio, "loss"),
+    widthRem: 5,
+  }),
   {
     name: "free bandwidth",
     value: ({ bandwidth: { freeKbit } }) => freeKbit,
     text: bandwidthText,
-    rem: 17,
+    widthRem: 17,
     isNumber: true,
   },
-  numbers({
+  numberColumn({
     name: "price",
     value: ({ priceMicroUsdPerGb }) => priceMicroUsdPerGb,
     write: (micro) => `${dollars(micro / 1e6)}/GB`,
-    rem: 7,
-    isRare: true,
+    widthRem: 7,
+    isOptional: true,
   }),
-  numbers({
+  numberColumn({
     name: "reputation",
     value: ({ reputation }) => reputation?.score,
     write: (score) => score.toFixed(2),
-    rem: 6,
-    isRare: true,
+    widthRem: 6,
+    isOptional: true,
   }),
-  { name: "workloads", value: ({ workloads }) => workloads?.length, text: workText },
+  { name: "workloads", value: ({ workloads }) => workloads?.length, text: workloadsText },
 ];
 
-const order = signal<{ by: string; isDown: boolean }>({ by: "state", isDown: false });
+const sortOrder = signal<{ by: string; isDown: boolean }>({ by: "state", isDown: false });
 const filter = signal("");
-const STEP = 50;
-const most = signal(STEP);
+const ROWS_PER_PAGE = 50;
+const maxRows = signal(ROWS_PER_PAGE);
 
 export function Hosts() {
-  const { by, isDown } = order.value;
+  const { by, isDown } = sortOrder.value;
   const { nodes: all = [] } = cluster.value ?? {};
   const words = filter.value.toLowerCase().split(/\s+/);
   const found = all.filter((node) => {
@@ -90,9 +95,9 @@ export function Hosts() {
     return words.every((word) => text.includes(word));
   });
   const table = useRef<HTMLTableElement>(null);
-  const nodes = useSteady(found, table.current);
+  const nodes = useStableOrder(found, table.current);
   const columns = COLUMNS.filter(
-    ({ isRare, value }) => isRare !== true || all.some((node) => value(node) !== undefined),
+    ({ isOptional, value }) => isOptional !== true || all.some((node) => value(node) !== undefined),
   );
   return (
     <>
@@ -106,8 +111,8 @@ export function Hosts() {
       <div class="wide">
         <table ref={table}>
           <colgroup>
-            {columns.map(({ name, rem }) => (
-              <col key={name} style={rem === undefined ? {} : { width: `${rem}rem` }} />
+            {columns.map(({ name, widthRem }) => (
+              <col key={name} style={widthRem === undefined ? {} : { width: `${widthRem}rem` }} />
             ))}
           </colgroup>
           <thead>
@@ -119,7 +124,7 @@ export function Hosts() {
                   class={isNumber === true ? "number" : ""}
                   aria-sort={by === name ? (isDown ? "descending" : "ascending") : "none"}
                 >
-                  <button onClick={() => (order.value = { by: name, isDown: by === name && !isDown })}>
+                  <button onClick={() => (sortOrder.value = { by: name, isDown: by === name && !isDown })}>
                     {name}
                     {by === name && name !== "state" ? (isDown ? " ↓" : " ↑") : ""}
                   </button>
@@ -128,7 +133,7 @@ export function Hosts() {
             </tr>
           </thead>
           <tbody>
-            {nodes.slice(0, most.value).map((node) => (
+            {nodes.slice(0, maxRows.value).map((node) => (
               <tr key={node.name} class={node.isCurrent ? "" : "last"}>
                 {columns.map(({ name, text, isNumber }) => (
                   <td
@@ -136,7 +141,7 @@ export function Hosts() {
                     class={isNumber === true ? "number" : name === "state" && stateText(node)[1] ? "bad" : ""}
                   >
                     {name === "host" ? (
-                      <button onClick={() => choose({ node: node.name })}>{node.name}</button>
+                      <button onClick={() => openDetails({ node: node.name })}>{node.name}</button>
                     ) : (
                       text(node)
                     )}
@@ -148,15 +153,17 @@ export function Hosts() {
         </table>
       </div>
       {nodes.length === 0 && <p class="quiet">No host matches.</p>}
-      {nodes.length > most.value && (
-        <button onClick={() => (most.value += STEP)}>{(nodes.length - most.value).toLocaleString("en")} more</button>
+      {nodes.length > maxRows.value && (
+        <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>
+          {(nodes.length - maxRows.value).toLocaleString("en")} more
+        </button>
       )}
     </>
   );
 }
 
 function sorted(nodes: readonly LiveNode[]): LiveNode[] {
-  const { by, isDown } = order.value;
+  const { by, isDown } = sortOrder.value;
   const column = COLUMNS.find(({ name }) => name === by);
   return [...nodes].sort((a, b) => {
     const [x, y] = [column?.value(a), column?.value(b)];
@@ -174,9 +181,9 @@ function sorted(nodes: readonly LiveNode[]): LiveNode[] {
  * Returns the nodes in a stable order. They are sorted again if the user changes the sorting or the filter. A new
  * verdict or number of nodes sorts them too, but not while the table is hovered or focused.
  */
-function useSteady(nodes: readonly LiveNode[], at: Element | null): LiveNode[] {
+function useStableOrder(nodes: readonly LiveNode[], at: Element | null): LiveNode[] {
   const kept = useRef<{ reason: string; choice: string; names: string[] }>({ reason: "", choice: "", names: [] });
-  const choice = `${order.value.by} ${order.value.isDown} ${filter.value}`;
+  const choice = `${sortOrder.value.by} ${sortOrder.value.isDown} ${filter.value}`;
   const reason = `${verdictKey.value}\n${nodes.length}`;
   const isTouched = at?.matches(":hover, :focus-within") === true && kept.current.choice === choice;
   if (!isTouched && (kept.current.reason !== reason || kept.current.choice !== choice))
@@ -188,13 +195,13 @@ function useSteady(nodes: readonly LiveNode[], at: Element | null): LiveNode[] {
 }
 
 function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured, isAtLeast } }: LiveNode): string {
-  if (limitKbit === undefined) return known(usedKbit, (kbit) => `uses ${megabits(kbit / 1_000)}`);
+  if (limitKbit === undefined) return textOrDash(usedKbit, (kbit) => `uses ${megabits(kbit / 1_000)}`);
   const limit = `${isAtLeast ? "at least " : ""}${megabits(limitKbit / 1_000)}${isMeasured ? "" : " (declared)"}`;
   return freeKbit === undefined ? limit : `${megabits(freeKbit / 1_000).replace(" Mbit/s", "")} of ${limit}`;
 }
 
 /** Names the first two workloads and counts the rest. Those of a host that is down are marked with "ran". */
-function workText({ workloads, isCurrent }: LiveNode): string {
+function workloadsText({ workloads, isCurrent }: LiveNode): string {
   if (workloads === undefined) return "–";
   const names = workloads.filter(({ status }) => status === "running" || status === "pending").map((work) => work.name);
   const text = `${names.slice(0, 2).join(", ")}${names.length > 2 ? `, ${names.length - 2} more` : ""}`;

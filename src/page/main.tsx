@@ -3,31 +3,31 @@
  */
 import { signal } from "@preact/signals";
 import { render } from "preact";
-import { Days } from "./days.js";
+import { HistoryCharts } from "./days.js";
 import { Details } from "./details.js";
 import { Faults, faults } from "./faults.js";
 import { Headline } from "./headline.js";
 import { Hosts } from "./hosts.js";
 import { Matrix } from "./matrix.js";
-import { cluster, listen } from "./state.js";
-import { placed, PolicyTrial, Workloads } from "./work.js";
+import { cluster, subscribeToState } from "./state.js";
+import { placedWorkloads, PolicyDryRun, Workloads } from "./work.js";
 
-const TABS = { Hosts, Faults, Workloads, "Try a policy": PolicyTrial } as const;
-const tab = signal<keyof typeof TABS>("Hosts");
+const TABS = { Hosts, Faults, Workloads, "Try a policy": PolicyDryRun } as const;
+const activeTab = signal<keyof typeof TABS>("Hosts");
 
 function Tabs() {
   const names = Object.keys(TABS) as (keyof typeof TABS)[];
-  const Shown = TABS[tab.value];
+  const Shown = TABS[activeTab.value];
   const counts: Partial<Record<keyof typeof TABS, number>> = {
     Hosts: cluster.value?.nodes.length ?? 0,
     Faults: faults.value.length,
-    Workloads: placed().length,
+    Workloads: placedWorkloads().length,
   };
   const onKeyDown = ({ key, currentTarget }: KeyboardEvent & { currentTarget: HTMLElement }): void => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[key];
     if (step === undefined) return;
-    const next = (names.indexOf(tab.value) + step + names.length) % names.length;
-    tab.value = names[next] ?? "Hosts";
+    const next = (names.indexOf(activeTab.value) + step + names.length) % names.length;
+    activeTab.value = names[next] ?? "Hosts";
     (currentTarget.children[next] as HTMLElement).focus();
   };
   return (
@@ -38,16 +38,16 @@ function Tabs() {
             key={name}
             id={name.replaceAll(" ", "-")}
             role="tab"
-            aria-selected={tab.value === name}
+            aria-selected={activeTab.value === name}
             aria-controls="panel"
-            tabIndex={tab.value === name ? 0 : -1}
-            onClick={() => (tab.value = name)}
+            tabIndex={activeTab.value === name ? 0 : -1}
+            onClick={() => (activeTab.value = name)}
           >
             {name} {counts[name] !== undefined && <span>{counts[name].toLocaleString("en")}</span>}
           </button>
         ))}
       </div>
-      <div role="tabpanel" id="panel" aria-labelledby={tab.value.replaceAll(" ", "-")}>
+      <div role="tabpanel" id="panel" aria-labelledby={activeTab.value.replaceAll(" ", "-")}>
         <Shown />
       </div>
     </section>
@@ -62,7 +62,7 @@ function Page() {
         <main>
           <div class="columns">
             <Matrix />
-            <Days />
+            <HistoryCharts />
             <Details />
           </div>
           <Tabs />
@@ -72,5 +72,5 @@ function Page() {
   );
 }
 
-listen();
+subscribeToState();
 render(<Page />, document.body);

@@ -6,26 +6,36 @@
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { type Band, folded } from "../cli/views/nodes/fold.js";
-import { type Cell, cellsOf, SHADES } from "./cells.js";
-import { choose, cluster, isOld, justOver, type Measure, measure, MEASURES, nameAt, shared } from "./state.js";
+import { type Cell, cellsOf, SHADE_THRESHOLDS } from "./cells.js";
+import {
+  openDetails,
+  cluster,
+  isStale,
+  recentlyEndedFaults,
+  type LinkMetric,
+  selectedMetric,
+  LINK_METRICS,
+  nameAt,
+  commonNamePrefix,
+} from "./state.js";
 import { megabits } from "./words.js";
 
 /** This stack has one entry for each group cell that the user has opened: the host names of its row and its column. */
-const opened = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
+const drillDownStack = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
 /** This cell has the Tab stop. Column -1 holds the row names. */
-const focused = signal<readonly [row: number, column: number]>([0, 0]);
-const pointed = signal<readonly [row: number, column: number] | undefined>(undefined);
+const focusedCell = signal<readonly [row: number, column: number]>([0, 0]);
+const pointedCell = signal<readonly [row: number, column: number] | undefined>(undefined);
 const widthRem = signal(36);
 
 /** These hosts get their own row instead of staying in a group. A host keeps it for five minutes after its fault. */
-const pulled = computed(() => {
+const highlightedHosts = computed(() => {
   const { verdict } = cluster.value ?? {};
   if (verdict === undefined) return { suspects: [], ends: [] };
   const suspects = [...verdict.missed, ...verdict.suspects].map(({ node }) => node);
   const left = verdict.bad.filter(({ from, to }) => !suspects.includes(from.name) && !suspects.includes(to.name));
   const ends = [
     ...left.map(({ from, to }) => [from.name, to.name]),
-    ...justOver.value.map(({ node, from, to }) => (node === undefined ? [from, to] : [node])),
+    ...recentlyEndedFaults.value.map(({ node, from, to }) => (node === undefined ? [from, to] : [node])),
   ];
   // A host that is an end of several bad links comes first.
   const counts = new Map<string, number>();
@@ -45,43 +55,43 @@ const grid = computed((): Grid | undefined => {
   const hosts = state.nodes;
   // Hosts without a sidecar have no links, and hosts of other clusters are not probed, so both are left out.
   const missed = new Set(state.verdict.missed.map(({ node }) => node));
-  const all = hosts.flatMap(({ name, publicKey, trust }, place) =>
-    (publicKey === undefined && !missed.has(name)) || trust === "federated" ? [] : [place],
+  const all = hosts.flatMap(({ name, publicKey, trust }, index) =>
+    (publicKey === undefined && !missed.has(name)) || trust === "federated" ? [] : [index],
   );
-  const [rows, columns] = (opened.value.at(-1) ?? [undefined, undefined]).map((names) =>
+  const [rows, columns] = (drillDownStack.value.at(-1) ?? [undefined, undefined]).map((names) =>
     folded(
       hosts,
-      names === undefined ? all : all.filter((place) => names.includes(hosts[place]?.name ?? "")),
-      pulled.value,
-      shared.value,
+      names === undefined ? all : all.filter((index) => names.includes(hosts[index]?.name ?? "")),
+      highlightedHosts.value,
+      commonNamePrefix.value,
     ),
   ) as [Band[], Band[]];
-  return { rows, columns, cells: cellsOf(rows, columns, state, measure.value) };
+  return { rows, columns, cells: cellsOf(rows, columns, state, selectedMetric.value) };
 });
 
 const namesOf = ({ members }: Band): string[] => members.map(nameAt);
 
 /** Opens the details of a link or a host, or drills down into a group. */
-function open([row, column]: readonly [number, number]): void {
+function openCell([row, column]: readonly [number, number]): void {
   const { rows = [], columns = [] } = grid.value ?? {};
   const from = rows[row];
   const to = column < 0 ? from : columns[column];
   if (from === undefined || to === undefined) return;
   const [a = "", b = ""] = [namesOf(from)[0], namesOf(to)[0]];
   if (from.isGroup || to.isGroup) {
-    opened.value = [...opened.value, [namesOf(from), namesOf(to)]];
-    focused.value = [0, 0];
-  } else choose(a === b ? { node: a } : { from: a, to: b });
+    drillDownStack.value = [...drillDownStack.value, [namesOf(from), namesOf(to)]];
+    focusedCell.value = [0, 0];
+  } else openDetails(a === b ? { node: a } : { from: a, to: b });
 }
 
-const back = (): unknown => (opened.value = opened.value.slice(0, -1));
-const UNITS: Readonly<Record<Measure, string>> = {
+const closeGroup = (): unknown => (drillDownStack.value = drillDownStack.value.slice(0, -1));
+const UNITS: Readonly<Record<LinkMetric, string>> = {
   latency: "round trip in ms",
   loss: "lost packets",
   jitter: "jitter in ms",
   bandwidth: "Mbit/s",
 };
-const STEPS: Readonly<Record<string, readonly [number, number]>> = {
+const ARROW_KEY_MOVES: Readonly<Record<string, readonly [number, number]>> = {
   ArrowUp: [-1, 0],
   ArrowDown: [1, 0],
   ArrowLeft: [0, -1],
@@ -101,21 +111,22 @@ export function Matrix() {
     return () => watcher.disconnect();
   }, []);
   const { rows: all, columns, cells } = grid.value ?? { rows: [], columns: [], cells: [] };
-  const rows = widthRem.value < NARROW_REM ? all.map((band) => ({ ...band, label: band.short ?? band.label })) : all;
-  const sizes = sizesOf(rows, columns, widthRem.value);
+  const rows =
+    widthRem.value < NARROW_SCREEN_REM ? all.map((band) => ({ ...band, label: band.short ?? band.label })) : all;
+  const sizes = layoutMatrix(rows, columns, widthRem.value);
   const [atRow, atColumn] = [
-    Math.min(focused.value[0], rows.length - 1),
-    Math.min(focused.value[1], columns.length - 1),
+    Math.min(focusedCell.value[0], rows.length - 1),
+    Math.min(focusedCell.value[1], columns.length - 1),
   ];
   const onKeyDown = (event: KeyboardEvent): void => {
-    const step = STEPS[event.key];
+    const step = ARROW_KEY_MOVES[event.key];
     if (step !== undefined) {
       const row = Math.max(0, Math.min(rows.length - 1, atRow + step[0]));
       const column = Math.max(-1, Math.min(columns.length - 1, atColumn + step[1]));
-      focused.value = [row, column];
+      focusedCell.value = [row, column];
       (table.current?.tBodies[0]?.rows[row]?.cells[column + 1] as HTMLElement | undefined)?.focus();
-    } else if (event.key === "Enter") open([atRow, atColumn]);
-    else if (event.key === "Escape" && opened.value.length > 0) back();
+    } else if (event.key === "Enter") openCell([atRow, atColumn]);
+    else if (event.key === "Escape" && drillDownStack.value.length > 0) closeGroup();
     else return;
     event.preventDefault();
   };
@@ -123,34 +134,34 @@ export function Matrix() {
   const cellProps = (row: number, column: number) => ({
     tabIndex: row === atRow && column === atColumn ? 0 : -1,
     "aria-describedby": "cell",
-    onFocus: () => (pointed.value = focused.value = [row, column]),
-    onMouseEnter: () => (pointed.value = [row, column]),
+    onFocus: () => (pointedCell.value = focusedCell.value = [row, column]),
+    onMouseEnter: () => (pointedCell.value = [row, column]),
     // On a touch screen, a tap only selects the cell. The button below the matrix opens it.
-    onClick: () => matchMedia("(hover: none)").matches || open([row, column]),
+    onClick: () => matchMedia("(hover: none)").matches || openCell([row, column]),
   });
   return (
     <section class="map" aria-labelledby="map">
       <div class="head">
         <h2 id="map">Links</h2>
-        <span class="unit">{UNITS[measure.value]}</span>
-        {opened.value.length > 0 && <button onClick={back}>← back</button>}
+        <span class="unit">{UNITS[selectedMetric.value]}</span>
+        {drillDownStack.value.length > 0 && <button onClick={closeGroup}>← back</button>}
         <div class="choice" role="radiogroup" aria-label="Value">
-          {MEASURES.map((name) => (
+          {LINK_METRICS.map((name) => (
             <label key={name}>
               <input
                 type="radio"
                 name="measure"
-                checked={measure.value === name}
-                onChange={() => (measure.value = name)}
+                checked={selectedMetric.value === name}
+                onChange={() => (selectedMetric.value = name)}
               />
               <span>{name}</span>
             </label>
           ))}
         </div>
       </div>
-      <div class="frame" onMouseLeave={() => (pointed.value = undefined)}>
-        <table ref={table} role="grid" class={isOld.value ? "old" : ""} onKeyDown={onKeyDown}>
-          <caption>{UNITS[measure.value]}, the row sends to the column</caption>
+      <div class="frame" onMouseLeave={() => (pointedCell.value = undefined)}>
+        <table ref={table} role="grid" class={isStale.value ? "old" : ""} onKeyDown={onKeyDown}>
+          <caption>{UNITS[selectedMetric.value]}, the row sends to the column</caption>
           <colgroup>
             <col style={{ width: `${sizes.nameRem}rem` }} />
             {columns.map(({ key, share }) => (
@@ -159,7 +170,7 @@ export function Matrix() {
           </colgroup>
           <thead>
             <tr class={sizes.letters === undefined ? "" : "letters"}>
-              <td>{shared.value === "" ? "" : `${shared.value}…`}</td>
+              <td>{commonNamePrefix.value === "" ? "" : `${commonNamePrefix.value}…`}</td>
               {columns.map((band, column) => (
                 <th key={band.key} scope="col" class={nameClass(band)} title={band.label}>
                   {sizes.letters === undefined ? (
@@ -184,11 +195,11 @@ export function Matrix() {
                 </th>
                 {columns.map(({ key, share }, column) => {
                   const { look, isOld: isCellOld, text } = cells[row]?.[column] ?? NO_CELL;
-                  const room = Math.min(share * sizes.widthRem, band.share * sizes.heightRem * 4);
+                  const spaceRem = Math.min(share * sizes.widthRem, band.share * sizes.heightRem * 4);
                   return (
                     <td
                       key={key}
-                      class={`${look}${isCellOld ? " old" : ""}${textClass(text, look === "bad", room)}`}
+                      class={`${look}${isCellOld ? " old" : ""}${textClass(text, look === "bad", spaceRem)}`}
                       {...cellProps(row, column)}
                     >
                       {text}
@@ -201,42 +212,42 @@ export function Matrix() {
         </table>
       </div>
       <Legend />
-      <Pointed />
+      <CellDescription />
     </section>
   );
 }
 
-const NO_CELL: Cell = { look: "none", isOld: false, text: "", said: "" };
+const NO_CELL: Cell = { look: "none", isOld: false, text: "", description: "" };
 const nameClass = ({ isSuspect }: Band): string => (isSuspect ? "suspect" : "");
 
-const pen = document.createElement("canvas").getContext("2d");
+const canvasContext = document.createElement("canvas").getContext("2d");
 /** Measuring text is slow, so each glyph's width in rem is cached, keyed by font weight and glyph. */
-const widths = new Map<string, number>();
+const glyphWidthCache = new Map<string, number>();
 
 /** Returns the text's width in rem, in the page's font at 13 px. */
-function remOf(text: string, isBold = false): number {
+function textWidthRem(text: string, isBold = false): number {
   return Array.from(text).reduce((sum, letter) => {
     const key = `${isBold ? "600" : "400"} ${letter}`;
-    let width = widths.get(key);
-    if (width === undefined && pen !== null) {
-      pen.font = `${key.slice(0, 3)} 100px ${getComputedStyle(document.body).fontFamily}`;
-      width = (pen.measureText(letter).width / 100) * 0.8125;
-      widths.set(key, width);
+    let width = glyphWidthCache.get(key);
+    if (width === undefined && canvasContext !== null) {
+      canvasContext.font = `${key.slice(0, 3)} 100px ${getComputedStyle(document.body).fontFamily}`;
+      width = (canvasContext.measureText(letter).width / 100) * 0.8125;
+      glyphWidthCache.set(key, width);
     }
     return sum + (width ?? 0.5);
   }, 0);
 }
 
 /** Returns the CSS class that fits the text into its cell: normal, small, or visible only to screen readers. */
-function textClass(text: string, isBold: boolean, roomRem: number): string {
-  const rem = remOf(text, isBold);
-  if (rem + 0.25 <= roomRem) return "";
-  return rem * SMALL + 0.125 <= roomRem ? " small" : " mute";
+function textClass(text: string, isBold: boolean, spaceRem: number): string {
+  const rem = textWidthRem(text, isBold);
+  if (rem + 0.25 <= spaceRem) return "";
+  return rem * SMALL_TEXT_SCALE + 0.125 <= spaceRem ? " small" : " mute";
 }
 /** Small text has this fraction of the normal width, because it is 11 px with tighter spacing. */
-const SMALL = 0.82;
+const SMALL_TEXT_SCALE = 0.82;
 
-interface Sizes {
+interface MatrixLayout {
   nameRem: number;
   /** These are the width of a full column and the height of a full row. */
   widthRem: number;
@@ -248,16 +259,16 @@ interface Sizes {
 }
 
 /** Row names get at most this fraction of the width and are cut off beyond it. Narrow screens give them more. */
-const [NAME_SHARE, NARROW_SHARE, NARROW_REM] = [0.34, 0.4, 30];
+const [MAX_NAME_FRACTION, NARROW_MAX_NAME_FRACTION, NARROW_SCREEN_REM] = [0.34, 0.4, 30];
 
-function sizesOf(rows: readonly Band[], columns: readonly Band[], allRem: number): Sizes {
+function layoutMatrix(rows: readonly Band[], columns: readonly Band[], allRem: number): MatrixLayout {
   const sum = (bands: readonly Band[]): number => bands.reduce((total, { share }) => total + share, 0);
-  const longest = Math.max(0, ...rows.map(({ label, isSuspect }) => remOf(label, isSuspect)));
-  const [highRem, nameShare] = allRem < NARROW_REM ? [19, NARROW_SHARE] : [25.5, NAME_SHARE];
+  const longest = Math.max(0, ...rows.map(({ label, isSuspect }) => textWidthRem(label, isSuspect)));
+  const [highRem, nameShare] = allRem < NARROW_SCREEN_REM ? [19, NARROW_MAX_NAME_FRACTION] : [25.5, MAX_NAME_FRACTION];
   const heightRem = Math.min(2.875, Math.max(1, highRem / Math.max(1, sum(rows))));
   const widthFor = (nameRem: number): number => (allRem - nameRem) / Math.max(1, sum(columns));
   const nameRem = Math.min(longest + 0.5, allRem * nameShare);
-  if (columns.every(({ label, share, isSuspect }) => remOf(label, isSuspect) + 0.3 <= widthFor(nameRem) * share))
+  if (columns.every(({ label, share, isSuspect }) => textWidthRem(label, isSuspect) + 0.3 <= widthFor(nameRem) * share))
     return { nameRem, widthRem: widthFor(nameRem), heightRem, flags: new Map() };
   const withLetters = Math.min(longest + 1.5, allRem * nameShare);
   let letter = 0;
@@ -269,7 +280,7 @@ function sizesOf(rows: readonly Band[], columns: readonly Band[], allRem: number
   let [atRem, freeRem] = [0, -Infinity];
   columns.forEach(({ label, share, isGroup }, column) => {
     const middleRem = atRem + (share * widthRem) / 2;
-    const halfRem = remOf(label, true) / 2;
+    const halfRem = textWidthRem(label, true) / 2;
     atRem += share * widthRem;
     if (isGroup || letters[column] !== undefined || middleRem - halfRem < freeRem) return;
     flags.set(column, middleRem + halfRem > allRem - withLetters ? "end" : "middle");
@@ -284,7 +295,7 @@ function Legend() {
     looks.add(isCellOld ? "old" : look);
     if (text === "×") looks.add("×");
   }
-  const [first, second] = SHADES[measure.value];
+  const [first, second] = SHADE_THRESHOLDS[selectedMetric.value];
   const upTo = {
     latency: `up to ${first}, ${second}, more ms`,
     jitter: `up to ${first}, ${second}, more ms`,
@@ -303,7 +314,7 @@ function Legend() {
       <span>
         <i class="good-1" />
         <i class="good-2" />
-        <i class="good-3" /> {upTo[measure.value]}
+        <i class="good-3" /> {upTo[selectedMetric.value]}
       </span>
       {looks.has("×") && <span>× no answer</span>}
       {looks.has("tint") && (
@@ -316,7 +327,7 @@ function Legend() {
           <i class="was" /> was bad
         </span>
       )}
-      {(looks.has("old") || isOld.value) && (
+      {(looks.has("old") || isStale.value) && (
         <span>
           <i class="old" /> old value
         </span>
@@ -326,20 +337,20 @@ function Legend() {
 }
 
 /** Describes in words the cell that has the pointer or the focus. */
-function Pointed() {
+function CellDescription() {
   const { rows = [], columns = [], cells = [] } = grid.value ?? {};
-  const at = pointed.value;
+  const at = pointedCell.value;
   const [row, column] = at === undefined ? [] : [rows[at[0]], columns[at[1]]];
-  const said =
+  const description =
     at === undefined || row === undefined
       ? ""
       : column === undefined
         ? namesOf(row).join(", ")
-        : `${row.label} → ${column.label}: ${cells[at[0]]?.[at[1]]?.said ?? ""}`;
+        : `${row.label} → ${column.label}: ${cells[at[0]]?.[at[1]]?.description ?? ""}`;
   return (
     <p class="pointed">
-      <span id="cell">{said}</span>
-      {at !== undefined && row !== undefined && <button onClick={() => open(at)}>Open</button>}
+      <span id="cell">{description}</span>
+      {at !== undefined && row !== undefined && <button onClick={() => openCell(at)}>Open</button>}
     </p>
   );
 }

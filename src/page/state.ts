@@ -9,69 +9,71 @@ import type { LiveLink, LiveNode, LiveState } from "../sidecar/view/live-state.j
 
 export const cluster = signal<LiveState | undefined>(undefined);
 /** These two times are by the browser's clock: when the last state arrived, and the latest one-second tick. */
-const cameAtMs = signal(Date.now());
+const receivedAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
 /** This is the time since the last state arrived. */
-export const ageMs = computed(() => Math.max(0, tickMs.value - cameAtMs.value));
+export const ageMs = computed(() => Math.max(0, tickMs.value - receivedAtMs.value));
 /** The current time follows the sidecar's clock, because the browser's may be wrong. */
 export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + ageMs.value);
 
-const [SILENCE_MS, PER_HOST_MS] = [10_000, 30];
+const [STALE_AFTER_MS, STALE_EXTRA_MS_PER_HOST] = [10_000, 30];
 /** The state is stale if none has arrived for several update intervals. Large clusters are updated less often. */
-export const isOld = computed(() => ageMs.value > SILENCE_MS + PER_HOST_MS * (cluster.value?.nodes.length ?? 0));
+export const isStale = computed(
+  () => ageMs.value > STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0),
+);
 
-export const MEASURES = ["latency", "loss", "jitter", "bandwidth"] as const;
-export type Measure = (typeof MEASURES)[number];
-export const measure = signal<Measure>("latency");
+export const LINK_METRICS = ["latency", "loss", "jitter", "bandwidth"] as const;
+export type LinkMetric = (typeof LINK_METRICS)[number];
+export const selectedMetric = signal<LinkMetric>("latency");
 
 /** The details panel shows this host or link. */
-export type Chosen = { node: string } | { from: string; to: string };
-export const chosen = signal<Chosen | undefined>(undefined);
+export type DetailsTarget = { node: string } | { from: string; to: string };
+export const detailsTarget = signal<DetailsTarget | undefined>(undefined);
 let opener: Element | null = null;
 
-export function choose(what: Chosen): void {
-  if (chosen.value === undefined) opener = document.activeElement;
-  chosen.value = what;
+export function openDetails(what: DetailsTarget): void {
+  if (detailsTarget.value === undefined) opener = document.activeElement;
+  detailsTarget.value = what;
 }
 
 /** Closes the details panel and returns the focus to the element that opened it. */
 export function closeDetails(): void {
-  chosen.value = undefined;
+  detailsTarget.value = undefined;
   // That element can be hidden until the next render.
   setTimeout(() => opener instanceof HTMLElement && opener.focus());
 }
 
 /** The charts show the last day, the last hour, or the time around this fault. */
-export const period = signal<"day" | "hour" | ListedFault>("day");
+export const chartPeriod = signal<"day" | "hour" | ListedFault>("day");
 
 /** The matrix still marks a fault for this long after it has ended. */
-const OVER_MS = 300_000;
-export const justOver = computed((): readonly PastFault[] => {
+const RECENT_FAULT_MS = 300_000;
+export const recentlyEndedFaults = computed((): readonly PastFault[] => {
   const { verdict, atMs = 0 } = cluster.value ?? {};
-  return verdict?.past.filter(({ untilMs, isCutShort }) => untilMs > atMs - OVER_MS && !isCutShort) ?? [];
+  return verdict?.past.filter(({ untilMs, isCutShort }) => untilMs > atMs - RECENT_FAULT_MS && !isCutShort) ?? [];
 });
 
-const links = computed(() => {
+const linksByPair = computed(() => {
   const { links: all = [] } = cluster.value ?? {};
   return new Map(all.map((link) => [pairKey(nameAt(link.a), nameAt(link.b)), link]));
 });
 
 /** The order of the two names does not matter. */
 export function linkBetween(a: string, b: string): LiveLink | undefined {
-  return links.value.get(pairKey(a, b));
+  return linksByPair.value.get(pairKey(a, b));
 }
 
-const SILENCE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio: 1, signers: [] } as const;
+const NO_REPLY_ISSUE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio: 1, signers: [] } as const;
 
 /** The map has an issue for each unresponsive host, keyed by name. A host whose Consul agent alone is down has none. */
-export const missed = computed(() => {
+export const unresponsiveHosts = computed(() => {
   const { verdict, self = "" } = cluster.value ?? {};
   return new Map(
     verdict?.missed.flatMap(({ node, what, sinceMs, cause }): [string, LinkIssue][] => {
       if (cause?.worst !== undefined) return [[node, cause.worst]];
       const [from, to] = [self, node].map((name) => ({ name, publicKey: "" })) as [LinkIssue["from"], LinkIssue["to"]];
       const since = sinceMs === undefined ? {} : { sinceMs };
-      return what === "agent-down" ? [] : [[node, { ...SILENCE, from, to, ...since }]];
+      return what === "agent-down" ? [] : [[node, { ...NO_REPLY_ISSUE, from, to, ...since }]];
     }),
   );
 });
@@ -79,13 +81,13 @@ export const missed = computed(() => {
 /** Lists all link issues, worst first. Peers soon stop probing an unresponsive host, so it appears as one link. */
 export const badLinks = computed((): LinkIssue[] => {
   const { bad = [], degraded = [] } = cluster.value?.verdict ?? {};
-  return [...missed.value.values(), ...bad, ...degraded];
+  return [...unresponsiveHosts.value.values(), ...bad, ...degraded];
 });
-const troubles = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
+const issuesByPair = computed(() => new Map(badLinks.value.map((bad) => [pairKey(bad.from.name, bad.to.name), bad])));
 
 /** Returns the issue of the link, or of an unresponsive end. The order of the two names does not matter. */
-export function troubleBetween(a: string, b: string): LinkIssue | undefined {
-  return missed.value.get(a) ?? missed.value.get(b) ?? troubles.value.get(pairKey(a, b));
+export function issueBetween(a: string, b: string): LinkIssue | undefined {
+  return unresponsiveHosts.value.get(a) ?? unresponsiveHosts.value.get(b) ?? issuesByPair.value.get(pairKey(a, b));
 }
 
 export function pairKey(a: string, b: string): string {
@@ -93,22 +95,22 @@ export function pairKey(a: string, b: string): string {
 }
 
 /** All host names start with this prefix. The matrix and the charts omit it to save space. */
-export const shared = computed(() => sharedBeginning(cluster.value?.nodes ?? []));
-export const shortName = (name: string): string => name.slice(shared.value.length);
+export const commonNamePrefix = computed(() => sharedBeginning(cluster.value?.nodes ?? []));
+export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
 /** Returns the periods of the last day in which the link was bad or degraded, including a current one. */
 export function faultsOf(from: string, to: string): Pick<PastFault, "level" | "sinceMs" | "untilMs">[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
-  const now = troubleBetween(from, to);
+  const now = issueBetween(from, to);
   return [
-    ...(verdict?.past ?? []).filter((past) => isOf(past, from, to)),
-    ...(verdict?.pastDegraded ?? []).filter((past) => isOf(past, from, to) && !isInterruption(past)),
+    ...(verdict?.past ?? []).filter((past) => faultAffectsLink(past, from, to)),
+    ...(verdict?.pastDegraded ?? []).filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past)),
     ...(now?.sinceMs === undefined ? [] : [{ level: now.level, sinceMs: now.sinceMs, untilMs: atMs }]),
   ];
 }
 
 /** Returns true if the link was within the fault's scope. */
-export function isOf(past: PastFault, from: string, to: string): boolean {
+export function faultAffectsLink(past: PastFault, from: string, to: string): boolean {
   if (past.sides !== undefined) return past.sides.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
   if (past.scope === "cluster") return true;
   return past.node === undefined
@@ -116,12 +118,12 @@ export function isOf(past: PastFault, from: string, to: string): boolean {
     : past.node === from || past.node === to;
 }
 
-export function nodeAt(place: number): LiveNode | undefined {
-  return cluster.value?.nodes[place];
+export function nodeAt(index: number): LiveNode | undefined {
+  return cluster.value?.nodes[index];
 }
 
-export function nameAt(place: number): string {
-  return nodeAt(place)?.name ?? "";
+export function nameAt(index: number): string {
+  return nodeAt(index)?.name ?? "";
 }
 
 /** The key changes with the verdict but not with each new measurement. Lists are sorted again when it changes. */
@@ -137,19 +139,19 @@ export const verdictKey = computed(() => {
 });
 
 /** Subscribes to the sidecar's stream of states. The browser reconnects by itself. */
-export function listen(): void {
+export function subscribeToState(): void {
   const source = new EventSource("/page/live");
   source.onmessage = ({ data }) => {
     cluster.value = JSON.parse(String(data)) as LiveState;
-    cameAtMs.value = tickMs.value = Date.now();
+    receivedAtMs.value = tickMs.value = Date.now();
   };
   setInterval(() => (tickMs.value = Date.now()), 1_000);
 }
 
 /** Sends a GET, or a POST if there is a body. Rejects with the error message in the server's response. */
-export async function ask<T>(path: string, body?: string): Promise<T> {
+export async function fetchJson<T>(path: string, body?: string): Promise<T> {
   const response = await fetch(path, body === undefined ? {} : { method: "POST", body });
-  const answer = (await response.json()) as T & { error?: string };
-  if (answer.error !== undefined) throw new Error(answer.error);
-  return answer;
+  const json = (await response.json()) as T & { error?: string };
+  if (json.error !== undefined) throw new Error(json.error);
+  return json;
 }

@@ -6,7 +6,7 @@ import { KIND_WORDS, troubleText } from "../beacon/diagnosis/wording.js";
 import type { Verdict } from "../beacon/diagnosis/verdict.js";
 import { clockText, sinceText } from "../beacon/time-text.js";
 import type { LiveLink, LiveNode } from "../sidecar/view/live-state.js";
-import type { Measure } from "./state.js";
+import type { LinkMetric } from "./state.js";
 
 export { age, clockText, megabits, milliseconds, percent, sentenceOf, sinceText, troubleText };
 export type { Sentence };
@@ -15,7 +15,7 @@ export type { Sentence };
  * Returns the link's value from `a` to `b`, or the reverse if `isBack`: in ms, in Mbit/s, or as a loss ratio. Returns
  * undefined if it was not measured.
  */
-export function valueOf(link: LiveLink | undefined, measure: Measure, isBack: boolean): number | undefined {
+export function linkValue(link: LiveLink | undefined, measure: LinkMetric, isBack: boolean): number | undefined {
   if (link === undefined) return undefined;
   const value = {
     latency: link.rtt?.p50Us,
@@ -26,14 +26,14 @@ export function valueOf(link: LiveLink | undefined, measure: Measure, isBack: bo
   return value === undefined || measure === "loss" ? value : value / 1_000;
 }
 
-const WRITE = { latency: milliseconds, jitter: milliseconds, loss: percent, bandwidth: megabits };
+const FORMATTERS = { latency: milliseconds, jitter: milliseconds, loss: percent, bandwidth: megabits };
 
-export function valueText(value: number | undefined, measure: Measure): string {
-  return value === undefined ? "not measured" : WRITE[measure](value);
+export function valueText(value: number | undefined, measure: LinkMetric): string {
+  return value === undefined ? "not measured" : FORMATTERS[measure](value);
 }
 
 /** Formats a value for a matrix cell, such as `0.45`, `33` or `12%`. The unit is shown once above the matrix. */
-export function shortText(value: number, measure: Measure): string {
+export function shortText(value: number, measure: LinkMetric): string {
   if (measure === "loss") return `${Number((100 * value).toPrecision(value < 0.01 ? 1 : 2))}%`;
   return value < 10 ? value.toFixed(value < 1 ? 2 : 1) : value.toFixed(0);
 }
@@ -44,7 +44,10 @@ export function shortMs(us: number): string {
 }
 
 /** Describes a host's state according to the verdict. A host without a sidecar gets its status from Consul. */
-export function stateOf({ name, alive, fault, latencyUs }: LiveNode, verdict: Verdict): [text: string, isBad: boolean] {
+export function hostStateText(
+  { name, alive, fault, latencyUs }: LiveNode,
+  verdict: Verdict,
+): [text: string, isBad: boolean] {
   const missed = verdict.missed.find(({ node }) => node === name);
   if (missed?.cause !== undefined) return [KIND_WORDS[missed.cause.kind].short, true];
   if (missed !== undefined) return [missed.isDown ? "down" : "no answer", true];

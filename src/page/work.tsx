@@ -1,10 +1,10 @@
 /** Shows two tabs: the workloads with the reason for their placement, and a dry run of a policy on the cluster. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
-import { ask, cluster, nowMs } from "./state.js";
+import { fetchJson, cluster, nowMs } from "./state.js";
 import { clockText } from "./words.js";
 
-interface Reason {
+interface PlacementReason {
   why: string;
   moves: string;
   others: { node: string; lacks: string }[];
@@ -12,33 +12,35 @@ interface Reason {
   decidedBy: string;
 }
 
-const STEP = 50;
-const most = signal(STEP);
+const ROWS_PER_PAGE = 50;
+const maxRows = signal(ROWS_PER_PAGE);
 
-export function placed(): Placed[] {
+export function placedWorkloads(): PlacedWorkload[] {
   return (cluster.value?.nodes ?? []).flatMap(({ name: node, isCurrent, workloads = [] }) =>
     workloads.map((work) => ({ ...work, isCurrent, node })),
   );
 }
 
 export function Workloads() {
-  const all = placed();
+  const all = placedWorkloads();
   if (all.length === 0) return <p class="quiet">No workload is known.</p>;
   return (
     <>
       <ul class="works">
-        {all.slice(0, most.value).map((work) => (
+        {all.slice(0, maxRows.value).map((work) => (
           <Workload key={work.id} {...work} />
         ))}
       </ul>
-      {all.length > most.value && (
-        <button onClick={() => (most.value += STEP)}>{(all.length - most.value).toLocaleString("en")} more</button>
+      {all.length > maxRows.value && (
+        <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>
+          {(all.length - maxRows.value).toLocaleString("en")} more
+        </button>
       )}
     </>
   );
 }
 
-interface Placed {
+interface PlacedWorkload {
   id: string;
   name: string;
   node: string;
@@ -49,14 +51,13 @@ interface Placed {
   decisionId?: string;
 }
 
-function Workload({ name, node, status, isCurrent, decisionId }: Placed) {
-  const [reason, setReason] = useState<Reason | string>();
+function Workload({ name, node, status, isCurrent, decisionId }: PlacedWorkload) {
+  const [reason, setReason] = useState<PlacementReason | string>();
   const open = (isOpen: boolean): void => {
     if (isOpen && decisionId !== undefined)
-      void ask<Reason>(`/page/why?${new URLSearchParams({ decision: decisionId, node }).toString()}`).then(
-        setReason,
-        (error: Error) => setReason(error.message),
-      );
+      void fetchJson<PlacementReason>(
+        `/page/why?${new URLSearchParams({ decision: decisionId, node }).toString()}`,
+      ).then(setReason, (error: Error) => setReason(error.message));
   };
   const text = isCurrent
     ? `${name} is ${status} on ${node}.`
@@ -100,7 +101,7 @@ interface Ranking {
   nodes: { node: string; place: number | null; status: string; score: number | null; lacks: string }[];
 }
 
-const EXAMPLE = JSON.stringify(
+const EXAMPLE_POLICY = JSON.stringify(
   {
     version: 2,
     name: "near",
@@ -112,11 +113,11 @@ const EXAMPLE = JSON.stringify(
   2,
 );
 
-export function PolicyTrial() {
-  const [text, setText] = useState(EXAMPLE);
+export function PolicyDryRun() {
+  const [text, setText] = useState(EXAMPLE_POLICY);
   const [ranking, setRanking] = useState<Ranking>();
   const rank = (): void =>
-    void ask<Ranking>("/page/rank", text).then(setRanking, (error: Error) =>
+    void fetchJson<Ranking>("/page/rank", text).then(setRanking, (error: Error) =>
       setRanking({ problems: [error.message], nodes: [] }),
     );
   return (

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { hasFields, int, type Of } from "../../beacon/records/fields.js";
 import { type BandwidthTest, NAME_RULE } from "../../beacon/records/record.js";
 import { bandwidthTest } from "../../beacon/records/state-codec.js";
-import type { Turn } from "./schedule.js";
+import type { ScheduledTest } from "./schedule.js";
 import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 
 export const BANDWIDTH_FILE = "bandwidth-tests.json";
@@ -13,10 +13,10 @@ export const BANDWIDTH_FILE = "bandwidth-tests.json";
 const transfer = { atMs: int(), octets: int() };
 export interface Transfer extends Of<typeof transfer> {}
 
-export interface KeptTests {
+export interface StoredTests {
   tests: readonly BandwidthTest[];
   /** Each entry pairs a peer's node name with the time of its next test. */
-  turns: readonly (readonly [string, Turn])[];
+  turns: readonly (readonly [string, ScheduledTest])[];
   /** The bytes that recent tests sent and received count against the daily budget. */
   transfers: readonly Transfer[];
 }
@@ -25,21 +25,21 @@ export interface KeptTests {
  * Returns an empty state if the file is missing or invalid, so the peers are soon tested again. Throws StateError if
  * the file cannot be read.
  */
-export function readBandwidthTests(stateDir: string): KeptTests {
-  const read = ({ tests, turns, transfers }: Record<string, unknown>): KeptTests => ({
+export function readBandwidthTests(stateDir: string): StoredTests {
+  const read = ({ tests, turns, transfers }: Record<string, unknown>): StoredTests => ({
     tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTest, row)),
-    turns: (turns as unknown[]).filter(isTurn),
+    turns: (turns as unknown[]).filter(isScheduleEntry),
     transfers: (transfers as unknown[]).filter((row) => hasFields(transfer, row)),
   });
   return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
 }
 
 /** Throws StateError if the file cannot be written. */
-export function writeBandwidthTests(stateDir: string, kept: KeptTests): void {
+export function writeBandwidthTests(stateDir: string, kept: StoredTests): void {
   writeDocument(join(stateDir, BANDWIDTH_FILE), kept);
 }
 
-function isTurn(entry: unknown): entry is [string, Turn] {
+function isScheduleEntry(entry: unknown): entry is [string, ScheduledTest] {
   const [name, turn] = Array.isArray(entry) ? (entry as unknown[]) : [];
   const { dueMs, triedSinceMs } = (turn ?? {}) as Record<string, unknown>;
   return (

@@ -68,10 +68,10 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
       bandwidthUsedKbit: used.value,
       bandwidthPromisedKbit: reserved && [...reserved.values()].reduce((sum, kbit) => Math.min(sum + kbit, MAX_U32), 0),
     });
-    metrics.bandwidthLimit.set(bitsOf(readings.bandwidthLimitKbit));
-    metrics.bandwidthMeasured.set(bitsOf(readings.bandwidthMeasuredKbit));
-    metrics.bandwidthUsed.set(bitsOf(readings.bandwidthUsedKbit));
-    metrics.bandwidthPromised.set(bitsOf(readings.bandwidthPromisedKbit));
+    metrics.bandwidthLimit.set(kbitToBits(readings.bandwidthLimitKbit));
+    metrics.bandwidthMeasured.set(kbitToBits(readings.bandwidthMeasuredKbit));
+    metrics.bandwidthUsed.set(kbitToBits(readings.bandwidthUsedKbit));
+    metrics.bandwidthPromised.set(kbitToBits(readings.bandwidthPromisedKbit));
     return readings;
   };
   return {
@@ -81,6 +81,6 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
   };
 }
 
-function bitsOf(kbit: number | undefined): number | undefined {
+function kbitToBits(kbit: number | undefined): number | undefined {
   return kbit === undefined ? undefined : kbit * 1_000;
 }

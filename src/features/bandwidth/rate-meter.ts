@@ -4,7 +4,7 @@
  * the rate comes from the latest windows once most of them agree.
  */
 
-export interface Span {
+export interface MeasuredRate {
   /** The rate was measured between these two offsets of the transfer, in octets. */
   from: number;
   to: number;
@@ -14,77 +14,78 @@ export interface Span {
   isSteady: boolean;
 }
 
-interface Mark {
+interface Checkpoint {
   atMs: number;
   octets: number;
 }
 
-const WINDOW_MS = 50;
+const MIN_WINDOW_MS = 50;
 /** A window lasts until this much has arrived, so that on slow links a few packets do not change its rate. */
-const WINDOW_OCTETS = 150_000;
+const MIN_WINDOW_OCTETS = 150_000;
 /** The rate is steady if 6 of the last 8 windows are within 6 % of the fastest of these six. */
-const WINDOWS = 8;
-const ALIKE_WINDOWS = 6;
-const SPREAD = 0.06;
+const COMPARED_WINDOWS = 8;
+const MIN_AGREEING_WINDOWS = 6;
+const MAX_RATE_SPREAD = 0.06;
 /** After this time, the meter stops waiting for a steady rate. */
-const LONG_MS = 2_000;
+const SETTLE_TIMEOUT_MS = 2_000;
 /** The timeout is doubled while fewer octets than this have arrived. */
-const LONG_OCTETS = 4_000_000;
+const SLOW_LINK_OCTETS = 4_000_000;
 /** A packet of 1,500 octets carries 1,448 octets of TCP payload. */
-const IP_SHARE = 1_500 / 1_448;
+const HEADER_OVERHEAD_FACTOR = 1_500 / 1_448;
 
 export class RateMeter {
-  readonly #marks: Mark[] = [];
+  readonly #checkpoints: Checkpoint[] = [];
 
   /** Records that `octets` have arrived in total by `atMs`. Returns true if this ends a window. */
   count(atMs: number, octets: number): boolean {
-    const last = this.#marks.at(-1);
-    if (last !== undefined && (atMs - last.atMs < WINDOW_MS || octets - last.octets < WINDOW_OCTETS)) return false;
-    this.#marks.push({ atMs, octets });
+    const last = this.#checkpoints.at(-1);
+    if (last !== undefined && (atMs - last.atMs < MIN_WINDOW_MS || octets - last.octets < MIN_WINDOW_OCTETS))
+      return false;
+    this.#checkpoints.push({ atMs, octets });
     return true;
   }
 
   /** Returns the steady rate or, after the timeout, the unsteady one. Returns undefined while the test must go on. */
-  result(): Span | undefined {
-    const [first, last] = [this.#marks[0], this.#marks.at(-1)];
+  result(): MeasuredRate | undefined {
+    const [first, last] = [this.#checkpoints[0], this.#checkpoints.at(-1)];
     if (first === undefined || last === undefined) return undefined;
-    const steady = this.#steady();
+    const steady = this.#steadyRate();
     if (steady !== undefined) return steady;
     const forMs = last.atMs - first.atMs;
-    return forMs >= (last.octets < LONG_OCTETS ? 2 : 1) * LONG_MS ? this.rest() : undefined;
+    return forMs >= (last.octets < SLOW_LINK_OCTETS ? 2 : 1) * SETTLE_TIMEOUT_MS ? this.secondHalfRate() : undefined;
   }
 
   /** Returns the rate over the second half of the transfer's time, or undefined if that half has no whole window. */
-  rest(): Span | undefined {
-    const [first, last] = [this.#marks[0], this.#marks.at(-1)];
-    const half = this.#marks.find(({ atMs }) => atMs * 2 >= (first?.atMs ?? 0) + (last?.atMs ?? 0));
-    return half === undefined || last === undefined || half === last ? undefined : spanOf(half, last, false);
+  secondHalfRate(): MeasuredRate | undefined {
+    const [first, last] = [this.#checkpoints[0], this.#checkpoints.at(-1)];
+    const half = this.#checkpoints.find(({ atMs }) => atMs * 2 >= (first?.atMs ?? 0) + (last?.atMs ?? 0));
+    return half === undefined || last === undefined || half === last ? undefined : rateBetween(half, last, false);
   }
 
-  #steady(): Span | undefined {
-    const marks = this.#marks.slice(-WINDOWS - 1);
-    if (marks.length <= WINDOWS) return undefined;
+  #steadyRate(): MeasuredRate | undefined {
+    const marks = this.#checkpoints.slice(-COMPARED_WINDOWS - 1);
+    if (marks.length <= COMPARED_WINDOWS) return undefined;
     const windows = marks
       .slice(1)
-      .map((end, i) => ({ begin: marks[i] as Mark, end, kbit: kbitBetween(marks[i] as Mark, end) }));
+      .map((end, i) => ({ begin: marks[i] as Checkpoint, end, kbit: kbitBetween(marks[i] as Checkpoint, end) }));
     const byRate = [...windows].sort((a, b) => a.kbit - b.kbit);
-    for (let i = 0; i + ALIKE_WINDOWS <= WINDOWS; i += 1) {
-      const alike = byRate.slice(i, i + ALIKE_WINDOWS);
+    for (let i = 0; i + MIN_AGREEING_WINDOWS <= COMPARED_WINDOWS; i += 1) {
+      const alike = byRate.slice(i, i + MIN_AGREEING_WINDOWS);
       const [slowest, fastest] = [alike[0]?.kbit ?? 0, alike.at(-1)?.kbit ?? 0];
-      if (fastest - slowest > SPREAD * fastest) continue;
+      if (fastest - slowest > MAX_RATE_SPREAD * fastest) continue;
       // The span includes the outliers between them, because a late window makes the next one too fast.
       const between = windows.filter((window) => alike.includes(window));
-      return spanOf(between[0]?.begin as Mark, between.at(-1)?.end as Mark, true);
+      return rateBetween(between[0]?.begin as Checkpoint, between.at(-1)?.end as Checkpoint, true);
     }
     return undefined;
   }
 }
 
 /** Returns the rate in kbit/s, including IP and TCP headers. */
-export function kbitBetween(begin: Mark, end: Mark): number {
-  return ((end.octets - begin.octets) * 8 * IP_SHARE) / (end.atMs - begin.atMs);
+export function kbitBetween(begin: Checkpoint, end: Checkpoint): number {
+  return ((end.octets - begin.octets) * 8 * HEADER_OVERHEAD_FACTOR) / (end.atMs - begin.atMs);
 }
 
-function spanOf(begin: Mark, end: Mark, isSteady: boolean): Span {
+function rateBetween(begin: Checkpoint, end: Checkpoint, isSteady: boolean): MeasuredRate {
   return { from: begin.octets, to: end.octets, kbit: Math.round(kbitBetween(begin, end)), isSteady };
 }

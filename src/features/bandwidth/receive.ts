@@ -1,9 +1,9 @@
 /** Runs the tester's end of a bandwidth test: receives as much as the peer can send, until the rate is steady. */
 import { connect, type Socket } from "node:net";
-import { type Span, RateMeter } from "./rate-meter.js";
-import { CONNECTIONS, line, Lines, macOf, type Message, WHOLE_MS } from "./wire.js";
+import { type MeasuredRate, RateMeter } from "./rate-meter.js";
+import { CONNECTIONS_PER_TEST, line, LineReader, macOf, type Message, TEST_TIMEOUT_MS } from "./wire.js";
 
-export interface TestOrder {
+export interface TestRequest {
   address: string;
   port: number;
   /** This is the tester's own public key, in hex. */
@@ -16,10 +16,10 @@ export interface TestOrder {
   mostOctets: number;
 }
 
-export type TestResult = ({ ok: true; octets: number } & Span) | { ok: false; octets: number; reason: string };
+export type TestResult = ({ ok: true; octets: number } & MeasuredRate) | { ok: false; octets: number; reason: string };
 
 /** Runs one test against the peer. Never rejects: a failure resolves with its reason. */
-export function receive(order: TestOrder, signal: AbortSignal): Promise<TestResult> {
+export function receive(request: TestRequest, signal: AbortSignal): Promise<TestResult> {
   return new Promise((resolve) => {
     const sockets: Socket[] = [];
     const meter = new RateMeter();
@@ -33,28 +33,30 @@ export function receive(order: TestOrder, signal: AbortSignal): Promise<TestResu
       resolve(result ?? { ok: false, octets, reason });
     };
     const onAbort = (): void => end("stopped");
-    const deadline = setTimeout(() => end("timeout"), WHOLE_MS);
+    const deadline = setTimeout(() => end("timeout"), TEST_TIMEOUT_MS);
     signal.addEventListener("abort", onAbort);
 
     const count = (length: number): void => {
       octets += length;
       if (result !== undefined || !meter.count(performance.now(), octets)) return;
       sockets[0]?.write(line({ octets }));
-      const span = meter.result() ?? (octets >= order.mostOctets ? meter.rest() : undefined);
+      const span = meter.result() ?? (octets >= request.mostOctets ? meter.secondHalfRate() : undefined);
       if (span === undefined) return;
       result = { ok: true, octets, ...span };
       sockets[0]?.write(line({ ...span })); // the sender closes the connections when it reads this line
     };
-    const answer = (socket: Socket, message: Message): boolean => {
+    const handleMessage = (socket: Socket, message: Message): boolean => {
       if (typeof message["salt"] === "string")
-        socket.write(line({ key: order.publicKey, id: order.id, mac: macOf(order.key, message["salt"], order.id) }));
+        socket.write(
+          line({ key: request.publicKey, id: request.id, mac: macOf(request.key, message["salt"], request.id) }),
+        );
       else if (message["go"] === true) return true;
       else end(typeof message["no"] === "string" ? message["no"] : "malformed");
       return false;
     };
 
-    for (let i = 0; i < CONNECTIONS; i += 1) {
-      const lines = new Lines();
+    for (let i = 0; i < CONNECTIONS_PER_TEST; i += 1) {
+      const lines = new LineReader();
       let isSending = false;
       const callback = (length: number, buffer: Uint8Array): boolean => {
         let at = 0;
@@ -62,14 +64,14 @@ export function receive(order: TestOrder, signal: AbortSignal): Promise<TestResu
           const next = readLine(lines, buffer.subarray(at, length));
           if (next === undefined) return true;
           at += next.length;
-          isSending = answer(socket, next.message);
+          isSending = handleMessage(socket, next.message);
         }
         if (at < length) count(length - at);
         return true;
       };
       const socket: Socket = connect({
-        host: order.address,
-        port: order.port,
+        host: request.address,
+        port: request.port,
         noDelay: true,
         onread: { buffer: Buffer.allocUnsafe(256 * 1024), callback },
       });
@@ -80,7 +82,7 @@ export function receive(order: TestOrder, signal: AbortSignal): Promise<TestResu
   });
 }
 
-function readLine(lines: Lines, octets: Uint8Array): { message: Message; length: number } | undefined {
+function readLine(lines: LineReader, octets: Uint8Array): { message: Message; length: number } | undefined {
   try {
     return lines.read(octets);
   } catch {

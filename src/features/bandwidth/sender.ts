@@ -9,7 +9,16 @@ import { MAX_U32 } from "../../beacon/records/fields.js";
 import { CONNECTION_LIMITS, Connections } from "../../runtime/connections.js";
 import type { HostPort } from "../../runtime/settings.js";
 import { kbitBetween } from "./rate-meter.js";
-import { CONNECTIONS, isCount, isMacOf, line, LINE_MS, Lines, type Message, WHOLE_MS } from "./wire.js";
+import {
+  CONNECTIONS_PER_TEST,
+  isNonNegativeInteger,
+  verifyMac,
+  line,
+  HANDSHAKE_TIMEOUT_MS,
+  LineReader,
+  type Message,
+  TEST_TIMEOUT_MS,
+} from "./wire.js";
 
 export interface SentTest {
   /** This is the tester's public key, in hex. */
@@ -19,7 +28,7 @@ export interface SentTest {
   isSteady: boolean;
 }
 
-export interface SenderDeps {
+export interface BandwidthSenderDeps {
   /** Returns the shared key that authenticates this tester's requests, or undefined if the tester is unknown. */
   keyOf(publicKey: string): Uint8Array | undefined;
   /** Returns the reason to refuse a test, or undefined to accept it. `ended` is called for each accepted test. */
@@ -28,33 +37,33 @@ export interface SenderDeps {
   ended(octets: number, result: SentTest | undefined): void;
 }
 
-interface Running {
+interface RunningTest {
   tester: string;
   id: number;
   sockets: Set<Socket>;
   beganMs: number;
   deadline: NodeJS.Timeout;
   /** The tester has sent this many lines since the test began. */
-  lines: number;
+  linesReceived: number;
   /** The map gives the time at which each octet count was acknowledged, by performance.now(). */
-  arrived: Map<number, number>;
+  ackTimes: Map<number, number>;
 }
 
 /**
  * The sender signs the tester's rate if its own is within this fraction of it. Its own is inexact, because a busy
  * process reads acknowledgements late.
  */
-const NEAR_SHARE = 0.2;
-const OCTETS_AT_ONCE = 256 * 1024;
+const RATE_TOLERANCE = 0.2;
+const WRITE_CHUNK_OCTETS = 256 * 1024;
 /** An honest tester sends at most one line per 50 ms, which is 240 in a whole test. */
-const MOST_LINES = 500;
+const MAX_LINES_PER_TEST = 500;
 
 export class BandwidthSender {
-  readonly #server = createServer({ noDelay: true }, (socket) => this.#greet(socket));
+  readonly #server = createServer({ noDelay: true }, (socket) => this.#onConnection(socket));
   readonly #connections = new Connections(CONNECTION_LIMITS);
-  #running: Running | undefined;
+  #running: RunningTest | undefined;
 
-  constructor(private readonly deps: SenderDeps) {}
+  constructor(private readonly deps: BandwidthSenderDeps) {}
 
   /** Rejects with the system's error if the port cannot be bound. */
   async listen({ host, port }: HostPort): Promise<void> {
@@ -68,20 +77,20 @@ export class BandwidthSender {
     await new Promise((resolve) => this.#server.close(resolve));
   }
 
-  #greet(socket: Socket): void {
+  #onConnection(socket: Socket): void {
     if (!this.#connections.admit(socket)) return;
     const salt = randomBytes(16).toString("hex");
-    const lines = new Lines();
-    const deadline = setTimeout(() => socket.destroy(), LINE_MS);
+    const lines = new LineReader();
+    const deadline = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
     socket.on("close", () => clearTimeout(deadline));
-    let test: Running | undefined;
+    let test: RunningTest | undefined;
     socket.on("data", (octets) => {
       try {
         for (let rest: Uint8Array = octets; rest.length > 0 && !socket.destroyed;) {
           const next = lines.read(rest);
           if (next === undefined) return;
           rest = rest.subarray(next.length);
-          if (test !== undefined) this.#hear(test, next.message);
+          if (test !== undefined) this.#onTesterMessage(test, next.message);
           else test = this.#admit(socket, salt, next.message);
           if (test === undefined) return;
           clearTimeout(deadline);
@@ -93,14 +102,19 @@ export class BandwidthSender {
     socket.write(line({ salt }));
   }
 
-  #admit(socket: Socket, salt: string, { key: tester, id, mac }: Message): Running | undefined {
+  #admit(socket: Socket, salt: string, { key: tester, id, mac }: Message): RunningTest | undefined {
     const key = typeof tester === "string" ? this.deps.keyOf(tester) : undefined;
-    if (typeof tester !== "string" || key === undefined || !isCount(id) || !isMacOf(mac, key, salt, id)) {
+    if (
+      typeof tester !== "string" ||
+      key === undefined ||
+      !isNonNegativeInteger(id) ||
+      !verifyMac(mac, key, salt, id)
+    ) {
       socket.end(line({ no: "unknown" }));
       return undefined;
     }
     const running = this.#running;
-    const isSame = running?.tester === tester && running.id === id && running.sockets.size < CONNECTIONS;
+    const isSame = running?.tester === tester && running.id === id && running.sockets.size < CONNECTIONS_PER_TEST;
     const reason = running === undefined ? this.deps.refuse(tester) : isSame ? undefined : "busy";
     if (reason !== undefined) {
       socket.end(line({ no: reason }));
@@ -112,47 +126,55 @@ export class BandwidthSender {
     this.#connections.working(`${socket.remoteAddress ?? ""}:${socket.remotePort}`);
     socket.on("close", () => this.#end(test, undefined));
     socket.write(line({ go: true }));
-    const octets = randomBytes(OCTETS_AT_ONCE);
+    const octets = randomBytes(WRITE_CHUNK_OCTETS);
     // Each event loop iteration does one write. Otherwise a link that never blocks would starve all other work.
     const send = (): void => void socket.write(octets, (error) => error ?? setImmediate(send));
     send();
     return test;
   }
 
-  #begin(tester: string, id: number): Running {
-    const deadline = setTimeout(() => this.#end(this.#running, undefined), WHOLE_MS).unref();
+  #begin(tester: string, id: number): RunningTest {
+    const deadline = setTimeout(() => this.#end(this.#running, undefined), TEST_TIMEOUT_MS).unref();
     const beganMs = performance.now();
-    return (this.#running = { tester, id, sockets: new Set(), beganMs, deadline, lines: 0, arrived: new Map() });
+    return (this.#running = {
+      tester,
+      id,
+      sockets: new Set(),
+      beganMs,
+      deadline,
+      linesReceived: 0,
+      ackTimes: new Map(),
+    });
   }
 
-  #hear(test: Running, { octets, from, to, kbit, isSteady }: Message): void {
-    test.lines += 1;
-    if (test.lines > MOST_LINES) return this.#end(test, undefined);
-    if (isCount(octets)) test.arrived.set(octets, performance.now());
-    if (!isCount(from) || !isCount(to) || !isCount(kbit)) return;
-    const [begin, end] = [test.arrived.get(from), test.arrived.get(to)];
-    if (begin === undefined || end === undefined || end <= begin || to > octetsOf(test) || kbit > MAX_U32)
+  #onTesterMessage(test: RunningTest, { octets, from, to, kbit, isSteady }: Message): void {
+    test.linesReceived += 1;
+    if (test.linesReceived > MAX_LINES_PER_TEST) return this.#end(test, undefined);
+    if (isNonNegativeInteger(octets)) test.ackTimes.set(octets, performance.now());
+    if (!isNonNegativeInteger(from) || !isNonNegativeInteger(to) || !isNonNegativeInteger(kbit)) return;
+    const [begin, end] = [test.ackTimes.get(from), test.ackTimes.get(to)];
+    if (begin === undefined || end === undefined || end <= begin || to > octetsSent(test) || kbit > MAX_U32)
       return this.#end(test, undefined);
     const last = { atMs: end, octets: to };
     // Acknowledgements that are read together can yield any rate. The sender therefore exceeds the tester's figure only
     // as far as the mean of the whole test does.
-    const most = Math.max(kbit, kbitBetween({ atMs: test.beganMs, octets: 0 }, last));
-    const own = Math.round(Math.min(most, kbitBetween({ atMs: begin, octets: from }, last)));
-    const isNear = Math.abs(own - kbit) <= NEAR_SHARE * kbit;
+    const maxKbit = Math.max(kbit, kbitBetween({ atMs: test.beganMs, octets: 0 }, last));
+    const own = Math.round(Math.min(maxKbit, kbitBetween({ atMs: begin, octets: from }, last)));
+    const isNear = Math.abs(own - kbit) <= RATE_TOLERANCE * kbit;
     this.#end(test, { tester: test.tester, id: test.id, kbit: isNear ? kbit : own, isSteady: isSteady === true });
   }
 
-  #end(test: Running | undefined, result: SentTest | undefined): void {
+  #end(test: RunningTest | undefined, result: SentTest | undefined): void {
     if (test === undefined || this.#running !== test) return;
     this.#running = undefined;
     clearTimeout(test.deadline);
-    const octets = octetsOf(test);
+    const octets = octetsSent(test);
     // a graceful close would send the kernel's buffer, for seconds on a slow link
     for (const socket of test.sockets) socket.resetAndDestroy();
     this.deps.ended(octets, result);
   }
 }
 
-function octetsOf({ sockets }: Running): number {
+function octetsSent({ sockets }: RunningTest): number {
   return [...sockets].reduce((sum, socket) => sum + socket.bytesWritten, 0);
 }

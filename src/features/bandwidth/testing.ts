@@ -10,21 +10,21 @@ import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";
 import type { HostPort } from "../../runtime/settings.js";
-import type { KeptTests, Transfer } from "./bandwidth-file.js";
+import type { StoredTests, Transfer } from "./bandwidth-file.js";
 import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { BandwidthMetrics } from "./metrics.js";
 import { QuietHours } from "./quiet-hours.js";
 import type { receive } from "./receive.js";
 import { DAY_MS, TestSchedule } from "./schedule.js";
-import type { BandwidthSender, SenderDeps, SentTest } from "./sender.js";
-import { WHOLE_MS } from "./wire.js";
+import type { BandwidthSender, BandwidthSenderDeps, SentTest } from "./sender.js";
+import { TEST_TIMEOUT_MS } from "./wire.js";
 
 export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "logger"> {
   metrics: BandwidthMetrics;
   self: Pick<Self, "key">;
   receive: typeof receive;
-  sender(deps: SenderDeps): Pick<BandwidthSender, "listen" | "close">;
+  sender(deps: BandwidthSenderDeps): Pick<BandwidthSender, "listen" | "close">;
   /** Returns the address of this node's UDP probe port. Tests use the same port number with TCP. */
   contact(): HostPort | undefined;
   /** Returns the peers that this node probes, which are also the ones that it tests. */
@@ -48,24 +48,24 @@ export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "logger"
   pauseProbes(forMs: number): void;
   /** Tests may send and receive this much in 24 hours. */
   budgetOctets: number;
-  kept: KeptTests;
-  keep(all: KeptTests): void;
+  kept: StoredTests;
+  keep(all: StoredTests): void;
   /** These logs report failures to listen on the test port and to write the results to disk. */
   port: Pick<HealthLog, "onResult">;
   disk: Pick<HealthLog, "onResult">;
 }
 
-const LOOK_MS = 10_000;
+const POLL_INTERVAL_MS = 10_000;
 /** A peer without an earlier result counts as refusing once its tests have failed for this long. */
-const REFUSED_MS = 600_000;
+const REFUSAL_THRESHOLD_MS = 600_000;
 /** A node is idle while it uses at most a tenth of its capacity or 1 Mbit/s, whichever is more. */
-const IDLE_SHARE = 0.1;
-const IDLE_KBIT = 1_000;
+const IDLE_CAPACITY_FRACTION = 0.1;
+const IDLE_FLOOR_KBIT = 1_000;
 /** No test starts if less than this is left of the daily budget. */
-const LEAST_OCTETS = 5_000_000;
+const MIN_BUDGET_OCTETS = 5_000_000;
 
 export class BandwidthTesting {
-  readonly #quiet = new QuietHours();
+  readonly #quietHours = new QuietHours();
   readonly #schedule: TestSchedule;
   #tests: readonly BandwidthTest[];
   #transfers: readonly Transfer[];
@@ -90,19 +90,19 @@ export class BandwidthTesting {
   /** Runs and serves tests until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, contact, uplink } = this.deps;
-    await every(clock, LOOK_MS, async () => {
+    await every(clock, POLL_INTERVAL_MS, async () => {
       const at = contact();
       if (at === undefined || isLoopback(at.host)) return; // a test over loopback says nothing about the network
-      await this.#open(at);
+      await this.#listenAt(at);
       const recentKbit = uplink.recentKbit();
-      if (recentKbit !== undefined) this.#quiet.note(clock.nowMs(), recentKbit);
+      if (recentKbit !== undefined) this.#quietHours.addSample(clock.nowMs(), recentKbit);
       await this.#testNext(signal);
     })(signal);
     await this.#listening?.sender.close();
   }
 
   /** Listens on the probe port's current address, moving if that has changed. The next poll retries a failure. */
-  async #open(at: HostPort): Promise<void> {
+  async #listenAt(at: HostPort): Promise<void> {
     if (this.#listening?.at.host === at.host && this.#listening.at.port === at.port) return;
     await this.#listening?.sender.close();
     this.#listening = undefined;
@@ -110,11 +110,11 @@ export class BandwidthTesting {
     const sender = this.deps.sender({
       keyOf: (publicKey) => known(publicKey)?.keys?.incoming,
       refuse: () => {
-        const reason = this.#quiet.isQuiet(this.deps.clock.nowMs()) ? this.#whyNot() : "busy hour";
-        if (reason === undefined) this.#begin();
+        const reason = this.#quietHours.isQuiet(this.deps.clock.nowMs()) ? this.#refusalReason() : "busy hour";
+        if (reason === undefined) this.#beginTest();
         return reason;
       },
-      ended: (octets, result) => this.#sent(octets, result),
+      ended: (octets, result) => this.#onSenderEnded(octets, result),
     });
     try {
       await sender.listen(at);
@@ -132,15 +132,15 @@ export class BandwidthTesting {
     const due = this.#schedule.next(names, clock.nowMs());
     const peer = peers.find(({ name }) => name === due);
     const key = peer?.keys?.outgoing;
-    if (peer === undefined || key === undefined || this.#whyNot() !== undefined) return;
+    if (peer === undefined || key === undefined || this.#refusalReason() !== undefined) return;
     const id = Math.floor(random() * 2 ** 32);
-    this.#begin();
+    this.#beginTest();
     const result = await this.deps.receive(
       { ...peer.contact, publicKey: self.key, key, id, mostOctets: this.#budgetLeft() },
       signal,
     );
-    this.#end(result.octets);
-    if (signal.aborted) return this.#keep();
+    this.#endTest(result.octets);
+    if (signal.aborted) return this.#save();
     metrics.bandwidthTest("received", result.octets);
     if (result.ok)
       logger.debug(
@@ -152,43 +152,43 @@ export class BandwidthTesting {
     const test = { id, peer: peer.name, endedAtMs, hasSent: false };
     if (result.ok) {
       this.#schedule.tested(peer.name, names, endedAtMs);
-      return this.#add({ ...test, kbit: result.kbit, isSteady: result.isSteady });
+      return this.#addResult({ ...test, kbit: result.kbit, isSteady: result.isSteady });
     }
     // A node that lets only its friends test it must not look good for long, so a refusal is recorded. An earlier
     // result stays valid for one more day.
     const wasTested = this.#tests.some(({ peer: tested, hasSent }) => tested === peer.name && !hasSent);
     const failedForMs = this.#schedule.failed(peer.name, names, endedAtMs);
-    if (this.deps.takesPart(peer.name) && failedForMs >= (wasTested ? DAY_MS : REFUSED_MS))
-      this.#add({ ...test, isSteady: false });
-    else this.#keep();
+    if (this.deps.takesPart(peer.name) && failedForMs >= (wasTested ? DAY_MS : REFUSAL_THRESHOLD_MS))
+      this.#addResult({ ...test, isSteady: false });
+    else this.#save();
   }
 
-  #sent(octets: number, result: SentTest | undefined): void {
+  #onSenderEnded(octets: number, result: SentTest | undefined): void {
     const { clock, known, metrics, logger } = this.deps;
-    this.#end(octets);
+    this.#endTest(octets);
     const peer = known(result?.tester ?? "");
     metrics.bandwidthTest("sent", octets);
     logger.debug({ node: peer?.name ?? "", octets }, "a node measured what this one can send");
-    if (result === undefined || peer === undefined) return this.#keep();
+    if (result === undefined || peer === undefined) return this.#save();
     const { id, kbit, isSteady } = result;
-    this.#add({ id, peer: peer.name, endedAtMs: clock.nowMs(), kbit, isSteady, hasSent: true });
+    this.#addResult({ id, peer: peer.name, endedAtMs: clock.nowMs(), kbit, isSteady, hasSent: true });
   }
 
   /** Returns why no test can start, or undefined if one can. */
-  #whyNot(): string | undefined {
+  #refusalReason(): string | undefined {
     const recentKbit = this.deps.uplink.recentKbit();
-    const idleKbit = Math.max(IDLE_KBIT, IDLE_SHARE * (this.deps.capacityKbit() ?? 0));
+    const idleKbit = Math.max(IDLE_FLOOR_KBIT, IDLE_CAPACITY_FRACTION * (this.deps.capacityKbit() ?? 0));
     if (this.#isBusy || recentKbit === undefined || recentKbit > idleKbit) return "busy";
-    return this.#budgetLeft() < LEAST_OCTETS ? "budget" : undefined;
+    return this.#budgetLeft() < MIN_BUDGET_OCTETS ? "budget" : undefined;
   }
 
-  #begin(): void {
+  #beginTest(): void {
     this.#isBusy = true;
-    this.deps.pauseProbes(WHOLE_MS);
+    this.deps.pauseProbes(TEST_TIMEOUT_MS);
     this.deps.uplink.restart();
   }
 
-  #end(octets: number): void {
+  #endTest(octets: number): void {
     const { clock, pauseProbes, uplink } = this.deps;
     this.#isBusy = false;
     pauseProbes(0);
@@ -203,17 +203,17 @@ export class BandwidthTesting {
     return recent.reduce((left, { octets }) => left - octets, this.deps.budgetOctets);
   }
 
-  #add(test: BandwidthTest): void {
+  #addResult(test: BandwidthTest): void {
     // Results dated in the future come from a wrong clock. They go first in the list, so they are dropped first.
     const later = this.#tests.filter(({ endedAtMs }) => !isPast(endedAtMs, this.deps.clock.nowMs()));
     this.#tests = [...later, ...this.tests(), test].slice(-MAX_BANDWIDTH_TESTS);
-    this.#keep();
+    this.#save();
   }
 
-  #keep(): void {
+  #save(): void {
     const { clock, keep, disk } = this.deps;
     try {
-      keep({ tests: this.#tests, turns: this.#schedule.all(clock.nowMs()), transfers: this.#transfers });
+      keep({ tests: this.#tests, turns: this.#schedule.entriesToStore(clock.nowMs()), transfers: this.#transfers });
       disk.onResult(undefined);
     } catch (error) {
       disk.onResult(error);

@@ -11,12 +11,12 @@ import type { InterfaceCounters } from "../../runtime/metrics.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { measured, type Reading, unmeasured } from "../../sidecar/measure/reading.js";
 
-const RATE_MS = 10_000;
+const SAMPLE_INTERVAL_MS = 10_000;
 /** These samples cover one hour. */
-const KEPT_RATES = 360;
-const SHARE = 0.95;
+const MAX_RATE_SAMPLES = 360;
+const USAGE_QUANTILE = 0.95;
 /** These samples cover one minute. */
-const RECENT_RATES = 6;
+const RECENT_RATE_SAMPLES = 6;
 
 export interface UplinkDeps {
   interfaces: () => Promise<Reading<InterfaceCounters[]>>;
@@ -28,7 +28,7 @@ export interface UplinkDeps {
   clock: Pick<Clock, "monoMs">;
 }
 
-interface Count {
+interface InterfaceSample {
   atMs: number;
   name: string;
   sentBytes: number;
@@ -39,8 +39,8 @@ interface Count {
 export class Uplink {
   readonly #rates: number[] = [];
   /** These rates include reserved traffic. Each is the higher of the send and the receive rate, in kbit/s. */
-  #recent: number[] = [];
-  #last: Count | undefined;
+  #recentRates: number[] = [];
+  #lastSample: InterfaceSample | undefined;
 
   constructor(private readonly deps: UplinkDeps) {}
 
@@ -48,24 +48,24 @@ export class Uplink {
    * Returns the bandwidth in use beyond reservations, in kbit/s. `reserved` gives each local allocation's reservation
    * in kbit/s. Rejects only if the signal aborts.
    */
-  async used(address: string, promised: ReadonlyMap<string, number>, signal: AbortSignal): Promise<Reading<number>> {
+  async used(address: string, reserved: ReadonlyMap<string, number>, signal: AbortSignal): Promise<Reading<number>> {
     if (isLoopback(address)) return measured(0); // nothing leaves the host
     const { clock, interfaces, traffic } = this.deps;
-    if (this.#last === undefined || clock.monoMs() - this.#last.atMs >= RATE_MS) {
-      const name = interfaceWith(address);
+    if (this.#lastSample === undefined || clock.monoMs() - this.#lastSample.atMs >= SAMPLE_INTERVAL_MS) {
+      const name = interfaceNameOf(address);
       if (name === undefined) return unmeasured("uplink-not-found", `no network interface has the address ${address}`);
       const counters = await interfaces();
       const own = counters.value?.find((each) => each.name === name);
       if (own === undefined) return unmeasured("uplink-not-counted", counters.reason ?? `the kernel counts no ${name}`);
-      this.#count(
+      this.#addSample(
         {
           atMs: clock.monoMs(),
           name,
           sentBytes: own.transmitBytes,
           receivedBytes: own.receiveBytes,
-          traffic: promised.size === 0 ? new Map() : await traffic(signal),
+          traffic: reserved.size === 0 ? new Map() : await traffic(signal),
         },
-        promised,
+        reserved,
       );
     }
     return this.#rates.length === 0
@@ -74,7 +74,7 @@ export class Uplink {
           Math.round(
             percentile(
               [...this.#rates].sort((a, b) => a - b),
-              SHARE,
+              USAGE_QUANTILE,
             ),
           ),
         );
@@ -85,37 +85,37 @@ export class Uplink {
    * sampled.
    */
   recentKbit(): number | undefined {
-    return this.#recent.length < RECENT_RATES ? undefined : Math.max(...this.#recent);
+    return this.#recentRates.length < RECENT_RATE_SAMPLES ? undefined : Math.max(...this.#recentRates);
   }
 
   /** Discards the last sample, so that the traffic since then is not counted. */
   restart(): void {
-    this.#last = undefined;
+    this.#lastSample = undefined;
   }
 
-  #count(now: Count, promised: ReadonlyMap<string, number>): void {
-    const last = this.#last;
-    this.#last = now;
+  #addSample(now: InterfaceSample, reserved: ReadonlyMap<string, number>): void {
+    const last = this.#lastSample;
+    this.#lastSample = now;
     // the interface changed, or its counter was reset
     if (last === undefined || last.name !== now.name || now.sentBytes < last.sentBytes) return;
     const forMs = now.atMs - last.atMs;
     const kbit = (bytes: number) => (bytes * 8) / forMs;
-    const withinPromises = [...promised].reduce((sum, [allocation, limit]) => {
+    const withinReservations = [...reserved].reduce((sum, [allocation, limit]) => {
       const [before, sent] = [last.traffic.get(allocation), now.traffic.get(allocation)];
       return before === undefined || sent === undefined
         ? sum
         : sum + Math.min(limit, kbit(sent.bytesOut - before.bytesOut));
     }, 0);
-    this.#rates.push(Math.max(0, kbit(now.sentBytes - last.sentBytes) - withinPromises));
-    if (this.#rates.length > KEPT_RATES) this.#rates.shift();
-    this.#recent = [
-      ...this.#recent,
+    this.#rates.push(Math.max(0, kbit(now.sentBytes - last.sentBytes) - withinReservations));
+    if (this.#rates.length > MAX_RATE_SAMPLES) this.#rates.shift();
+    this.#recentRates = [
+      ...this.#recentRates,
       kbit(Math.max(now.sentBytes - last.sentBytes, now.receivedBytes - last.receivedBytes)),
-    ].slice(-RECENT_RATES);
+    ].slice(-RECENT_RATE_SAMPLES);
   }
 }
 
-function interfaceWith(address: string): string | undefined {
+function interfaceNameOf(address: string): string | undefined {
   return Object.entries(networkInterfaces()).find(([, addresses = []]) =>
     addresses.some((each) => each.address === address),
   )?.[0];

@@ -12,20 +12,20 @@
 import { createHmac, timingSafeEqual } from "node:crypto";
 
 /** A test uses this many parallel TCP connections. */
-export const CONNECTIONS = 4;
+export const CONNECTIONS_PER_TEST = 4;
 /** The sender waits this long for the tester's request line. */
-export const LINE_MS = 3_000;
+export const HANDSHAKE_TIMEOUT_MS = 3_000;
 /** Both ends abort a test after this time. */
-export const WHOLE_MS = 12_000;
+export const TEST_TIMEOUT_MS = 12_000;
 
-const DOMAIN = "hypercore-ibrl bandwidth test v1";
-const MOST_CHARACTERS = 512;
+const MAC_DOMAIN = "hypercore-ibrl bandwidth test v1";
+const MAX_LINE_LENGTH = 512;
 
 export function macOf(key: Uint8Array, salt: string, id: number): string {
-  return createHmac("sha256", key).update(`${DOMAIN} ${salt} ${id}`).digest("hex");
+  return createHmac("sha256", key).update(`${MAC_DOMAIN} ${salt} ${id}`).digest("hex");
 }
 
-export function isMacOf(mac: unknown, key: Uint8Array, salt: string, id: number): boolean {
+export function verifyMac(mac: unknown, key: Uint8Array, salt: string, id: number): boolean {
   const [given, expected] = [
     Buffer.from(typeof mac === "string" ? mac : "", "hex"),
     Buffer.from(macOf(key, salt, id), "hex"),
@@ -36,8 +36,8 @@ export function isMacOf(mac: unknown, key: Uint8Array, salt: string, id: number)
 export type Message = Readonly<Record<string, unknown>>;
 
 /** Splits a byte stream into JSON lines, and buffers an incomplete line until the rest arrives. */
-export class Lines {
-  #held = "";
+export class LineReader {
+  #partialLine = "";
 
   /**
    * Returns the next complete line's message and how many of `octets` it used, or undefined if the line is incomplete.
@@ -45,16 +45,17 @@ export class Lines {
    */
   read(octets: Uint8Array): { message: Message; length: number } | undefined {
     const end = octets.indexOf(10);
-    this.#held += Buffer.from(end === -1 ? octets : octets.subarray(0, end)).toString("latin1");
-    if (this.#held.length > MOST_CHARACTERS) throw new RangeError(`a line of more than ${MOST_CHARACTERS} characters`);
+    this.#partialLine += Buffer.from(end === -1 ? octets : octets.subarray(0, end)).toString("latin1");
+    if (this.#partialLine.length > MAX_LINE_LENGTH)
+      throw new RangeError(`a line of more than ${MAX_LINE_LENGTH} characters`);
     if (end === -1) return undefined;
-    const line = this.#held;
-    this.#held = "";
-    return { message: messageOf(line), length: end + 1 };
+    const line = this.#partialLine;
+    this.#partialLine = "";
+    return { message: parseMessage(line), length: end + 1 };
   }
 }
 
-function messageOf(line: string): Message {
+function parseMessage(line: string): Message {
   try {
     const message = JSON.parse(line) as unknown;
     return typeof message === "object" && message !== null ? (message as Message) : {};
@@ -67,6 +68,6 @@ export function line(message: Message): string {
   return `${JSON.stringify(message)}\n`;
 }
 
-export function isCount(value: unknown): value is number {
+export function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }

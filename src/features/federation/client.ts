@@ -9,17 +9,21 @@ import { GrpcConnection } from "../../api/client/grpc-call.js";
 import { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 
 type StatementMessage = ibrl.v1.NetworkStatement.$Properties;
-type AnswerMessage = ibrl.v1.NetworkAnswer.$Properties;
+type ResponseMessage = ibrl.v1.NetworkAnswer.$Properties;
 
 /** A list of 10,000 nodes with their Merkle proofs has about 10 MB. */
-const MAX_ANSWER_BYTES = 32 * 1024 * 1024;
-const ANSWER_WITHIN_MS = 10_000;
+const MAX_RESPONSE_BYTES = 32 * 1024 * 1024;
+const RESPONSE_TIMEOUT_MS = 10_000;
 
 /** With these statuses the server refuses the member, and a retry does not help. */
-const REFUSALS: ReadonlySet<status> = new Set([status.PERMISSION_DENIED, status.UNAUTHENTICATED, status.UNIMPLEMENTED]);
+const PERMANENT_FAILURES: ReadonlySet<status> = new Set([
+  status.PERMISSION_DENIED,
+  status.UNAUTHENTICATED,
+  status.UNIMPLEMENTED,
+]);
 
-class NetworkError extends Error {
-  override readonly name = "NetworkError";
+class FederationError extends Error {
+  override readonly name = "FederationError";
   constructor(
     readonly code: string,
     readonly transient: boolean,
@@ -33,30 +37,30 @@ class NetworkError extends Error {
  * Connects to a grpc or grpcs URL. The TLS files are read for each connection, so that renewed certificates take
  * effect. Throws if one of them is unusable.
  */
-export function connectNetwork(
+export function connectFederation(
   url: URL,
   { caFile, certFile, keyFile }: { caFile: string; certFile: string; keyFile: string },
   signal: AbortSignal,
-): NetworkClient {
+): FederationClient {
   const file = (flag: string, path: string, kind: Parameters<typeof pemAt>[2]) =>
     path === "" ? undefined : pemAt(flag, path, kind);
   const ca = file("--beacon-ca-file", caFile, "certificate");
   const cert = file("--beacon-cert-file", certFile, "certificate");
   const key = file("--beacon-key-file", keyFile, "private key");
   const tls = url.protocol === "grpcs:" ? omitUndefined({ ca, cert, key }) : undefined;
-  return new NetworkClient(url.host, tls, signal);
+  return new FederationClient(url.host, tls, signal);
 }
 
-export interface NetworkListing {
+export interface FederationListing {
   sealedRoot: Uint8Array;
   nodes: readonly (Statement & { index: number; proof: readonly Uint8Array[] })[];
 }
 
 /** The client is one gRPC connection with one Heartbeat stream. Once the stream has ended, send() always rejects. */
-export class NetworkClient extends GrpcConnection {
-  readonly #stream: ClientDuplexStream<StatementMessage, AnswerMessage>;
-  #waiting: { resolve: (answer: AnswerMessage) => void; reject: (error: Error) => void } | undefined;
-  #ended: Error | undefined;
+export class FederationClient extends GrpcConnection {
+  readonly #stream: ClientDuplexStream<StatementMessage, ResponseMessage>;
+  #pendingSend: { resolve: (response: ResponseMessage) => void; reject: (error: Error) => void } | undefined;
+  #endError: Error | undefined;
 
   /** Throws OpenSSL's error if a certificate and its key do not match. */
   constructor(
@@ -64,15 +68,15 @@ export class NetworkClient extends GrpcConnection {
     tls: ClientTls | undefined,
     private readonly signal: AbortSignal,
   ) {
-    super({ address, tls }, MAX_ANSWER_BYTES);
+    super({ address, tls }, MAX_RESPONSE_BYTES);
     const { path, requestSerialize, responseDeserialize } = BeaconNetworkDefinition.Heartbeat;
     this.#stream = this.client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, new Metadata());
-    this.#stream.on("data", (answer: AnswerMessage) => {
-      this.#waiting?.resolve(answer);
-      this.#waiting = undefined;
+    this.#stream.on("data", (response: ResponseMessage) => {
+      this.#pendingSend?.resolve(response);
+      this.#pendingSend = undefined;
     });
-    this.#stream.on("error", (error: ServiceError) => this.#end(errorOf(error)));
-    this.#stream.on("end", () => this.#end(new NetworkError("ended", true, "the federation ended the stream")));
+    this.#stream.on("error", (error: ServiceError) => this.#end(toFederationError(error)));
+    this.#stream.on("end", () => this.#end(new FederationError("ended", true, "the federation ended the stream")));
   }
 
   /**
@@ -81,16 +85,16 @@ export class NetworkClient extends GrpcConnection {
    */
   async send(statement: StatementMessage): Promise<Uint8Array> {
     const timer = setTimeout(
-      () => this.#end(new NetworkError("timeout", true, "the federation did not answer within 10 s")),
-      ANSWER_WITHIN_MS,
+      () => this.#end(new FederationError("timeout", true, "the federation did not answer within 10 s")),
+      RESPONSE_TIMEOUT_MS,
     );
-    const abort = () => this.#end(new NetworkError("aborted", true, "stopping"));
+    const abort = () => this.#end(new FederationError("aborted", true, "stopping"));
     this.signal.addEventListener("abort", abort, { once: true });
     try {
-      const { nonce } = await new Promise<AnswerMessage>((resolve, reject) => {
-        if (this.#ended !== undefined) return reject(this.#ended);
-        if (this.signal.aborted) return reject(new NetworkError("aborted", true, "stopping"));
-        this.#waiting = { resolve, reject };
+      const { nonce } = await new Promise<ResponseMessage>((resolve, reject) => {
+        if (this.#endError !== undefined) return reject(this.#endError);
+        if (this.signal.aborted) return reject(new FederationError("aborted", true, "stopping"));
+        this.#pendingSend = { resolve, reject };
         this.#stream.write(statement);
       });
       return nonce ?? new Uint8Array();
@@ -100,9 +104,9 @@ export class NetworkClient extends GrpcConnection {
     }
   }
 
-  async list(): Promise<NetworkListing> {
-    const within = Date.now() + ANSWER_WITHIN_MS;
-    const { sealed_root, nodes } = await this.call(BeaconNetworkDefinition.ListNodes, {}, within);
+  async list(): Promise<FederationListing> {
+    const deadlineMs = Date.now() + RESPONSE_TIMEOUT_MS;
+    const { sealed_root, nodes } = await this.call(BeaconNetworkDefinition.ListNodes, {}, deadlineMs);
     const empty = new Uint8Array();
     return {
       sealedRoot: sealed_root ?? empty,
@@ -121,16 +125,16 @@ export class NetworkClient extends GrpcConnection {
   }
 
   protected override async failure(error: ServiceError): Promise<Error> {
-    return errorOf(error);
+    return toFederationError(error);
   }
 
   #end(error: Error): void {
-    this.#ended ??= error;
-    this.#waiting?.reject(this.#ended);
-    this.#waiting = undefined;
+    this.#endError ??= error;
+    this.#pendingSend?.reject(this.#endError);
+    this.#pendingSend = undefined;
   }
 }
 
-function errorOf({ code, details, message }: ServiceError): NetworkError {
-  return new NetworkError(status[code] ?? String(code), !REFUSALS.has(code), details || message);
+function toFederationError({ code, details, message }: ServiceError): FederationError {
+  return new FederationError(status[code] ?? String(code), !PERMANENT_FAILURES.has(code), details || message);
 }

@@ -6,8 +6,8 @@ import { pemAt } from "../../agents/pem.js";
 import type { Core, Feature } from "../../feature.js";
 import { readPublicKeys } from "../../runtime/key-files.js";
 import { every } from "../../runtime/loops.js";
-import { connectionTo, parseBeaconEndpoint, reachability } from "./endpoint.js";
-import { Federation } from "./federation.js";
+import { connectionState, parseBeaconEndpoint, checkReachability } from "./endpoint.js";
+import { FederationMember } from "./member.js";
 import { createFederationMetrics } from "./metrics.js";
 import type { FederationSettings } from "./settings.js";
 
@@ -41,7 +41,7 @@ export function createFederation(core: Core, { url, tlsFiles, networkKeys }: Fed
   if (url === undefined) return { loops: {} };
 
   const federation = url.protocol.startsWith("grpc")
-    ? new Federation({
+    ? new FederationMember({
         self,
         attestor,
         clock,
@@ -66,10 +66,10 @@ export function createFederation(core: Core, { url, tlsFiles, networkKeys }: Fed
     health.down(error);
   };
   const session = (signal: AbortSignal) =>
-    federation?.session(url, signal, onConnected) ?? reachability(url, clock, signal, onConnected);
+    federation?.runSession(url, signal, onConnected) ?? checkReachability(url, clock, signal, onConnected);
   return {
     loops: { federation: every(clock, 0, session, { backoff, onResult }) },
     remoteNodes: (local) => federation?.views(local) ?? [],
-    status: () => ({ beaconNetwork: connectionTo(health) }),
+    status: () => ({ beaconNetwork: connectionState(health) }),
   };
 }

@@ -10,8 +10,8 @@ import type { HealthLog } from "../../runtime/health-log.js";
 import { SettingsError } from "../../runtime/settings.js";
 
 const SCHEMES = ["grpc:", "grpcs:", "http:", "https:", "tcp:"];
-const CHECK_MS = 15_000;
-const DEADLINE_MS = 5_000;
+const CHECK_INTERVAL_MS = 15_000;
+const CHECK_TIMEOUT_MS = 5_000;
 
 /** Returns undefined for an empty text, which means no federation. Throws SettingsError. */
 export function parseBeaconEndpoint(text: string): URL | undefined {
@@ -32,28 +32,28 @@ export function parseBeaconEndpoint(text: string): URL | undefined {
   return url;
 }
 
-export function connectionTo({ state }: Pick<HealthLog, "state">): "connecting" | "connected" | "unreachable" {
+export function connectionState({ state }: Pick<HealthLog, "state">): "connecting" | "connected" | "unreachable" {
   return state === "up" ? "connected" : state === "unknown" ? "connecting" : "unreachable";
 }
 
 /** Checks an http, https or tcp endpoint once, then waits until the next check is due. Rejects if it is unreachable. */
-export async function reachability(
+export async function checkReachability(
   url: URL,
   clock: Pick<Clock, "sleep">,
   signal: AbortSignal,
   connected: () => void,
 ): Promise<void> {
-  const reaching = childController(signal, DEADLINE_MS);
+  const reaching = childController(signal, CHECK_TIMEOUT_MS);
   try {
-    await reach(url, reaching.signal);
+    await connectOnce(url, reaching.signal);
   } finally {
     reaching.abort();
   }
   connected();
-  await clock.sleep(CHECK_MS, signal);
+  await clock.sleep(CHECK_INTERVAL_MS, signal);
 }
 
-async function reach(url: URL, signal: AbortSignal): Promise<void> {
+async function connectOnce(url: URL, signal: AbortSignal): Promise<void> {
   if (url.protocol === "http:" || url.protocol === "https:") {
     const response = await fetch(url, { signal, redirect: "manual" });
     await response.body?.cancel();

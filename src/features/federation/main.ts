@@ -11,7 +11,7 @@ import { formatHostPort } from "../../api/guard/bind-address.js";
 import { CallerGuard } from "../../api/guard/caller.js";
 import { workloadApi } from "../placement/api/calls.js";
 import { networkCalls, NetworkCallsDefinition } from "./service.js";
-import { connectionTo } from "./endpoint.js";
+import { connectionState } from "./endpoint.js";
 import { GrpcPort } from "../../api/server/grpc-port.js";
 import { HttpApi } from "../../api/server/http-server.js";
 import { NETWORK_NAME } from "../../api/messages/service-definition.js";
@@ -23,8 +23,8 @@ import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { HealthLog } from "../../runtime/health-log.js";
 import { metricsIn } from "../../runtime/metric-factories.js";
 import { MemberLists } from "./member-lists.js";
-import { MemberStore, NETWORK_REFUSALS } from "./member-store.js";
-import { NetworkStore } from "./store.js";
+import { MemberStore, FEDERATION_REFUSALS } from "./member-store.js";
+import { FederationKvStore } from "./store.js";
 import { Nonces } from "./nonces.js";
 import { readOperatorKeys } from "../../runtime/key-files.js";
 import { PlacementError } from "../placement/placement-error.js";
@@ -35,16 +35,19 @@ import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
 import type { Workloads } from "../placement/workloads.js";
 
 /** Each member holds one connection with one stream. Its other calls are short and have the default limits. */
-const CONNECTIONS = { total: 4_096, perClient: 1_024 };
-const STREAMS = { open: CONNECTIONS.total, openPerClient: CONNECTIONS.perClient };
+const SERVER_CONNECTION_LIMITS = { total: 4_096, perClient: 1_024 };
+const SERVER_STREAM_LIMITS = {
+  open: SERVER_CONNECTION_LIMITS.total,
+  openPerClient: SERVER_CONNECTION_LIMITS.perClient,
+};
 /**
  * gRPC rejects larger requests unread. The limit is above those for a statement and for a file of run records, so that
  * an oversized one is refused with a reason and counted.
  */
 const MAX_REQUEST_BYTES = 1024 * 1024;
-const DRAIN_MS = 2_000;
+const DRAIN_TIMEOUT_MS = 2_000;
 
-export type NetworkSettings = CoreSettings & {
+export type FederationServerSettings = CoreSettings & {
   /** These are the paths of the signed allow-lists, one per member cluster. */
   admit: readonly string[];
 };
@@ -53,7 +56,11 @@ export type NetworkSettings = CoreSettings & {
  * Serves until the signal aborts. Rejects with SettingsError, StateError or BindError, and with
  * LoopError if a loop failed.
  */
-export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger, signal: AbortSignal): Promise<void> {
+export async function runBeaconNetwork(
+  settings: FederationServerSettings,
+  logger: Logger,
+  signal: AbortSignal,
+): Promise<void> {
   const clock = systemClock;
   const members = new MemberLists({
     paths: settings.admit,
@@ -66,7 +73,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
   makeStateFolder(settings.stateDir);
   const identity = loadOrCreateIdentity(settings.stateDir);
   const nonces = new Nonces(() => clock.monoMs());
-  const memberStore = new MemberStore({ lists: members.held, nonces, identity, clock });
+  const memberStore = new MemberStore({ lists: members.current, nonces, identity, clock });
   const registry = new Registry();
   const { counter, countBy, scraped } = metricsIn(registry);
   const accepted = counter("hypercore_ibrl_network_statements_total", "Statements of nodes that this server took.");
@@ -74,7 +81,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     "hypercore_ibrl_network_refused_total",
     "Statements that it refused, by reason.",
     "reason",
-    NETWORK_REFUSALS,
+    FEDERATION_REFUSALS,
   );
   scraped("hypercore_ibrl_network_nodes", "Nodes whose record is within its validity.", [], function () {
     this.set(memberStore.list().members.length);
@@ -86,18 +93,18 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     "code",
   );
   const health = new HealthLog({ dependency: "consul", logger, clock });
-  const store = new NetworkStore({ consul, memberStore, clock });
+  const store = new FederationKvStore({ consul, memberStore, clock });
   const guard = new CallerGuard({
     apiToken: loadOrCreateApiToken(settings.stateDir),
     nomadToken: async () => ({ known: false, reason: "refused" }),
     allowed: [],
     logger,
   });
-  const ports = { insecureBind: settings.insecureBind, logger, limits: CONNECTIONS, guard };
+  const ports = { insecureBind: settings.insecureBind, logger, limits: SERVER_CONNECTION_LIMITS, guard };
   const grpc = new GrpcPort(
     {
       ...ports,
-      streams: STREAMS,
+      streams: SERVER_STREAM_LIMITS,
       bind: settings.grpcBind,
       tls: settings.tls?.grpc === true ? tls : undefined,
       maxRequestBytes: MAX_REQUEST_BYTES,
@@ -116,7 +123,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
         clock,
         onAccepted: (member) => {
           accepted.inc();
-          store.offer(member);
+          store.enqueue(member);
         },
         onRefused,
       }),
@@ -129,7 +136,7 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
     registry,
     calls: [workloadApi(NO_WORKLOADS)],
     reader: { list: async () => memberStore.views("federated") },
-    readiness: { status: () => ({ ready: true, consul: connectionTo(health), standalone: false }) },
+    readiness: { status: () => ({ ready: true, consul: connectionState(health), standalone: false }) },
   });
   try {
     const addresses = { grpc: formatHostPort(await grpc.start()), http: formatHostPort(await http.start()) };
@@ -138,19 +145,19 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
       {
         ...addresses,
         networkKey: Buffer.from(identity.publicKey).toString("hex"),
-        members: members.held.map(({ datacenter, nodes }) => `${datacenter}: ${nodes.length}`),
+        members: members.current.map(({ datacenter, nodes }) => `${datacenter}: ${nodes.length}`),
         consul: consul.address,
       },
       "beacon network ready",
     );
     const admit = () => {
-      if (!members.look()) return;
-      memberStore.admit(members.held);
-      store.lookAgain();
+      if (!members.reload()) return;
+      memberStore.setAllowLists(members.current);
+      store.invalidateReadCache();
     };
     await runAll(
       {
-        store: every(clock, 1_000, (until) => store.turn(until), {
+        store: every(clock, 1_000, (until) => store.sync(until), {
           onResult: health.onResult,
           backoff: new Backoff(Math.random),
         }),
@@ -161,20 +168,20 @@ export async function runBeaconNetwork(settings: NetworkSettings, logger: Logger
       logger,
     );
   } finally {
-    await Promise.all([grpc.close(DRAIN_MS), http.close(DRAIN_MS)]);
+    await Promise.all([grpc.close(DRAIN_TIMEOUT_MS), http.close(DRAIN_TIMEOUT_MS)]);
     consul.close();
   }
 }
 
-const refuse = (): Promise<never> =>
+const rejectWorkloadCall = (): Promise<never> =>
   Promise.reject(new PlacementError("not-a-placer", "a federation runs no workloads"));
 const NO_WORKLOADS: Workloads = {
-  spawn: refuse,
-  stop: refuse,
-  logs: refuse,
+  spawn: rejectWorkloadCall,
+  stop: rejectWorkloadCall,
+  logs: rejectWorkloadCall,
   status: async () => [],
   // oxlint-disable-next-line require-yield -- it refuses before it has anything
   follow: async function* () {
-    await refuse();
+    await rejectWorkloadCall();
   },
 };

@@ -10,9 +10,9 @@ import { SettingsError } from "../../runtime/settings.js";
 
 export class MemberLists {
   /** The lists are in the same order as the paths. */
-  #held: AllowList[];
+  #lists: AllowList[];
   /** The map holds the last logged error, keyed by path. */
-  readonly #logged = new Map<string, string>();
+  readonly #loggedErrors = new Map<string, string>();
 
   /** Throws a SettingsError that names the file if a list is unusable. */
   constructor(
@@ -24,58 +24,58 @@ export class MemberLists {
       logger: { info(fields: object, message: string): void; error(fields: object, message: string): void };
     },
   ) {
-    this.#held = deps.paths.map((path) => this.#read(path));
+    this.#lists = deps.paths.map((path) => this.#read(path));
   }
 
-  get held(): readonly AllowList[] {
-    return this.#held;
+  get current(): readonly AllowList[] {
+    return this.#lists;
   }
 
   /** Reads the files again. Returns true if a list has changed or expired. */
-  look(): boolean {
+  reload(): boolean {
     const { paths, logger } = this.deps;
     const next = paths.map((path, i) => {
-      const before = this.#held[i] as AllowList;
+      const before = this.#lists[i] as AllowList;
       try {
         const read = this.#read(path);
         const { datacenter, serial, issuedAtMs, nodes } = read;
         if (datacenter !== before.datacenter)
-          throw this.#wrong(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
+          throw this.#listError(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
         const isSame = serial === before.serial && issuedAtMs === before.issuedAtMs;
         if (!isSame && serial <= before.serial)
-          throw this.#wrong(path, `has serial ${serial}; the list that counts has ${before.serial}`);
-        this.#logged.delete(path);
+          throw this.#listError(path, `has serial ${serial}; the list that counts has ${before.serial}`);
+        this.#loggedErrors.delete(path);
         if (isSame) return before;
         logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
         return read;
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);
-        if (this.#logged.get(path) !== reason)
+        if (this.#loggedErrors.get(path) !== reason)
           logger.error({ path, reason }, "cannot use an allow-list: the one before it counts until it expires");
-        this.#logged.set(path, reason);
-        return this.#isOver(before) && before.nodes.length > 0 ? { ...before, nodes: [] } : before;
+        this.#loggedErrors.set(path, reason);
+        return this.#isExpired(before) && before.nodes.length > 0 ? { ...before, nodes: [] } : before;
       }
     });
-    const changed = next.some((list, i) => list !== this.#held[i]);
-    this.#held = next;
+    const changed = next.some((list, i) => list !== this.#lists[i]);
+    this.#lists = next;
     return changed;
   }
 
   #read(path: string): AllowList {
     const { operators } = this.deps;
     const result = verifyAllowList(readUpTo(path, SMALL_FILE_BYTES, "--admit"), undefined);
-    if (!result.ok) throw this.#wrong(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
+    if (!result.ok) throw this.#listError(path, `is not a signed allow-list: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
-    if (!operators.has(key.hex)) throw this.#wrong(path, `is signed by ${key.hex}, which is not an --operator-key`);
-    if (this.#isOver(record)) throw this.#wrong(path, "has expired");
+    if (!operators.has(key.hex)) throw this.#listError(path, `is signed by ${key.hex}, which is not an --operator-key`);
+    if (this.#isExpired(record)) throw this.#listError(path, "has expired");
     return record;
   }
 
-  #isOver({ expiresAtMs }: AllowList): boolean {
+  #isExpired({ expiresAtMs }: AllowList): boolean {
     return this.deps.clock.nowMs() >= (expiresAtMs ?? Number.POSITIVE_INFINITY);
   }
 
-  #wrong(path: string, why: string): SettingsError {
-    return new SettingsError("--admit", `${path} ${why}`);
+  #listError(path: string, problem: string): SettingsError {
+    return new SettingsError("--admit", `${path} ${problem}`);
   }
 }

@@ -7,7 +7,15 @@ import { ATTESTATION } from "../../beacon/trust/attestation.js";
 import type { AllowList } from "../../beacon/trust/allow-list.js";
 import { BEACON, expiry, keyIn, orderFault, signRecord } from "../../beacon/records/envelope.js";
 import { merkleTree } from "../../beacon/merkle.js";
-import { type KeyPair, leafOf, type Member, NETWORK_ROOT, verifyMember, type Statement, viewOf } from "./record.js";
+import {
+  type KeyPair,
+  merkleLeafOf,
+  type VerifiedMember,
+  NETWORK_ROOT,
+  verifyMember,
+  type Statement,
+  remoteNodeView,
+} from "./record.js";
 import { compareOrder } from "../../beacon/records/record.js";
 import type { RejectReason } from "../../beacon/records/rejection.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -15,7 +23,7 @@ import type { NodeRef } from "../../sidecar/self/self.js";
 import type { Nonces } from "./nonces.js";
 
 /** These are the reasons to refuse a statement. service.ts detects `flood`, and MemberStore all the others. */
-export const NETWORK_REFUSALS = [
+export const FEDERATION_REFUSALS = [
   "oversized",
   "malformed-envelope",
   "wrong-purpose",
@@ -32,24 +40,24 @@ export const NETWORK_REFUSALS = [
   "replay",
   "flood",
 ] as const satisfies readonly (RejectReason | "wrong-nonce" | "replay" | "flood")[];
-export type NetworkRefusal = (typeof NETWORK_REFUSALS)[number];
+export type FederationRefusal = (typeof FEDERATION_REFUSALS)[number];
 
-type Accepted = { ok: true; member: Member } | { ok: false; reason: NetworkRefusal; detail: string };
+type AcceptResult = { ok: true; member: VerifiedMember } | { ok: false; reason: FederationRefusal; detail: string };
 
 export interface ListedMembers {
   sealedRoot: Uint8Array;
   /** The members are sorted by datacenter and node, which is the order of the Merkle leaves. */
-  members: readonly { member: Member; proof: readonly Uint8Array[] }[];
+  members: readonly { member: VerifiedMember; proof: readonly Uint8Array[] }[];
 }
 
 /** The signed list is cached for this long, so that many requests share one signature. */
-const LIST_FOR_MS = 1_000;
+const LIST_CACHE_TTL_MS = 1_000;
 
 export class MemberStore {
   /** The map gives the node that each admitted public key (hex) may sign for. */
-  #places: ReadonlyMap<string, NodeRef> = new Map();
-  readonly #members = new Map<string, Member>();
-  #listed: { atMs: number; listing: ListedMembers } | undefined;
+  #nodeByKey: ReadonlyMap<string, NodeRef> = new Map();
+  readonly #members = new Map<string, VerifiedMember>();
+  #cachedList: { atMs: number; listing: ListedMembers } | undefined;
 
   constructor(
     private readonly deps: {
@@ -59,41 +67,41 @@ export class MemberStore {
       clock: Pick<Clock, "nowMs" | "monoMs">;
     },
   ) {
-    this.admit(deps.lists);
+    this.setAllowLists(deps.lists);
   }
 
   /** Replaces the allow-lists. Nodes that are on none of them are forgotten and refused. */
-  admit(lists: readonly AllowList[]): void {
-    this.#places = new Map(
+  setAllowLists(lists: readonly AllowList[]): void {
+    this.#nodeByKey = new Map(
       lists.flatMap(({ datacenter, nodes }) =>
         nodes.map(({ node, publicKey }) => [publicKey, { node, datacenter }] as const),
       ),
     );
     for (const [key, { beacon }] of this.#members) {
-      const place = this.#places.get(key);
-      if (place?.node !== beacon.record.node || place.datacenter !== beacon.record.datacenter)
+      const admitted = this.#nodeByKey.get(key);
+      if (admitted?.node !== beacon.record.node || admitted.datacenter !== beacon.record.datacenter)
         this.#members.delete(key);
     }
-    this.#listed = undefined;
+    this.#cachedList = undefined;
   }
 
   /** Returns all public keys on the allow-lists, in hex. */
-  get admitted(): ReadonlySet<string> {
-    return new Set(this.#places.keys());
+  get admittedKeys(): ReadonlySet<string> {
+    return new Set(this.#nodeByKey.keys());
   }
 
   /** Verifies and stores a member's statement, which must contain a fresh nonce of this server. Never throws. */
-  accept(statement: Statement): Accepted {
-    const result = this.#open(statement);
+  accept(statement: Statement): AcceptResult {
+    const result = this.#verify(statement);
     if (!result.ok) return result;
     const { member } = result;
     if (!this.deps.nonces.isFresh(member.attestation.record.nonce))
       return refuse("wrong-nonce", "the attestation has no nonce of this server, or an expired one");
-    const held = this.#members.get(member.beacon.key.hex);
-    if (held !== undefined) {
-      if (member.beacon.hash === held.beacon.hash) return refuse("replay", "this record was sent before");
-      const fault = orderFault(held.beacon, member.beacon);
-      if (fault !== undefined) return refuse(fault.reason as NetworkRefusal, fault.detail);
+    const previous = this.#members.get(member.beacon.key.hex);
+    if (previous !== undefined) {
+      if (member.beacon.hash === previous.beacon.hash) return refuse("replay", "this record was sent before");
+      const fault = orderFault(previous.beacon, member.beacon);
+      if (fault !== undefined) return refuse(fault.reason as FederationRefusal, fault.detail);
     }
     this.#members.set(member.beacon.key.hex, member);
     return result;
@@ -101,11 +109,11 @@ export class MemberStore {
 
   /** Stores a statement read from KV if it is valid and newer, and returns whether it did. Its nonce is not checked. */
   adopt(statement: Statement): boolean {
-    const result = this.#open(statement);
+    const result = this.#verify(statement);
     if (!result.ok) return false;
     const { beacon } = result.member;
-    const held = this.#members.get(beacon.key.hex);
-    if (held !== undefined && compareOrder(beacon.record, held.beacon.record) <= 0) return false;
+    const previous = this.#members.get(beacon.key.hex);
+    if (previous !== undefined && compareOrder(beacon.record, previous.beacon.record) <= 0) return false;
     this.#members.set(beacon.key.hex, result.member);
     return true;
   }
@@ -114,26 +122,27 @@ export class MemberStore {
   list(): ListedMembers {
     const { clock, identity } = this.deps;
     const monoMs = clock.monoMs();
-    if (this.#listed !== undefined && monoMs - this.#listed.atMs < LIST_FOR_MS) return this.#listed.listing;
+    if (this.#cachedList !== undefined && monoMs - this.#cachedList.atMs < LIST_CACHE_TTL_MS)
+      return this.#cachedList.listing;
     const nowMs = clock.nowMs();
     const live = [...this.#members.values()]
       .filter(({ beacon: { record } }) => expiry(record, nowMs) === undefined)
-      .sort((a, b) => (placeText(a.beacon.record) < placeText(b.beacon.record) ? -1 : 1));
-    const { root, proofs } = merkleTree(live.map(leafOf));
+      .sort((a, b) => (sortKey(a.beacon.record) < sortKey(b.beacon.record) ? -1 : 1));
+    const { root, proofs } = merkleTree(live.map(merkleLeafOf));
     const listing = {
       sealedRoot: signRecord(NETWORK_ROOT, { issuedAtMs: nowMs, count: live.length, root }, identity),
       members: live.map((member, i) => ({ member, proof: proofs[i] ?? [] })),
     };
-    this.#listed = { atMs: monoMs, listing };
+    this.#cachedList = { atMs: monoMs, listing };
     return listing;
   }
 
   views(trust: "federated" | "pinned"): NodeView[] {
-    return this.list().members.map(({ member: { beacon } }) => viewOf(beacon, trust));
+    return this.list().members.map(({ member: { beacon } }) => remoteNodeView(beacon, trust));
   }
 
   /** Checks the allow-lists before the signatures, so that an unknown key costs no verification. */
-  #open(statement: Statement): Accepted {
+  #verify(statement: Statement): AcceptResult {
     const { sealedBeacon, sealedAttestation } = statement;
     if (sealedBeacon.length > BEACON.maxBytes || sealedAttestation.length > ATTESTATION.maxBytes) {
       return refuse(
@@ -143,18 +152,18 @@ export class MemberStore {
     }
     const key = keyIn(BEACON, sealedBeacon);
     if (key === null) return refuse("malformed-envelope", "not a signed beacon");
-    const place = this.#places.get(Buffer.from(key).toString("hex"));
-    if (place === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");
-    const result = verifyMember(statement, { nowMs: this.deps.clock.nowMs(), ...place });
+    const admitted = this.#nodeByKey.get(Buffer.from(key).toString("hex"));
+    if (admitted === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");
+    const result = verifyMember(statement, { nowMs: this.deps.clock.nowMs(), ...admitted });
     // The cast is safe because FEDERATION_REFUSALS has every reason that this verification gives.
-    return result.ok ? result : refuse(result.reason as NetworkRefusal, result.detail);
+    return result.ok ? result : refuse(result.reason as FederationRefusal, result.detail);
   }
 }
 
-function refuse(reason: NetworkRefusal, detail: string): Accepted {
+function refuse(reason: FederationRefusal, detail: string): AcceptResult {
   return { ok: false, reason, detail };
 }
 
-function placeText({ datacenter, node }: NodeRef): string {
+function sortKey({ datacenter, node }: NodeRef): string {
   return `${datacenter}/${node}`;
 }

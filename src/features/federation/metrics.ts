@@ -9,11 +9,11 @@ export function createFederationMetrics(registry: Registry) {
   return {
     beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the federation answers."),
     beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a federation is configured."),
-    networkStatements: counter(
+    statementsAccepted: counter(
       "hypercore_ibrl_beacon_statements_total",
       "Records of this node that the federation accepted.",
     ),
-    networkRefused: counter(
+    listedNodesRefused: counter(
       "hypercore_ibrl_beacon_listed_refused_total",
       "Nodes in the federation's list that failed the checks here.",
     ),

@@ -5,7 +5,7 @@
  */
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 
-const VALID_MS = 60_000;
+const NONCE_TTL_MS = 60_000;
 const MAC_BYTES = 16;
 const RANDOM_BYTES = 16;
 
@@ -27,7 +27,8 @@ export class Nonces {
     if (bytes.length !== 8 + RANDOM_BYTES + MAC_BYTES) return false;
     const body = bytes.subarray(0, -MAC_BYTES);
     return (
-      timingSafeEqual(bytes.subarray(-MAC_BYTES), this.#mac(body)) && this.monoMs() - body.readDoubleBE() <= VALID_MS
+      timingSafeEqual(bytes.subarray(-MAC_BYTES), this.#mac(body)) &&
+      this.monoMs() - body.readDoubleBE() <= NONCE_TTL_MS
     );
   }
 

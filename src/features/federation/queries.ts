@@ -10,46 +10,46 @@ import type { BeaconNetworkDefinition } from "../../api/messages/service-definit
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import { registryHash } from "../../beacon/trust/node-view.js";
 import { Semaphore } from "../../runtime/semaphore.js";
-import type { PolicyAnswer, PolicyQuestion, ProofAnswer, ProofQuestion } from "./query-worker.js";
-import type { NetworkDeps } from "./service.js";
+import type { RankResponse, RankRequest, VerifyFileResponse, VerifyFileRequest } from "./query-worker.js";
+import type { FederationCallsDeps } from "./service.js";
 
 const WASM_MAGIC = Buffer.from("\0asm");
 /** The limit is above the size of the largest valid policy file. */
 const MAX_POLICY_BYTES = 64 * 1024;
 /** A run log has at most 96 segments of a few hundred bytes each. */
-const MAX_PROOF_BYTES = 512 * 1024;
+const MAX_RUN_RECORD_FILE_BYTES = 512 * 1024;
 /** Each worker thread takes this many queries at once, including the one that it is working on. */
-const MAX_WAITING = 16;
+const MAX_PENDING_QUERIES = 16;
 
 export function queryCalls({
   memberStore,
   identity,
   clock,
   onRefused,
-}: NetworkDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
-  const policies = new QueryThread<PolicyQuestion, PolicyAnswer>("policies are being applied");
-  const proofs = new QueryThread<ProofQuestion, ProofAnswer>("run records are being verified");
+}: FederationCallsDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
+  const policies = new QueryThread<RankRequest, RankResponse>("policies are being applied");
+  const proofs = new QueryThread<VerifyFileRequest, VerifyFileResponse>("run records are being verified");
   // The members' keys are on an allow-list, so the server itself treats them as pinned.
   const views = () => memberStore.views("pinned");
   return {
-    QueryPolicy: async ({ policy: asked }) => {
-      const policy = asked ?? new Uint8Array();
+    QueryPolicy: async ({ policy: sent }) => {
+      const policy = sent ?? new Uint8Array();
       if (policy.length > MAX_POLICY_BYTES)
         throw new CallError(`the policy has ${policy.length} bytes; at most ${MAX_POLICY_BYTES}`);
       if (WASM_MAGIC.equals(policy.subarray(0, WASM_MAGIC.length)))
         throw new CallError("a federation does not run policy modules: send a policy file");
-      const answer = await policies.ask(() => ({ policy, nodes: views(), identity, nowMs: clock.nowMs() }));
-      if ("problems" in answer) throw new CallError(`not a valid policy: ${answer.problems}`);
-      return answer;
+      const response = await policies.query(() => ({ policy, nodes: views(), identity, nowMs: clock.nowMs() }));
+      if ("problems" in response) throw new CallError(`not a valid policy: ${response.problems}`);
+      return response;
     },
     VerifyProof: async ({ file: sent }) => {
       const file = sent ?? new Uint8Array();
-      if (file.length > MAX_PROOF_BYTES) {
+      if (file.length > MAX_RUN_RECORD_FILE_BYTES) {
         onRefused("oversized");
-        throw new CallError(`oversized: ${file.length} bytes; at most ${MAX_PROOF_BYTES}`);
+        throw new CallError(`oversized: ${file.length} bytes; at most ${MAX_RUN_RECORD_FILE_BYTES}`);
       }
-      const answer = await proofs.ask(() => ({ file, trusted: memberStore.admitted }));
-      return { ...answer, beacon_registry_hash: registryHash(views()) };
+      const response = await proofs.query(() => ({ file, trusted: memberStore.admittedKeys }));
+      return { ...response, beacon_registry_hash: registryHash(views()) };
     },
   };
 }
@@ -59,33 +59,33 @@ export function queryCalls({
  */
 class QueryThread<Q, A> {
   #thread: { worker: Worker; ended: AbortSignal } | undefined;
-  readonly #turns = new Semaphore(1);
-  #waiting = 0;
+  readonly #mutex = new Semaphore(1);
+  #pending = 0;
 
   constructor(private readonly work: string) {}
 
   /**
-   * Calls `question` only when the worker is free, because a request's node list can take megabytes. Rejects with
+   * Calls `makeRequest` only when the worker is free, because a request's node list can take megabytes. Rejects with
    * CallError if the queue is full, and also rejects if the worker exits before it responds.
    */
-  async ask(question: () => Q): Promise<A> {
-    if (this.#waiting >= MAX_WAITING)
+  async query(makeRequest: () => Q): Promise<A> {
+    if (this.#pending >= MAX_PENDING_QUERIES)
       throw new CallError(`too many ${this.work}: try again in a second`, status.RESOURCE_EXHAUSTED);
-    this.#waiting += 1;
+    this.#pending += 1;
     try {
-      return await this.#turns.run(() => this.#exchange(question()));
+      return await this.#mutex.run(() => this.#exchange(makeRequest()));
     } finally {
-      this.#waiting -= 1;
+      this.#pending -= 1;
     }
   }
 
-  async #exchange(question: Q): Promise<A> {
+  async #exchange(request: Q): Promise<A> {
     const { worker, ended } = (this.#thread ??= this.#start());
     worker.ref(); // the worker keeps the process alive only while a response is pending
-    worker.postMessage(question);
+    worker.postMessage(request);
     try {
-      const [answer] = (await once(worker, "message", { signal: ended })) as [A];
-      return answer;
+      const [response] = (await once(worker, "message", { signal: ended })) as [A];
+      return response;
     } finally {
       worker.unref();
     }

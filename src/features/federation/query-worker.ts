@@ -14,20 +14,20 @@ import { problemText } from "../../policy/wording.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { KeyPair } from "./record.js";
 
-export interface PolicyQuestion {
+export interface RankRequest {
   policy: Uint8Array;
   nodes: readonly NodeView[];
   identity: KeyPair;
   nowMs: number;
 }
-export type PolicyAnswer = ibrl.v1.StoredDocument.$Properties | { problems: string };
+export type RankResponse = ibrl.v1.StoredDocument.$Properties | { problems: string };
 
-export interface ProofQuestion {
+export interface VerifyFileRequest {
   file: Uint8Array;
   /** The records must be signed by one of these public keys, in hex. */
   trusted: ReadonlySet<string>;
 }
-export type ProofAnswer = ibrl.v1.NetworkProofVerdict.$Properties;
+export type VerifyFileResponse = ibrl.v1.NetworkProofVerdict.$Properties;
 
 /** A signed decision names its decider. The federation server is not a node, so it uses this fixed name. */
 const DECIDER = { node: "beacon-network", datacenter: "beacon-network" };
@@ -37,12 +37,12 @@ if (port === null) throw new Error("this module runs as a worker");
 // other systems would lower the whole process's priority
 if (process.platform === "linux") setPriority(0, constants.priority.PRIORITY_BELOW_NORMAL);
 
-port.on("message", (question: PolicyQuestion | ProofQuestion) => {
-  if ("file" in question) port.postMessage(verify(question));
-  else void order(question).then((answer) => port.postMessage(answer));
+port.on("message", (request: RankRequest | VerifyFileRequest) => {
+  if ("file" in request) port.postMessage(verifyFile(request));
+  else void rankNodes(request).then((answer) => port.postMessage(answer));
 });
 
-async function order({ policy, nodes, identity, nowMs }: PolicyQuestion): Promise<PolicyAnswer> {
+async function rankNodes({ policy, nodes, identity, nowMs }: RankRequest): Promise<RankResponse> {
   const result = openPolicy(policy, "query");
   if (!result.ok) return { problems: result.problems.map(problemText).join("; ") };
   const decision = await decide({ nodes, policies: { spawn: result.evaluator }, nowMs });
@@ -50,7 +50,7 @@ async function order({ policy, nodes, identity, nowMs }: PolicyQuestion): Promis
   return { name: id, value: Buffer.from(document), policy_warnings: result.warnings.map(problemText) };
 }
 
-function verify({ file, trusted }: ProofQuestion): ProofAnswer {
+function verifyFile({ file, trusted }: VerifyFileRequest): VerifyFileResponse {
   let content: unknown;
   try {
     content = readJson(file);

@@ -24,9 +24,9 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 const wire = ibrl.v1;
 
 const root = { issuedAtMs: time, count: int(MAX_U32), root: bytes(HASH_BYTES) };
-export interface NetworkRoot extends Of<typeof root> {}
+export interface FederationRoot extends Of<typeof root> {}
 
-export const NETWORK_ROOT: Purpose<NetworkRoot> = {
+export const NETWORK_ROOT: Purpose<FederationRoot> = {
   domain: "ibrl/v1/network-root",
   type: wire.PayloadType.NETWORK_ROOT,
   maxBytes: 256,
@@ -45,7 +45,7 @@ export interface Statement {
 }
 
 /** This is a statement after verification: both records have the same key, node, epoch and sequence. */
-export interface Member {
+export interface VerifiedMember {
   beacon: Verified<Beacon>;
   attestation: Signed<Attestation>;
 }
@@ -54,7 +54,7 @@ export interface Member {
 export function verifyMember(
   { sealedBeacon, sealedAttestation }: Statement,
   context: VerifyContext,
-): { ok: true; member: Member } | Rejection {
+): { ok: true; member: VerifiedMember } | Rejection {
   const beacon = verifyRecord(BEACON, sealedBeacon, context);
   if (!beacon.ok) return beacon;
   const attestation = verifyStatement(ATTESTATION, sealedAttestation);
@@ -70,7 +70,7 @@ export function verifyMember(
   return { ok: true, member: { beacon: own, attestation: signed } };
 }
 
-export function leafOf({ beacon, attestation }: Member): Uint8Array {
+export function merkleLeafOf({ beacon, attestation }: VerifiedMember): Uint8Array {
   return createHash("sha256")
     .update(Buffer.from(beacon.hash, "hex"))
     .update(Buffer.from(attestation.hash, "hex"))
@@ -78,7 +78,7 @@ export function leafOf({ beacon, attestation }: Member): Uint8Array {
 }
 
 /** Returns the view of a remote node, of which only the beacon is known. */
-export function viewOf(beacon: Verified<Beacon>, trust: "federated" | "pinned"): NodeView {
+export function remoteNodeView(beacon: Verified<Beacon>, trust: "federated" | "pinned"): NodeView {
   const { datacenter } = beacon.record;
   return { name: federatedName(beacon.record), id: "", address: "", datacenter, trust, beacon };
 }

@@ -8,14 +8,14 @@ import { CallError, type Handlers } from "../../api/server/calls.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { Clock } from "../../runtime/clock.js";
 import { TokenBucket } from "../../runtime/token-bucket.js";
-import type { ListedMembers, MemberStore, NetworkRefusal } from "./member-store.js";
+import type { ListedMembers, MemberStore, FederationRefusal } from "./member-store.js";
 import type { Nonces } from "./nonces.js";
 import { queryCalls } from "./queries.js";
-import type { KeyPair, Member } from "./record.js";
+import type { KeyPair, VerifiedMember } from "./record.js";
 
 /** A member sends one statement per measurement interval, which is 5 s by default and at least 200 ms. */
-const STATEMENTS_PER_S = 5;
-const BURST = 10;
+const MAX_STATEMENTS_PER_S = 5;
+const STATEMENT_BURST = 10;
 
 /** The server's ListNodes handler returns encoded bytes, so that all callers can share one encoding. */
 export const NetworkCallsDefinition = {
@@ -23,22 +23,22 @@ export const NetworkCallsDefinition = {
   ListNodes: { ...BeaconNetworkDefinition.ListNodes, ...AS_BYTES },
 };
 
-export interface NetworkDeps {
+export interface FederationCallsDeps {
   memberStore: MemberStore;
   identity: KeyPair;
   nonces: Nonces;
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  onAccepted: (member: Member) => void;
-  onRefused: (reason: NetworkRefusal) => void;
+  onAccepted: (member: VerifiedMember) => void;
+  onRefused: (reason: FederationRefusal) => void;
 }
 
-export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDefinition> {
+export function networkCalls(deps: FederationCallsDeps): Handlers<typeof NetworkCallsDefinition> {
   const { memberStore, nonces, clock, onAccepted, onRefused } = deps;
   /** The encoded list is cached until the list changes. */
   let listed: { listing: ListedMembers; bytes: Buffer } | undefined;
 
   /** An empty statement only requests a nonce. */
-  const answerTo = (statement: ibrl.v1.NetworkStatement.$Properties): ibrl.v1.NetworkAnswer.$Properties => {
+  const respondTo = (statement: ibrl.v1.NetworkStatement.$Properties): ibrl.v1.NetworkAnswer.$Properties => {
     const sealedBeacon = statement.sealed_beacon ?? new Uint8Array();
     const sealedAttestation = statement.sealed_attestation ?? new Uint8Array();
     if (sealedBeacon.length + sealedAttestation.length > 0) {
@@ -55,27 +55,30 @@ export function networkCalls(deps: NetworkDeps): Handlers<typeof NetworkCallsDef
   };
 
   return {
-    Attest: async (statement) => answerTo(statement),
-    Heartbeat: async (statements, _, tell) => {
-      const share = new TokenBucket(STATEMENTS_PER_S, BURST);
+    Attest: async (statement) => respondTo(statement),
+    Heartbeat: async (statements, _, send) => {
+      const rateLimit = new TokenBucket(MAX_STATEMENTS_PER_S, STATEMENT_BURST);
       for await (const statement of statements) {
-        if (!share.tryTake(clock.monoMs())) {
+        if (!rateLimit.tryTake(clock.monoMs())) {
           onRefused("flood");
-          throw new CallError(`flood: more than ${STATEMENTS_PER_S} statements a second`, status.RESOURCE_EXHAUSTED);
+          throw new CallError(
+            `flood: more than ${MAX_STATEMENTS_PER_S} statements a second`,
+            status.RESOURCE_EXHAUSTED,
+          );
         }
-        await tell(answerTo(statement));
+        await send(respondTo(statement));
       }
     },
     ListNodes: async () => {
       const listing = memberStore.list();
-      if (listed?.listing !== listing) listed = { listing, bytes: encoded(listing) };
+      if (listed?.listing !== listing) listed = { listing, bytes: encodeListing(listing) };
       return listed.bytes;
     },
     ...queryCalls(deps),
   };
 }
 
-function encoded({ sealedRoot, members }: ListedMembers): Buffer {
+function encodeListing({ sealedRoot, members }: ListedMembers): Buffer {
   const nodes = members.map(({ member, proof }, index) => ({
     sealed_beacon: member.beacon.sealed,
     sealed_attestation: member.attestation.sealed,

@@ -3,28 +3,28 @@
  * other servers read them from there and verify them again. Writing every statement would overload Raft, so a member is
  * written when it or its epoch is new, and then once a minute.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { documentFields, NETWORK_PREFIX, networkKey } from "../../beacon/records/consul-documents.js";
-import type { Member } from "./record.js";
+import type { VerifiedMember } from "./record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { requireComplete } from "../../agents/consul/complete-read.js";
 import { ReceivedRecords } from "../../sidecar/watch/received-records.js";
 import type { MemberStore } from "./member-store.js";
 
-const READ_EVERY_MS = 5_000;
-const WRITE_EVERY_MS = 60_000;
+const READ_INTERVAL_MS = 5_000;
+const MEMBER_WRITE_INTERVAL_MS = 60_000;
 /** With one sync per second, this stays well below what Raft can take. */
-const WRITES_A_TURN = 16;
+const MAX_WRITES_PER_SYNC = 16;
 /** The store yields after verifying this many members, because the event loop also serves their calls. */
-const BATCH = 16;
+const VERIFY_BATCH_SIZE = 16;
 
-export class NetworkStore {
+export class FederationKvStore {
   /** These statements are not written yet. The map is keyed by KV key. */
-  readonly #due = new Map<string, Member>();
+  readonly #unwritten = new Map<string, VerifiedMember>();
   /** The map records the last write of each KV key. */
-  readonly #written = new Map<string, { epoch: number; atMs: number }>();
-  #read = new ReceivedRecords<{ ok: true }>();
+  readonly #lastWrites = new Map<string, { epoch: number; atMs: number }>();
+  #seenDocuments = new ReceivedRecords<{ ok: true }>();
   #nextReadMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -35,24 +35,24 @@ export class NetworkStore {
     },
   ) {}
 
-  offer(member: Member): void {
-    this.#due.set(networkKey(member.beacon.record), member);
+  enqueue(member: VerifiedMember): void {
+    this.#unwritten.set(networkKey(member.beacon.record), member);
   }
 
   /** Makes the next read verify all documents again, because a new allow-list can admit nodes that were refused. */
-  lookAgain(): void {
-    this.#read = new ReceivedRecords();
+  invalidateReadCache(): void {
+    this.#seenDocuments = new ReceivedRecords();
   }
 
   /**
    * Reads KV if that is due, then writes pending members. Rejects with ConsulError; the server then keeps serving from
    * memory.
    */
-  async turn(signal: AbortSignal): Promise<void> {
+  async sync(signal: AbortSignal): Promise<void> {
     const { clock } = this.deps;
     if (clock.monoMs() >= this.#nextReadMs) {
       await this.read(signal);
-      this.#nextReadMs = clock.monoMs() + READ_EVERY_MS;
+      this.#nextReadMs = clock.monoMs() + READ_INTERVAL_MS;
     }
     await this.write(signal);
   }
@@ -66,7 +66,7 @@ export class NetworkStore {
     );
     let verified = 0;
     for (const { key, value: document } of value) {
-      const { isNew } = this.#read.read(key, [document], () => {
+      const { isNew } = this.#seenDocuments.read(key, [document], () => {
         const { beacon, attestation } = documentFields(document);
         if (typeof beacon === "string" && typeof attestation === "string")
           this.deps.memberStore.adopt({
@@ -75,28 +75,28 @@ export class NetworkStore {
           });
         return { ok: true };
       });
-      if (isNew && (verified += 1) % BATCH === 0) await nextTurn();
+      if (isNew && (verified += 1) % VERIFY_BATCH_SIZE === 0) await yieldToEventLoop();
     }
-    this.#read.keepOnly(new Set(value.map(({ key }) => key)));
+    this.#seenDocuments.keepOnly(new Set(value.map(({ key }) => key)));
   }
 
   /** Writes at most MAX_WRITES_PER_SYNC of the members that are due. Rejects with ConsulError. */
   async write(signal: AbortSignal): Promise<void> {
     const { consul, clock } = this.deps;
     let writes = 0;
-    for (const [key, member] of this.#due) {
+    for (const [key, member] of this.#unwritten) {
       const { epoch } = member.beacon.record;
-      const last = this.#written.get(key);
-      if (last?.epoch === epoch && clock.monoMs() - last.atMs < WRITE_EVERY_MS) continue;
-      if ((writes += 1) > WRITES_A_TURN) return;
-      await consul.kvPut(key, documentOf(member), { signal });
-      this.#written.set(key, { epoch, atMs: clock.monoMs() });
-      if (this.#due.get(key) === member) this.#due.delete(key);
+      const last = this.#lastWrites.get(key);
+      if (last?.epoch === epoch && clock.monoMs() - last.atMs < MEMBER_WRITE_INTERVAL_MS) continue;
+      if ((writes += 1) > MAX_WRITES_PER_SYNC) return;
+      await consul.kvPut(key, kvDocumentOf(member), { signal });
+      this.#lastWrites.set(key, { epoch, atMs: clock.monoMs() });
+      if (this.#unwritten.get(key) === member) this.#unwritten.delete(key);
     }
   }
 }
 
-function documentOf({ beacon, attestation }: Member): string {
+function kvDocumentOf({ beacon, attestation }: VerifiedMember): string {
   const { node, datacenter, epoch, sequence, issuedAtMs } = beacon.record;
   const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString("base64");
   return JSON.stringify(

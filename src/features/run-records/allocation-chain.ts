@@ -15,22 +15,22 @@ import {
 } from "../../beacon/proofs/proof-record.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { AllocationUsage } from "../../agents/nomad/api.js";
-import { openOwn, RUN_LOGS, type RunLog, type Signer, signNext } from "./signed-series.js";
+import { verifyOwnRecord, RUN_LOGS, type RunLog, type Signer, signAndVerify } from "./signed-series.js";
 import type { AllocationRun } from "./allocation-run.js";
 
 /** The oldest segments are deleted from disk when a log has more than this many. */
-export const KEPT_SEGMENTS = 96;
+export const MAX_STORED_SEGMENTS = 96;
 /** Samples are batched, because each segment costs one signature and one disk write. */
-const SEGMENT_SAMPLES = 10;
+const SAMPLES_PER_SEGMENT = 10;
 /** Events may fill half of a segment. Each one counts 64 bytes plus its names, so a segment has at most 512. */
-const SEGMENT_EVENT_BYTES = 32 * 1024;
-const EVENT_BYTES = 64;
+const MAX_EVENT_BYTES_PER_SEGMENT = 32 * 1024;
+const EVENT_OVERHEAD_BYTES = 64;
 /** A sample that comes more than this many sample intervals after the previous one is recorded as a gap. */
-const GAP_PERIODS = 2.5;
+const GAP_THRESHOLD_INTERVALS = 2.5;
 /** A gap is "not-watched" if the sidecar was down or outside a cluster, and "no-answer" if Nomad did not respond. */
-const NOT_WATCHED = "not-watched";
-const NO_ANSWER = "no-answer";
-const ENDED: ReadonlySet<string> = new Set(["complete", "failed"]);
+const GAP_NOT_WATCHED = "not-watched";
+const GAP_NO_ANSWER = "no-answer";
+const TERMINAL_STATUSES: ReadonlySet<string> = new Set(["complete", "failed"]);
 
 export interface Signing extends Signer {
   /** This is the node's current beacon, which each new segment references by its hash. */
@@ -39,13 +39,13 @@ export interface Signing extends Signer {
 
 export class AllocationChain {
   #log: RunLog = { segments: [], beacons: [], eventsUntilNs: {} };
-  #last: Signed<ProofSegment> | undefined;
+  #lastSegment: Signed<ProofSegment> | undefined;
   /** The list has, for each stored segment, the hash of the beacon that it references. */
-  #named: readonly string[] = [];
-  #spans: ProofSpan[] = [];
+  #beaconHashes: readonly string[] = [];
+  #unsignedSpans: ProofSpan[] = [];
   #run: AllocationRun | undefined;
   /** This traffic has been counted but is not part of a span yet. */
-  #traffic: Traffic | undefined;
+  #pendingTraffic: Traffic | undefined;
 
   /**
    * Throws if the stored segments are not a valid log of this node, because nothing can be appended to them. `write`
@@ -53,23 +53,23 @@ export class AllocationChain {
    */
   constructor(
     private readonly sampleMs: number,
-    kept: RunLog | null,
+    stored: RunLog | null,
     trust: { isOwnKey: (hex: string) => boolean },
-    private readonly write: (kept: RunLog) => void,
+    private readonly write: (stored: RunLog) => void,
   ) {
-    if (kept === null) return;
-    const opened = kept.segments.map((sealed) => openOwn(RUN_LOGS, sealed, trust));
+    if (stored === null) return;
+    const opened = stored.segments.map((sealed) => verifyOwnRecord(RUN_LOGS, sealed, trust));
     const verdict = checkChain(opened);
     if (!verdict.ok) throw new Error(`segment ${verdict.position} of ${opened.length}: ${verdict.detail}`);
-    [this.#log, this.#last] = [kept, opened.at(-1)];
-    this.#named = opened.map(({ record }) => record.beaconHash);
+    [this.#log, this.#lastSegment] = [stored, opened.at(-1)];
+    this.#beaconHashes = opened.map(({ record }) => record.beaconHash);
   }
 
   get ended(): boolean {
-    return (this.#last?.record.ended ?? "") !== "";
+    return (this.#lastSegment?.record.ended ?? "") !== "";
   }
   get newest(): Signed<ProofSegment> | undefined {
-    return this.#last;
+    return this.#lastSegment;
   }
 
   get hasDecision(): boolean {
@@ -77,7 +77,7 @@ export class AllocationChain {
   }
 
   /** Attaches the signed placement decision, which is written to disk with the next segment. */
-  takeDecision(sealed: Uint8Array): void {
+  setDecision(sealed: Uint8Array): void {
     this.#log = { ...this.#log, decision: sealed };
   }
 
@@ -93,46 +93,56 @@ export class AllocationChain {
     traffic?: Traffic,
   ): void {
     if (this.ended) return;
-    this.#traffic = addTraffic(this.#traffic, traffic);
+    this.#pendingTraffic = addTraffic(this.#pendingTraffic, traffic);
     const watched = this.#run !== undefined;
     this.#run = run;
-    const ended = ENDED.has(run.clientStatus);
+    const ended = TERMINAL_STATUSES.has(run.clientStatus);
     const finishedAtMs = run.tasks.flatMap(({ finishedAtMs: at }) => at ?? []);
-    if (ended) this.#cover(run, finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
-    else if (run.clientStatus === "running" && usage !== undefined) this.#cover(run, nowMs, usage, watched);
-    const told = this.#newEvents(run).length > 0;
-    if (this.#last === undefined || told || ended || this.#spans.length >= SEGMENT_SAMPLES)
-      this.#seal(run, nowMs, signing);
+    if (ended) this.#addSpan(run, finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
+    else if (run.clientStatus === "running" && usage !== undefined) this.#addSpan(run, nowMs, usage, watched);
+    const hasNewEvents = this.#newEvents(run).length > 0;
+    if (this.#lastSegment === undefined || hasNewEvents || ended || this.#unsignedSpans.length >= SAMPLES_PER_SEGMENT)
+      this.#signSegments(run, nowMs, signing);
   }
 
   /** Signs the samples that are not in a segment yet. */
   flush(nowMs: number, signing: Signing): void {
-    if (this.#run !== undefined && !this.ended && this.#spans.length > 0) this.#seal(this.#run, nowMs, signing);
+    if (this.#run !== undefined && !this.ended && this.#unsignedSpans.length > 0)
+      this.#signSegments(this.#run, nowMs, signing);
   }
 
   get #endMs(): number | undefined {
-    return this.#spans.at(-1)?.endMs ?? (this.#last === undefined ? undefined : endOf(this.#last.record));
+    return (
+      this.#unsignedSpans.at(-1)?.endMs ??
+      (this.#lastSegment === undefined ? undefined : endOf(this.#lastSegment.record))
+    );
   }
 
-  #cover(run: AllocationRun, untilMs: number, usage: AllocationUsage, watched: boolean): void {
-    const fromMs = this.#endMs ?? startOf(run);
+  #addSpan(run: AllocationRun, untilMs: number, usage: AllocationUsage, watched: boolean): void {
+    const fromMs = this.#endMs ?? firstTaskStartMs(run);
     if (untilMs <= fromMs) return; // the clock went back, or the allocation ended before the last sample
-    const late = untilMs - fromMs > GAP_PERIODS * this.sampleMs;
+    const late = untilMs - fromMs > GAP_THRESHOLD_INTERVALS * this.sampleMs;
     const traffic =
-      this.#traffic === undefined
+      this.#pendingTraffic === undefined
         ? {}
-        : { traffic: { ...this.#traffic, meteredMs: Math.min(this.#traffic.meteredMs, untilMs - fromMs) } };
-    this.#traffic = undefined;
-    this.#spans.push({ endMs: untilMs, ...(late ? { gap: watched ? NO_ANSWER : NOT_WATCHED } : usage), ...traffic });
+        : {
+            traffic: { ...this.#pendingTraffic, meteredMs: Math.min(this.#pendingTraffic.meteredMs, untilMs - fromMs) },
+          };
+    this.#pendingTraffic = undefined;
+    this.#unsignedSpans.push({
+      endMs: untilMs,
+      ...(late ? { gap: watched ? GAP_NO_ANSWER : GAP_NOT_WATCHED } : usage),
+      ...traffic,
+    });
   }
 
-  #seal(run: AllocationRun, nowMs: number, signing: Signing): void {
+  #signSegments(run: AllocationRun, nowMs: number, signing: Signing): void {
     const { node, datacenter, epoch, beacon } = signing;
     const { clientStatus, tasks, ...subject } = run;
-    const ended = ENDED.has(clientStatus) ? clientStatus : "";
+    const ended = TERMINAL_STATUSES.has(clientStatus) ? clientStatus : "";
     const restarts = tasks.reduce((sum, task) => Math.min(MAX_U32, sum + task.restarts), 0);
-    const parts = inSegments(this.#newEvents(run));
-    let last = this.#last;
+    const parts = batchEvents(this.#newEvents(run));
+    let last = this.#lastSegment;
     const added = parts.map((events, i) => {
       const before = last?.record;
       const segment = nextSegment(
@@ -143,38 +153,38 @@ export class AllocationChain {
           jobHash: before?.jobVersion === subject.jobVersion ? before.jobHash : subject.jobHash,
         },
         last,
-        startOf(run),
+        firstTaskStartMs(run),
         {
           epoch,
           issuedAtMs: nowMs,
           beaconHash: beacon.hash,
           ended: i === parts.length - 1 ? ended : "",
-          spans: i === 0 ? this.#spans : [],
+          spans: i === 0 ? this.#unsignedSpans : [],
           events,
           restarts: Math.max(before?.totals.restarts ?? 0, restarts),
         },
-        KEPT_SEGMENTS,
+        MAX_STORED_SEGMENTS,
       );
-      last = signNext(RUN_LOGS, segment, signing);
+      last = signAndVerify(RUN_LOGS, segment, signing);
       return last;
     });
     const signed = added.at(-1) as Signed<ProofSegment>;
-    const keeps = signed.record.index + 1 - signed.record.keptFrom;
-    const named = [...this.#named, ...added.map(() => beacon.hash)].slice(-keeps);
+    const storedCount = signed.record.index + 1 - signed.record.keptFrom;
+    const beaconHashes = [...this.#beaconHashes, ...added.map(() => beacon.hash)].slice(-storedCount);
     const beacons = new Map([
       ...this.#log.beacons.map((sealed) => [sha256(sealed), sealed] as const),
       [beacon.hash, beacon.sealed] as const,
     ]);
     const log: RunLog = {
       ...this.#log,
-      segments: [...this.#log.segments, ...added.map(({ sealed }) => sealed)].slice(-keeps),
-      beacons: [...new Set(named)].flatMap((hash) => beacons.get(hash) ?? []),
-      eventsUntilNs: this.#untilNs(run),
+      segments: [...this.#log.segments, ...added.map(({ sealed }) => sealed)].slice(-storedCount),
+      beacons: [...new Set(beaconHashes)].flatMap((hash) => beacons.get(hash) ?? []),
+      eventsUntilNs: this.#latestEventTimesNs(run),
     };
     this.write(log);
     // An ended allocation's log is never written again, so its segments need not stay in memory.
     this.#log = ended === "" ? log : { ...log, segments: [] };
-    [this.#last, this.#spans, this.#named] = [signed, [], named];
+    [this.#lastSegment, this.#unsignedSpans, this.#beaconHashes] = [signed, [], beaconHashes];
   }
 
   #newEvents(run: AllocationRun): ProofEvent[] {
@@ -192,7 +202,7 @@ export class AllocationChain {
     return (Object.hasOwn(this.#log.eventsUntilNs, task) ? this.#log.eventsUntilNs[task] : undefined) ?? 0;
   }
 
-  #untilNs(run: AllocationRun): Record<string, number> {
+  #latestEventTimesNs(run: AllocationRun): Record<string, number> {
     const latest = run.tasks.map(
       ({ name, events }) => [name, Math.max(this.#recordedUntilNs(name), ...events.map(({ atNs }) => atNs))] as const,
     );
@@ -201,12 +211,12 @@ export class AllocationChain {
 }
 
 /** Splits the events into batches that each fit into a segment. Returns at least one batch, which can be empty. */
-function inSegments(events: readonly ProofEvent[]): ProofEvent[][] {
+function batchEvents(events: readonly ProofEvent[]): ProofEvent[][] {
   const parts: ProofEvent[][] = [];
   let [part, sizeBytes] = [[] as ProofEvent[], 0];
   for (const event of events) {
-    const eventBytes = EVENT_BYTES + Buffer.byteLength(event.task + event.type);
-    if (sizeBytes + eventBytes > SEGMENT_EVENT_BYTES) {
+    const eventBytes = EVENT_OVERHEAD_BYTES + Buffer.byteLength(event.task + event.type);
+    if (sizeBytes + eventBytes > MAX_EVENT_BYTES_PER_SEGMENT) {
       parts.push(part);
       [part, sizeBytes] = [[], 0];
     }
@@ -221,10 +231,10 @@ function sha256(bytes: Uint8Array): string {
 }
 
 /** Returns the earliest task start that Nomad still reports, in Unix milliseconds. */
-function startOf({ tasks }: AllocationRun): number {
-  const told = tasks.flatMap(({ events }) => events).filter(({ type }) => type === "Started");
+function firstTaskStartMs({ tasks }: AllocationRun): number {
+  const starts = tasks.flatMap(({ events }) => events).filter(({ type }) => type === "Started");
   return Math.min(
     ...tasks.flatMap(({ startedAtMs }) => startedAtMs ?? []),
-    ...told.map(({ atNs }) => Math.floor(atNs / 1e6)),
+    ...starts.map(({ atNs }) => Math.floor(atNs / 1e6)),
   );
 }

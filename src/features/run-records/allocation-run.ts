@@ -15,7 +15,15 @@ export interface TaskRun extends Pick<TaskState, "startedAtMs" | "finishedAtMs" 
 }
 
 /** Returns undefined if none of the allocation's tasks has started. */
-export function runOf({ id, jobId, job, drivers, meta, tasks, ...more }: NodeAllocation): AllocationRun | undefined {
+export function toAllocationRun({
+  id,
+  jobId,
+  job,
+  drivers,
+  meta,
+  tasks,
+  ...more
+}: NodeAllocation): AllocationRun | undefined {
   if (![...tasks.values()].some(({ startedAtMs }) => startedAtMs !== undefined)) return undefined;
   const { namespace, taskGroup, jobVersion, clientStatus } = more;
   const decisionId = readMeta(meta)?.source.decisionId;
@@ -25,7 +33,7 @@ export function runOf({ id, jobId, job, drivers, meta, tasks, ...more }: NodeAll
     namespace,
     taskGroup,
     jobVersion,
-    jobHash: hashOf(job),
+    jobHash: hashJob(job),
     driver: drivers.join(),
     ...(decisionId !== undefined && { decisionId }),
     clientStatus,
@@ -34,7 +42,7 @@ export function runOf({ id, jobId, job, drivers, meta, tasks, ...more }: NodeAll
 }
 
 /** Nomad's servers set these job fields and can change them while the same job runs. */
-const SERVERS_OWN = new Set([
+const SERVER_SET_JOB_FIELDS = new Set([
   "Status",
   "StatusDescription",
   "Stable",
@@ -48,8 +56,8 @@ const SERVERS_OWN = new Set([
 ]);
 
 /** Returns the SHA-256 of the job's JSON without the server-set fields, with sorted keys and no white space. */
-function hashOf(job: NodeAllocation["job"]): string {
-  const submitted = Object.fromEntries(Object.entries(job).filter(([name]) => !SERVERS_OWN.has(name)));
+function hashJob(job: NodeAllocation["job"]): string {
+  const submitted = Object.fromEntries(Object.entries(job).filter(([name]) => !SERVER_SET_JOB_FIELDS.has(name)));
   const sorted = (_: string, value: unknown): unknown =>
     typeof value !== "object" || value === null || Array.isArray(value)
       ? value

@@ -12,11 +12,11 @@ import type { Endpoint, NodeState } from "../../beacon/records/record.js";
 import type { UsagePeer } from "../../beacon/proofs/usage-record.js";
 import type { PeerReach } from "../../sidecar/probe/links/reach-history.js";
 
-export type SetKind = "served" | "own" | "peer" | "far";
+export type CounterKind = "served" | "own" | "peer" | "far";
 
 /** A counter is one element of an nftables set. Its direction is as seen from the workload. */
 export interface Counter {
-  kind: SetKind;
+  kind: CounterKind;
   direction: "in" | "out";
   /** This is the workload's address. */
   address: string;
@@ -49,7 +49,7 @@ export interface PeerNode {
 }
 
 /** A group holds the kernel counters that add up to one traffic figure. */
-export interface Counted {
+export interface CounterGroup {
   /** The figure is of a local allocation, of its traffic with one peer, or of a peer's allocation (`far`). */
   of:
     | { allocation: LocalAllocation; peer?: Pick<UsagePeer, "key" | "node"> }
@@ -61,14 +61,14 @@ export interface Counted {
  * This limits the kernel's set elements. If pairs of workload and peer need more, the node counts its workloads but not
  * their traffic per peer. The same limit applies again to the workloads of all peers together.
  */
-const MAX_PAIRS = 16_384;
+const MAX_COUNTERS = 16_384;
 
 /**
  * Returns a peer's addresses: the one in Consul's catalog, and the one at which it replies to this node's probes. Its
  * signed state alone could name any host, whose traffic would then count as the peer's. That self-reported address is
  * therefore trusted only while Consul's is unknown.
  */
-export function addressesOf(
+export function peerAddresses(
   { address, probe }: Pick<NodeState, "address" | "probe">,
   inConsul: string | undefined,
   reach: PeerReach | undefined,
@@ -85,49 +85,49 @@ export function countersFor(all: {
   address: string;
   allocations: readonly LocalAllocation[];
   peers: readonly PeerNode[];
-}): Counted[] {
-  const address = canonical(all.address);
+}): CounterGroup[] {
+  const address = canonicalAddress(all.address);
   const allocations = all.allocations.map(({ ownAddress, ...allocation }): LocalAllocation => {
-    const own = ownAddress === undefined ? undefined : canonical(ownAddress);
+    const own = ownAddress === undefined ? undefined : canonicalAddress(ownAddress);
     return {
       ...allocation,
-      endpoints: reachable(allocation.endpoints),
+      endpoints: validEndpoints(allocation.endpoints),
       ...(own === undefined ? {} : { ownAddress: own }),
     };
   });
   const peers = all.peers.flatMap((peer) => {
-    const at = canonical(peer.address);
+    const at = canonicalAddress(peer.address);
     return at === undefined ? [] : [{ ...peer, address: at }];
   });
-  const own = allocations.flatMap((allocation): Counted[] => {
+  const own = allocations.flatMap((allocation): CounterGroup[] => {
     const counters =
       allocation.ownAddress === undefined
-        ? allocation.endpoints.flatMap((at) => bothWays("served", at))
-        : bothWays("own", { address: allocation.ownAddress });
+        ? allocation.endpoints.flatMap((at) => inAndOutCounters("served", at))
+        : inAndOutCounters("own", { address: allocation.ownAddress });
     return counters.length === 0 ? [] : [{ of: { allocation }, counters }];
   });
   const others = peers.filter((peer) => peer.address !== address);
   if (address === undefined) return own;
   const pairs = allocations.flatMap((allocation) =>
-    others.flatMap(({ key, node, address: other }): Counted[] => {
-      const counters = allocation.endpoints.flatMap((at) => bothWays("peer", { ...at, other }));
+    others.flatMap(({ key, node, address: other }): CounterGroup[] => {
+      const counters = allocation.endpoints.flatMap((at) => inAndOutCounters("peer", { ...at, other }));
       return counters.length === 0 ? [] : [{ of: { allocation, peer: { key, node } }, counters }];
     }),
   );
   // An address that two nodes claim is counted for neither.
   const ownerOf = new Map<string, string | undefined>([[address, undefined]]);
   for (const { key, address: first, otherAddress = first } of others)
-    for (const at of new Set([first, canonical(otherAddress)]))
+    for (const at of new Set([first, canonicalAddress(otherAddress)]))
       if (at !== undefined) ownerOf.set(at, ownerOf.has(at) ? undefined : key);
   const far = others.map(({ key, node, workloads = [] }) =>
-    workloads.flatMap(({ id, endpoints = [] }): Counted[] => {
-      const counters = reachable(endpoints)
+    workloads.flatMap(({ id, endpoints = [] }): CounterGroup[] => {
+      const counters = validEndpoints(endpoints)
         .filter((at) => ownerOf.get(at.address) === key)
-        .flatMap((at) => bothWays("far", { ...at, other: address }));
+        .flatMap((at) => inAndOutCounters("far", { ...at, other: address }));
       return counters.length === 0 ? [] : [{ of: { far: { key, node, allocation: id } }, counters }];
     }),
   );
-  return [...own, ...(sizeOf(pairs) > MAX_PAIRS ? [] : pairs), ...shared(far)];
+  return [...own, ...(counterCount(pairs) > MAX_COUNTERS ? [] : pairs), ...takeFairShares(far)];
 }
 
 export function counterId({ kind, direction, address, port, other }: { [K in keyof Counter]?: unknown }): string {
@@ -135,20 +135,20 @@ export function counterId({ kind, direction, address, port, other }: { [K in key
 }
 
 /** Returns the address as nft prints it, or undefined if it is not an IP address or has an IPv6 zone. */
-function canonical(address: string): string | undefined {
+function canonicalAddress(address: string): string | undefined {
   const family = isIP(address);
   if (family === 0 || address.includes("%")) return undefined;
   return new SocketAddress({ address, family: family === 6 ? "ipv6" : "ipv4" }).address;
 }
 
-function reachable(endpoints: readonly Endpoint[]): Endpoint[] {
+function validEndpoints(endpoints: readonly Endpoint[]): Endpoint[] {
   return endpoints.flatMap(({ address, port }) => {
-    const at = canonical(address);
+    const at = canonicalAddress(address);
     return at === undefined || !Number.isInteger(port) || port < 1 || port > 65_535 ? [] : [{ address: at, port }];
   });
 }
 
-function bothWays(kind: SetKind, at: Omit<Counter, "kind" | "direction">): Counter[] {
+function inAndOutCounters(kind: CounterKind, at: Omit<Counter, "kind" | "direction">): Counter[] {
   // A packet is either IPv4 or IPv6.
   if (at.other !== undefined && isIPv6(at.address) !== isIPv6(at.other)) return [];
   return [
@@ -157,7 +157,7 @@ function bothWays(kind: SetKind, at: Omit<Counter, "kind" | "direction">): Count
   ];
 }
 
-function sizeOf(counted: readonly Counted[]): number {
+function counterCount(counted: readonly CounterGroup[]): number {
   return counted.reduce((sum, { counters }) => sum + counters.length, 0);
 }
 
@@ -165,10 +165,10 @@ function sizeOf(counted: readonly Counted[]): number {
  * Selects the groups that fit into MAX_COUNTERS by max-min fairness, so that a peer with many ports cannot displace the
  * others. A share that one peer leaves unused goes to the others.
  */
-function shared(byPeer: readonly Counted[][]): Counted[] {
-  let left = MAX_PAIRS;
+function takeFairShares(byPeer: readonly CounterGroup[][]): CounterGroup[] {
+  let left = MAX_COUNTERS;
   return [...byPeer]
-    .sort((a, b) => sizeOf(a) - sizeOf(b))
+    .sort((a, b) => counterCount(a) - counterCount(b))
     .flatMap((counted, i) => {
       let share = Math.floor(left / (byPeer.length - i));
       return counted.filter(({ counters: { length } }) => {

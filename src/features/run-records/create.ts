@@ -12,9 +12,9 @@ import type { RunRecordsContext } from "./context.js";
 import { createRunRecordMetrics } from "./metrics.js";
 import { ProofChecks } from "./proof-checks.js";
 import type { RunRecordSettings } from "./settings.js";
-import { openOwn, RUN_LOGS, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
-import { addressesOf, type PeerNode } from "./counters.js";
-import { ProofRecorder } from "./recorder.js";
+import { verifyOwnRecord, RUN_LOGS, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
+import { peerAddresses, type PeerNode } from "./counters.js";
+import { RunRecorder } from "./recorder.js";
 import { TrafficMeter } from "./traffic-meter.js";
 import { UsageLedger } from "./usage-ledger.js";
 import { UsagePublisher } from "./usage-publisher.js";
@@ -32,7 +32,7 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
   const context = { settings: { ...settings, stateDir }, runtime, agents, self, metrics };
   const meter = settings.countTraffic ? createTrafficMeter(context, core) : undefined;
   const traffic: RunRecords["traffic"] = async (signal) => (await meter?.totals(signal)) ?? new Map();
-  const recorder = settings.runRecords ? new ProofRecorder(context, traffic) : undefined;
+  const recorder = settings.runRecords ? new RunRecorder(context, traffic) : undefined;
   const removeTemporaryFiles = async () => {
     for (const { folder } of [RUN_LOGS, TRAFFIC_REPORTS])
       removeLeftovers(join(stateDir, folder), runtime.clock.nowMs());
@@ -45,7 +45,7 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
       ...reconcileLoops(reconcilers, runtime.clock, agents.consulHealth.health),
     },
     calls: [runRecordCalls(new ProofChecks(() => view.list(), runtime.clock, metrics.proofVerified))],
-    publishes: { proofOf: (allocationId) => recorder?.proofOf(allocationId) },
+    publishes: { proofOf: (allocationId) => recorder?.newestRecordOf(allocationId) },
     traffic,
   };
 }
@@ -53,21 +53,21 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
 function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core): TrafficMeter {
   const { settings, runtime, agents, self } = context;
   const { clock, logger } = runtime;
-  const keep = () => self.cadence.usagePeriods;
+  const periodsInKv = () => self.cadence.usagePeriods;
   const publisher = new UsagePublisher({
     consul: agents.consul,
     clock,
     everyMs: () => self.cadence.publishIntervalMs,
     mayWrite: () => self.writes.tryTake(clock.monoMs()),
-    keep,
+    keep: periodsInKv,
     health: agents.consulHealth.health("usage statements"),
   });
   const folder = new SeriesFolder(settings.stateDir, TRAFFIC_REPORTS);
   let last: Signed<UsageStatement> | null = null;
   try {
-    for (const name of folder.list().slice(-keep())) {
+    for (const name of folder.list().slice(-periodsInKv())) {
       try {
-        last = openOwn(TRAFFIC_REPORTS, folder.read(name) ?? new Uint8Array(), self);
+        last = verifyOwnRecord(TRAFFIC_REPORTS, folder.read(name) ?? new Uint8Array(), self);
         publisher.take(last);
       } catch (error) {
         agents.leftOut.add("traffic-reports", `report ${name} on disk`, error);
@@ -92,9 +92,9 @@ function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core):
     partsOf: (start) => folder.list().filter((name) => name.startsWith(`${start}-`)).length,
     last,
     onLeftOut: (item, error) => agents.leftOut.add("traffic-reports", item, error),
-    write: (statement) => {
-      publisher.take(statement);
-      folder.write(statementName(statement.record), statement.sealed);
+    write: (report) => {
+      publisher.take(report);
+      folder.write(statementName(report.record), report.sealed);
       folder.prune();
     },
   });
@@ -104,7 +104,7 @@ function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core):
     return probe.peers().map(({ key, record }): PeerNode => ({
       key: key.hex,
       node: record.node,
-      ...addressesOf(record, watch.peerRecords.addressOf(record.node), reach.get(key.hex)),
+      ...peerAddresses(record, watch.peerRecords.addressOf(record.node), reach.get(key.hex)),
       ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
     }));
   };

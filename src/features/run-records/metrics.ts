@@ -19,7 +19,7 @@ export function createRunRecordMetrics(registry: Registry) {
     "Time of a PROOF_VERIFY request.",
   );
   return {
-    proofGenerated: histogram(
+    runRecordWriteTime: histogram(
       "hypercore_ibrl_proof_generation_seconds",
       "Time to make and store an entry of a run record.",
     ),
@@ -31,7 +31,7 @@ export function createRunRecordMetrics(registry: Registry) {
       "hypercore_ibrl_traffic_metered",
       "1 while the traffic of allocations is counted, 0 if it cannot be; no sample if it is off.",
     ),
-    carried: countBy(
+    trafficBytes: countBy(
       "hypercore_ibrl_carried_bytes_total",
       "Network traffic of this node's Nomad allocations: to them (in) and from them (out).",
       "direction",

@@ -5,37 +5,38 @@
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { isIPv6 } from "node:net";
-import { type Counter, counterId, type SetKind } from "./counters.js";
+import { type Counter, counterId, type CounterKind } from "./counters.js";
 
 /** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
-const SETS: Readonly<Record<`${SetKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>> = {
-  served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
-  served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
-  // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
-  // response is translated back.
-  own_in: { hook: "after", match: ["ADDR daddr"] },
-  own_out: { hook: "before", match: ["ADDR saddr"] },
-  peer_in: { hook: "before", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-  peer_out: { hook: "after", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
-  far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-  far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
-};
+const SETS: Readonly<Record<`${CounterKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>> =
+  {
+    served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
+    served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
+    // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
+    // response is translated back.
+    own_in: { hook: "after", match: ["ADDR daddr"] },
+    own_out: { hook: "before", match: ["ADDR saddr"] },
+    peer_in: { hook: "before", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
+    peer_out: { hook: "after", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
+    far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
+    far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
+  };
 /** The chains run before and after address translation (priorities -100 and 100) and connection tracking (-200). */
 const HOOKS = {
   before: "type filter hook prerouting priority -350",
   after: "type filter hook postrouting priority 350",
 } as const;
-const FAMILIES = [
+const ADDRESS_FAMILIES = [
   { suffix: "", addr: "ip", type: "ipv4_addr" },
   { suffix: "6", addr: "ip6", type: "ipv6_addr" },
 ] as const;
 
-const TIMEOUT_MS = 5_000;
-const POLL_MS = 20;
+const NFT_TIMEOUT_MS = 5_000;
+const TABLE_POLL_INTERVAL_MS = 20;
 /** A listing of 16,384 set elements has about 4 MB. */
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
-const BATCH = 200;
-const KEPT_ERROR_CHARS = 400;
+const MAX_ELEMENTS_PER_COMMAND = 200;
+const STDERR_TAIL_CHARS = 400;
 
 export class NftError extends Error {
   override readonly name = "NftError";
@@ -49,7 +50,7 @@ export class NftError extends Error {
 }
 
 export class NftTable {
-  #owner: ChildProcess | undefined;
+  #ownerProcess: ChildProcess | undefined;
   #stderr = "";
 
   constructor(
@@ -59,7 +60,9 @@ export class NftTable {
   ) {}
 
   get isOpen(): boolean {
-    return this.#owner !== undefined && this.#owner.exitCode === null && this.#owner.signalCode === null;
+    return (
+      this.#ownerProcess !== undefined && this.#ownerProcess.exitCode === null && this.#ownerProcess.signalCode === null
+    );
   }
 
   /** Creates the table with empty sets, and resolves when it exists. Rejects with NftError. */
@@ -67,21 +70,21 @@ export class NftTable {
     await this.close();
     this.#stderr = "";
     const owner = spawn("nft", ["-i"], { env: this.#environment(), stdio: ["pipe", "ignore", "pipe"] });
-    this.#owner = owner;
+    this.#ownerProcess = owner;
     const failed = new Promise<never>((_, reject) => {
       owner.once("error", (error: NodeJS.ErrnoException) =>
-        reject(error.code === "ENOENT" ? missing() : new NftError("refused", error.message)),
+        reject(error.code === "ENOENT" ? nftMissingError() : new NftError("refused", error.message)),
       );
-      owner.once("exit", () => reject(this.#refusal()));
+      owner.once("exit", () => reject(this.#errorFromStderr()));
     });
     failed.catch(() => {});
     owner.stdin?.on("error", () => {}); // the process has ended, which `exit` reports
     owner.stderr?.setEncoding("utf8").on("data", (text: string) => {
-      this.#stderr = (this.#stderr + text).slice(-KEPT_ERROR_CHARS);
+      this.#stderr = (this.#stderr + text).slice(-STDERR_TAIL_CHARS);
     });
-    this.#send(setUp(this.name));
+    this.#send(createTableCommands(this.name));
     try {
-      await Promise.race([failed, this.#untilThere(signal)]);
+      await Promise.race([failed, this.#waitForTable(signal)]);
     } catch (error) {
       await this.close();
       throw error;
@@ -91,26 +94,28 @@ export class NftTable {
   /** Returns the byte counters, keyed by counterId(). They restart at 0 with each open(). Rejects with NftError. */
   async read(signal: AbortSignal): Promise<Map<string, number>> {
     const listed = await this.#list(signal);
-    if (listed === undefined) throw this.#refusal();
-    return countsIn(listed);
+    if (listed === undefined) throw this.#errorFromStderr();
+    return parseCounters(listed);
   }
 
-  change(added: readonly Counter[], removed: readonly Counter[]): void {
+  updateSets(added: readonly Counter[], removed: readonly Counter[]): void {
     for (const [verb, counters] of [
       ["delete", removed],
       ["add", added],
     ] as const) {
-      for (const set of new Set(counters.map(setOf))) {
-        const elements = counters.filter((counter) => setOf(counter) === set).map(elementText);
-        for (let at = 0; at < elements.length; at += BATCH)
-          this.#send([`${verb} element inet ${this.name} ${set} { ${elements.slice(at, at + BATCH).join(", ")} }`]);
+      for (const set of new Set(counters.map(setNameOf))) {
+        const elements = counters.filter((counter) => setNameOf(counter) === set).map(elementText);
+        for (let at = 0; at < elements.length; at += MAX_ELEMENTS_PER_COMMAND)
+          this.#send([
+            `${verb} element inet ${this.name} ${set} { ${elements.slice(at, at + MAX_ELEMENTS_PER_COMMAND).join(", ")} }`,
+          ]);
       }
     }
   }
 
   async close(): Promise<void> {
-    const owner = this.#owner;
-    this.#owner = undefined;
+    const owner = this.#ownerProcess;
+    this.#ownerProcess = undefined;
     if (owner?.pid === undefined || owner.exitCode !== null || owner.signalCode !== null) return;
     const ended = new Promise<void>((resolve) => owner.once("exit", () => resolve()));
     owner.stdin?.end();
@@ -120,17 +125,17 @@ export class NftTable {
   }
 
   #send(lines: readonly string[]): void {
-    this.#owner?.stdin?.write(`${lines.join("\n")}\n`);
+    this.#ownerProcess?.stdin?.write(`${lines.join("\n")}\n`);
   }
 
-  async #untilThere(signal: AbortSignal): Promise<void> {
-    const until = performance.now() + TIMEOUT_MS;
+  async #waitForTable(signal: AbortSignal): Promise<void> {
+    const until = performance.now() + NFT_TIMEOUT_MS;
     for (;;) {
       if ((await this.#list(signal)) !== undefined) return;
-      if (this.#stderr !== "" || signal.aborted) throw this.#refusal();
+      if (this.#stderr !== "" || signal.aborted) throw this.#errorFromStderr();
       if (performance.now() > until)
-        throw new NftError("timeout", `nft did not create the table within ${TIMEOUT_MS} ms`);
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+        throw new NftError("timeout", `nft did not create the table within ${NFT_TIMEOUT_MS} ms`);
+      await new Promise((resolve) => setTimeout(resolve, TABLE_POLL_INTERVAL_MS));
     }
   }
 
@@ -143,20 +148,20 @@ export class NftTable {
       execFile(
         "nft",
         ["-n", "list", "table", "inet", this.name],
-        { env: this.#environment(), timeout: TIMEOUT_MS, maxBuffer: MAX_LISTING_BYTES, signal },
+        { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_LISTING_BYTES, signal },
         (error, stdout) => {
-          if (error !== null && error.code === "ENOENT") return reject(missing());
+          if (error !== null && error.code === "ENOENT") return reject(nftMissingError());
           resolve(error === null ? stdout : undefined);
         },
       );
     });
   }
 
-  #refusal(): NftError {
-    const said = this.#stderr.replace(/\s+/g, " ").trim();
+  #errorFromStderr(): NftError {
+    const stderr = this.#stderr.replace(/\s+/g, " ").trim();
     // nft repeats this error in fragments, so a clear message replaces its output.
-    if (/not permitted/i.test(said)) return new NftError("permission", "this needs the capability CAP_NET_ADMIN");
-    return new NftError("refused", `nft: ${said === "" ? "the process has ended, and its table is gone" : said}`);
+    if (/not permitted/i.test(stderr)) return new NftError("permission", "this needs the capability CAP_NET_ADMIN");
+    return new NftError("refused", `nft: ${stderr === "" ? "the process has ended, and its table is gone" : stderr}`);
   }
 
   /** Debian has nft in /usr/sbin, which is not in every service's PATH. */
@@ -165,16 +170,16 @@ export class NftTable {
   }
 }
 
-function missing(): NftError {
+function nftMissingError(): NftError {
   return new NftError("missing", "this needs the program nft: install nftables");
 }
 
-function setUp(table: string): string[] {
+function createTableCommands(table: string): string[] {
   const lines = [`add table inet ${table} { flags owner; }`];
   for (const [hook, spec] of Object.entries(HOOKS))
     lines.push(`add chain inet ${table} ${hook} { ${spec}; policy accept; }`);
   for (const [name, { hook, match }] of Object.entries(SETS)) {
-    for (const { suffix, addr, type } of FAMILIES) {
+    for (const { suffix, addr, type } of ADDRESS_FAMILIES) {
       const types = match.map((field) => (field.startsWith("ADDR") ? type : "inet_service")).join(" . ");
       const ports = match.some((field) => field.startsWith("th")) ? "meta l4proto { tcp, udp } " : "";
       lines.push(`add set inet ${table} ${name}${suffix} { type ${types}; counter; }`);
@@ -186,7 +191,7 @@ function setUp(table: string): string[] {
   return lines;
 }
 
-function setOf(counter: Counter): string {
+function setNameOf(counter: Counter): string {
   return `${counter.kind}_${counter.direction}${isIPv6(counter.address) ? "6" : ""}`;
 }
 
@@ -198,7 +203,7 @@ function elementText({ address, port, other }: Counter): string {
  * Parses an nft listing into bytes by counterId(). After `set NAME {`, each element has the form `ADDRESS . PORT .
  * ADDRESS counter packets N bytes N`.
  */
-export function countsIn(listed: string): Map<string, number> {
+export function parseCounters(listed: string): Map<string, number> {
   const counts = new Map<string, number>();
   for (const section of listed.split(/^\s*set /m).slice(1)) {
     const [, kind, direction] = /^(served|own|peer|far)_(in|out)6? \{/.exec(section) ?? [];

@@ -4,7 +4,7 @@
  */
 import { isTrusted, type NodeView, registryHash } from "../../beacon/trust/node-view.js";
 
-export interface ProofCheck {
+export interface RunRecordCheck {
   /** The field is true if a trusted node's signed state has this hash for the workload. */
   newest: boolean;
   registryHash: string;
@@ -15,22 +15,22 @@ export class ProofCheckError extends Error {
   readonly code = "not-found";
 }
 
-type Result = "newest" | "not-newest" | "not-found";
+type CheckOutcome = "newest" | "not-newest" | "not-found";
 
 export class ProofChecks {
   constructor(
     private readonly nodes: () => Promise<NodeView[]>,
     private readonly clock: { monoMs(): number },
-    private readonly onChecked: (result: Result, elapsedMs: number) => void,
+    private readonly onChecked: (result: CheckOutcome, elapsedMs: number) => void,
   ) {}
 
   /**
    * `workload` is a Nomad allocation ID or job ID, and `proofHash` is hex. Rejects with ProofCheckError if no trusted
    * node runs the workload.
    */
-  async check(workload: string, proofHash: string): Promise<ProofCheck> {
+  async check(workload: string, proofHash: string): Promise<RunRecordCheck> {
     const startedMs = this.clock.monoMs();
-    const report = (result: Result): void => this.onChecked(result, this.clock.monoMs() - startedMs);
+    const report = (result: CheckOutcome): void => this.onChecked(result, this.clock.monoMs() - startedMs);
     const views = await this.nodes();
     const named = views
       .flatMap(({ trust, state }) => (isTrusted(trust) ? (state?.record.workloads ?? []) : []))

@@ -11,17 +11,17 @@ import { storedIn } from "../placement/choose/stored-records.js";
 import type { RunRecordsContext } from "./context.js";
 import { RUN_LOGS, type RunLog, SeriesFolder } from "./signed-series.js";
 import { AllocationChain, type Signing } from "./allocation-chain.js";
-import { runOf } from "./allocation-run.js";
+import { toAllocationRun } from "./allocation-run.js";
 import { RootPublisher } from "./root-publisher.js";
 
-export class ProofRecorder {
-  readonly #folder: SeriesFolder<RunLog>;
-  readonly #root: RootPublisher;
+export class RunRecorder {
+  readonly #runLogs: SeriesFolder<RunLog>;
+  readonly #rootPublisher: RootPublisher;
   readonly #chains = new Map<string, AllocationChain>();
   /** This is the last logged error that affected all allocations. The same error is not logged twice in a row. */
-  #logged: string | undefined;
+  #lastLoggedError: string | undefined;
   /** The map holds each allocation's traffic total at its previous sample, keyed by allocation ID. */
-  readonly #carried = new Map<string, Traffic>();
+  readonly #sampledTraffic = new Map<string, Traffic>();
 
   /** Throws StateError if the directory of run logs cannot be read. */
   constructor(
@@ -29,8 +29,8 @@ export class ProofRecorder {
     /** By allocation, since this process started. Empty if nothing is counted. Never rejects. */
     private readonly traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>,
   ) {
-    this.#folder = new SeriesFolder(shared.settings.stateDir, RUN_LOGS);
-    this.#root = new RootPublisher(shared, this.#folder);
+    this.#runLogs = new SeriesFolder(shared.settings.stateDir, RUN_LOGS);
+    this.#rootPublisher = new RootPublisher(shared, this.#runLogs);
   }
 
   /** Samples until the signal aborts, then signs the remaining samples. Never rejects. */
@@ -39,13 +39,15 @@ export class ProofRecorder {
     await every(clock, this.shared.settings.proofIntervalMs, async () => {
       const signing = this.#signing;
       if (signing === undefined) return;
-      await this.#look(signal).catch((error: unknown) => this.#log(error, signal));
-      await this.#root.offer(signing, signal);
+      await this.#sampleAll(signal).catch((error: unknown) => this.#logErrorOnce(error, signal));
+      await this.#rootPublisher.publishIfDue(signing, signal);
     })(signal);
     const signing = this.#signing;
     if (signing !== undefined)
       for (const [allocation, chain] of this.#chains)
-        await this.#alone(allocation, () => this.#change(allocation, chain, () => chain.flush(clock.nowMs(), signing)));
+        await this.#isolateFailure(allocation, () =>
+          this.#updateChain(allocation, chain, () => chain.flush(clock.nowMs(), signing)),
+        );
   }
 
   get #signing(): Signing | undefined {
@@ -54,28 +56,29 @@ export class ProofRecorder {
   }
 
   /** Returns a reference to the newest run record of a local allocation, or undefined if it has none. */
-  proofOf(allocation: string): ProofReference | undefined {
+  newestRecordOf(allocation: string): ProofReference | undefined {
     const newest = this.#chains.get(allocation)?.newest;
     return newest === undefined ? undefined : referenceTo(newest);
   }
 
-  async #look(signal: AbortSignal): Promise<void> {
+  async #sampleAll(signal: AbortSignal): Promise<void> {
     const nodeId = this.shared.self.nomadNode;
     if (nodeId === undefined) return;
     const { value: allocations } = await this.shared.agents.nomad.allocations(nodeId, { signal });
-    this.#logged = undefined;
+    this.#lastLoggedError = undefined;
     const traffic = await this.traffic(signal);
-    for (const one of allocations) await this.#alone(one.id, () => this.#record(one, traffic.get(one.id), signal));
+    for (const one of allocations)
+      await this.#isolateFailure(one.id, () => this.#sampleAllocation(one, traffic.get(one.id), signal));
     const listed = new Set(allocations.map(({ id }) => id));
-    for (const known of [this.#chains, this.#carried])
+    for (const known of [this.#chains, this.#sampledTraffic])
       for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
     // A log stays while Nomad lists its allocation, because a second log for it would contradict the first.
-    for (const old of this.#folder.prune((allocation) => listed.has(allocation))) this.#root.drop(old);
+    for (const old of this.#runLogs.prune((allocation) => listed.has(allocation))) this.#rootPublisher.remove(old);
   }
 
-  async #record(listed: NodeAllocation, counted: Traffic | undefined, signal: AbortSignal): Promise<void> {
+  async #sampleAllocation(listed: NodeAllocation, counted: Traffic | undefined, signal: AbortSignal): Promise<void> {
     const { nomad, consul } = this.shared.agents;
-    const run = runOf(listed);
+    const run = toAllocationRun(listed);
     if (run === undefined) return;
     const { allocation } = run;
     const chain = this.#chainOf(allocation);
@@ -89,13 +92,15 @@ export class ProofRecorder {
         .decision(run.decisionId, { signal })
         .catch(() => undefined);
       const decision = stored && sealedDecisionIn(stored);
-      if (decision !== undefined) chain.takeDecision(decision);
+      if (decision !== undefined) chain.setDecision(decision);
     }
     const signing = this.#signing; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;
-    const traffic = since(this.#carried.get(allocation), counted);
-    if (counted !== undefined) this.#carried.set(allocation, counted);
-    this.#change(allocation, chain, () => chain.see(run, usage, this.shared.runtime.clock.nowMs(), signing, traffic));
+    const traffic = trafficSince(this.#sampledTraffic.get(allocation), counted);
+    if (counted !== undefined) this.#sampledTraffic.set(allocation, counted);
+    this.#updateChain(allocation, chain, () =>
+      chain.see(run, usage, this.shared.runtime.clock.nowMs(), signing, traffic),
+    );
   }
 
   /** Returns the allocation's chain, loading it on first use. Throws if the log on disk cannot be continued. */
@@ -103,28 +108,28 @@ export class ProofRecorder {
     const { settings, self } = this.shared;
     const chain =
       this.#chains.get(allocation) ??
-      new AllocationChain(settings.proofIntervalMs, this.#folder.read(allocation), self, (kept) =>
-        this.#folder.write(allocation, kept),
+      new AllocationChain(settings.proofIntervalMs, this.#runLogs.read(allocation), self, (stored) =>
+        this.#runLogs.write(allocation, stored),
       );
     this.#chains.set(allocation, chain);
     return chain;
   }
 
   /** Runs `change` on the chain. If that signs a segment, the metrics and the Merkle root are updated. */
-  #change(allocation: string, chain: AllocationChain, change: () => void): void {
+  #updateChain(allocation: string, chain: AllocationChain, change: () => void): void {
     const { metrics } = this.shared;
     const { clock } = this.shared.runtime;
     const [before, startedMs] = [chain.newest, clock.monoMs()];
     change();
     if (chain.newest !== before) {
-      metrics.proofGenerated.observe((clock.monoMs() - startedMs) / 1_000);
+      metrics.runRecordWriteTime.observe((clock.monoMs() - startedMs) / 1_000);
       this.shared.agents.leftOut.remove("run-records", `allocation ${allocation}`);
     }
-    if (chain.newest !== undefined) this.#root.take(allocation, chain.newest.hash);
+    if (chain.newest !== undefined) this.#rootPublisher.setNewest(allocation, chain.newest.hash);
   }
 
   /** Confines a failure of `act` to this allocation, whose file is then read again at the next sample. */
-  async #alone(allocation: string, act: () => Promise<void> | void): Promise<void> {
+  async #isolateFailure(allocation: string, act: () => Promise<void> | void): Promise<void> {
     try {
       await act();
     } catch (error) {
@@ -133,15 +138,15 @@ export class ProofRecorder {
     }
   }
 
-  #log(error: unknown, signal: AbortSignal): void {
+  #logErrorOnce(error: unknown, signal: AbortSignal): void {
     const reason = error instanceof Error ? error.message : String(error);
-    if (signal.aborted || this.#logged === reason) return;
-    this.#logged = reason;
+    if (signal.aborted || this.#lastLoggedError === reason) return;
+    this.#lastLoggedError = reason;
     this.shared.runtime.logger.error({ reason }, "could not write run records");
   }
 }
 
-function since(before: Traffic | undefined, now: Traffic | undefined): Traffic | undefined {
+function trafficSince(before: Traffic | undefined, now: Traffic | undefined): Traffic | undefined {
   if (before === undefined || now === undefined) return now;
   return {
     bytesIn: now.bytesIn - before.bytesIn,

@@ -13,7 +13,7 @@ import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed
 
 export class RootPublisher {
   /** The map holds the hash of each allocation's newest segment on disk, keyed by allocation ID. */
-  readonly #newest: Map<string, string>;
+  readonly #newestHashes: Map<string, string>;
   readonly #health: HealthLog;
   #changed = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
@@ -23,29 +23,29 @@ export class RootPublisher {
     logs: SeriesFolder<RunLog>,
   ) {
     this.#health = shared.agents.consulHealth.health("proof root");
-    this.#newest = new Map(logs.list().flatMap((allocation) => newestIn(logs, allocation)));
+    this.#newestHashes = new Map(logs.list().flatMap((allocation) => readNewestHash(logs, allocation)));
   }
 
-  take(allocation: string, hash: string): void {
-    if (this.#newest.get(allocation) === hash) return;
-    this.#newest.set(allocation, hash);
+  setNewest(allocation: string, hash: string): void {
+    if (this.#newestHashes.get(allocation) === hash) return;
+    this.#newestHashes.set(allocation, hash);
     this.#changed = true;
   }
 
-  drop(allocation: string): void {
-    this.#changed = this.#newest.delete(allocation) || this.#changed;
+  remove(allocation: string): void {
+    this.#changed = this.#newestHashes.delete(allocation) || this.#changed;
   }
 
   /**
    * Writes the root to disk and KV if it has changed, at most once per publish interval. Never rejects: after an error,
    * a later call writes the root that is current then.
    */
-  async offer({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
+  async publishIfDue({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
     const { settings, runtime: base, agents, self } = this.shared;
     const monoMs = base.clock.monoMs();
     const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
     if (!isDue || !self.writes.tryTake(monoMs)) return;
-    const leaves = [...this.#newest].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
+    const leaves = [...this.#newestHashes].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
     const root = Buffer.from(merkleRoot(leaves.map((hash) => Buffer.from(hash, "hex")))).toString("hex");
     const count = leaves.length;
     this.#changed = false;
@@ -65,7 +65,7 @@ export class RootPublisher {
 }
 
 /** Returns the allocation's map entry, or none if its file is unreadable. The recorder reports such a file. */
-function newestIn(logs: SeriesFolder<RunLog>, allocation: string): [string, string][] {
+function readNewestHash(logs: SeriesFolder<RunLog>, allocation: string): [string, string][] {
   try {
     const last = logs.read(allocation)?.segments.at(-1);
     return last === undefined ? [] : [[allocation, createHash("sha256").update(last).digest("hex")]];

@@ -19,21 +19,21 @@ import {
 } from "../../sidecar/disk/atomic-file.js";
 
 /** Describes one series of files. `R` is the type of the signed record, and `F` that of a file's content. */
-interface Series<R, F> {
+interface RecordSeries<R, F> {
   /** Error messages call a record of the series by this name. */
   title: string;
   purpose: Purpose<R>;
   /** The files are in this subdirectory of the state directory. */
   folder: string;
   /** A file's name without its extension must match this pattern. */
-  name: RegExp;
-  ending: string;
+  namePattern: RegExp;
+  extension: string;
   /** Sorts the names, oldest first. */
-  inOrder: (names: string[], mtimeMs: (name: string) => number) => string[];
-  keep: number;
+  sort: (names: string[], mtimeMs: (name: string) => number) => string[];
+  maxFiles: number;
   /** Returns the content without verifying signatures, or null if the file does not exist. Throws StateError. */
   read: (path: string) => F | null;
-  text: (content: F) => string;
+  serialize: (content: F) => string;
 }
 
 /** A run log holds the signed run records of one allocation, and the records that they reference. */
@@ -49,32 +49,32 @@ export interface RunLog {
 }
 
 /** Each allocation's run log is one file, named after the allocation ID. */
-export const RUN_LOGS: Series<ProofSegment, RunLog> = {
+export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
   title: "run record",
   purpose: PROOF,
   folder: "proofs",
-  name: /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/,
-  ending: ".json",
-  inOrder: (names, mtimeMs) => {
+  namePattern: /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/,
+  extension: ".json",
+  sort: (names, mtimeMs) => {
     const changed = new Map(names.map((name) => [name, mtimeMs(name)]));
     return names.sort((a, b) => (changed.get(a) ?? 0) - (changed.get(b) ?? 0));
   },
-  keep: 500,
+  maxFiles: 500,
   read: (path) =>
     readDocument(
       path,
       ({ segments, beacons, decision, eventsUntilNs }) =>
         typeof eventsUntilNs === "object" && eventsUntilNs !== null
           ? {
-              segments: (segments as string[]).map(bytesOf),
-              beacons: (beacons as string[]).map(bytesOf),
-              ...(typeof decision === "string" ? { decision: bytesOf(decision) } : {}),
+              segments: (segments as string[]).map(fromBase64),
+              beacons: (beacons as string[]).map(fromBase64),
+              ...(typeof decision === "string" ? { decision: fromBase64(decision) } : {}),
               eventsUntilNs: eventsUntilNs as RunLog["eventsUntilNs"],
             }
           : undefined,
       ["is not a run record", "Move it to another place. The run record of this allocation then begins again."],
     ),
-  text: ({ segments, beacons, decision, eventsUntilNs }) =>
+  serialize: ({ segments, beacons, decision, eventsUntilNs }) =>
     documentText({
       segments: segments.map(base64),
       beacons: beacons.map(base64),
@@ -84,20 +84,20 @@ export const RUN_LOGS: Series<ProofSegment, RunLog> = {
 };
 
 /** Each traffic report is one file, named after its period's start and its part number. */
-export const TRAFFIC_REPORTS: Series<UsageStatement, Uint8Array> = {
+export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   title: "traffic report",
   purpose: USAGE,
   folder: "usage",
-  name: /^\d{1,16}-\d{1,6}$/,
-  ending: "",
-  inOrder: (names) => names.sort(new Intl.Collator("en", { numeric: true }).compare),
+  namePattern: /^\d{1,16}-\d{1,6}$/,
+  extension: "",
+  sort: (names) => names.sort(new Intl.Collator("en", { numeric: true }).compare),
   /** With hourly reports, this is 31 days. */
-  keep: 744,
+  maxFiles: 744,
   read: (path) => {
     const content = readPrivate(path);
-    return content === null ? null : bytesOf(content);
+    return content === null ? null : fromBase64(content);
   },
-  text: base64,
+  serialize: base64,
 };
 
 /** Lists, reads, writes and prunes the files of one series in the state directory. */
@@ -106,19 +106,19 @@ export class SeriesFolder<F> {
 
   constructor(
     stateDir: string,
-    private readonly series: Omit<Series<never, F>, "purpose">,
+    private readonly series: Omit<RecordSeries<never, F>, "purpose">,
   ) {
     this.#path = join(stateDir, series.folder);
   }
 
   /** Returns the names without their extension, oldest first. Throws StateError. */
   list(): string[] {
-    const { name: rule, ending, inOrder } = this.series;
+    const { namePattern, extension, sort } = this.series;
     const names = namesIn(this.#path)
-      .filter((file) => file.endsWith(ending))
-      .map((file) => file.slice(0, file.length - ending.length));
-    return inOrder(
-      names.filter((name) => rule.test(name)),
+      .filter((file) => file.endsWith(extension))
+      .map((file) => file.slice(0, file.length - extension.length));
+    return sort(
+      names.filter((name) => namePattern.test(name)),
       (name) => lstatSync(this.#file(name), { throwIfNoEntry: false })?.mtimeMs ?? 0,
     );
   }
@@ -131,21 +131,24 @@ export class SeriesFolder<F> {
   /** Returns when the file is on disk. Throws StateError. */
   write(name: string, content: F): void {
     makeStateFolder(this.#path);
-    writeAtomically(this.#file(name), this.series.text(content));
+    writeAtomically(this.#file(name), this.series.serialize(content));
   }
 
   /** Deletes the oldest files if there are too many, but none that is still needed. Returns their names. */
   prune(isNeeded: (name: string) => boolean = () => false): string[] {
     const all = this.list();
-    const surplus = Math.max(0, all.length - this.series.keep);
+    const surplus = Math.max(0, all.length - this.series.maxFiles);
     const old = all.filter((name) => !isNeeded(name)).slice(0, surplus);
     for (const name of old) rmSync(this.#file(name), { force: true });
     return old;
   }
 
   #file(name: string): string {
-    if (this.series.name.test(name)) return join(this.#path, `${name}${this.series.ending}`);
-    const [what, rule] = [`${JSON.stringify(name)} is not a name of ${this.series.title}s`, String(this.series.name)];
+    if (this.series.namePattern.test(name)) return join(this.#path, `${name}${this.series.extension}`);
+    const [what, rule] = [
+      `${JSON.stringify(name)} is not a name of ${this.series.title}s`,
+      String(this.series.namePattern),
+    ];
     throw new StateError("content", this.#path, what, `It must match ${rule}.`);
   }
 }
@@ -159,8 +162,8 @@ export interface Signer {
 }
 
 /** Signs a record and verifies the result, so that the node never stores a record that others would reject. */
-export function signNext<R>(
-  { title, purpose }: Pick<Series<R, never>, "title" | "purpose">,
+export function signAndVerify<R>(
+  { title, purpose }: Pick<RecordSeries<R, never>, "title" | "purpose">,
   record: R,
   { identity }: Signer,
 ): Signed<R> {
@@ -170,8 +173,8 @@ export function signNext<R>(
 }
 
 /** Verifies a stored record. Throws unless this node signed it, because no new record may then be chained to it. */
-export function openOwn<R>(
-  { purpose }: Pick<Series<R, never>, "purpose">,
+export function verifyOwnRecord<R>(
+  { purpose }: Pick<RecordSeries<R, never>, "purpose">,
   sealed: Uint8Array,
   self: { isOwnKey(hex: string): boolean },
 ): Signed<R> {
@@ -182,7 +185,7 @@ export function openOwn<R>(
 }
 
 /** This is the last published Merkle root over the newest run records, as stored on disk. */
-export interface KeptRoot {
+export interface StoredRoot {
   sealed: Uint8Array;
   /** The leaves are the hex hashes of the segments, in tree order. */
   leaves: readonly string[];
@@ -190,16 +193,16 @@ export interface KeptRoot {
 const ROOT_FILE = join(RUN_LOGS.folder, "root.json");
 
 /** Returns null if no root was published or the file is invalid. Throws StateError if it cannot be read. */
-export function readRoot(stateDir: string): KeptRoot | null {
+export function readRoot(stateDir: string): StoredRoot | null {
   return readDocument(join(stateDir, ROOT_FILE), ({ sealed, leaves }) =>
     typeof sealed === "string" && Array.isArray(leaves)
-      ? { sealed: bytesOf(sealed), leaves: leaves as string[] }
+      ? { sealed: fromBase64(sealed), leaves: leaves as string[] }
       : undefined,
   );
 }
 
 /** Throws StateError if the file cannot be written. */
-export function writeRoot(stateDir: string, { sealed, leaves }: KeptRoot): void {
+export function writeRoot(stateDir: string, { sealed, leaves }: StoredRoot): void {
   makeStateFolder(join(stateDir, RUN_LOGS.folder));
   writeAtomically(join(stateDir, ROOT_FILE), documentText({ sealed: base64(sealed), leaves }));
 }
@@ -213,6 +216,6 @@ function base64(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("base64");
 }
 
-function bytesOf(text: string): Uint8Array {
+function fromBase64(text: string): Uint8Array {
   return Buffer.from(text, "base64");
 }

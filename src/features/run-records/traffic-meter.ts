@@ -7,7 +7,7 @@ import type { Traffic } from "../../beacon/records/record.js";
 import { childController } from "../../runtime/child-signal.js";
 import { every, watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
-import { type Added, TrafficAccounts } from "./accounts.js";
+import { type TrafficDelta, TrafficAccounts } from "./accounts.js";
 import type { RunRecordsContext } from "./context.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
@@ -16,11 +16,11 @@ import type { UsageLedger } from "./usage-ledger.js";
 import type { UsagePublisher } from "./usage-publisher.js";
 
 /** Two attempts to create the nftables table are at least this far apart. */
-const RETRY_MS = 60_000;
+const TABLE_RETRY_INTERVAL_MS = 60_000;
 /** New counters are first read after this delay. A task that starts and ends within it can be missed. */
-const SETTLE_MS = 50;
+const FIRST_READ_DELAY_MS = 50;
 const MIN_SLEEP_MS = 20;
-const NEWEST_REPORT = "the newest report";
+const NEWEST_REPORT_LABEL = "the newest report";
 
 export class TrafficMeter {
   readonly #table: NftTable;
@@ -28,12 +28,12 @@ export class TrafficMeter {
   readonly #accounts = new TrafficAccounts();
   #allocations: readonly LocalAllocation[] = [];
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
-  #asked = new Map<string, Counter>();
+  #installedCounters = new Map<string, Counter>();
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #readAtMs: number | undefined;
-  #reading: Promise<void> = Promise.resolve();
+  #readQueue: Promise<void> = Promise.resolve();
   #wake: () => void = () => {};
-  #changed = false;
+  #allocationsChanged = false;
 
   constructor(
     private readonly shared: RunRecordsContext,
@@ -54,21 +54,21 @@ export class TrafficMeter {
 
   /** Counts until the signal aborts, then reports the last counts and deletes the table. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#watch(signal), this.#loop(signal)]);
+    await Promise.all([this.#watchAllocations(signal), this.#pollCounters(signal)]);
     await this.#read(new AbortController().signal);
     await this.#table.close();
   }
 
-  #loop(signal: AbortSignal): Promise<void> {
+  #pollCounters(signal: AbortSignal): Promise<void> {
     const { settings, runtime: base, self } = this.shared;
     const { proofIntervalMs: sampleMs, usagePeriodMs: periodMs } = settings;
-    const pause = { sleep: (ms: number) => this.#sleep(ms, signal) };
+    const pause = { sleep: (ms: number) => this.#sleepUnlessWoken(ms, signal) };
     const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleMs, periodMs - (base.clock.nowMs() % periodMs)));
     return every(pause, pauseMs, async () => {
       await this.#read(signal);
-      if (this.#changed) {
-        this.#changed = false;
-        await base.clock.sleep(SETTLE_MS, signal);
+      if (this.#allocationsChanged) {
+        this.#allocationsChanged = false;
+        await base.clock.sleep(FIRST_READ_DELAY_MS, signal);
         await this.#read(signal); // metered time starts at a counter's first read
       }
       this.shared.metrics.trafficMetered.set(this.#table.isOpen);
@@ -77,33 +77,33 @@ export class TrafficMeter {
   }
 
   /** Wakes the loop when an allocation starts or ends, so that all its packets are counted. */
-  #watch(signal: AbortSignal): Promise<void> {
+  #watchAllocations(signal: AbortSignal): Promise<void> {
     const { settings, runtime: base, agents, self } = this.shared;
-    let isAway = false;
-    const ask = async (options: BlockingQueryOptions) => {
+    let isNomadDown = false;
+    const query = async (options: BlockingQueryOptions) => {
       const nodeId = self.nomadNode;
       if (nodeId === undefined) throw new Error("no Nomad client answers");
       return agents.nomad.allocations(nodeId, options);
     };
-    const take = ({ value }: { value: NodeAllocation[] }) => {
+    const onAllocations = ({ value }: { value: NodeAllocation[] }) => {
       const allocations = value
         .filter(({ clientStatus }) => clientStatus === "pending" || clientStatus === "running")
-        .map(localOf);
+        .map(toLocalAllocation);
       if (JSON.stringify(allocations) === JSON.stringify(this.#allocations)) return;
       this.#allocations = allocations;
-      this.#changed = true;
+      this.#allocationsChanged = true;
       this.#wake();
     };
     // Other loops report an outage of Nomad. Counting continues with the last known allocations.
-    const ended = (error: unknown) => void (isAway = error !== undefined);
-    const apartMs = () => (isAway ? Math.min(settings.proofIntervalMs, 5_000) : 200);
-    return watchBlocking(base.clock, apartMs, ask, take, { onResult: ended })(signal);
+    const ended = (error: unknown) => void (isNomadDown = error !== undefined);
+    const queryIntervalMs = () => (isNomadDown ? Math.min(settings.proofIntervalMs, 5_000) : 200);
+    return watchBlocking(base.clock, queryIntervalMs, query, onAllocations, { onResult: ended })(signal);
   }
 
   /** Reads the counters after any read in progress, so that two reads never overlap. */
   #read(signal: AbortSignal): Promise<void> {
-    this.#reading = this.#reading.then(() => this.#readOnce(signal));
-    return this.#reading;
+    this.#readQueue = this.#readQueue.then(() => this.#readOnce(signal));
+    return this.#readQueue;
   }
 
   async #readOnce(signal: AbortSignal): Promise<void> {
@@ -113,63 +113,63 @@ export class TrafficMeter {
     try {
       if (!this.#table.isOpen) {
         if (clock.monoMs() < this.#retryAtMs) return;
-        this.#retryAtMs = clock.monoMs() + RETRY_MS;
-        this.#accounts.lost();
-        this.#asked.clear();
+        this.#retryAtMs = clock.monoMs() + TABLE_RETRY_INTERVAL_MS;
+        this.#accounts.reset();
+        this.#installedCounters.clear();
         this.#readAtMs = undefined;
         await this.#table.open(signal);
       }
       // Each read starts an nft process, so it is skipped if there are no counters.
-      const counts = this.#asked.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
+      const counts = this.#installedCounters.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
       this.#health.up();
       // Counters that the kernel lacks are forgotten here, so that they are added again below.
-      for (const id of this.#asked.keys()) if (!counts.has(id)) this.#asked.delete(id);
-      this.#report(this.#accounts.take(counts, clock.monoMs()), clock.nowMs());
+      for (const id of this.#installedCounters.keys()) if (!counts.has(id)) this.#installedCounters.delete(id);
+      this.#report(this.#accounts.update(counts, clock.monoMs()), clock.nowMs());
     } catch (error) {
       if (!signal.aborted) this.#health.down(error);
       return;
     }
-    this.#follow(own.address);
+    this.#reconcileCounters(own.address);
   }
 
-  #report(added: readonly Added[], nowMs: number): void {
+  #report(added: readonly TrafficDelta[], nowMs: number): void {
     const { agents } = this.shared;
     for (const { of, bytesIn, bytesOut } of added) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
-      this.shared.metrics.carried("in", bytesIn);
-      this.shared.metrics.carried("out", bytesOut);
+      this.shared.metrics.trafficBytes("in", bytesIn);
+      this.shared.metrics.trafficBytes("out", bytesOut);
     }
     try {
       this.ledger.add(added, this.#readAtMs ?? nowMs, nowMs);
-      agents.leftOut.remove("traffic-reports", NEWEST_REPORT);
+      agents.leftOut.remove("traffic-reports", NEWEST_REPORT_LABEL);
     } catch (error) {
       // The ledger keeps the counts, and writes them with the next ones.
-      agents.leftOut.add("traffic-reports", NEWEST_REPORT, error);
+      agents.leftOut.add("traffic-reports", NEWEST_REPORT_LABEL, error);
     }
     this.#readAtMs = nowMs;
   }
 
-  #follow(address: string): void {
+  #reconcileCounters(address: string): void {
     const counted = countersFor({ address, allocations: this.#allocations, peers: this.peers() });
     const wanted = new Map(
       counted.flatMap(({ counters }) => counters.map((counter) => [counterId(counter), counter] as const)),
     );
-    const added = [...wanted].filter(([id]) => !this.#asked.has(id)).map(([, counter]) => counter);
-    const removed = [...this.#asked].filter(([id]) => !wanted.has(id)).map(([, counter]) => counter);
-    this.#table.change(added, removed);
-    this.#asked = wanted;
-    this.#accounts.follow(counted);
+    const added = [...wanted].filter(([id]) => !this.#installedCounters.has(id)).map(([, counter]) => counter);
+    const removed = [...this.#installedCounters].filter(([id]) => !wanted.has(id)).map(([, counter]) => counter);
+    this.#table.updateSets(added, removed);
+    this.#installedCounters = wanted;
+    this.#accounts.track(counted);
   }
 
-  async #sleep(ms: number, signal: AbortSignal): Promise<void> {
+  async #sleepUnlessWoken(ms: number, signal: AbortSignal): Promise<void> {
     const woken = childController(signal);
     this.#wake = () => woken.abort();
-    if (this.#changed) woken.abort();
+    if (this.#allocationsChanged) woken.abort();
     await this.shared.runtime.clock.sleep(ms, woken.signal);
     woken.abort();
   }
 }
 
-function localOf({ id, jobId, namespace, endpoints, ownAddress }: NodeAllocation): LocalAllocation {
+function toLocalAllocation({ id, jobId, namespace, endpoints, ownAddress }: NodeAllocation): LocalAllocation {
   return { id, job: jobId, namespace, endpoints, ...(ownAddress !== undefined && { ownAddress }) };
 }

@@ -10,18 +10,18 @@ export function trafficHealth(
   health: Pick<HealthLog, "up" | "down">,
   logger: Pick<Logger, "info">,
 ): Pick<HealthLog, "up" | "down"> {
-  let lacked = "";
+  let missingPrerequisite = "";
   return {
     up: () => {
-      if (lacked !== "") logger.info({}, "traffic is counted now");
-      lacked = "";
+      if (missingPrerequisite !== "") logger.info({}, "traffic is counted now");
+      missingPrerequisite = "";
       health.up();
     },
     down: (error) => {
       if (!(error instanceof NftError) || (error.code !== "missing" && error.code !== "permission"))
         return health.down(error);
-      if (lacked !== error.code) logger.info({ reason: error.message }, "traffic is not counted");
-      lacked = error.code;
+      if (missingPrerequisite !== error.code) logger.info({ reason: error.message }, "traffic is not counted");
+      missingPrerequisite = error.code;
     },
   };
 }

@@ -19,10 +19,10 @@ import {
   type UsageSeen,
   type UsageStatement,
 } from "../../beacon/proofs/usage-record.js";
-import { signNext, type Signer, TRAFFIC_REPORTS } from "./signed-series.js";
-import type { Added } from "./accounts.js";
+import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "./signed-series.js";
+import type { TrafficDelta } from "./accounts.js";
 
-export interface UsageLedgerDeps {
+export interface TrafficLedgerDeps {
   /** Returns undefined while this node is in no cluster, or another process uses its key. */
   signing: () => Signer | undefined;
   /**
@@ -38,7 +38,7 @@ export interface UsageLedgerDeps {
   /** This is the newest report on disk, or null if there is none. */
   last: Signed<UsageStatement> | null;
   /** Must return only when the report is on disk. If it throws, the next add() writes the report again. */
-  write: (statement: Signed<UsageStatement>) => void;
+  write: (report: Signed<UsageStatement>) => void;
   /** Is called for each delta that no valid report can contain. The other deltas are still reported. */
   onLeftOut: (item: string, error: RecordError) => void;
 }
@@ -47,37 +47,38 @@ export interface UsageLedgerDeps {
  * A part is full at this estimated size. With its envelope and one more entry, it still fits the limit of a signed
  * traffic report.
  */
-const FULL_BYTES = 240 * 1024;
+const FULL_PART_BYTES = 240 * 1024;
 /** This is the estimated size of an entry with an allocation ID as long as a UUID, but without names. */
 const ENTRY_BYTES = 112;
 const UUID_BYTES = 36;
 
 /** An open report is the part of the current period's report that still receives traffic. */
-interface Open extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
+interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
   sizeBytes: number;
   rows: Map<string, UsageRow & { peers: UsagePeer[] }>;
   seen: Map<string, UsageSeen>;
 }
 
 export class UsageLedger {
-  #open: Open | undefined;
+  #open: OpenReport | undefined;
   /** The next part references this most recently signed report by its hash. */
-  #last: Signed<UsageStatement> | null;
+  #lastSigned: Signed<UsageStatement> | null;
   /** These reports are signed but not on disk yet. The map is keyed by file name. */
   readonly #unwritten = new Map<string, Signed<UsageStatement>>();
 
-  constructor(private readonly deps: UsageLedgerDeps) {
+  constructor(private readonly deps: TrafficLedgerDeps) {
     const { last, periodMs } = deps;
-    this.#last = last;
+    this.#lastSigned = last;
     // A report that was made with another --usage-period is not continued.
-    if (last !== null && last.record.periodMs === periodMs && !isClosed(last.record)) this.#open = opened(last.record);
+    if (last !== null && last.record.periodMs === periodMs && !isClosed(last.record))
+      this.#open = reopenReport(last.record);
   }
 
   /**
    * Adds the traffic counted from `fromMs` to `toMs` (Unix milliseconds). Throws what `write` throws, but the traffic
    * is added even then.
    */
-  add(added: readonly Added[], fromMs: number, toMs: number): void {
+  add(deltas: readonly TrafficDelta[], fromMs: number, toMs: number): void {
     // A read can come just after a period's end, so the traffic goes to the period that contains its midpoint.
     const start = periodOf((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
     if (this.#open !== undefined && start > this.#open.periodStartMs) {
@@ -86,40 +87,40 @@ export class UsageLedger {
       this.#close();
       // the clock had been ahead
     } else if (this.#open !== undefined && !isPast(this.#open.periodStartMs, toMs)) this.#close();
-    if (this.#open === undefined && added.length === 0) return this.#write();
-    const at = (this.#open ??= this.#begin(start, this.deps.partsOf?.(start) ?? 0));
-    at.untilMs = Math.min(at.periodStartMs + this.deps.periodMs, Math.max(at.untilMs, toMs));
-    for (const one of added) {
+    if (this.#open === undefined && deltas.length === 0) return this.#writePending();
+    const report = (this.#open ??= this.#newPart(start, this.deps.partsOf?.(start) ?? 0));
+    report.untilMs = Math.min(report.periodStartMs + this.deps.periodMs, Math.max(report.untilMs, toMs));
+    for (const delta of deltas) {
       try {
-        this.#enter(one);
+        this.#addDelta(delta);
       } catch (error) {
         if (!(error instanceof RecordError)) throw error;
-        this.deps.onLeftOut(itemOf(one), error);
+        this.deps.onLeftOut(describeDelta(delta), error);
       }
     }
-    if (toMs >= at.periodStartMs + this.deps.periodMs) this.#close();
+    if (toMs >= report.periodStartMs + this.deps.periodMs) this.#close();
     else this.#sign();
-    this.#write();
+    this.#writePending();
   }
 
-  #write(): void {
-    for (const [id, statement] of this.#unwritten) {
-      this.deps.write(statement);
+  #writePending(): void {
+    for (const [id, report] of this.#unwritten) {
+      this.deps.write(report);
       this.#unwritten.delete(id);
     }
   }
 
   /** Throws RecordError, before it adds anything, if a report cannot contain this delta. */
-  #enter({ of, ...more }: Added): void {
-    const { bytesIn, bytesOut } = more;
+  #addDelta({ of, ...traffic }: TrafficDelta): void {
+    const { bytesIn, bytesOut } = traffic;
     const count = (entry: UsageRow | UsageSeen) => {
-      entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + more.meteredMs);
-      carry(entry, more);
+      entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + traffic.meteredMs);
+      addBytes(entry, traffic);
     };
     if ("far" in of) {
-      checkEntry("seen", { ...of.far, ...more });
+      checkEntry("seen", { ...of.far, ...traffic });
       const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
-      return count(this.#room("seen", seenId(of.far), none));
+      return count(this.#entryFor("seen", seenId(of.far), none));
     }
     const { id: allocation, job, namespace } = of.allocation;
     const price = this.deps.price();
@@ -134,8 +135,12 @@ export class UsageLedger {
       peers: [],
     };
     if (of.peer !== undefined && bytesIn + bytesOut === 0) return;
-    checkEntry("rows", { ...empty, ...more, peers: of.peer === undefined ? [] : [{ ...of.peer, bytesIn, bytesOut }] });
-    const row = this.#room("rows", rowId(empty), empty);
+    checkEntry("rows", {
+      ...empty,
+      ...traffic,
+      peers: of.peer === undefined ? [] : [{ ...of.peer, bytesIn, bytesOut }],
+    });
+    const row = this.#entryFor("rows", rowId(empty), empty);
     if (of.peer === undefined) return count(row);
     const { key, node } = of.peer;
     const own = this.deps.price(key);
@@ -143,32 +148,32 @@ export class UsageLedger {
     const peer = row.peers.find((known) => known.key === key && known.priceMicroUsdPerGb === priced.priceMicroUsdPerGb);
     if (peer === undefined) {
       row.peers.push({ key, node, ...priced, bytesIn, bytesOut });
-      (this.#open as Open).sizeBytes += ENTRY_BYTES + node.length;
-    } else carry(peer, more);
+      (this.#open as OpenReport).sizeBytes += ENTRY_BYTES + node.length;
+    } else addBytes(peer, traffic);
   }
 
   /** Returns the entry with this ID, inserting `empty` if there is none. Starts the next part if this one is full. */
-  #room<K extends "rows" | "seen">(
+  #entryFor<K extends "rows" | "seen">(
     list: K,
     id: string,
     empty: K extends "rows" ? UsageRow & { peers: UsagePeer[] } : UsageSeen,
   ) {
-    let at = this.#open as Open;
-    if (at.sizeBytes >= FULL_BYTES) {
+    let report = this.#open as OpenReport;
+    if (report.sizeBytes >= FULL_PART_BYTES) {
       this.#sign();
-      const { periodStartMs, part, untilMs } = at;
-      at = { ...this.#begin(periodStartMs, part + 1), untilMs };
-      this.#open = at;
+      const { periodStartMs, part, untilMs } = report;
+      report = { ...this.#newPart(periodStartMs, part + 1), untilMs };
+      this.#open = report;
     }
-    const map = at[list] as Map<string, typeof empty>;
+    const map = report[list] as Map<string, typeof empty>;
     const known = map.get(id);
     if (known !== undefined) return known;
     map.set(id, empty);
-    at.sizeBytes += sizeOf(empty);
+    report.sizeBytes += estimatedBytes(empty);
     return empty;
   }
 
-  #begin(periodStartMs: number, part: number): Open {
+  #newPart(periodStartMs: number, part: number): OpenReport {
     return {
       sizeBytes: 0,
       periodStartMs,
@@ -176,7 +181,7 @@ export class UsageLedger {
       untilMs: periodStartMs,
       rows: new Map(),
       seen: new Map(),
-      ...(this.#last === null ? {} : { previousHash: this.#last.hash }),
+      ...(this.#lastSigned === null ? {} : { previousHash: this.#lastSigned.hash }),
     };
   }
 
@@ -186,42 +191,42 @@ export class UsageLedger {
   }
 
   #sign(): void {
-    const at = this.#open;
+    const open = this.#open;
     const signing = this.deps.signing();
-    if (at === undefined || signing === undefined || at.rows.size + at.seen.size === 0) return;
+    if (open === undefined || signing === undefined || open.rows.size + open.seen.size === 0) return;
     const { node, datacenter, epoch } = signing;
-    const { sizeBytes: _, rows, seen, ...place } = at;
-    const statement: UsageStatement = {
+    const { sizeBytes: _, rows, seen, ...place } = open;
+    const report: UsageStatement = {
       node,
       datacenter,
       epoch,
-      issuedAtMs: at.untilMs,
+      issuedAtMs: open.untilMs,
       ...place,
       periodMs: this.deps.periodMs,
       rows: [...rows.values()].map((row) => ({ ...row, peers: [...row.peers].sort(comparePeers) })).sort(compareRows),
       seen: [...seen.values()].sort(compareSeen),
       ...(this.deps.isDefaultPrice?.() === true && { isDefaultPrice: true as const }),
     };
-    this.#last = signNext(TRAFFIC_REPORTS, statement, signing);
-    this.#unwritten.set(statementName(at), this.#last);
+    this.#lastSigned = signAndVerify(TRAFFIC_REPORTS, report, signing);
+    this.#unwritten.set(statementName(open), this.#lastSigned);
   }
 }
 
 /** Estimates the entry's encoded size in bytes. One character of a name can take three bytes. */
-function sizeOf(entry: UsageRow | UsageSeen): number {
+function estimatedBytes(entry: UsageRow | UsageSeen): number {
   const base = ENTRY_BYTES + Math.max(0, Buffer.byteLength(entry.allocation) - UUID_BYTES);
   if ("key" in entry) return base + entry.node.length;
   const peers = entry.peers.reduce((sum, { node }) => sum + ENTRY_BYTES + node.length, 0);
   return base + Buffer.byteLength(entry.job + entry.namespace) + peers;
 }
 
-function itemOf({ of }: Added): string {
+function describeDelta({ of }: TrafficDelta): string {
   if ("far" in of) return `allocation ${of.far.allocation} on ${of.far.node}`;
   const peer = of.peer === undefined ? "" : `, traffic with ${of.peer.node}`;
   return `allocation ${of.allocation.id} of job ${of.allocation.job}${peer}`;
 }
 
-function carry(to: Carried, { bytesIn, bytesOut }: Carried): void {
+function addBytes(to: Carried, { bytesIn, bytesOut }: Carried): void {
   [to.bytesIn, to.bytesOut] = [to.bytesIn + bytesIn, to.bytesOut + bytesOut];
 }
 
@@ -233,14 +238,14 @@ function seenId({ key, allocation }: Pick<UsageSeen, "key" | "allocation">): str
   return `${key} ${allocation}`;
 }
 
-function opened({ periodStartMs, part, untilMs, previousHash, rows, seen }: UsageStatement): Open {
+function reopenReport({ periodStartMs, part, untilMs, previousHash, rows, seen }: UsageStatement): OpenReport {
   return {
-    sizeBytes: [...rows, ...seen].reduce((sum, entry) => sum + sizeOf(entry), 0),
+    sizeBytes: [...rows, ...seen].reduce((sum, entry) => sum + estimatedBytes(entry), 0),
     periodStartMs,
     part,
     untilMs,
     ...(previousHash === undefined ? {} : { previousHash }),
     rows: new Map(rows.map((row) => [rowId(row), { ...row, peers: row.peers.map((peer) => ({ ...peer })) }])),
-    seen: new Map(seen.map((one) => [seenId(one), { ...one }])),
+    seen: new Map(seen.map((entry) => [seenId(entry), { ...entry }])),
   };
 }

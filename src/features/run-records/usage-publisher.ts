@@ -15,7 +15,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 
-export interface UsagePublisherDeps {
+export interface TrafficReportPublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
   clock: Pick<Clock, "monoMs">;
   /** Returns the publish interval. */
@@ -28,17 +28,17 @@ export interface UsagePublisherDeps {
 }
 
 export class UsagePublisher {
-  readonly #statements = new Map<string, { record: UsageStatement; document: string }>();
+  readonly #reports = new Map<string, { record: UsageStatement; document: string }>();
   /** The map mirrors the documents in KV, keyed by report name. It is undefined until KV has been listed. */
-  #stands: Map<string, string> | undefined;
+  #documentsInKv: Map<string, string> | undefined;
   #openWrittenAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly deps: UsagePublisherDeps) {}
+  constructor(private readonly deps: TrafficReportPublisherDeps) {}
 
-  take(statement: Signed<UsageStatement>): void {
-    this.#statements.set(statementName(statement.record), {
-      record: statement.record,
-      document: usageDocument(statement),
+  take(report: Signed<UsageStatement>): void {
+    this.#reports.set(statementName(report.record), {
+      record: report.record,
+      document: usageDocument(report),
     });
   }
 
@@ -47,32 +47,32 @@ export class UsagePublisher {
     const { consul, mayWrite, health, keep } = this.deps;
     const prefix = usagePrefix(datacenter, node);
     try {
-      if (this.#stands === undefined) {
+      if (this.#documentsInKv === undefined) {
         const { value } = await consul.kvList(prefix, { signal });
-        this.#stands = new Map(
+        this.#documentsInKv = new Map(
           value.map((entry) => [entry.key.slice(prefix.length), Buffer.from(entry.value).toString("utf8")]),
         );
       }
-      const periods = [...new Set([...this.#statements.values()].map(({ record }) => record.periodStartMs))].sort(
+      const periods = [...new Set([...this.#reports.values()].map(({ record }) => record.periodStartMs))].sort(
         (a, b) => a - b,
       );
       const oldest = periods.at(-keep()) ?? periods[0] ?? 0;
       // Older reports are written first, because each report contains the hash of its predecessor.
-      const newest = [...this.#statements.keys()].at(-1);
-      for (const [name, { record, document }] of this.#statements) {
-        if (record.periodStartMs < oldest) this.#statements.delete(name);
-        else if ((name !== newest || this.#isDue(record)) && this.#stands.get(name) !== document) {
+      const newest = [...this.#reports.keys()].at(-1);
+      for (const [name, { record, document }] of this.#reports) {
+        if (record.periodStartMs < oldest) this.#reports.delete(name);
+        else if ((name !== newest || this.#isDue(record)) && this.#documentsInKv.get(name) !== document) {
           if (!mayWrite()) return;
           await consul.kvPut(prefix + name, document, { signal });
-          this.#stands.set(name, document);
+          this.#documentsInKv.set(name, document);
           if (!isClosed(record)) this.#openWrittenAtMs = this.deps.clock.monoMs();
         }
       }
-      for (const name of this.#stands.keys()) {
+      for (const name of this.#documentsInKv.keys()) {
         if (!(periodStartIn(name) < oldest)) continue;
         if (!mayWrite()) return;
         await consul.kvDelete(prefix + name, { signal });
-        this.#stands.delete(name);
+        this.#documentsInKv.delete(name);
       }
       health.up();
     } catch (error) {
@@ -83,11 +83,11 @@ export class UsagePublisher {
   #isDue(record: UsageStatement): boolean {
     return (
       isClosed(record) ||
-      (carriesAny(record) && this.deps.clock.monoMs() - this.#openWrittenAtMs >= this.deps.everyMs())
+      (hasTraffic(record) && this.deps.clock.monoMs() - this.#openWrittenAtMs >= this.deps.everyMs())
     );
   }
 }
 
-function carriesAny({ rows, seen }: UsageStatement): boolean {
+function hasTraffic({ rows, seen }: UsageStatement): boolean {
   return [...rows, ...seen].some(({ bytesIn, bytesOut }) => bytesIn + bytesOut > 0);
 }

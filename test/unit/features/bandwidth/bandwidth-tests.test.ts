@@ -5,11 +5,11 @@ import { type AddressInfo, connect, createServer, Socket } from "node:net";
 import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../../../src/runtime/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
-import { receive, type TestOrder, type TestResult } from "../../../../src/features/bandwidth/receive.js";
-import { BandwidthSender, type SenderDeps, type SentTest } from "../../../../src/features/bandwidth/sender.js";
+import { receive, type TestRequest, type TestResult } from "../../../../src/features/bandwidth/receive.js";
+import { BandwidthSender, type BandwidthSenderDeps, type SentTest } from "../../../../src/features/bandwidth/sender.js";
 import { BandwidthTesting, type TestingDeps } from "../../../../src/features/bandwidth/testing.js";
 import { QuietHours } from "../../../../src/features/bandwidth/quiet-hours.js";
-import { line, LINE_MS, macOf, WHOLE_MS } from "../../../../src/features/bandwidth/wire.js";
+import { line, HANDSHAKE_TIMEOUT_MS, macOf, TEST_TIMEOUT_MS } from "../../../../src/features/bandwidth/wire.js";
 import { allMetrics } from "../../../harness/all-metrics.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
@@ -56,7 +56,7 @@ describe("two ends", () => {
     return sender.close();
   });
 
-  const order = (more: Partial<TestOrder> = {}): TestOrder => ({
+  const order = (more: Partial<TestRequest> = {}): TestRequest => ({
     address: "127.0.0.1",
     port,
     publicKey: FRIEND,
@@ -205,9 +205,9 @@ describe("two ends", () => {
     try {
       const [silent] = await strangers(1);
       const taker = await admitted();
-      jest.advanceTimersByTime(LINE_MS);
+      jest.advanceTimersByTime(HANDSHAKE_TIMEOUT_MS);
       await new Promise((resolve) => silent?.once("close", resolve));
-      jest.advanceTimersByTime(WHOLE_MS - LINE_MS - 1);
+      jest.advanceTimersByTime(TEST_TIMEOUT_MS - HANDSHAKE_TIMEOUT_MS - 1);
       expect(ended).toEqual([]);
       jest.advanceTimersByTime(1);
       expect(ended).toStrictEqual([undefined]); // toEqual takes an empty list for the same
@@ -332,7 +332,7 @@ describe("when to test", () => {
   );
 
   test("what a tester took before it broke off counts for the budget after a restart too", async () => {
-    const ends: SenderDeps[] = [];
+    const ends: BandwidthSenderDeps[] = [];
     let kept: TestingDeps["kept"] | undefined;
     const { pass, stop } = testing({
       observed: () => [],
@@ -399,7 +399,7 @@ test("quiet hours are the eight with the least traffic, once a day is known", ()
   const hours = new QuietHours();
   const HOUR_MS = 3_600_000;
   expect(hours.isQuiet(12 * HOUR_MS)).toBe(true);
-  for (let hour = 0; hour < 50; hour += 1) hours.note(hour * HOUR_MS, hour % 24 < 8 ? 10 : 900);
+  for (let hour = 0; hour < 50; hour += 1) hours.addSample(hour * HOUR_MS, hour % 24 < 8 ? 10 : 900);
   expect(hours.isQuiet(51 * HOUR_MS)).toBe(true); // 3 o'clock
   expect(hours.isQuiet(60 * HOUR_MS)).toBe(false); // noon
 });

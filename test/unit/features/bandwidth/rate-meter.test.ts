@@ -1,9 +1,9 @@
 /** The rate of a transfer, from what has arrived at which time. */
-import { RateMeter, type Span } from "../../../../src/features/bandwidth/rate-meter.js";
+import { RateMeter, type MeasuredRate } from "../../../../src/features/bandwidth/rate-meter.js";
 import { seededRandom } from "../../../harness/seeded-random.js";
 
 /** Feeds what arrives at `mbit(ms)` of IP packets until the meter has a result. */
-function measure(mbit: (ms: number) => number, limitMs = 10_000): { span: Span | undefined; ms: number } {
+function measure(mbit: (ms: number) => number, limitMs = 10_000): { span: MeasuredRate | undefined; ms: number } {
   const meter = new RateMeter();
   let octets = 0;
   for (let ms = 0; ms < limitMs; ms += 1) {
@@ -12,9 +12,9 @@ function measure(mbit: (ms: number) => number, limitMs = 10_000): { span: Span |
     const span = meter.result();
     if (span !== undefined) return { span, ms };
   }
-  return { span: meter.rest(), ms: limitMs };
+  return { span: meter.secondHalfRate(), ms: limitMs };
 }
-const error = (span: Span | undefined, mbit: number) => Math.abs((span?.kbit ?? 0) / 1_000 / mbit - 1);
+const error = (span: MeasuredRate | undefined, mbit: number) => Math.abs((span?.kbit ?? 0) / 1_000 / mbit - 1);
 
 test.each([10, 100, 1_000, 10_000])("%i Mbit/s, steady from the beginning: within a percent", (mbit) => {
   const { span, ms } = measure(() => mbit);

@@ -14,13 +14,13 @@ import type { Statement } from "../../../../src/features/federation/record.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
 import { networkCalls, NetworkCallsDefinition } from "../../../../src/features/federation/service.js";
 import { GrpcPort } from "../../../../src/api/server/grpc-port.js";
-import { connectNetwork, type NetworkListing } from "../../../../src/features/federation/client.js";
+import { connectFederation, type FederationListing } from "../../../../src/features/federation/client.js";
 import { BeaconNetworkDefinition, NETWORK_NAME } from "../../../../src/api/messages/service-definition.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import type { ConsulApi, KvEntry } from "../../../../src/agents/consul/api.js";
-import { Federation } from "../../../../src/features/federation/federation.js";
+import { FederationMember } from "../../../../src/features/federation/member.js";
 import type { MemberStore } from "../../../../src/features/federation/member-store.js";
-import { NetworkStore } from "../../../../src/features/federation/store.js";
+import { FederationKvStore } from "../../../../src/features/federation/store.js";
 import { allMetrics } from "../../../harness/all-metrics.js";
 import { identity, NOW_MS, beacon } from "../../../harness/records.js";
 import { BEACON, signRecord } from "../../../../src/beacon/records/envelope.js";
@@ -131,7 +131,7 @@ describe("in KV", () => {
     consul: Pick<ConsulApi, "kvPut" | "kvList">,
     { memberStore, clock }: ReturnType<typeof someNetwork>,
   ) =>
-    new NetworkStore({
+    new FederationKvStore({
       consul,
       memberStore,
       clock: { ...systemClock, ...clock },
@@ -143,7 +143,7 @@ describe("in KV", () => {
     const store = storeOf(consul, one);
     const tell = async (sequence: number) => {
       const stated = one.memberStore.accept(statement(one.nonces.issue(), 1, { sequence }));
-      if (stated.ok) store.offer(stated.member);
+      if (stated.ok) store.enqueue(stated.member);
       await store.write(signal);
       return JSON.parse(kept.get("ibrl/v1/network/nodes/dc1/node-1") ?? "{}") as { sequence?: number };
     };
@@ -173,31 +173,31 @@ describe("in KV", () => {
     const stated = one.memberStore.accept(statement(one.nonces.issue()));
     if (!stated.ok) throw new Error(stated.reason);
     const writer = storeOf(consul, one);
-    writer.offer(stated.member);
+    writer.enqueue(stated.member);
     await writer.write(signal);
     const other = someNetwork();
     const adopted = jest.spyOn(other.memberStore, "adopt");
     const store = storeOf(consul, other);
     for (let i = 0; i < 3; i++) await store.read(signal);
     expect(adopted).toHaveBeenCalledTimes(1);
-    other.memberStore.admit([]);
+    other.memberStore.setAllowLists([]);
     expect(other.memberStore.list().members).toEqual([]);
-    other.memberStore.admit(MEMBER_LISTS);
-    store.lookAgain();
+    other.memberStore.setAllowLists(MEMBER_LISTS);
+    store.invalidateReadCache();
     await store.read(signal);
     expect(other.memberStore.list().members).toHaveLength(1);
   });
 });
 
 describe("a member", () => {
-  function listed(): { listing: NetworkListing; network: ReturnType<typeof someNetwork> } {
+  function listed(): { listing: FederationListing; network: ReturnType<typeof someNetwork> } {
     const network = someNetwork();
     for (const by of [1, 2]) network.memberStore.accept(statement(network.nonces.issue(), by));
     return { network, listing: listingOf(network.memberStore) };
   }
   function someFederation(networkKeys: string[] = []) {
     const metrics = allMetrics({ defaults: false });
-    const federation = new Federation({
+    const federation = new FederationMember({
       networkKeys: new Set(networkKeys),
       clock: { nowMs: () => NOW_MS },
       metrics,
@@ -209,7 +209,7 @@ describe("a member", () => {
 
   test("sees the other clusters' nodes as federated, under a name with their datacenter, and not its own", async () => {
     const { federation } = someFederation();
-    await federation.take(listed().listing, "dc1");
+    await federation.applyListing(listed().listing, "dc1");
     expect(federation.views([])).toMatchObject([
       { name: "node-1.dc2", datacenter: "dc2", trust: "federated", beacon: { record: { node: "node-1" } } },
     ]);
@@ -218,7 +218,7 @@ describe("a member", () => {
     );
   });
 
-  test.each<[string, (nodes: NetworkListing["nodes"][number]) => Partial<NetworkListing["nodes"][number]>]>([
+  test.each<[string, (nodes: FederationListing["nodes"][number]) => Partial<FederationListing["nodes"][number]>]>([
     ["a proof that leads elsewhere", () => ({ proof: [new Uint8Array(32)] })],
     ["no proof", () => ({ proof: [] })],
     ["another place", () => ({ index: 0 })],
@@ -232,22 +232,25 @@ describe("a member", () => {
   ])("does not show a node with %s", async (_, change) => {
     const { federation, metrics } = someFederation();
     const { listing } = listed();
-    await federation.take(
+    await federation.applyListing(
       { ...listing, nodes: listing.nodes.map((node, i) => (i === 1 ? { ...node, ...change(node) } : node)) },
       "dc1",
     );
     expect(federation.views([])).toEqual([]);
-    expect((await metrics.networkRefused.get()).values).toMatchObject([{ value: 1 }]);
+    expect((await metrics.listedNodesRefused.get()).values).toMatchObject([{ value: 1 }]);
   });
 
   test("takes nothing under a root that another key signed, or that is changed", async () => {
     const { listing } = listed();
-    await expect(someFederation(["00".repeat(32)]).federation.take(listing, "dc1")).rejects.toThrow(
+    await expect(someFederation(["00".repeat(32)]).federation.applyListing(listing, "dc1")).rejects.toThrow(
       "not the key that is expected",
     );
-    await someFederation([Buffer.from(NETWORK_IDENTITY.publicKey).toString("hex")]).federation.take(listing, "dc1");
+    await someFederation([Buffer.from(NETWORK_IDENTITY.publicKey).toString("hex")]).federation.applyListing(
+      listing,
+      "dc1",
+    );
     await expect(
-      someFederation().federation.take({ ...listing, sealedRoot: flipped(listing.sealedRoot) }, "dc1"),
+      someFederation().federation.applyListing({ ...listing, sealedRoot: flipped(listing.sealedRoot) }, "dc1"),
     ).rejects.toThrow("bad-signature");
   });
 });
@@ -284,7 +287,7 @@ describe("the service", () => {
     ending.push(() => port.close(0));
     const url = new URL(`grpc://127.0.0.1:${String(at.port)}`);
     const connect = () => {
-      const session = connectNetwork(url, { caFile: "", certFile: "", keyFile: "" }, new AbortController().signal);
+      const session = connectFederation(url, { caFile: "", certFile: "", keyFile: "" }, new AbortController().signal);
       ending.push(() => session.close());
       return session;
     };
@@ -356,7 +359,7 @@ describe("the service", () => {
 
   test("a question at which the thread ends fails alone: the next one, which waits already, gets its answer", async () => {
     const { calls, memberStore } = await serve();
-    jest.spyOn(memberStore, "admitted", "get").mockReturnValueOnce(5 as never); // no keys: the thread throws
+    jest.spyOn(memberStore, "admittedKeys", "get").mockReturnValueOnce(5 as never); // no keys: the thread throws
     const file = Buffer.from('{"v":1,"chains":[{"segments":["AAAA"]}],"rotations":[]}');
     const asked = await Promise.allSettled([1, 2].map(() => calls.VerifyProof({ file }, { signal })));
     expect(asked).toMatchObject([
@@ -488,7 +491,7 @@ function flipped(bytes: Uint8Array): Uint8Array {
   return bytes.map((byte, i) => (i === bytes.length - 3 ? byte ^ 1 : byte));
 }
 
-function listingOf(memberStore: MemberStore): NetworkListing {
+function listingOf(memberStore: MemberStore): FederationListing {
   const { sealedRoot, members } = memberStore.list();
   return {
     sealedRoot,

@@ -43,14 +43,14 @@ const lists = () =>
       error: (fields, message) => logged.push(`${(fields as { reason: string }).reason} | ${message}`),
     },
   });
-const serial = (of: MemberLists) => of.held[0]?.serial;
+const serial = (of: MemberLists) => of.current[0]?.serial;
 
 test("a newer list counts from the next look on, and is said once", () => {
   put();
   const members = lists();
-  expect(members.look()).toBe(false);
+  expect(members.reload()).toBe(false);
   put({ serial: 2, nodes: [] });
-  expect([members.look(), serial(members), members.look()]).toEqual([true, 2, false]);
+  expect([members.reload(), serial(members), members.reload()]).toEqual([true, 2, false]);
   expect(logged).toEqual(["using a newer allow-list"]);
 });
 
@@ -66,10 +66,10 @@ test.each<[string, () => void, RegExp]>([
   put({ serial: 5 });
   const members = lists();
   change();
-  expect([members.look(), members.look(), serial(members)]).toEqual([false, false, 5]);
+  expect([members.reload(), members.reload(), serial(members)]).toEqual([false, false, 5]);
   expect(logged).toEqual([expect.stringMatching(reason)]);
   put({ serial: 7 });
-  expect([members.look(), serial(members)]).toEqual([true, 7]);
+  expect([members.reload(), serial(members)]).toEqual([true, 7]);
 });
 
 test("a file that is gone a second time is said again, also if the same list was back in between", () => {
@@ -77,7 +77,7 @@ test("a file that is gone a second time is said again, also if the same list was
   const members = lists();
   for (const change of [() => rmSync(path()), put, () => rmSync(path())]) {
     change();
-    members.look();
+    members.reload();
   }
   expect(logged).toEqual([expect.stringMatching(/does not exist/), expect.stringMatching(/does not exist/)]);
 });
@@ -86,7 +86,7 @@ test("a list that comes to its end while the server runs names nobody any more",
   put({ expiresAtMs: NOW_MS + 1_000 });
   const members = lists();
   nowMs += 2_000;
-  expect([members.look(), members.held[0]?.nodes, members.look()]).toEqual([true, [], false]);
+  expect([members.reload(), members.current[0]?.nodes, members.reload()]).toEqual([true, [], false]);
 });
 
 test("at the start one that cannot be used is an error that names the file", () => {

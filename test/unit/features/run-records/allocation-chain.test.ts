@@ -11,7 +11,11 @@ import { BEACON, verifyStatement, signRecord } from "../../../../src/beacon/reco
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import { PROOF } from "../../../../src/beacon/proofs/proof-record.js";
 import type { AllocationRun } from "../../../../src/features/run-records/allocation-run.js";
-import { AllocationChain, KEPT_SEGMENTS, type Signing } from "../../../../src/features/run-records/allocation-chain.js";
+import {
+  AllocationChain,
+  MAX_STORED_SEGMENTS,
+  type Signing,
+} from "../../../../src/features/run-records/allocation-chain.js";
 import { RUN_LOGS, type RunLog, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
 import { STARTED_MS, SUBJECT } from "../../../harness/proofs.js";
 import { beacon, identity } from "../../../harness/records.js";
@@ -114,7 +118,7 @@ test("the beacons that the kept segments name, and the decision, are beside them
   const by = (sequence: number): Signing => ({ ...signing(), beacon: sealedBeacon(sequence) });
   const chain = onDisk();
   expect(chain.hasDecision).toBe(false);
-  chain.takeDecision(Buffer.from("a decision"));
+  chain.setDecision(Buffer.from("a decision"));
   chain.see(run(), {}, STARTED_MS + 1_000, by(1));
   chain.see(run({}, [started, { type: "Signaling", atNs: started.atNs + 1e9 }]), {}, STARTED_MS + 2_000, by(1));
   const again = onDisk();
@@ -192,12 +196,12 @@ test("killed after any sample, any number of times: one unbroken chain, every ev
 
 test("the oldest segments are pruned, and their events are not told again", () => {
   const chain = onDisk();
-  for (let i = 1; i <= 10 * (KEPT_SEGMENTS + 5); i++) chain.see(run(), {}, STARTED_MS + i * SAMPLE_MS, signing());
-  expect(segments()).toHaveLength(KEPT_SEGMENTS);
+  for (let i = 1; i <= 10 * (MAX_STORED_SEGMENTS + 5); i++) chain.see(run(), {}, STARTED_MS + i * SAMPLE_MS, signing());
+  expect(segments()).toHaveLength(MAX_STORED_SEGMENTS);
   expect(checkChain(segments())).toMatchObject({ ok: true, totals: { gapMs: 0 } });
   const again = onDisk();
-  again.see(run(), {}, STARTED_MS + 10 * (KEPT_SEGMENTS + 6) * SAMPLE_MS, signing(2));
-  again.flush(STARTED_MS + 10 * (KEPT_SEGMENTS + 6) * SAMPLE_MS, signing(2));
+  again.see(run(), {}, STARTED_MS + 10 * (MAX_STORED_SEGMENTS + 6) * SAMPLE_MS, signing(2));
+  again.flush(STARTED_MS + 10 * (MAX_STORED_SEGMENTS + 6) * SAMPLE_MS, signing(2));
   expect(checkChain(segments())).toMatchObject({ ok: true });
   expect(events()).toEqual([]);
 });

@@ -1,6 +1,6 @@
 /** Nomad's allocations and their usage as run records need them: shapes seen on 1.10.5. */
 import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad/decode.js";
-import { runOf } from "../../../../src/features/run-records/allocation-run.js";
+import { toAllocationRun } from "../../../../src/features/run-records/allocation-run.js";
 
 const job = {
   ID: "web",
@@ -43,7 +43,8 @@ const allocation = {
   Job: job,
   TaskStates: { a: state },
 };
-const decodeRuns = (value: unknown) => decodeNodeAllocations(value, () => {}).flatMap((one) => runOf(one) ?? []);
+const decodeRuns = (value: unknown) =>
+  decodeNodeAllocations(value, () => {}).flatMap((one) => toAllocationRun(one) ?? []);
 
 test("a run: its tasks' times, events and exit codes", () => {
   expect(decodeRuns([allocation])).toMatchObject([

@@ -16,11 +16,11 @@ import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.
 import { exportProofs, keptProofs } from "../../../../src/cli/local/kept-proofs.js";
 import type { RunRecordsContext } from "../../../../src/features/run-records/context.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { openOwn, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
+import { verifyOwnRecord, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
-import type { Added } from "../../../../src/features/run-records/accounts.js";
-import { ProofRecorder } from "../../../../src/features/run-records/recorder.js";
+import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
+import { RunRecorder } from "../../../../src/features/run-records/recorder.js";
 import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import type { Self } from "../../../../src/sidecar/self/self.js";
@@ -115,7 +115,7 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
       writes: { tryTake: () => false },
     },
   } as unknown as RunRecordsContext;
-  const recorder = new ProofRecorder(shared, async () => new Map());
+  const recorder = new RunRecorder(shared, async () => new Map());
   await recorder.run(stop.signal);
   return { recorder, leftOut: leftOut.list() };
 }
@@ -123,13 +123,13 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
 /** The verified run records of an allocation, which must be one chain. */
 function chainOf(id: string) {
   const { segments = [] } = new SeriesFolder(stateDir, RUN_LOGS).read(id) ?? {};
-  const opened = segments.map((sealed) => openOwn(RUN_LOGS, sealed, { isOwnKey: () => true }));
+  const opened = segments.map((sealed) => verifyOwnRecord(RUN_LOGS, sealed, { isOwnKey: () => true }));
   expect(checkChain(opened)).toMatchObject({ ok: true });
   return opened.map(({ record }) => record);
 }
 
 /** The signed reports of one period with these counts, and what they lack. */
-function reported(counted: readonly Added["of"][]) {
+function reported(counted: readonly TrafficDelta["of"][]) {
   const reports = new Map<number, UsageStatement>();
   const leftOut: string[] = [];
   const ledger = new UsageLedger({
@@ -189,7 +189,7 @@ test("signer, ledger and recorder take every allocation that Nomad accepts", asy
       expect(events).toEqual(jobs.map(({ tasks }) => 10 * tasks.length));
 
       const self = { identity: identity(1), epoch: { next: () => ({ epoch: 1, sequence: 1 }) } } as unknown as Self;
-      const signer = new RecordSigner(self, systemClock, 1, (id) => recorder.proofOf(id));
+      const signer = new RecordSigner(self, systemClock, 1, (id) => recorder.newestRecordOf(id));
       const node = { node: "node-1", datacenter: "dc1", nodeId: "", address: "10.0.0.1" };
       const workloads = workloadsOf(measured(allocations)).value ?? [];
       const { state } = signer.sign(node, { capabilities: [], workloads }, 300_000);

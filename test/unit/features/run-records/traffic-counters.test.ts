@@ -1,8 +1,8 @@
 /** What the kernel is asked to count, what it says, and what becomes of that: totals that only grow. */
 import fc from "fast-check";
 import { TrafficAccounts } from "../../../../src/features/run-records/accounts.js";
-import { addressesOf, type Counter, counterId, countersFor } from "../../../../src/features/run-records/counters.js";
-import { countsIn } from "../../../../src/features/run-records/nft-table.js";
+import { peerAddresses, type Counter, counterId, countersFor } from "../../../../src/features/run-records/counters.js";
+import { parseCounters } from "../../../../src/features/run-records/nft-table.js";
 
 const allocation = (id: string, port: number, ownAddress?: string) => ({
   id,
@@ -104,7 +104,7 @@ test.each([
     { address: "10.0.0.2" },
   ],
 ])("a peer's addresses: %s", (_, address, inConsul, reach, expected) => {
-  expect(addressesOf({ address, probe: { address, port: 1, publicKey: "" } }, inConsul, reach)).toEqual(expected);
+  expect(peerAddresses({ address, probe: { address, port: 1, publicKey: "" } }, inConsul, reach)).toEqual(expected);
 });
 
 test("what is no address and no port gets into no command, whoever signed it", () => {
@@ -212,7 +212,7 @@ test("what nft prints is read: both families, and nothing else of the table", ()
 \t\ttype filter hook prerouting priority -350; policy accept;
 \t}
 }`;
-  expect([...countsIn(listed)]).toEqual([
+  expect([...parseCounters(listed)]).toEqual([
     ["served in 10.0.0.1 8080 ", 180],
     ["served in 10.0.0.1 8081 ", 0],
     ["own out 2001:db8::1  ", 72],
@@ -230,21 +230,21 @@ const counts = (bytesIn: number, bytesOut: number) =>
 
 test("totals grow by what was added, also where the kernel began anew; time counts from the first count on", () => {
   const accounts = new TrafficAccounts();
-  accounts.follow([counted!]);
-  expect(accounts.take(new Map(), 1_000)).toEqual([]);
-  expect(accounts.take(counts(10, 20), 2_000)).toMatchObject([{ bytesIn: 10, bytesOut: 20, meteredMs: 0 }]);
-  accounts.take(counts(15, 20), 3_000);
-  accounts.lost();
-  expect(accounts.take(counts(1, 2), 9_000)).toMatchObject([{ bytesIn: 1, bytesOut: 2, meteredMs: 0 }]);
-  accounts.take(counts(2, 2), 10_000);
+  accounts.track([counted!]);
+  expect(accounts.update(new Map(), 1_000)).toEqual([]);
+  expect(accounts.update(counts(10, 20), 2_000)).toMatchObject([{ bytesIn: 10, bytesOut: 20, meteredMs: 0 }]);
+  accounts.update(counts(15, 20), 3_000);
+  accounts.reset();
+  expect(accounts.update(counts(1, 2), 9_000)).toMatchObject([{ bytesIn: 1, bytesOut: 2, meteredMs: 0 }]);
+  accounts.update(counts(2, 2), 10_000);
   expect(accounts.totals.get("a")).toEqual({ bytesIn: 17, bytesOut: 22, meteredMs: 2_000 });
 });
 
 test("an allocation that is over keeps its total for who asks later", () => {
   const accounts = new TrafficAccounts();
-  accounts.follow([counted!]);
-  accounts.take(counts(10, 20), 1_000);
-  accounts.follow([]);
+  accounts.track([counted!]);
+  accounts.update(counts(10, 20), 1_000);
+  accounts.track([]);
   expect(accounts.totals.get("a")).toMatchObject({ bytesIn: 10 });
 });
 
@@ -252,11 +252,11 @@ test("however the kernel's counts go, totals never shrink", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(1e6), fc.nat(1e6), fc.boolean()), { maxLength: 40 }), (reads) => {
       const accounts = new TrafficAccounts();
-      accounts.follow([counted!]);
+      accounts.track([counted!]);
       let before = 0;
       for (const [at, [bytesIn, bytesOut, lost]] of reads.entries()) {
-        if (lost) accounts.lost();
-        for (const added of accounts.take(counts(bytesIn, bytesOut), at * 100))
+        if (lost) accounts.reset();
+        for (const added of accounts.update(counts(bytesIn, bytesOut), at * 100))
           expect(Math.min(added.bytesIn, added.bytesOut, added.meteredMs)).toBeGreaterThanOrEqual(0);
         const now = accounts.totals.get("a")?.bytesIn ?? 0;
         expect(now).toBeGreaterThanOrEqual(before);

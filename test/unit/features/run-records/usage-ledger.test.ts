@@ -4,7 +4,7 @@
  */
 import type { Signed } from "../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
-import type { Added } from "../../../../src/features/run-records/accounts.js";
+import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
 import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.js";
 import { identity } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
@@ -35,7 +35,7 @@ function ledger(last: Signed<UsageStatement> | null = null): UsageLedger {
 }
 
 const allocation = (id = "a-1") => ({ id, job: "web", namespace: "default", endpoints: [] });
-const bytes = (bytesIn: number, bytesOut: number, id = "a-1"): Added => ({
+const bytes = (bytesIn: number, bytesOut: number, id = "a-1"): TrafficDelta => ({
   of: { allocation: allocation(id) },
   bytesIn,
   bytesOut,
@@ -94,7 +94,7 @@ test("what is counted is signed at once, by price, with what peers had of it", (
 test("what a peer exchanges is signed with the price to where it is, if that is another one", () => {
   const account = ledger();
   const [near, far] = [keyOf(identity(2)), keyOf(identity(3))];
-  const with_ = (key: string, node: string): Added => ({
+  const with_ = (key: string, node: string): TrafficDelta => ({
     of: { allocation: allocation(), peer: { key, node } },
     bytesIn: 0,
     bytesOut: 10,

@@ -3,26 +3,26 @@
  * reads the other clusters' nodes from its list. It verifies each node's signatures, age and inclusion in the signed
  * Merkle root. Only the server confirms that a key belongs to its node, so these nodes are `federated`, not trusted.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Logger } from "pino";
 import { expiry, type Verified, verifyStatement } from "../../beacon/records/envelope.js";
 import { isIncluded } from "../../beacon/merkle.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../../sidecar/self/self.js";
-import { connectNetwork, type NetworkListing } from "./client.js";
+import { connectFederation, type FederationListing } from "./client.js";
 import type { FederationMetrics } from "./metrics.js";
-import { leafOf, NETWORK_ROOT, verifyMember, viewOf } from "./record.js";
+import { merkleLeafOf, NETWORK_ROOT, verifyMember, remoteNodeView } from "./record.js";
 import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Beacon, isPast } from "../../beacon/records/record.js";
 import type { Attestor } from "../../sidecar/view/attestor.js";
 import type { FederationSettings } from "./settings.js";
 
 /** The member fetches the node list after every third statement. */
-const LIST_EVERY = 3;
+const STATEMENTS_PER_LIST_FETCH = 3;
 /** The member yields to the event loop after verifying this many nodes. */
-const BATCH = 8;
+const VERIFY_BATCH_SIZE = 8;
 
-export interface FederationDeps {
+export interface FederationMemberDeps {
   self: Pick<Self, "records">;
   attestor: Attestor;
   clock: Clock;
@@ -37,74 +37,75 @@ export interface FederationDeps {
   onListed: (count: number) => void;
 }
 
-export class Federation {
-  #nodes: readonly Verified<Beacon>[] = [];
-  #networkKey: string | undefined;
+export class FederationMember {
+  #remoteNodes: readonly Verified<Beacon>[] = [];
+  #serverKey: string | undefined;
 
-  constructor(private readonly deps: FederationDeps) {}
+  constructor(private readonly deps: FederationMemberDeps) {}
 
   /** Sends statements until the connection fails or the signal aborts. Calls `connected` after each accepted one. */
-  async session(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
+  async runSession(url: URL, signal: AbortSignal, connected: () => void): Promise<void> {
     const { self, attestor, clock, metrics, tlsFiles, intervalMs } = this.deps;
-    const network = connectNetwork(url, tlsFiles, signal);
+    const client = connectFederation(url, tlsFiles, signal);
     try {
-      let nonce = await network.send({});
-      let last = "";
-      for (let beat = 0; !signal.aborted; await clock.sleep(intervalMs, signal)) {
+      let nonce = await client.send({});
+      let lastSentHash = "";
+      for (let sent = 0; !signal.aborted; await clock.sleep(intervalMs, signal)) {
         const own = self.records;
-        if (own === undefined || own.beacon.hash === last) continue;
+        if (own === undefined || own.beacon.hash === lastSentHash) continue;
         const { sealed: attestation } = attestor.attest({ nodeId: "", type: "STATE_HASH", nonce, workload: "" });
-        nonce = await network.send({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
-        last = own.beacon.hash;
-        metrics.networkStatements.inc();
+        nonce = await client.send({ sealed_beacon: own.beacon.sealed, sealed_attestation: attestation });
+        lastSentHash = own.beacon.hash;
+        metrics.statementsAccepted.inc();
         connected();
-        const listing = beat++ % LIST_EVERY === 0 ? await network.list().catch(unlessBusy) : undefined;
-        if (listing !== undefined) await this.take(listing, own.beacon.record.datacenter);
+        const listing =
+          sent++ % STATEMENTS_PER_LIST_FETCH === 0 ? await client.list().catch(ignoreOverload) : undefined;
+        if (listing !== undefined) await this.applyListing(listing, own.beacon.record.datacenter);
       }
     } finally {
-      network.close();
+      client.close();
     }
   }
 
   /** Verifies the list and replaces the known remote nodes. Rejects, and uses none of it, if its root is invalid. */
-  async take({ sealedRoot, nodes }: NetworkListing, ownDatacenter: string): Promise<void> {
+  async applyListing({ sealedRoot, nodes }: FederationListing, ownDatacenter: string): Promise<void> {
     const { clock, metrics, logger, networkKeys, onListed } = this.deps;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
     if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
-    if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#networkKey ?? key.hex)) {
+    if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#serverKey ?? key.hex)) {
       throw new Error(`the federation's root is signed by ${key.hex}, which is not the key that is expected`);
     }
-    if (this.#networkKey === undefined) logger.info({ key: key.hex }, "the federation signs with this key");
-    this.#networkKey = key.hex;
-    const taken: Verified<Beacon>[] = [];
+    if (this.#serverKey === undefined) logger.info({ key: key.hex }, "the federation signs with this key");
+    this.#serverKey = key.hex;
+    const accepted: Verified<Beacon>[] = [];
     let refused = 0;
     for (const [at, node] of nodes.entries()) {
-      if (at % BATCH === 0) await nextTurn();
+      if (at % VERIFY_BATCH_SIZE === 0) await yieldToEventLoop();
       const member = verifyMember(node, { nowMs: clock.nowMs(), datacenter: undefined });
-      if (!member.ok || !isIncluded(leafOf(member.member), node.index, record.count, node.proof, record.root))
+      if (!member.ok || !isIncluded(merkleLeafOf(member.member), node.index, record.count, node.proof, record.root))
         refused += 1;
-      else if (member.member.beacon.record.datacenter !== ownDatacenter) taken.push(member.member.beacon);
+      else if (member.member.beacon.record.datacenter !== ownDatacenter) accepted.push(member.member.beacon);
     }
-    this.#nodes = taken;
-    onListed(taken.length);
-    metrics.networkRefused.inc(refused);
+    this.#remoteNodes = accepted;
+    onListed(accepted.length);
+    metrics.listedNodesRefused.inc(refused);
   }
 
   /** Returns the unexpired nodes of other clusters, except those whose name a local node has. */
   views(local: readonly NodeView[]): NodeView[] {
     const names = new Set(local.map(({ name }) => name));
     const nowMs = this.deps.clock.nowMs();
-    return this.#nodes
+    return this.#remoteNodes
       .filter(
         ({ record }) =>
           expiry(record, nowMs) === undefined && isPast(record.issuedAtMs, nowMs) && !names.has(federatedName(record)),
       )
-      .map((beacon) => viewOf(beacon, "federated"));
+      .map((beacon) => remoteNodeView(beacon, "federated"));
   }
 }
 
 /** Ignores the error of an overloaded server: the previous list stays in use until the next one arrives. */
-function unlessBusy(error: Error & { code?: string }): undefined {
+function ignoreOverload(error: Error & { code?: string }): undefined {
   if (error.code !== "RESOURCE_EXHAUSTED") throw error;
 }
