@@ -213,12 +213,14 @@ export class AllocationChain {
 /** Splits the events into batches that each fit into a segment. Returns at least one batch, which can be empty. */
 function batchEvents(events: readonly ProofEvent[]): ProofEvent[][] {
   const parts: ProofEvent[][] = [];
-  let [part, sizeBytes] = [[] as ProofEvent[], 0];
+  let part: ProofEvent[] = [];
+  let sizeBytes = 0;
   for (const event of events) {
     const eventBytes = EVENT_OVERHEAD_BYTES + Buffer.byteLength(event.task + event.type);
     if (sizeBytes + eventBytes > MAX_EVENT_BYTES_PER_SEGMENT) {
       parts.push(part);
-      [part, sizeBytes] = [[], 0];
+      part = [];
+      sizeBytes = 0;
     }
     part.push(event);
     sizeBytes += eventBytes;

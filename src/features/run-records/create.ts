@@ -8,14 +8,15 @@ import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/reconcilers.js";
 import { removeLeftovers } from "../../sidecar/disk/atomic-file.js";
 import { runRecordCalls } from "./calls.js";
-import type { RunRecordsContext } from "./context.js";
-import { createRunRecordMetrics } from "./metrics.js";
+import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
 import { ProofChecks } from "./proof-checks.js";
 import type { RunRecordSettings } from "./settings.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesFolder, TRAFFIC_REPORTS } from "./signed-series.js";
 import { peerAddresses, type PeerNode } from "./counters.js";
 import { RunRecorder } from "./recorder.js";
+import { RootPublisher } from "./root-publisher.js";
 import { TrafficMeter } from "./traffic-meter.js";
+import { trafficHealth } from "./traffic-telemetry.js";
 import { UsageLedger } from "./usage-ledger.js";
 import { UsagePublisher } from "./usage-publisher.js";
 
@@ -26,13 +27,12 @@ export interface RunRecords extends Feature {
 
 /** Throws StateError if the state directory cannot be read. */
 export function createRunRecords(core: Core, settings: RunRecordSettings): RunRecords {
-  const { runtime, agents, self, view } = core;
+  const { runtime, agents, view } = core;
   const { stateDir } = core.settings;
   const metrics = createRunRecordMetrics(runtime.metrics.registry);
-  const context = { settings: { ...settings, stateDir }, runtime, agents, self, metrics };
-  const meter = settings.countTraffic ? createTrafficMeter(context, core) : undefined;
+  const meter = settings.countTraffic ? createTrafficMeter(core, settings, metrics) : undefined;
   const traffic: RunRecords["traffic"] = async (signal) => (await meter?.totals(signal)) ?? new Map();
-  const recorder = settings.runRecords ? new RunRecorder(context, traffic) : undefined;
+  const recorder = settings.runRecords ? createRecorder(core, settings, metrics, traffic) : undefined;
   const removeTemporaryFiles = async () => {
     for (const { folder } of [RUN_LOGS, TRAFFIC_REPORTS])
       removeLeftovers(join(stateDir, folder), runtime.clock.nowMs());
@@ -50,8 +50,35 @@ export function createRunRecords(core: Core, settings: RunRecordSettings): RunRe
   };
 }
 
-function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core): TrafficMeter {
-  const { settings, runtime, agents, self } = context;
+function createRecorder(
+  core: Core,
+  settings: RunRecordSettings,
+  metrics: RunRecordMetrics,
+  traffic: RunRecords["traffic"],
+): RunRecorder {
+  const { self } = core;
+  const { stateDir } = core.settings;
+  const { clock, logger } = core.runtime;
+  const { consul, nomad, consulHealth, leftOut } = core.agents;
+  const runLogs = new SeriesFolder(stateDir, RUN_LOGS);
+  const health = consulHealth.health("proof root");
+  return new RunRecorder({
+    sampleIntervalMs: settings.proofIntervalMs,
+    runLogs,
+    rootPublisher: new RootPublisher({ stateDir, runLogs, self, consul, clock, health }),
+    traffic,
+    self,
+    nomad,
+    consul,
+    leftOut,
+    metrics,
+    clock,
+    logger,
+  });
+}
+
+function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: RunRecordMetrics): TrafficMeter {
+  const { runtime, agents, self, watch, probe } = core;
   const { clock, logger } = runtime;
   const periodsInKv = () => self.cadence.usagePeriods;
   const publisher = new UsagePublisher({
@@ -62,12 +89,12 @@ function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core):
     keep: periodsInKv,
     health: agents.consulHealth.health("usage statements"),
   });
-  const folder = new SeriesFolder(settings.stateDir, TRAFFIC_REPORTS);
+  const directory = new SeriesFolder(core.settings.stateDir, TRAFFIC_REPORTS);
   let last: Signed<UsageStatement> | null = null;
   try {
-    for (const name of folder.list().slice(-periodsInKv())) {
+    for (const name of directory.list().slice(-periodsInKv())) {
       try {
-        last = verifyOwnRecord(TRAFFIC_REPORTS, folder.read(name) ?? new Uint8Array(), self);
+        last = verifyOwnRecord(TRAFFIC_REPORTS, directory.read(name) ?? new Uint8Array(), self);
         publisher.take(last);
       } catch (error) {
         agents.leftOut.add("traffic-reports", `report ${name} on disk`, error);
@@ -89,13 +116,13 @@ function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core):
     isDefaultPrice: () =>
       self.newest?.beacon.record.isDefaultPrice === true && self.newest.state.record.prices === undefined,
     periodMs: settings.usagePeriodMs,
-    partsOf: (start) => folder.list().filter((name) => name.startsWith(`${start}-`)).length,
+    partsOf: (start) => directory.list().filter((name) => name.startsWith(`${start}-`)).length,
     last,
     onLeftOut: (item, error) => agents.leftOut.add("traffic-reports", item, error),
     write: (report) => {
       publisher.take(report);
-      folder.write(statementName(report.record), report.sealed);
-      folder.prune();
+      directory.write(statementName(report.record), report.sealed);
+      directory.prune();
     },
   });
   // Workloads are counted only for the peers that this node has a link with.
@@ -108,5 +135,17 @@ function createTrafficMeter(context: RunRecordsContext, { watch, probe }: Core):
       ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
     }));
   };
-  return new TrafficMeter(context, peers, ledger, publisher);
+  return new TrafficMeter({
+    sampleIntervalMs: settings.proofIntervalMs,
+    reportPeriodMs: settings.usagePeriodMs,
+    peers,
+    ledger,
+    publisher,
+    self,
+    nomad: agents.nomad,
+    leftOut: agents.leftOut,
+    health: trafficHealth(agents.consulHealth.health("traffic meter"), logger),
+    metrics,
+    clock,
+  });
 }

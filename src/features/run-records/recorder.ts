@@ -2,45 +2,58 @@
  * Samples this node's Nomad allocations at every --proof-interval and appends to their run logs. If one log cannot be
  * continued, that allocation is skipped and the others are still recorded.
  */
+import type { Logger } from "pino";
 import { referenceTo } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
-import type { NodeAllocation } from "../../agents/nomad/api.js";
+import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
 import { sealedDecisionIn } from "../../policy/decision/decision-document.js";
 import { storedIn } from "../placement/choose/stored-records.js";
-import type { RunRecordsContext } from "./context.js";
-import { RUN_LOGS, type RunLog, SeriesFolder } from "./signed-series.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { ConsulApi } from "../../agents/consul/api.js";
+import type { Self } from "../../sidecar/self/self.js";
+import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { RunRecordMetrics } from "./metrics.js";
+import type { RunLog, SeriesFolder } from "./signed-series.js";
 import { AllocationChain, type Signing } from "./allocation-chain.js";
 import { toAllocationRun } from "./allocation-run.js";
-import { RootPublisher } from "./root-publisher.js";
+import type { RootPublisher } from "./root-publisher.js";
+
+export interface RunRecorderDeps {
+  sampleIntervalMs: number;
+  runLogs: SeriesFolder<RunLog>;
+  rootPublisher: Pick<RootPublisher, "setNewest" | "remove" | "publishIfDue">;
+  /**
+   * Returns the traffic since this process started, keyed by allocation ID. The map is empty if traffic is not counted.
+   * Must not reject.
+   */
+  traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
+  self: Pick<Self, "signing" | "newest" | "nomadNode" | "isOwnKey">;
+  nomad: Pick<NomadApi, "allocations" | "usage">;
+  consul: Pick<ConsulApi, "kvGet" | "kvList">;
+  leftOut: Pick<LeftOut, "add" | "remove">;
+  metrics: Pick<RunRecordMetrics, "runRecordWriteTime">;
+  clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
+  logger: Pick<Logger, "error">;
+}
 
 export class RunRecorder {
-  readonly #runLogs: SeriesFolder<RunLog>;
-  readonly #rootPublisher: RootPublisher;
   readonly #chains = new Map<string, AllocationChain>();
   /** This is the last logged error that affected all allocations. The same error is not logged twice in a row. */
   #lastLoggedError: string | undefined;
   /** The map holds each allocation's traffic total at its previous sample, keyed by allocation ID. */
   readonly #sampledTraffic = new Map<string, Traffic>();
 
-  /** Throws StateError if the directory of run logs cannot be read. */
-  constructor(
-    private readonly shared: RunRecordsContext,
-    /** By allocation, since this process started. Empty if nothing is counted. Never rejects. */
-    private readonly traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>,
-  ) {
-    this.#runLogs = new SeriesFolder(shared.settings.stateDir, RUN_LOGS);
-    this.#rootPublisher = new RootPublisher(shared, this.#runLogs);
-  }
+  constructor(private readonly deps: RunRecorderDeps) {}
 
   /** Samples until the signal aborts, then signs the remaining samples. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { clock } = this.shared.runtime;
-    await every(clock, this.shared.settings.proofIntervalMs, async () => {
+    const { clock } = this.deps;
+    await every(clock, this.deps.sampleIntervalMs, async () => {
       const signing = this.#signing;
       if (signing === undefined) return;
       await this.#sampleAll(signal).catch((error: unknown) => this.#logErrorOnce(error, signal));
-      await this.#rootPublisher.publishIfDue(signing, signal);
+      await this.deps.rootPublisher.publishIfDue(signing, signal);
     })(signal);
     const signing = this.#signing;
     if (signing !== undefined)
@@ -51,7 +64,7 @@ export class RunRecorder {
   }
 
   get #signing(): Signing | undefined {
-    const { signing, newest } = this.shared.self;
+    const { signing, newest } = this.deps.self;
     return signing && newest && { ...signing, beacon: newest.beacon };
   }
 
@@ -62,22 +75,23 @@ export class RunRecorder {
   }
 
   async #sampleAll(signal: AbortSignal): Promise<void> {
-    const nodeId = this.shared.self.nomadNode;
+    const nodeId = this.deps.self.nomadNode;
     if (nodeId === undefined) return;
-    const { value: allocations } = await this.shared.agents.nomad.allocations(nodeId, { signal });
+    const { value: allocations } = await this.deps.nomad.allocations(nodeId, { signal });
     this.#lastLoggedError = undefined;
-    const traffic = await this.traffic(signal);
+    const traffic = await this.deps.traffic(signal);
     for (const one of allocations)
       await this.#isolateFailure(one.id, () => this.#sampleAllocation(one, traffic.get(one.id), signal));
     const listed = new Set(allocations.map(({ id }) => id));
     for (const known of [this.#chains, this.#sampledTraffic])
       for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
     // A log stays while Nomad lists its allocation, because a second log for it would contradict the first.
-    for (const old of this.#runLogs.prune((allocation) => listed.has(allocation))) this.#rootPublisher.remove(old);
+    for (const old of this.deps.runLogs.prune((allocation) => listed.has(allocation)))
+      this.deps.rootPublisher.remove(old);
   }
 
   async #sampleAllocation(listed: NodeAllocation, counted: Traffic | undefined, signal: AbortSignal): Promise<void> {
-    const { nomad, consul } = this.shared.agents;
+    const { nomad, consul } = this.deps;
     const run = toAllocationRun(listed);
     if (run === undefined) return;
     const { allocation } = run;
@@ -98,18 +112,16 @@ export class RunRecorder {
     if (signing === undefined || signal.aborted) return;
     const traffic = trafficSince(this.#sampledTraffic.get(allocation), counted);
     if (counted !== undefined) this.#sampledTraffic.set(allocation, counted);
-    this.#updateChain(allocation, chain, () =>
-      chain.see(run, usage, this.shared.runtime.clock.nowMs(), signing, traffic),
-    );
+    this.#updateChain(allocation, chain, () => chain.see(run, usage, this.deps.clock.nowMs(), signing, traffic));
   }
 
   /** Returns the allocation's chain, loading it on first use. Throws if the log on disk cannot be continued. */
   #chainOf(allocation: string): AllocationChain {
-    const { settings, self } = this.shared;
+    const { sampleIntervalMs, runLogs, self } = this.deps;
     const chain =
       this.#chains.get(allocation) ??
-      new AllocationChain(settings.proofIntervalMs, this.#runLogs.read(allocation), self, (stored) =>
-        this.#runLogs.write(allocation, stored),
+      new AllocationChain(sampleIntervalMs, runLogs.read(allocation), self, (stored) =>
+        runLogs.write(allocation, stored),
       );
     this.#chains.set(allocation, chain);
     return chain;
@@ -117,15 +129,14 @@ export class RunRecorder {
 
   /** Runs `change` on the chain. If that signs a segment, the metrics and the Merkle root are updated. */
   #updateChain(allocation: string, chain: AllocationChain, change: () => void): void {
-    const { metrics } = this.shared;
-    const { clock } = this.shared.runtime;
+    const { metrics, clock } = this.deps;
     const [before, startedMs] = [chain.newest, clock.monoMs()];
     change();
     if (chain.newest !== before) {
       metrics.runRecordWriteTime.observe((clock.monoMs() - startedMs) / 1_000);
-      this.shared.agents.leftOut.remove("run-records", `allocation ${allocation}`);
+      this.deps.leftOut.remove("run-records", `allocation ${allocation}`);
     }
-    if (chain.newest !== undefined) this.#rootPublisher.setNewest(allocation, chain.newest.hash);
+    if (chain.newest !== undefined) this.deps.rootPublisher.setNewest(allocation, chain.newest.hash);
   }
 
   /** Confines a failure of `act` to this allocation, whose file is then read again at the next sample. */
@@ -134,7 +145,7 @@ export class RunRecorder {
       await act();
     } catch (error) {
       this.#chains.delete(allocation);
-      this.shared.agents.leftOut.add("run-records", `allocation ${allocation}`, error);
+      this.deps.leftOut.add("run-records", `allocation ${allocation}`, error);
     }
   }
 
@@ -142,7 +153,7 @@ export class RunRecorder {
     const reason = error instanceof Error ? error.message : String(error);
     if (signal.aborted || this.#lastLoggedError === reason) return;
     this.#lastLoggedError = reason;
-    this.shared.runtime.logger.error({ reason }, "could not write run records");
+    this.deps.logger.error({ reason }, "could not write run records");
   }
 }
 

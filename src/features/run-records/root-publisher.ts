@@ -8,22 +8,30 @@ import { signRecord } from "../../beacon/records/envelope.js";
 import { merkleRoot } from "../../beacon/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
 import type { HealthLog } from "../../runtime/health-log.js";
-import type { RunRecordsContext } from "./context.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { ConsulApi } from "../../agents/consul/api.js";
+import type { Self } from "../../sidecar/self/self.js";
 import { type RunLog, type SeriesFolder, type Signer, writeRoot } from "./signed-series.js";
+
+export interface RootPublisherDeps {
+  stateDir: string;
+  runLogs: SeriesFolder<RunLog>;
+  self: Pick<Self, "cadence" | "writes">;
+  consul: Pick<ConsulApi, "kvPut">;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  health: Pick<HealthLog, "up" | "down">;
+}
 
 export class RootPublisher {
   /** The map holds the hash of each allocation's newest segment on disk, keyed by allocation ID. */
   readonly #newestHashes: Map<string, string>;
-  readonly #health: HealthLog;
   #changed = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    private readonly shared: RunRecordsContext,
-    logs: SeriesFolder<RunLog>,
-  ) {
-    this.#health = shared.agents.consulHealth.health("proof root");
-    this.#newestHashes = new Map(logs.list().flatMap((allocation) => readNewestHash(logs, allocation)));
+  /** Throws StateError if the directory of run logs cannot be read. */
+  constructor(private readonly deps: RootPublisherDeps) {
+    const { runLogs } = deps;
+    this.#newestHashes = new Map(runLogs.list().flatMap((allocation) => readNewestHash(runLogs, allocation)));
   }
 
   setNewest(allocation: string, hash: string): void {
@@ -41,8 +49,8 @@ export class RootPublisher {
    * a later call writes the root that is current then.
    */
   async publishIfDue({ node, datacenter, epoch, identity }: Signer, signal: AbortSignal): Promise<void> {
-    const { settings, runtime: base, agents, self } = this.shared;
-    const monoMs = base.clock.monoMs();
+    const { stateDir, self, consul, clock, health } = this.deps;
+    const monoMs = clock.monoMs();
     const isDue = this.#changed && monoMs - this.#writtenAtMs >= self.cadence.publishIntervalMs;
     if (!isDue || !self.writes.tryTake(monoMs)) return;
     const leaves = [...this.#newestHashes].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, hash]) => hash);
@@ -51,15 +59,15 @@ export class RootPublisher {
     this.#changed = false;
     this.#writtenAtMs = monoMs;
     try {
-      const aggregate = { node, datacenter, epoch, issuedAtMs: base.clock.nowMs(), count, root };
+      const aggregate = { node, datacenter, epoch, issuedAtMs: clock.nowMs(), count, root };
       const sealed = signRecord(PROOF_AGGREGATE, aggregate, identity);
-      writeRoot(settings.stateDir, { sealed, leaves });
+      writeRoot(stateDir, { sealed, leaves });
       const document = { v: 1, count, root, sealed: Buffer.from(sealed).toString("base64") };
-      await agents.consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
-      this.#health.up();
+      await consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
+      health.up();
     } catch (error) {
       this.#changed = true;
-      this.#health.down(error);
+      health.down(error);
     }
   }
 }

@@ -6,12 +6,15 @@
 import type { Traffic } from "../../beacon/records/record.js";
 import { childController } from "../../runtime/child-signal.js";
 import { every, watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";
-import type { NodeAllocation } from "../../agents/nomad/api.js";
+import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { type TrafficDelta, TrafficAccounts } from "./accounts.js";
-import type { RunRecordsContext } from "./context.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { HealthLog } from "../../runtime/health-log.js";
+import type { Self } from "../../sidecar/self/self.js";
+import type { LeftOut } from "../../sidecar/self/left-out.js";
+import type { RunRecordMetrics } from "./metrics.js";
 import { type Counter, counterId, countersFor, type LocalAllocation, type PeerNode } from "./counters.js";
 import { NftTable } from "./nft-table.js";
-import { trafficHealth } from "./traffic-telemetry.js";
 import type { UsageLedger } from "./usage-ledger.js";
 import type { UsagePublisher } from "./usage-publisher.js";
 
@@ -22,9 +25,22 @@ const FIRST_READ_DELAY_MS = 50;
 const MIN_SLEEP_MS = 20;
 const NEWEST_REPORT_LABEL = "the newest report";
 
+export interface TrafficMeterDeps {
+  sampleIntervalMs: number;
+  reportPeriodMs: number;
+  peers: () => readonly PeerNode[];
+  ledger: UsageLedger;
+  publisher: UsagePublisher;
+  self: Pick<Self, "identity" | "node" | "nomadNode" | "signing">;
+  nomad: Pick<NomadApi, "allocations">;
+  leftOut: Pick<LeftOut, "add" | "remove">;
+  health: Pick<HealthLog, "up" | "down">;
+  metrics: Pick<RunRecordMetrics, "trafficMetered" | "trafficBytes">;
+  clock: Clock;
+}
+
 export class TrafficMeter {
   readonly #table: NftTable;
-  readonly #health: ReturnType<typeof trafficHealth>;
   readonly #accounts = new TrafficAccounts();
   #allocations: readonly LocalAllocation[] = [];
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
@@ -35,15 +51,8 @@ export class TrafficMeter {
   #wake: () => void = () => {};
   #allocationsChanged = false;
 
-  constructor(
-    private readonly shared: RunRecordsContext,
-    private readonly peers: () => readonly PeerNode[],
-    private readonly ledger: UsageLedger,
-    private readonly publisher: UsagePublisher,
-  ) {
-    const { self, agents, runtime: base } = shared;
-    this.#table = new NftTable(`ibrl_${self.identity.beaconId}_${process.pid}`, process.env);
-    this.#health = trafficHealth(agents.consulHealth.health("traffic meter"), base.logger);
+  constructor(private readonly deps: TrafficMeterDeps) {
+    this.#table = new NftTable(`ibrl_${deps.self.identity.beaconId}_${process.pid}`, process.env);
   }
 
   /** Reads the counters, and returns the traffic since this process started, keyed by allocation ID. */
@@ -60,30 +69,30 @@ export class TrafficMeter {
   }
 
   #pollCounters(signal: AbortSignal): Promise<void> {
-    const { settings, runtime: base, self } = this.shared;
-    const { proofIntervalMs: sampleMs, usagePeriodMs: periodMs } = settings;
+    const { sampleIntervalMs, reportPeriodMs, clock, self } = this.deps;
     const pause = { sleep: (ms: number) => this.#sleepUnlessWoken(ms, signal) };
-    const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleMs, periodMs - (base.clock.nowMs() % periodMs)));
+    const pauseMs = () =>
+      Math.max(MIN_SLEEP_MS, Math.min(sampleIntervalMs, reportPeriodMs - (clock.nowMs() % reportPeriodMs)));
     return every(pause, pauseMs, async () => {
       await this.#read(signal);
       if (this.#allocationsChanged) {
         this.#allocationsChanged = false;
-        await base.clock.sleep(FIRST_READ_DELAY_MS, signal);
+        await clock.sleep(FIRST_READ_DELAY_MS, signal);
         await this.#read(signal); // metered time starts at a counter's first read
       }
-      this.shared.metrics.trafficMetered.set(this.#table.isOpen);
-      if (self.signing !== undefined) await this.publisher.offer(self.signing, signal);
+      this.deps.metrics.trafficMetered.set(this.#table.isOpen);
+      if (self.signing !== undefined) await this.deps.publisher.offer(self.signing, signal);
     })(signal);
   }
 
   /** Wakes the loop when an allocation starts or ends, so that all its packets are counted. */
   #watchAllocations(signal: AbortSignal): Promise<void> {
-    const { settings, runtime: base, agents, self } = this.shared;
+    const { sampleIntervalMs, clock, nomad, self } = this.deps;
     let isNomadDown = false;
     const query = async (options: BlockingQueryOptions) => {
       const nodeId = self.nomadNode;
       if (nodeId === undefined) throw new Error("no Nomad client answers");
-      return agents.nomad.allocations(nodeId, options);
+      return nomad.allocations(nodeId, options);
     };
     const onAllocations = ({ value }: { value: NodeAllocation[] }) => {
       const allocations = value
@@ -95,9 +104,9 @@ export class TrafficMeter {
       this.#wake();
     };
     // Other loops report an outage of Nomad. Counting continues with the last known allocations.
-    const ended = (error: unknown) => void (isNomadDown = error !== undefined);
-    const queryIntervalMs = () => (isNomadDown ? Math.min(settings.proofIntervalMs, 5_000) : 200);
-    return watchBlocking(base.clock, queryIntervalMs, query, onAllocations, { onResult: ended })(signal);
+    const onResult = (error: unknown) => void (isNomadDown = error !== undefined);
+    const queryIntervalMs = () => (isNomadDown ? Math.min(sampleIntervalMs, 5_000) : 200);
+    return watchBlocking(clock, queryIntervalMs, query, onAllocations, { onResult })(signal);
   }
 
   /** Reads the counters after any read in progress, so that two reads never overlap. */
@@ -107,8 +116,8 @@ export class TrafficMeter {
   }
 
   async #readOnce(signal: AbortSignal): Promise<void> {
-    const { clock } = this.shared.runtime;
-    const own = this.shared.self.node;
+    const { clock } = this.deps;
+    const own = this.deps.self.node;
     if (own === undefined) return; // the node is not known before the first measurement
     try {
       if (!this.#table.isOpen) {
@@ -121,36 +130,36 @@ export class TrafficMeter {
       }
       // Each read starts an nft process, so it is skipped if there are no counters.
       const counts = this.#installedCounters.size === 0 ? new Map<string, number>() : await this.#table.read(signal);
-      this.#health.up();
+      this.deps.health.up();
       // Counters that the kernel lacks are forgotten here, so that they are added again below.
       for (const id of this.#installedCounters.keys()) if (!counts.has(id)) this.#installedCounters.delete(id);
       this.#report(this.#accounts.update(counts, clock.monoMs()), clock.nowMs());
     } catch (error) {
-      if (!signal.aborted) this.#health.down(error);
+      if (!signal.aborted) this.deps.health.down(error);
       return;
     }
     this.#reconcileCounters(own.address);
   }
 
-  #report(added: readonly TrafficDelta[], nowMs: number): void {
-    const { agents } = this.shared;
-    for (const { of, bytesIn, bytesOut } of added) {
+  #report(deltas: readonly TrafficDelta[], nowMs: number): void {
+    const { ledger, leftOut, metrics } = this.deps;
+    for (const { of, bytesIn, bytesOut } of deltas) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
-      this.shared.metrics.trafficBytes("in", bytesIn);
-      this.shared.metrics.trafficBytes("out", bytesOut);
+      metrics.trafficBytes("in", bytesIn);
+      metrics.trafficBytes("out", bytesOut);
     }
     try {
-      this.ledger.add(added, this.#readAtMs ?? nowMs, nowMs);
-      agents.leftOut.remove("traffic-reports", NEWEST_REPORT_LABEL);
+      ledger.add(deltas, this.#readAtMs ?? nowMs, nowMs);
+      leftOut.remove("traffic-reports", NEWEST_REPORT_LABEL);
     } catch (error) {
       // The ledger keeps the counts, and writes them with the next ones.
-      agents.leftOut.add("traffic-reports", NEWEST_REPORT_LABEL, error);
+      leftOut.add("traffic-reports", NEWEST_REPORT_LABEL, error);
     }
     this.#readAtMs = nowMs;
   }
 
   #reconcileCounters(address: string): void {
-    const counted = countersFor({ address, allocations: this.#allocations, peers: this.peers() });
+    const counted = countersFor({ address, allocations: this.#allocations, peers: this.deps.peers() });
     const wanted = new Map(
       counted.flatMap(({ counters }) => counters.map((counter) => [counterId(counter), counter] as const)),
     );
@@ -165,7 +174,7 @@ export class TrafficMeter {
     const woken = childController(signal);
     this.#wake = () => woken.abort();
     if (this.#allocationsChanged) woken.abort();
-    await this.shared.runtime.clock.sleep(ms, woken.signal);
+    await this.deps.clock.sleep(ms, woken.signal);
     woken.abort();
   }
 }

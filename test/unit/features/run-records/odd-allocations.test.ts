@@ -14,18 +14,19 @@ import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
 import { exportProofs, keptProofs } from "../../../../src/cli/local/kept-proofs.js";
-import type { RunRecordsContext } from "../../../../src/features/run-records/context.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesFolder } from "../../../../src/features/run-records/signed-series.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { workloadsOf } from "../../../../src/sidecar/measure/workloads.js";
 import type { TrafficDelta } from "../../../../src/features/run-records/accounts.js";
-import { RunRecorder } from "../../../../src/features/run-records/recorder.js";
+import { RootPublisher } from "../../../../src/features/run-records/root-publisher.js";
+import { RunRecorder, type RunRecorderDeps } from "../../../../src/features/run-records/recorder.js";
 import { UsageLedger } from "../../../../src/features/run-records/usage-ledger.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import type { Self } from "../../../../src/sidecar/self/self.js";
 import { LeftOut } from "../../../../src/sidecar/self/left-out.js";
 import { allMetrics } from "../../../harness/all-metrics.js";
+import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
 
@@ -97,25 +98,37 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
   const logger = pino({ level: "silent" });
   const leftOut = new LeftOut(logger, clock, () => {});
   const sealed = Buffer.alloc(171);
-  const shared = {
-    settings: { stateDir, proofIntervalMs: 30_000 },
-    runtime: { clock, logger },
-    metrics: allMetrics({ defaults: false }),
-    agents: {
-      nomad: { allocations: async () => ({ value: allocations }), usage: async () => decodeUsage(stats) },
-      consulHealth: { health: () => ({}) },
-      leftOut,
-    },
+  const runLogs = new SeriesFolder(stateDir, RUN_LOGS);
+  const consul = new KvStore();
+  const rootPublisher = new RootPublisher({
+    stateDir,
+    runLogs,
+    self: { cadence: { publishIntervalMs: 100_000 }, writes: { tryTake: () => false } } as unknown as Self,
+    consul,
+    clock,
+    health: { up: () => {}, down: () => {} },
+  });
+  const recorder = new RunRecorder({
+    sampleIntervalMs: 30_000,
+    runLogs,
+    rootPublisher,
+    traffic: async () => new Map(),
     self: {
       signing,
       newest: { beacon: { sealed, hash: createHash("sha256").update(sealed).digest("hex") } },
       nomadNode: "n1",
       isOwnKey: () => true,
-      cadence: { publishIntervalMs: 100_000 },
-      writes: { tryTake: () => false },
-    },
-  } as unknown as RunRecordsContext;
-  const recorder = new RunRecorder(shared, async () => new Map());
+    } as unknown as RunRecorderDeps["self"],
+    nomad: {
+      allocations: async () => ({ value: allocations }),
+      usage: async () => decodeUsage(stats),
+    } as unknown as RunRecorderDeps["nomad"],
+    consul,
+    leftOut,
+    metrics: allMetrics({ defaults: false }),
+    clock,
+    logger,
+  });
   await recorder.run(stop.signal);
   return { recorder, leftOut: leftOut.list() };
 }
