@@ -8,6 +8,14 @@ import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.j
 import type { Clock } from "../../runtime/clock.js";
 import { SettingsError } from "../../runtime/settings.js";
 
+export interface MemberListsDeps {
+  paths: readonly string[];
+  /** A list must be signed by one of these public keys, in hex. */
+  operators: ReadonlySet<string>;
+  clock: Pick<Clock, "nowMs">;
+  logger: { info(fields: object, message: string): void; error(fields: object, message: string): void };
+}
+
 export class MemberLists {
   /** The lists are in the same order as the paths. */
   #lists: AllowList[];
@@ -15,15 +23,7 @@ export class MemberLists {
   readonly #loggedErrors = new Map<string, string>();
 
   /** Throws a SettingsError that names the file if a list is unusable. */
-  constructor(
-    private readonly deps: {
-      paths: readonly string[];
-      /** A list must be signed by one of these public keys, in hex. */
-      operators: ReadonlySet<string>;
-      clock: Pick<Clock, "nowMs">;
-      logger: { info(fields: object, message: string): void; error(fields: object, message: string): void };
-    },
-  ) {
+  constructor(private readonly deps: MemberListsDeps) {
     this.#lists = deps.paths.map((path) => this.#read(path));
   }
 

@@ -53,20 +53,20 @@ export interface ListedMembers {
 /** The signed list is cached for this long, so that many requests share one signature. */
 const LIST_CACHE_TTL_MS = 1_000;
 
+export interface MemberStoreDeps {
+  lists: readonly AllowList[];
+  nonces: Nonces;
+  identity: KeyPair;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+}
+
 export class MemberStore {
   /** The map gives the node that each admitted public key (hex) may sign for. */
   #nodeByKey: ReadonlyMap<string, NodeRef> = new Map();
   readonly #members = new Map<string, VerifiedMember>();
   #cachedList: { atMs: number; listing: ListedMembers } | undefined;
 
-  constructor(
-    private readonly deps: {
-      lists: readonly AllowList[];
-      nonces: Nonces;
-      identity: KeyPair;
-      clock: Pick<Clock, "nowMs" | "monoMs">;
-    },
-  ) {
+  constructor(private readonly deps: MemberStoreDeps) {
     this.setAllowLists(deps.lists);
   }
 

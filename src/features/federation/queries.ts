@@ -9,9 +9,11 @@ import { status } from "@grpc/grpc-js";
 import type { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import { registryHash } from "../../beacon/trust/node-view.js";
+import type { Clock } from "../../runtime/clock.js";
 import { Semaphore } from "../../runtime/semaphore.js";
 import type { RankResponse, RankRequest, VerifyFileResponse, VerifyFileRequest } from "./query-worker.js";
-import type { FederationCallsDeps } from "./service.js";
+import type { FederationRefusal, MemberStore } from "./member-store.js";
+import type { KeyPair } from "./record.js";
 
 const WASM_MAGIC = Buffer.from("\0asm");
 /** The limit is above the size of the largest valid policy file. */
@@ -21,12 +23,19 @@ const MAX_RUN_RECORD_FILE_BYTES = 512 * 1024;
 /** Each worker thread takes this many queries at once, including the one that it is working on. */
 const MAX_PENDING_QUERIES = 16;
 
+export interface QueryCallsDeps {
+  memberStore: Pick<MemberStore, "views" | "admittedKeys">;
+  identity: KeyPair;
+  clock: Pick<Clock, "nowMs">;
+  onRefused: (reason: FederationRefusal) => void;
+}
+
 export function queryCalls({
   memberStore,
   identity,
   clock,
   onRefused,
-}: FederationCallsDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
+}: QueryCallsDeps): Pick<Handlers<typeof BeaconNetworkDefinition>, "QueryPolicy" | "VerifyProof"> {
   const policies = new QueryThread<RankRequest, RankResponse>("policies are being applied");
   const proofs = new QueryThread<VerifyFileRequest, VerifyFileResponse>("run records are being verified");
   // The members' keys are on an allow-list, so the server itself treats them as pinned.

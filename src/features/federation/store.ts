@@ -19,6 +19,12 @@ const MAX_WRITES_PER_SYNC = 16;
 /** The store yields after verifying this many members, because the event loop also serves their calls. */
 const VERIFY_BATCH_SIZE = 16;
 
+export interface FederationKvStoreDeps {
+  consul: Pick<ConsulApi, "kvList" | "kvPut">;
+  memberStore: MemberStore;
+  clock: Pick<Clock, "monoMs">;
+}
+
 export class FederationKvStore {
   /** These statements are not written yet. The map is keyed by KV key. */
   readonly #unwritten = new Map<string, VerifiedMember>();
@@ -27,13 +33,7 @@ export class FederationKvStore {
   #seenDocuments = new ReceivedRecords<{ ok: true }>();
   #nextReadMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    private readonly deps: {
-      consul: Pick<ConsulApi, "kvList" | "kvPut">;
-      memberStore: MemberStore;
-      clock: Pick<Clock, "monoMs">;
-    },
-  ) {}
+  constructor(private readonly deps: FederationKvStoreDeps) {}
 
   enqueue(member: VerifiedMember): void {
     this.#unwritten.set(networkKey(member.beacon.record), member);
