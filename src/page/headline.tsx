@@ -42,9 +42,12 @@ function headerContent(): Omit<Sentence, "look"> & { mark: StatusIcon; isBand: b
 }
 
 /** Texts with more characters than these get a smaller font, so that the header keeps its height. */
-const [LONG_SUSPECT_CHARS, LONG_EVIDENCE_CHARS, LONG_ADVICE_CHARS] = [36, 170, 80];
+const LONG_SUSPECT_CHARS = 36;
+const LONG_EVIDENCE_CHARS = 170;
+const LONG_ADVICE_CHARS = 80;
 /** A suspect of more than 52 characters takes two lines, which leaves one line for evidence in the normal font. */
-const [TWO_LINE_SUSPECT_CHARS, ONE_LINE_EVIDENCE_CHARS] = [52, 80];
+const TWO_LINE_SUSPECT_CHARS = 52;
+const ONE_LINE_EVIDENCE_CHARS = 80;
 
 /** Wraps hyphenated names, and numbers with their units, in spans that prevent a line break inside them. */
 function withUnbreakableSpans(text: string) {

@@ -259,7 +259,9 @@ interface MatrixLayout {
 }
 
 /** Row names get at most this fraction of the width and are cut off beyond it. Narrow screens give them more. */
-const [MAX_NAME_FRACTION, NARROW_MAX_NAME_FRACTION, NARROW_SCREEN_REM] = [0.34, 0.4, 30];
+const MAX_NAME_FRACTION = 0.34;
+const NARROW_MAX_NAME_FRACTION = 0.4;
+const NARROW_SCREEN_REM = 30;
 
 function layoutMatrix(rows: readonly Band[], columns: readonly Band[], allRem: number): MatrixLayout {
   const sum = (bands: readonly Band[]): number => bands.reduce((total, { share }) => total + share, 0);
@@ -277,7 +279,8 @@ function layoutMatrix(rows: readonly Band[], columns: readonly Band[], allRem: n
   );
   const flags = new Map<number, "middle" | "end">();
   const widthRem = widthFor(withLetters);
-  let [atRem, freeRem] = [0, -Infinity];
+  let atRem = 0;
+  let freeRem = -Infinity;
   columns.forEach(({ label, share, isGroup }, column) => {
     const middleRem = atRem + (share * widthRem) / 2;
     const halfRem = textWidthRem(label, true) / 2;

@@ -16,7 +16,8 @@ export const ageMs = computed(() => Math.max(0, tickMs.value - receivedAtMs.valu
 /** The current time follows the sidecar's clock, because the browser's may be wrong. */
 export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + ageMs.value);
 
-const [STALE_AFTER_MS, STALE_EXTRA_MS_PER_HOST] = [10_000, 30];
+const STALE_AFTER_MS = 10_000;
+const STALE_EXTRA_MS_PER_HOST = 30;
 /** The state is stale if none has arrived for several update intervals. Large clusters are updated less often. */
 export const isStale = computed(
   () => ageMs.value > STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0),

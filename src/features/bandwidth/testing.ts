@@ -3,9 +3,10 @@
  * within a daily budget. The results go into the signed state. receive.ts and sender.ts do the transfer, and
  * schedule.ts decides when each peer is tested.
  */
+import type { Logger } from "pino";
 import { TESTS_KEPT_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isPast, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
-import type { Runtime } from "../../runtime/runtime.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";
@@ -20,7 +21,10 @@ import { DAY_MS, TestSchedule } from "./schedule.js";
 import type { BandwidthSender, BandwidthSenderDeps, SentTest } from "./sender.js";
 import { TEST_TIMEOUT_MS } from "./wire.js";
 
-export interface TestingDeps extends Pick<Runtime, "clock" | "random" | "logger"> {
+export interface TestingDeps {
+  clock: Clock;
+  random: () => number;
+  logger: Pick<Logger, "debug">;
   metrics: BandwidthMetrics;
   self: Pick<Self, "key">;
   receive: typeof receive;
