@@ -1,15 +1,33 @@
 /** Measures, pads and truncates text by its width on a terminal. The text must not contain escape sequences. */
-import stringWidth from "string-width";
+import { eastAsianWidth } from "get-east-asian-width";
 
-/**
- * Matches text in which every character is one column wide: ASCII and the symbols µ · … ← →. This fast path avoids
- * loading string-width, which takes longer than reading a small cluster. The symbols are escaped because the bundle is
- * read as Latin-1.
- */
-const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
+// The package string-width does the same, but V8 takes 40 ms to load it, which every command would pay.
+
+/** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← →. */
+const NARROW = /^[ -~\u00b5\u00b7\u2026\u2190\u2192]*$/;
+const EMOJI = /^\p{Emoji_Presentation}|^\p{Emoji}(\ufe0f|\u20e3|\p{Emoji_Modifier})|\u200d\p{Extended_Pictographic}/u;
+const ZERO_WIDTH = /[\p{Default_Ignorable_Code_Point}\p{Cc}\p{Cf}\p{Cs}\p{Mn}\p{Me}]/gu;
+/** After the first character of a grapheme, only spacing marks and halfwidth forms take more columns. */
+const SPACING = /[\p{Mc}\uff00-\uffef]/u;
+
+/** The segmenter is created on first use, because it is slow to create and rarely needed. */
+let segmenter: Intl.Segmenter | undefined;
+
+function graphemesOf(text: string): string[] {
+  segmenter ??= new Intl.Segmenter(undefined, { granularity: "grapheme" });
+  return Array.from(segmenter.segment(text), ({ segment }) => segment);
+}
 
 export function displayWidth(text: string): number {
-  return SINGLE_WIDTH_TEXT.test(text) ? text.length : stringWidth(text);
+  if (NARROW.test(text)) return text.length;
+  return graphemesOf(text).reduce((width, grapheme) => width + graphemeWidth(grapheme), 0);
+}
+
+function graphemeWidth(grapheme: string): number {
+  if (EMOJI.test(grapheme)) return 2;
+  return Array.from(grapheme.replace(ZERO_WIDTH, ""))
+    .filter((character, index) => index === 0 || SPACING.test(character))
+    .reduce((width, character) => width + eastAsianWidth(character.codePointAt(0) ?? 0), 0);
 }
 
 /** Pads the text with spaces to the width `columns`. Longer text is returned unchanged. */
@@ -21,10 +39,8 @@ export function padTo(text: string, columns: number, align: "left" | "right" = "
 /** Shortens the text to at most `columns`, cutting between graphemes and ending with `…`. */
 export function truncate(text: string, columns: number): string {
   if (displayWidth(text) <= columns) return text;
-  // The segmenter is created here because it is slow to create and rarely needed.
-  const graphemes = new Intl.Segmenter(undefined, { granularity: "grapheme" });
   let kept = "";
-  for (const { segment } of graphemes.segment(text)) {
+  for (const segment of graphemesOf(text)) {
     if (displayWidth(kept + segment) > columns - 1) break;
     kept += segment;
   }

@@ -180,6 +180,18 @@ describe("displayWidth, truncate and padTo", () => {
     for (const sign of "µ·…←→") expect([sign, displayWidth(sign)]).toEqual([sign, stringWidth(sign)]);
   });
 
+  test.each([
+    ["box drawing and arrows", "▏↑↓─│×"],
+    ["accents, composed and combining", "Zürich e\u0301"],
+    ["East Asian text", "東京ノード ｶﾞ Ａ"],
+    ["Hangul, composed and as jamo", "서울 \u1112\u1161\u11ab"],
+    ["Devanagari and Thai", "दिल्ली กรุงเทพ"],
+    ["emoji", "🚀 👍🏽 ☝🏽 ❤️ ❤ 1️⃣ 🇩🇪 👩‍👩‍👧 🏳️‍🌈"],
+    ["invisible characters", "a\u200bb\u00adc\u202ed\u0007"],
+  ])("agree with string-width on %s", (_, sample) => {
+    expect(displayWidth(sample)).toBe(stringWidth(sample));
+  });
+
   test("truncate any text to a prefix that fits", () => {
     fc.assert(
       fc.property(text, fc.integer({ min: 0, max: 40 }), (whole, columns) => {
