@@ -3,8 +3,9 @@
  * limit on the response size. Every failure becomes an AgentError. Redirects are not followed, because they could send
  * the token to another host.
  */
-import { Agent, type ClientRequest, type IncomingHttpHeaders, type IncomingMessage, request } from "node:http";
+import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { Agent as TlsAgent } from "node:https";
+import { Agent, request } from "./node-http.js";
 import { AgentError, type AgentErrorCode } from "./agent-error.js";
 import { excerpt, ShapeError } from "./json.js";
 import { TunnelAgent } from "./proxy.js";

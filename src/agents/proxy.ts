@@ -2,10 +2,10 @@
  * Selects the HTTP proxy for an agent. It follows the variables and rules of Go's HTTP clients
  * (golang.org/x/net/http/httpproxy), as `consul` and `nomad` do. A loopback address is never proxied.
  */
-import { request } from "node:http";
 import { Agent, type AgentOptions } from "node:https";
 import { BlockList, isIP } from "node:net";
 import { connect, type ConnectionOptions } from "node:tls";
+import { request } from "./node-http.js";
 
 export interface Proxy {
   host: string;

@@ -2,17 +2,11 @@
  * The sidecar's HTTP server, built on node:http with size limits and timeouts. It never sends CORS headers, so that web
  * pages of other sites cannot read its responses.
  */
-import {
-  createServer,
-  type IncomingMessage,
-  type RequestListener,
-  type Server,
-  type ServerOptions,
-  type ServerResponse,
-} from "node:http";
+import type { IncomingMessage, RequestListener, Server, ServerOptions, ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import type { Logger } from "pino";
+import { createServer } from "../../agents/node-http.js";
 import { childController } from "../../runtime/child-signal.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import type { HostPort } from "../../runtime/settings.js";
