@@ -1,50 +1,40 @@
 #!/usr/bin/env node
-/**
- * The entry of `hypercore`. It checks the Node version before anything else is loaded, and for that stays in
- * syntax that old versions parse. It is CommonJS (package.json beside it), which starts sooner than a module.
- */
-const REQUIRED = "20.19.0"; // package.json, engines; test/unit/bin/entry.test.ts compares them
+// The entry point of `hypercore`. It is CommonJS and avoids recent syntax, so that an old Node.js gets as far as the
+// version check. src/cli/program.ts does the rest.
+const REQUIRED = "20.19.0"; // A test compares this with `engines` in package.json.
 
 if (isOlder(process.versions.node, REQUIRED)) {
-  process.stderr.write(
+  fail(
     `hypercore needs Node.js ${REQUIRED} or newer and is run by ${process.version} (${process.execPath}).\n` +
-      "Install a newer one from https://nodejs.org, or put it first in PATH.\n",
+      "Install a newer one from https://nodejs.org, or put it first in PATH.",
   );
-  process.exitCode = 1;
 } else {
-  void start();
+  start();
 }
 
 function start() {
-  if (!require("node:fs").existsSync(`${__dirname}/../dist/program`)) {
-    const cure = `run \`npm install\` in ${require("node:path").dirname(__dirname)}, or install it again without --ignore-scripts`;
-    process.stderr.write(`This copy of hypercore was not built: ${cure}.\n`);
-    process.exitCode = 1;
-    return undefined;
+  const root = require("node:path").dirname(__dirname);
+  if (!require("node:fs").existsSync(`${root}/dist/program/js/program.js`)) {
+    const advice = `run \`npm install\` in ${root}, or install it again without --ignore-scripts`;
+    fail(`This copy of hypercore was not built: ${advice}.`);
+    return;
   }
-  // `hypercore … | head`: the reader has seen enough, which is no error. A closed stderr must not end a daemon.
-  process.stdout.on("error", (error) => {
-    if (error.code === "EPIPE") process.exit();
-    throw error;
-  });
-  process.stderr.on("error", (error) => {
-    if (error.code !== "EPIPE") throw error;
-  });
   repairEnvironment(process.env);
-  return require("./load.js").load("program.cjs/program.cjs").start(process.argv.slice(2));
+  useCompileCache(process.env);
+  void import("../dist/program/js/program.js").then(({ runProgram }) => runProgram(process.argv.slice(2), root));
 }
 
 /**
- * It runs before oclif is loaded, and only here: another oclif CLI that has these commands keeps its environment.
+ * This runs first, because oclif reads the environment while it loads.
  * @param {NodeJS.ProcessEnv} env
  */
 function repairEnvironment(env) {
-  // Relative, these would be other directories wherever a command is run.
+  // A relative path would name a different directory wherever a command is run.
   for (const name of ["HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"]) {
     if (!require("node:path").isAbsolute(env[name] || "")) delete env[name];
   }
   if (env.HOME && env.SHELL) return;
-  // Without these, Node and oclif ask the system, and fail if it does not know the user, as in many containers.
+  // Without these two, oclif looks the user up, and fails if the user has no passwd entry, as in many containers.
   try {
     require("node:os").userInfo();
   } catch {
@@ -54,12 +44,38 @@ function repairEnvironment(env) {
 }
 
 /**
+ * Node.js 22.8 and newer can cache compiled code. The default directory is in /tmp, where another user could plant
+ * code, so ours is in the home directory. Under sudo that can belong to another user, and then there is no cache.
+ * @param {NodeJS.ProcessEnv} env
+ */
+function useCompileCache({ HOME = "", XDG_CACHE_HOME }) {
+  const { enableCompileCache } = require("node:module");
+  if (enableCompileCache && isOwnedByUser(XDG_CACHE_HOME || HOME))
+    enableCompileCache(`${XDG_CACHE_HOME || `${HOME}/.cache`}/hypercore/compile-cache`);
+}
+
+/** @param {string} path */
+function isOwnedByUser(path) {
+  try {
+    return require("node:fs").statSync(path).uid === process.geteuid();
+  } catch {
+    return false;
+  }
+}
+
+/**
  * @param {string} version
  * @param {string} required
  */
 function isOlder(version, required) {
-  const has = version.split(".").map(Number);
-  const needs = required.split(".").map(Number);
-  const differs = needs.findIndex((part, i) => part !== has[i]);
-  return differs !== -1 && has[differs] < needs[differs];
+  const actual = version.split(".").map(Number);
+  const minimum = required.split(".").map(Number);
+  const index = minimum.findIndex((part, i) => part !== actual[i]);
+  return index !== -1 && actual[index] < minimum[index];
+}
+
+/** @param {string} message */
+function fail(message) {
+  process.stderr.write(`${message}\n`);
+  process.exitCode = 1;
 }

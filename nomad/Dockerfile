@@ -6,7 +6,8 @@
 FROM node:22-bookworm-slim AS build
 WORKDIR /build
 COPY . .
-RUN npm ci --no-audit --no-fund && npm pack && npm install --global --prefix /packed ./hypercore-ibrl-*.tgz
+RUN npm ci --no-audit --no-fund && npm pack && npm install --global --prefix /packed ./hypercore-ibrl-*.tgz \
+    && node scripts/sbom.mjs /packed/lib/node_modules/hypercore-ibrl
 
 FROM node:22-bookworm-slim
 # Counting traffic takes nft and CAP_NET_ADMIN, and neither is here.

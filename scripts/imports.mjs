@@ -57,8 +57,8 @@ function importsOf(file) {
     const candidates = [".ts", ".tsx"].map((extension) => target.replace(/\.js$/, extension));
     return candidates.find((candidate) => existsSync(join(source, candidate))) ?? target;
   });
-  // A JavaScript file names its own declarations in JSDoc comments.
-  return targets.filter((target) => target !== file);
+  // A JavaScript file names its own declarations in JSDoc comments, and a package is in no layer.
+  return targets.filter((target) => target !== file && !target.includes("node_modules"));
 }
 
 function layerProblems() {

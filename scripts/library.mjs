@@ -1,14 +1,14 @@
-// The guard that `import … from "hypercore-ibrl"` finds its code and its types: packs, and asks publint and Are The
-// Types Wrong.
+// Checks that `import … from "hypercore-ibrl"` finds its code and its types. It packs the package, and runs publint
+// and Are The Types Wrong on it.
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { capture, tool } from "./children.mjs";
 
-const folder = mkdtempSync(join(tmpdir(), "hypercore-library-"));
+const directory = mkdtempSync(join(tmpdir(), "hypercore-library-"));
 try {
-  await capture(["npm", "pack", "--ignore-scripts", "--pack-destination", folder]);
-  const packed = readdirSync(folder).map((file) => join(folder, file));
+  await capture(["npm", "pack", "--ignore-scripts", "--pack-destination", directory]);
+  const packed = readdirSync(directory).map((file) => join(directory, file));
   const tools = [
     ["publint/src/cli.js", "--strict"],
     ["@arethetypeswrong/cli/dist/index.js", "--profile", "esm-only"],
@@ -20,5 +20,5 @@ try {
     process.exitCode = 1;
   }
 } finally {
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 }

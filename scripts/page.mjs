@@ -1,10 +1,10 @@
-// Makes app.js of src/page/: one file for browsers, with what it uses of the project's own code. Nothing in it reads
-// signed bytes: the sidecar has checked them.
+// Bundles src/page/ and the project's code that it uses into app.js, for browsers. The page reads no signed bytes,
+// because the sidecar has verified them.
 import { join } from "node:path";
 import { build } from "esbuild";
 import { root } from "./children.mjs";
 
-/** Of Node.js. What needs it is not used on the page, and is dropped. */
+/** Modules that the page shares with the sidecar import Node.js built-ins, but only for code that the page never calls. */
 const nodeOnly = {
   name: "node-only",
   setup({ onLoad, onResolve }) {
@@ -13,11 +13,12 @@ const nodeOnly = {
   },
 };
 
-/** Answers with what esbuild says of it. */
-export async function buildPage(folder) {
+/** Returns esbuild's metafile. */
+export async function buildPage(directory) {
   const { metafile } = await build({
+    absWorkingDir: root,
     entryPoints: [join(root, "src/page/main.tsx")],
-    outfile: join(folder, "app.js"),
+    outfile: join(directory, "app.js"),
     tsconfig: join(root, "src/page/tsconfig.json"),
     bundle: true,
     minify: true,

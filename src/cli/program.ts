@@ -1,81 +1,41 @@
 /**
- * The program `hypercore`. oclif gets its commands ready made instead of searching for plug-ins and their files, and
- * only the chosen command is loaded. scripts/bundle.mjs makes the list and one bundle of all this. In another host CLI,
- * oclif finds the same commands by package.json.
+ * Runs `hypercore` as a program of its own. Whatever changes the whole process belongs here, because another oclif CLI
+ * that has us as a plug-in loads only the commands.
  */
-import type { Command, Interfaces } from "@oclif/core";
-import { handle } from "@oclif/core/handle";
-import { flush } from "@oclif/core/flush";
-import { run } from "@oclif/core/run";
-import { settings } from "@oclif/core/settings";
+import { flush, handle, run, settings } from "@oclif/core";
+import { keepHeapSmall } from "../runtime/heap.js";
+import { extendCompletion } from "./command/completion.js";
+import { showHelp } from "./command/help.js";
 import { hasHelpFlag } from "./flags/go-style.js";
 import { inLocale } from "./terminal/ascii.js";
 
-type Manifest = Readonly<Record<string, Command.Cached>>;
-
-/** Most of a manifest, read only for the help of one command and for shell completion. */
-export const DETAILS = ["args", "examples", "flags"] as const;
-
-export interface Program {
-  /** The package's folder. */
-  root: string;
-  pjson: Interfaces.PJSON;
-  /** By ID, without DETAILS. */
-  commands: Manifest;
-  details: () => Manifest;
-  load: Readonly<Record<string, () => Promise<{ default: Command.Class }>>>;
-}
-
-export async function runProgram(argv: string[], program: Program): Promise<void> {
-  settings.enableAutoTranspile = false; // what was compiled is what runs, whatever NODE_ENV says
-  const plugin = pluginOf(program);
-  const options = { root: program.root, plugins: new Map([[plugin.name, plugin]]) };
+/** `root` is the package's directory. */
+export async function runProgram(argv: string[], root: string): Promise<void> {
+  tolerateClosedPipes();
+  keepHeapSmall();
+  // With NODE_ENV=development, oclif would look for TypeScript sources.
+  settings.enableAutoTranspile = false;
+  // There is no command that installs plug-ins, so oclif need not search the home directory for any.
+  const options = { root, userPlugins: false };
+  const [first = ""] = argv;
   try {
-    if (argv.length === 0 || argv[0] === "help" || hasHelpFlag(argv))
-      await inLocale(async () => (await import("./command/help.js")).showHelp(argv, options));
-    else await run(/^(-?version|-v)$/.test(argv[0] ?? "") ? ["--version"] : argv, options);
-    if (argv[0]?.startsWith("autocomplete")) await (await import("./command/completion.js")).extendCompletion(options);
+    if (argv.length === 0 || first === "help" || hasHelpFlag(argv)) await inLocale(() => showHelp(argv, options));
+    else await run(/^(-?version|-v)$/.test(first) ? ["--version"] : argv, options);
+    if (first.startsWith("autocomplete")) await extendCompletion(options);
     await flush();
   } catch (error) {
-    await handle(Object.assign(error as Error, { showHelp: false })); // it would push the error off the screen
+    // The help text would push the error off the screen.
+    await handle(Object.assign(error as Error, { showHelp: false }));
   }
 }
 
-function pluginOf({ root, pjson, commands, details, load }: Program): Interfaces.Plugin {
-  const hooks = Object.entries(pjson.oclif.hooks ?? {});
-  let read: Manifest | undefined;
-  const loadable = Object.entries(commands).map(([id, command]) => {
-    const known = { ...command, load: () => plugin.findCommand(id, { must: true }) };
-    for (const name of DETAILS)
-      Object.defineProperty(known, name, { enumerable: true, get: () => (read ??= details())[id]?.[name] });
-    return known;
+/** In `hypercore … | head` the reader leaves early, which is not an error. A closed stderr must not end a daemon. */
+function tolerateClosedPipes(): void {
+  process.stdout.on("error", (error: NodeJS.ErrnoException) => {
+    if (error.code === "EPIPE") process.exit();
+    throw error;
   });
-  const plugin: Interfaces.Plugin = {
-    _base: "",
-    alias: pjson.name,
-    name: pjson.name,
-    version: pjson.version,
-    root,
-    pjson,
-    type: "core",
-    moduleType: "module",
-    isRoot: true,
-    valid: true,
-    hasManifest: true,
-    hooks: Object.fromEntries(
-      hooks.map(([event, target]) => [event, [{ target: target as string, identifier: "default" }]]),
-    ),
-    options: { root },
-    commandsDir: undefined,
-    commandIDs: Object.keys(commands),
-    commands: loadable,
-    topics: Object.entries(pjson.oclif.topics ?? {}).map(([name, topic]) => ({ ...topic, name })),
-    findCommand: async (id: string) => {
-      const command = (await load[id]?.())?.default;
-      if (command === undefined) throw new Error(`command ${id} not found`);
-      return Object.assign(command, { id, plugin });
-    },
-    load: async () => {},
-  };
-  return plugin;
+  process.stderr.on("error", (error: NodeJS.ErrnoException) => {
+    if (error.code !== "EPIPE") throw error;
+  });
 }

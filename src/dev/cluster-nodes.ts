@@ -166,7 +166,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
 export function preparePacketHook(nodeFolder: string): { execArgv: string[]; env: Record<string, string> } {
   const directory = faultDirectory(nodeFolder);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  // scripts/bundle.mjs recognizes this expression, and puts the module into the package.
+  // scripts/bundle.mjs puts this module next to the rest of the bundle.
   const hook = new URL("./packet-hook.js", import.meta.url);
   return { execArgv: [`--import=${hook.href}`], env: { [FAULT_DIRECTORY_VARIABLE]: directory } };
 }

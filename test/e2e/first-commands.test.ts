@@ -155,7 +155,7 @@ test("plug-in: loading a command changes neither the environment nor the streams
   const script = `
     const state = () => JSON.stringify([process.env, Object.hasOwn(process.stdout, "write")]);
     const before = state();
-    await import(${JSON.stringify(join(projectRoot(), "dist/commands/cluster/metrics.js"))});
+    await import(${JSON.stringify(join(projectRoot(), "dist/program/js/commands.js"))});
     console.log(state() === before, "→");`;
   const env = plainEnvironment({ LC_ALL: "C", XDG_DATA_HOME: "relative" });
   const { stdout } = await finished(spawn(process.execPath, ["--input-type=module", "-e", script], { env }));

@@ -3,7 +3,8 @@
  * print.
  */
 import { spawn, spawnSync } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import module from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { builtProject, finished, type Finished, plainEnvironment } from "../harness/built-cli.js";
@@ -44,17 +45,45 @@ beforeAll(async () => {
   usual = await printed(home("usual"));
 }, WITHIN_MS);
 
-test("commands print what they should with a usual home, and keep something there", () => {
+const hasCompileCache = "enableCompileCache" in module;
+const withCompileCache = testUnless(hasCompileCache ? null : "needs the compile cache of Node.js 22.8");
+const compileCache = home("usual/.cache/hypercore/compile-cache");
+
+test("commands print what they should with a usual home, and keep only the compile cache there", () => {
   expect(usual.map(({ code }) => code)).toEqual([1, 0, 0]);
   expect(usual[0]?.stderr).toContain("no sidecar answers");
-  expect(readdirSync(home("usual"))).toEqual([".cache"]);
+  expect(readdirSync(home("usual"))).toEqual(hasCompileCache ? [".cache"] : []);
 });
 
-test("what one version of Node.js compiled, another does not run", () => {
-  const kept = readdirSync(home("usual/.cache/hypercore/compiled"));
-  expect(kept).toHaveLength(COMMANDS.length);
-  expect(kept.filter((name) => !name.includes(`-${process.version}`))).toEqual([]);
+withCompileCache("the compile cache is separate for each version of Node.js", () => {
+  expect(readdirSync(compileCache)).toEqual([expect.stringContaining(`${process.version}-`)]);
 });
+
+withCompileCache(
+  "a damaged compile cache changes nothing",
+  async () => {
+    const directory = join(compileCache, readdirSync(compileCache)[0] ?? "");
+    const files = readdirSync(directory).map((name) => join(directory, name));
+    expect(files).not.toEqual([]);
+    for (const file of files) {
+      const content = readFileSync(file);
+      writeFileSync(file, content.fill(0, Math.floor(content.length / 2)));
+    }
+    expect(await printed(home("usual"))).toEqual(usual);
+  },
+  WITHIN_MS,
+);
+
+test(
+  "the compiled code that an earlier release left in the home directory changes nothing",
+  async () => {
+    const leftover = home(`usual/.cache/hypercore/compiled/0123456789abcdef-${process.version}-cluster-metrics`);
+    mkdirSync(leftover, { recursive: true });
+    writeFileSync(join(leftover, "program.cjs"), Buffer.alloc(4_096));
+    expect(await printed(home("usual"))).toEqual(usual);
+  },
+  WITHIN_MS,
+);
 
 test.each([
   ["not a folder", "/dev/null"],

@@ -19,6 +19,9 @@ import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { Client, credentials, type MethodDefinition } from "@grpc/grpc-js";
+import { loadSync } from "@grpc/proto-loader";
+import { service as healthService } from "grpc-health-check";
 import type { ClusterNode } from "../../src/index.js";
 import { builtProject, finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
@@ -108,6 +111,94 @@ test("the licences of what is inside are named in it", () => {
     expect(licences).toMatch(new RegExp(`^${name} \\d\\S+ \\((MIT|Apache-2.0)\\)$`, "m"));
   }
 });
+
+describe("the SBOM", () => {
+  interface Component {
+    name: string;
+    version: string;
+    purl: string;
+    licenses: { expression: string }[];
+  }
+  const sbomIn = (directory: string) =>
+    JSON.parse(readFileSync(join(directory, "dist/program/sbom.cdx.json"), "utf8")) as { components: Component[] };
+
+  test("is CycloneDX, and lists the packages of the program and the page, but no tools", () => {
+    const sbom = sbomIn(installed);
+    expect(sbom).toMatchObject({ bomFormat: "CycloneDX", metadata: { component: { name: "hypercore-ibrl" } } });
+    expect(sbom.components).toContainEqual({
+      type: "library",
+      name: "consul",
+      version: "2.0.1",
+      licenses: [{ expression: "MIT" }],
+      purl: "pkg:npm/consul@2.0.1",
+    });
+    const names = sbom.components.map(({ name }) => name);
+    expect(names).toEqual(expect.arrayContaining(["@grpc/grpc-js", "@oclif/core", "papi", "preact"]));
+    expect(names.filter((name) => ["esbuild", "jest", "typescript", "node"].includes(name))).toEqual([]);
+  });
+
+  test("has the versions of the lock file, and the same packages as the licence texts", () => {
+    const { packages } = JSON.parse(readFileSync(join(builtProject(), "package-lock.json"), "utf8")) as {
+      packages: Record<string, { version: string }>;
+    };
+    const locked = Object.entries(packages).map(
+      ([path, { version }]) => `${path.split("node_modules/").at(-1)}@${version}`,
+    );
+    const { components } = sbomIn(installed);
+    expect(locked).toEqual(
+      expect.arrayContaining(components.map(({ purl }) => decodeURIComponent(purl.slice("pkg:npm/".length)))),
+    );
+    const licences = readFileSync(join(installed, "dist/program/LICENCES.txt"), "utf8");
+    expect(licences.match(/^[@a-z][\w./-]* \d+\.\d+\.\d+\S* \(.+\)$/gm)).toEqual(
+      components.map(({ name, version, licenses }) => `${name} ${version} (${licenses[0]?.expression})`),
+    );
+  });
+
+  test("gains Node.js where a package ships it", async () => {
+    const copy = join(folder, "with-node");
+    cpSync(installed, copy, { recursive: true });
+    await run(process.execPath, [join(builtProject(), "scripts/sbom.mjs"), copy]);
+    const node = expect.objectContaining({ name: "node", version: process.versions.node }) as Component;
+    expect(sbomIn(copy).components).toEqual([...sbomIn(installed).components, node]);
+  });
+});
+
+test("no bundled file imports node:http, which would load undici (src/agents/node-http.ts)", () => {
+  const scripts = filesOf(installed).filter((file) => file.endsWith(".js"));
+  expect(scripts.filter((file) => /from ?"(node:)?http"/.test(readFileSync(join(installed, file), "utf8")))).toEqual(
+    [],
+  );
+});
+
+test("a running sidecar answers its first health and reflection calls after an update has deleted its code", async () => {
+  const copy = join(folder, "updated");
+  cpSync(installed, copy, { recursive: true });
+  const address = `127.0.0.1:${String(await closedPort())}`;
+  const binds = [`--grpc-bind-addr=${address}`, "--http-bind-addr=127.0.0.1:0", "--probe-bind-addr=off"];
+  const flags = [`--state-dir=${join(copy, "state")}`, ...binds];
+  const sidecar = startCli(["sidecar", ...flags], { CONSUL_HTTP_ADDR: "127.0.0.1:1" }, copy);
+  const ended = finished(sidecar);
+  const client = new Client(address, credentials.createInsecure());
+  const firstResponse = async (method: unknown, request: object): Promise<unknown> => {
+    const { path, requestSerialize, responseDeserialize } = method as MethodDefinition<object, unknown>;
+    const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
+    call.end(request);
+    return (await once(call, "data"))[0];
+  };
+  try {
+    await promisify(client.waitForReady.bind(client))(Date.now() + 30_000);
+    rmSync(join(copy, "dist/program"), { recursive: true });
+    expect(await firstResponse(healthService["Check"], { service: "" })).toHaveProperty("status");
+    const definitions = loadSync(join(copy, "dist/proto/grpc/reflection/v1/reflection.proto"));
+    const { ServerReflectionInfo } = definitions["grpc.reflection.v1.ServerReflection"] as Record<string, unknown>;
+    const services = await firstResponse(ServerReflectionInfo, { listServices: "*" });
+    expect(JSON.stringify(services)).toContain("cluster.services.api.ClusterService");
+  } finally {
+    client.close();
+    sidecar.kill("SIGINT");
+  }
+  expect((await ended).code).toBe(0);
+}, 60_000);
 
 test("only what is documented can be imported", async () => {
   const cwd = join(folder, "user");

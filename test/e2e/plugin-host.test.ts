@@ -3,7 +3,7 @@
  * the host's help, and run by the host against a real cluster.
  */
 import { execFile, spawn } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -145,4 +145,67 @@ describe("against the real cluster", () => {
     const { stdout, stderr, code } = await runHost("cluster", "list", "--json");
     expect({ code, stderr, verified: verifiedIn(stdout) }).toEqual({ code: 0, stderr: "", verified: NODES });
   });
+});
+
+describe("the host's process", () => {
+  /**
+   * Runs the host's own command, which has oclif's usual effects, and then ours. Prints the state of the process before
+   * and after ours. A daemon is stopped as soon as it listens for signals.
+   */
+  const OBSERVER = `
+    import { Socket } from "node:dgram";
+    import { writeFileSync } from "node:fs";
+    import module from "node:module";
+    import { cachedDataVersionTag } from "node:v8";
+    import { run } from "@oclif/core";
+
+    const keys = (object) => Reflect.ownKeys(object).map(String).sort();
+    const listeners = (emitter) => emitter.eventNames().map((name) => [String(name), emitter.listenerCount(name)]);
+    const classes = [Object, Array, Function, String, Number, Promise, Error, Buffer, Socket];
+    const methods = (object) => Object.entries(Object.getOwnPropertyDescriptors(object)).map(([name, { value }]) =>
+      typeof value === "function" ? name + String(value).length : name);
+    const state = () => ({
+      env: { ...process.env },
+      globals: keys(globalThis),
+      oclifSettings: { ...globalThis.oclif },
+      listeners: listeners(process),
+      classes: classes.map((each) => [methods(each), methods(each.prototype)]),
+      patchedStreams: [process.stdout, process.stderr].map((stream) => Object.hasOwn(stream, "write")),
+      v8Flags: cachedDataVersionTag(),
+      stackTraceLimit: Error.stackTraceLimit,
+      compileCache: module.getCompileCacheDir?.(),
+    });
+
+    await run(["hello"], import.meta.url);
+    const before = state();
+    const stopper = setInterval(() => {
+      if (process.listenerCount("SIGTERM") === 0) return;
+      clearInterval(stopper);
+      setTimeout(() => process.kill(process.pid, "SIGTERM"), 3000);
+    }, 50);
+    await run(process.argv.slice(2), import.meta.url);
+    clearInterval(stopper);
+    writeFileSync("states.json", JSON.stringify([before, state()]));`;
+  const SIDECAR = ["--grpc-bind-addr=127.0.0.1:0", "--http-bind-addr=127.0.0.1:0", "--probe-bind-addr=off"];
+
+  test.each([
+    ["cluster metrics", [], {}],
+    ["cluster metrics", ["--consul"], {}],
+    ["sidecar", [...SIDECAR, "--state-dir=state", "--traffic-meter=off"], { CONSUL_HTTP_ADDR: "127.0.0.1:1" }],
+  ])(
+    "is the same after `%s` %j as before",
+    async (command, flags, variables) => {
+      writeFileSync(join(host, "bin/observer.js"), OBSERVER);
+      const home = mkdtempSync(join(host, "home-"));
+      // As a program of our own, we would delete the relative path, and replace the streams' `write` for this locale.
+      const provoking = { HOME: home, XDG_CACHE_HOME: home, XDG_DATA_HOME: "relative", LC_ALL: "C" };
+      const env = plainEnvironment({ ...cluster?.environment(), ...provoking, ...variables });
+      const args = ["bin/observer.js", ...command.split(" "), ...flags];
+      expect(await finished(spawn(process.execPath, args, { cwd: host, env }))).toMatchObject({ code: 0 });
+      const [before, after] = JSON.parse(readFileSync(join(host, "states.json"), "utf8")) as object[];
+      expect(after).toEqual(before);
+      expect(readdirSync(home)).toEqual([]);
+    },
+    60_000,
+  );
 });

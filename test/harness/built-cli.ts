@@ -15,7 +15,7 @@ export interface Finished {
 /** Fails with what to do where the project is not built. */
 export function builtProject(): string {
   const root = projectRoot();
-  if (!existsSync(join(root, "dist/commands/cluster/metrics.js"))) {
+  if (!existsSync(join(root, "dist/program/js/program.js"))) {
     throw new Error("dist/ is not built, and this test runs what is published: run `npm run build` first");
   }
   return root;

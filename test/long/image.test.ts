@@ -179,6 +179,10 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     expect(await engine.docker("run", "--rm", "--network", "none", IMAGE, "--version")).toContain(
       `hypercore-ibrl/${version} linux-${process.arch} node-${nodeVersion}`,
     );
+    const sbom = "/usr/lib/node_modules/hypercore-ibrl/dist/program/sbom.cdx.json";
+    expect(await engine.docker("run", "--rm", "--network", "none", "--entrypoint", "cat", IMAGE, sbom)).toContain(
+      `pkg:generic/node@${nodeVersion.slice(1)}`,
+    );
     const { Config } = (JSON.parse(await engine.docker("inspect", IMAGE)) as [{ Config: { User: string } }])[0];
     expect(Config.User).toBe("node");
     await engine.docker(

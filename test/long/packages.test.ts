@@ -92,6 +92,8 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
       mkdirSync(tree);
       await run("dpkg-deb", ["--extract", named(architecture === "x64" ? "_amd64.deb" : "_arm64.deb"), tree]);
       expect(readFileSync(join(tree, "usr/lib/hypercore-ibrl/bin/node")).readUInt16LE(18)).toBe(machine);
+      const sbom = readFileSync(join(tree, "usr/lib/hypercore-ibrl/dist/program/sbom.cdx.json"), "utf8");
+      for (const purl of ["pkg:generic/node@24.", "pkg:npm/consul@"]) expect(sbom).toContain(purl);
       const { stdout } = await run("tar", ["-tzf", named(`-linux-${architecture}.tar.gz`)], { maxBuffer: 1 << 24 });
       const inTarball = stdout
         .split("\n")

@@ -3,7 +3,6 @@
  * connections to grpc-js, because grpc-js cannot limit connections.
  */
 import { once } from "node:events";
-import { createRequire } from "node:module";
 import { createServer as createTcpServer, type Server as TcpServer, type AddressInfo } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import {
@@ -31,6 +30,7 @@ import type { TlsFiles } from "../guard/tls-files.js";
 import type { AccessLevel } from "../messages/service-definition.js";
 import { type CallContext, type Definition, type ErrorMapper, type GrpcService, statusOf } from "./calls.js";
 import { addLater, HEALTH } from "./late-service.js";
+import packages from "./lazy-packages.cjs";
 
 export interface GrpcPortOptions {
   bind: HostPort;
@@ -99,9 +99,7 @@ export class GrpcPort {
       "grpc.max_connection_idle_ms": 600_000,
     });
     addLater(this.server, HEALTH, () => {
-      const { HealthImplementation } = createRequire(import.meta.url)(
-        "grpc-health-check",
-      ) as typeof import("grpc-health-check");
+      const { HealthImplementation } = packages.health();
       this.#health = new HealthImplementation();
       this.setServing(this.#isServing);
       return this.#health;

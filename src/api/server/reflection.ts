@@ -3,11 +3,11 @@
  * imports and the names of map entries, which grpcurl needs, so both are added here.
  */
 import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import type { ReflectionService } from "@grpc/reflection";
 import type protobuf from "protobufjs";
 import type { IDescriptorProto, IFieldDescriptorProto, IFileDescriptorProto } from "protobufjs/ext/descriptor.js";
+import packages from "./lazy-packages.cjs";
 
 const CLUSTER_PROTO_FILE = "cluster.proto";
 /**
@@ -19,11 +19,10 @@ const IMPORTS: Readonly<Record<string, readonly string[]>> = {
 
 /** Throws if the directory proto/ is missing. The packages are loaded on this call to save memory (late-service.ts). */
 export function reflectionService(): ReflectionService {
-  const require = createRequire(import.meta.url);
-  const { ReflectionService } = require("@grpc/reflection") as typeof import("@grpc/reflection");
-  const { protoPath: healthProto } = require("grpc-health-check") as typeof import("grpc-health-check");
-  const { Root } = require("protobufjs") as typeof protobuf;
-  const descriptor = require("protobufjs/ext/descriptor.js") as typeof import("protobufjs/ext/descriptor.js");
+  const { ReflectionService } = packages.reflection();
+  const { protoPath: healthProto } = packages.health();
+  const { Root } = packages.protobuf();
+  const descriptor = packages.descriptor();
   const root = new Root().loadSync([join(findProtoDirectory(import.meta.dirname), CLUSTER_PROTO_FILE), healthProto], {
     keepCase: true,
   });

@@ -40,8 +40,7 @@ export async function runDaemon<S extends CoreSettings>(
     settings = settingsOf();
     const { createLogger } = await import("../../runtime/log.js");
     logger = createLogger(settings);
-    (await import("../../runtime/heap.js")).keepHeapSmall();
-    await run(settings, logger, stopSignal(logger));
+    await untilStopped(logger, run.bind(null, settings, logger));
   } catch (error) {
     if (!(error instanceof Error) || !NAMED.has(error.name)) throw error;
     const reason = messageOf(error, settings?.places);
@@ -51,7 +50,7 @@ export async function runDaemon<S extends CoreSettings>(
 }
 
 /** The first SIGTERM or Ctrl-C stops in order, the second at once. */
-function stopSignal(logger: Logger): AbortSignal {
+async function untilStopped(logger: Logger, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
   const stop = new AbortController();
   const onSignal = (name: NodeJS.Signals) => {
     if (stop.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
@@ -60,7 +59,12 @@ function stopSignal(logger: Logger): AbortSignal {
   };
   process.on("SIGTERM", onSignal);
   process.on("SIGINT", onSignal);
-  return stop.signal;
+  try {
+    await run(stop.signal);
+  } finally {
+    process.off("SIGTERM", onSignal);
+    process.off("SIGINT", onSignal);
+  }
 }
 
 /**

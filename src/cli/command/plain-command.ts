@@ -43,7 +43,7 @@ export abstract class PlainCommand extends BaseCommand {
   /** Writes to the file, or to standard output if there is none. `what`: for the message. */
   protected save(text: string, path: string | undefined, what: string): void {
     if (path === undefined) return void process.stdout.write(text);
-    writeFileSync(path, text); // node:fs/promises would add 2 ms to the start of every command
+    writeFileSync(path, text);
     this.log(`Saved ${what} to ${path}`);
   }
 

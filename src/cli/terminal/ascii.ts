@@ -16,7 +16,7 @@ function isAsciiLocale({ LC_ALL, LC_CTYPE, LANG } = process.env): boolean {
 }
 
 function toAscii(text: string): string {
-  return text.replace(/[→←↑↓…·µ▏]/g, (one) => ASCII_REPLACEMENTS[one] ?? one);
+  return text.replace(/[^\p{ASCII}]/gu, (one) => ASCII_REPLACEMENTS[one] ?? one);
 }
 
 /**

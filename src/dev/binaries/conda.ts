@@ -44,7 +44,7 @@ function throwFailureReason({
   stderr = "",
   message,
 }: Error & { stdout?: string; stderr?: string }): never {
-  const lines = `${stderr}\n${stdout}`.split("\n").map((line) => line.replace(/^[\s×└─│]+/u, "").trim());
+  const lines = `${stderr}\n${stdout}`.split("\n").map((line) => line.replace(/^[\s\u00d7\u2500-\u257f]+/u, "").trim());
   const reason = lines.find((line) => /download error|does not exist|not available|^failed to|error: ./i.test(line));
   throw new Error(reason ?? lines.find((line) => line !== "") ?? message);
 }

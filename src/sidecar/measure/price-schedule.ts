@@ -36,7 +36,7 @@ export function parsePriceSchedule(text: string): PriceSchedule {
   const refuse = (shown: string, problem: string) =>
     new SettingsError("--beacon-price-schedule", `${JSON.stringify(shown)} ${problem}`);
   const spans = parsePriceList("--beacon-price-schedule", text).flatMap(({ name, ...rest }): PriceSpan[] => {
-    const times = name.split(/\s*[-–]\s*/);
+    const times = name.split(/\s*[-\u2013]\s*/);
     const [from, to] = times.map(minuteOf);
     if (from === undefined || to === undefined || times.length > 2 || from === MINUTES_PER_DAY)
       throw refuse(rest.shown, "is not HH:MM-HH:MM=PRICE in UTC, such as 00:00-06:00=0.005");

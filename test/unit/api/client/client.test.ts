@@ -3,16 +3,16 @@ import { createServer as createHttpServer } from "node:http";
 import { constants, createServer as createHttp2Server, type ServerHttp2Stream } from "node:http2";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { pino } from "pino";
-import { callSidecar, listCluster } from "../../src/api/client/client.js";
-import { GrpcConnection } from "../../src/api/client/grpc-call.js";
-import type { ApiErrorCode } from "../../src/api/messages/api-error.js";
-import { ClusterServiceDefinition } from "../../src/api/messages/service-definition.js";
-import { GrpcApi } from "../../src/api/server/grpc-server.js";
-import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { workloadApi } from "../../src/features/placement/api/calls.js";
-import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../harness/records.js";
-import { someGuard } from "../harness/some-guard.js";
-import { someWorkloads } from "../harness/some-workloads.js";
+import { callSidecar, listCluster } from "../../../../src/api/client/client.js";
+import { GrpcConnection } from "../../../../src/api/client/grpc-call.js";
+import type { ApiErrorCode } from "../../../../src/api/messages/api-error.js";
+import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
+import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
+import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
+import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
+import { someGuard } from "../../../harness/some-guard.js";
+import { someWorkloads } from "../../../harness/some-workloads.js";
 
 const place = { id: "id", address: "192.0.2.1", datacenter: "dc1" };
 const few: NodeView[] = [
