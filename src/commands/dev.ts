@@ -1,4 +1,4 @@
-/** `hypercore dev`: the local cluster of `npm start`, until Ctrl-C. */
+/** `hypercore dev` runs the local cluster of `npm start` until Ctrl-C, or causes a fault in a cluster that runs. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -33,14 +33,16 @@ import { checkJobNode, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { SETTINGS } from "../settings.js";
 
-const VALUES_WITHIN_MS = 60_000;
-const MEASURED_WITHIN_MS = 20_000;
-/** One Ctrl-C can arrive twice: from the terminal and from npm. */
-const SAME_CTRL_C_MS = 500;
+/** The start fails if the first node does not list all sidecars within this time. */
+const LISTING_TIMEOUT_MS = 60_000;
+/** After this time, the table is printed even if some nodes have no measurements yet. */
+const MEASUREMENT_TIMEOUT_MS = 20_000;
+/** Two signals within this time count as one Ctrl-C, because both the terminal and npm send a signal. */
+const SIGNAL_DEBOUNCE_MS = 500;
 
 const FAULTS = ["large-packets", "some-paths", "host-stalled"] as const satisfies readonly Disturbance[];
-/** Each text follows the node's name. */
-const EFFECTS: Record<Disturbance, string> = {
+/** The message that confirms a fault is the node's name followed by one of these texts. */
+const FAULT_DESCRIPTIONS: Record<Disturbance, string> = {
   slow: "is slow",
   lossy: "is lossy",
   "large-packets": "loses packets above 1,400 bytes",
@@ -120,14 +122,14 @@ export default class Dev extends BaseCommand {
     const jobNode = flags["try-job"];
     if (jobNode) checkJobNode(flags);
     const progress = createProgress();
-    const ending = new AbortController();
+    const shutdown = new AbortController();
     let cluster: LocalCluster | undefined;
-    let askedAt: number | undefined;
+    let firstSignalAt: number | undefined;
     const onSignal = (): void => {
       const now = performance.now();
-      if (askedAt !== undefined && now - askedAt > SAME_CTRL_C_MS) void cluster?.stop({ force: true });
-      askedAt ??= now;
-      ending.abort();
+      if (firstSignalAt !== undefined && now - firstSignalAt > SIGNAL_DEBOUNCE_MS) void cluster?.stop({ force: true });
+      firstSignalAt ??= now;
+      shutdown.abort();
     };
     for (const signal of ENDING_SIGNALS) process.on(signal, onSignal);
 
@@ -139,35 +141,36 @@ export default class Dev extends BaseCommand {
     try {
       cluster = await startLocalCluster({
         nodes: flags.nodes,
-        servers: flags.nodes < 3 ? 1 : 3, // with three any one node can be killed
-        // Otherwise Consul removes a dead server within seconds, and the node list would not show it.
+        servers: flags.nodes < 3 ? 1 : 3, // Three servers keep their quorum if one is killed.
+        // By default, Consul removes a dead server within seconds, and the table could not show it as down.
         consulConfig: () => ({ autopilot: { cleanup_dead_servers: false } }),
         jobNode,
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
-        sidecarEnv: () => ({ IBRL_USAGE_PERIOD: "1m", ...settings }), // so that traffic shows within a minute
+        // The short period lets the user see a traffic report within a minute.
+        sidecarEnv: () => ({ IBRL_USAGE_PERIOD: "1m", ...settings }),
         packetFaults: true,
         env: process.env,
         progress,
-        signal: ending.signal,
+        signal: shutdown.signal,
       });
       const running = cluster;
       running.onDeath((death) => this.logToStderr(`\n${deathNotice(running, death)}`));
-      // The node list does not wait for Nomad, which may have to be built first.
+      // Nomad starts in the background, because building it can take minutes and the table does not need it.
       if (canRunWorkloads)
         void this.#addNomad(running, progress, jobNode).then((hasNomad) => (canRunWorkloads = hasNomad));
-      await waitForValues(cluster, progress, ending.signal);
+      await waitForMeasurements(cluster, progress, shutdown.signal);
       this.logToStderr(startedLine(cluster, performance.now() - startedAt));
       // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
-      await printNodes(cluster, flags.once ? [] : ["--format=table"], ending.signal);
+      await printNodes(cluster, flags.once ? [] : ["--format=table"], shutdown.signal);
       if (!flags.once) {
-        writeFileSync(moreCommandsFile(cluster), moreCommands(cluster, this.#program(), canRunWorkloads));
-        this.log(nextSteps(cluster, this.#program()));
-        await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), ending.signal);
+        writeFileSync(moreCommandsFile(cluster), moreCommands(cluster, this.#programName(), canRunWorkloads));
+        this.log(nextSteps(cluster, this.#programName()));
+        await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), shutdown.signal);
       }
     } catch (error) {
-      // Ctrl-C is the normal end. With --once it is a failure, because the node list was not printed.
-      if (!ending.signal.aborted) throw error;
+      // Ctrl-C is the normal way to stop. With --once it is a failure, because the nodes were not printed.
+      if (!shutdown.signal.aborted) throw error;
       if (flags.once) this.exit(130);
     } finally {
       await stopCluster(cluster, progress);
@@ -175,7 +178,7 @@ export default class Dev extends BaseCommand {
     }
   }
 
-  /** Tells if it is there, and if it will not come. */
+  /** Starts Nomad and tells the user the outcome. Resolves with false if the cluster has to run without Nomad. */
   async #addNomad(cluster: LocalCluster, progress: Progress, jobNode: boolean): Promise<boolean> {
     try {
       const { path } = await cluster.addNomad(inBackground(progress));
@@ -184,7 +187,8 @@ export default class Dev extends BaseCommand {
       if (jobNode) progress.note(jobNotice(last, writeJobEnvironment(cluster.folder, last, path)));
       return true;
     } catch (error) {
-      if ((error as Error).name !== "AbortError") progress.note(noNomadNotice(error)); // else the cluster is being stopped
+      // An AbortError only means that the user is stopping the cluster.
+      if ((error as Error).name !== "AbortError") progress.note(noNomadNotice(error));
       return false;
     }
   }
@@ -197,13 +201,13 @@ export default class Dev extends BaseCommand {
   async #disturb(name: string, how: Disturbance): Promise<void> {
     await untilEnded((signal) => {
       const disturbing = disturbNode(name, how, DEV_FOLDER_PREFIX, signal);
-      this.log(`${name} ${EFFECTS[how]} until you press Ctrl-C`);
+      this.log(`${name} ${FAULT_DESCRIPTIONS[how]} until you press Ctrl-C`);
       return disturbing;
     });
   }
 
-  /** How to call this program in the printed commands: a path if it runs from a clone. */
-  #program(): string {
+  /** Returns the program name for printed commands. In a checkout it is a path, because `hypercore` is not in PATH. */
+  #programName(): string {
     const fromHere = relative(process.cwd(), join(projectRoot(), "bin", "run.js"));
     return fromHere.startsWith("..") ? this.config.bin : fromHere;
   }
@@ -214,7 +218,10 @@ export default class Dev extends BaseCommand {
   }
 }
 
-/** Variables of the user for `hypercore sidecar`. Names, addresses and certificates are the cluster's own. */
+/**
+ * Returns the user's environment variables that are passed on to the sidecars. Node names, addresses and certificates
+ * are left out, because the local cluster sets them itself.
+ */
 function sidecarSettings(env: NodeJS.ProcessEnv): Record<string, string> {
   const passedOn = SETTINGS.filter(
     ({ group, name }) => name === "capability" || !["Consul", "Nomad", "Serving", "Node"].includes(group),
@@ -225,13 +232,13 @@ function sidecarSettings(env: NodeJS.ProcessEnv): Record<string, string> {
 }
 
 /**
- * Waits until node 1 lists values of every node. The first measurements take about 10 s. If they take much longer, the
- * node list does not wait.
+ * Waits until the first node lists the latency and jitter of every node, so that the first table is not empty. This
+ * usually takes about 10 s.
  */
-async function waitForValues(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<void> {
+async function waitForMeasurements(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<void> {
   const wanted = cluster.nodes.filter(({ sidecar }) => sidecar !== null).length;
   const step = progress.step("Measuring the network");
-  const untilMs = performance.now() + (wanted < 2 ? 0 : MEASURED_WITHIN_MS); // one node alone has nothing to measure
+  const deadlineMs = performance.now() + (wanted < 2 ? 0 : MEASUREMENT_TIMEOUT_MS); // A single node has no links.
   let measured = 0;
   try {
     await waitFor(
@@ -242,9 +249,9 @@ async function waitForValues(cluster: LocalCluster, progress: Progress, signal: 
           ({ latency_ms, jitter_ms }) => latency_ms !== undefined && jitter_ms !== undefined,
         ).length;
         step.update(`${measured} of ${wanted} nodes`);
-        return measured >= wanted || (beacons.length >= wanted && performance.now() >= untilMs) || undefined;
+        return measured >= wanted || (beacons.length >= wanted && performance.now() >= deadlineMs) || undefined;
       },
-      { timeoutMs: VALUES_WITHIN_MS, signal },
+      { timeoutMs: LISTING_TIMEOUT_MS, signal },
     );
     step.done(`${measured} of ${wanted} nodes measured`);
   } catch (error) {
@@ -258,17 +265,17 @@ interface ListedBeacon {
   jitter_ms?: number;
 }
 
-/** Of the nodes that are up, as node 1 lists them. */
+/** Returns the beacons of all live nodes, as the first node's sidecar lists them. */
 async function listedBeacons(cluster: LocalCluster, signal: AbortSignal): Promise<ListedBeacon[]> {
   const { sidecar } = cluster.nodes[0] as LocalNode;
-  const answer = await sidecar?.getJson<{ response: { states?: { beacon?: ListedBeacon; alive?: boolean }[] } }>(
+  const response = await sidecar?.getJson<{ response: { states?: { beacon?: ListedBeacon; alive?: boolean }[] } }>(
     "/list",
     signal,
   );
-  return (answer?.response.states ?? []).flatMap(({ beacon, alive }) => (alive === false ? [] : (beacon ?? [])));
+  return (response?.response.states ?? []).flatMap(({ beacon, alive }) => (alive === false ? [] : (beacon ?? [])));
 }
 
-/** With the program itself, so that users see its real output. */
+/** Runs `cluster metrics` as a child process, so that the user sees exactly what that command prints. */
 async function printNodes(cluster: LocalCluster, flags: readonly string[], signal: AbortSignal): Promise<void> {
   const { IBRL_GRPC_ADDR } = cluster.environment();
   const args = [join(projectRoot(), "bin", "run.js"), "cluster", "metrics", `--grpc-addr=${IBRL_GRPC_ADDR}`];

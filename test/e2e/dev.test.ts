@@ -1,6 +1,6 @@
 /**
- * `hypercore dev` as a user runs it: a node is killed, the leader's own, and what the guide says to type goes on
- * working.
+ * Runs `hypercore dev` as a user does. The commands that it suggests must keep working after the node with the Consul
+ * and Nomad leaders is killed.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,9 +9,9 @@ import { join } from "node:path";
 import { finished, type Finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 
-const TEST_MS = 600_000; // the programs may have to be built first
+const TEST_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
 let dev: ChildProcess | undefined;
-let said = "";
+let devOutput = "";
 
 afterAll(async () => {
   if (dev === undefined || dev.exitCode !== null) return;
@@ -20,48 +20,48 @@ afterAll(async () => {
   await closed;
 });
 
-/** Pasted into the shell in which every line was pasted that `dev` said to export. */
-async function pasted(line: string): Promise<Finished> {
-  const exports = said.split("\n").filter((text) => text.startsWith("  export "));
+/** Runs the line in a shell that has first run every `export` line that `dev` has printed so far. */
+async function runInShell(line: string): Promise<Finished> {
+  const exports = devOutput.split("\n").filter((text) => text.startsWith("  export "));
   return finished(
     spawn("sh", ["-c", [...exports, line].join("\n")], { env: plainEnvironment(), stdio: ["ignore", "pipe", "pipe"] }),
   );
 }
 
-/** What it said to type that begins so, by its own name for the program. */
-function suggested(command: string): string {
-  const line = said.split("\n").find((text) => text.startsWith("  ") && text.includes(` ${command}`));
+/** Returns the first suggested command line that contains `command`, exactly as `dev` printed it. */
+function suggestedCommand(command: string): string {
+  const line = devOutput.split("\n").find((text) => text.startsWith("  ") && text.includes(` ${command}`));
   return line?.trim() ?? `nothing with ${command}`;
 }
 
-async function ask<T>(address: string, path: string, body?: object): Promise<T> {
-  const answer = await fetch(
+async function requestJson<T>(address: string, path: string, body?: object): Promise<T> {
+  const response = await fetch(
     `http://${address}${path}`,
     body === undefined ? {} : { method: "POST", body: JSON.stringify(body) },
   );
-  expect(answer.status).toBe(200);
-  return (await answer.json()) as T;
+  expect(response.status).toBe(200);
+  return (await response.json()) as T;
 }
 
 test(
-  "the node of both leaders is killed, then a sidecar alone: listing, failover and logs go on; the node starts again; nothing is left, and Node warned of nothing",
+  "dev: the suggested commands work after the leaders' node and a sidecar are killed, and Ctrl-C cleans up",
   async () => {
     dev = startCli(["dev"], { IBRL_CAPABILITIES: "tried" });
-    for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (said += data.toString()));
+    for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (devOutput += data.toString()));
     await eventually(
       () => {
-        expect([dev?.exitCode, said]).toEqual([null, expect.stringContaining("Ctrl-C stops the cluster")]);
-        expect([dev?.exitCode, said]).toEqual([null, expect.stringMatching(/Nomad \S+ is ready/)]);
+        expect([dev?.exitCode, devOutput]).toEqual([null, expect.stringContaining("Ctrl-C stops the cluster")]);
+        expect([dev?.exitCode, devOutput]).toEqual([null, expect.stringMatching(/Nomad \S+ is ready/)]);
       },
-      { timeoutMs: TEST_MS },
+      { timeoutMs: TEST_TIMEOUT_MS },
     );
-    expect(said).toMatch(/^NODE +LATENCY .*\nnode-1 .*\nnode-2 .*\nnode-3 /m);
-    const { stdout: moreCommands } = await pasted(suggested("cat"));
-    said += moreCommands;
-    expect((await pasted(suggested("cluster metrics"))).stdout).toMatch(/Capabilities:.* tried/); // the user's own setting
-    const folder = /Logs and state: +(.+)/.exec(said)?.[1] ?? "";
+    expect(devOutput).toMatch(/^NODE +LATENCY .*\nnode-1 .*\nnode-2 .*\nnode-3 /m);
+    const { stdout: moreCommands } = await runInShell(suggestedCommand("cat"));
+    devOutput += moreCommands;
+    expect((await runInShell(suggestedCommand("cluster metrics"))).stdout).toMatch(/Capabilities:.* tried/); // The sidecars got IBRL_CAPABILITIES.
+    const directory = /Logs and state: +(.+)/.exec(devOutput)?.[1] ?? "";
     const settings = <T>(node: string, agent: string) =>
-      JSON.parse(readFileSync(join(folder, node, agent, "config.json"), "utf8")) as T;
+      JSON.parse(readFileSync(join(directory, node, agent, "config.json"), "utf8")) as T;
     const nodes = ["node-1", "node-2", "node-3"].map((name) => {
       const consul = settings<{ bind_addr: string; ports: { http: number; server: number } }>(name, "consul");
       const nomad = settings<{ ports: { http: number; rpc: number } }>(name, "nomad");
@@ -76,50 +76,52 @@ test(
     });
     const { consul = "", nomad = "" } = nodes[0] ?? {};
     const page = await (await fetch(`http://${nomad}/ui/`)).text();
-    expect(said.includes("Nomad's web UI")).toBe(!page.includes("not available in this binary"));
+    expect(devOutput.includes("Nomad's web UI")).toBe(!page.includes("not available in this binary"));
 
-    // Consul's leader goes to where Nomad's is, and so does the work.
-    const nomadLeader = await ask<string>(nomad, "/v1/status/leader");
+    // Consul's leader and the workload move to the node of Nomad's leader, so that one kill hits all three.
+    const nomadLeader = await requestJson<string>(nomad, "/v1/status/leader");
     const leader = nodes.find(({ nomadRpc }) => nomadRpc === nomadLeader);
-    const { Servers: servers } = await ask<{ Servers: { ID: string; Address: string; Leader: boolean }[] }>(
+    const { Servers: servers } = await requestJson<{ Servers: { ID: string; Address: string; Leader: boolean }[] }>(
       consul,
       "/v1/operator/raft/configuration",
     );
     expect(servers).toHaveLength(3);
     const next = servers.find(({ Address }) => Address === leader?.consulRpc);
-    if (next?.Leader === false) await ask(consul, `/v1/operator/raft/transfer-leader?id=${next.ID}`, {});
-    const others = (await ask<{ ID: string; Name: string }[]>(nomad, "/v1/nodes")).filter(
+    if (next?.Leader === false) await requestJson(consul, `/v1/operator/raft/transfer-leader?id=${next.ID}`, {});
+    const others = (await requestJson<{ ID: string; Name: string }[]>(nomad, "/v1/nodes")).filter(
       ({ Name }) => Name !== leader?.name,
     );
-    const takeWork = (Eligibility: string) =>
-      Promise.all(others.map(({ ID }) => ask(nomad, `/v1/node/${ID}/eligibility`, { Eligibility })));
-    await takeWork("ineligible");
-    const { stdout: spawned, stderr: refusal } = await pasted(suggested("cluster spawn"));
+    const setEligibility = (Eligibility: string) =>
+      Promise.all(others.map(({ ID }) => requestJson(nomad, `/v1/node/${ID}/eligibility`, { Eligibility })));
+    await setEligibility("ineligible");
+    const { stdout: spawned, stderr: refusal } = await runInShell(suggestedCommand("cluster spawn"));
     expect([refusal, spawned]).toEqual(["", expect.stringMatching(new RegExp(`Node: +${leader?.name ?? ""}\n`))]);
     const id = /Workload: +(\S+)/.exec(spawned)?.[1] ?? "";
-    await takeWork("eligible");
+    await setEligibility("eligible");
 
     const name = leader?.name ?? "";
-    expect((await runCli(["dev", "--kill", join(folder, name)])).stdout).toMatch(/: killed \d+ processes/);
-    await eventually(() => expect(said).toContain(`${name} is dead`));
+    expect((await runCli(["dev", "--kill", join(directory, name)])).stdout).toMatch(/: killed \d+ processes/);
+    await eventually(() => expect(devOutput).toContain(`${name} is dead`));
 
     const [asked, last] = nodes.filter((node) => node !== leader);
-    const { children } = JSON.parse(readFileSync(join(folder, "run.json"), "utf8")) as {
+    const { children } = JSON.parse(readFileSync(join(directory, "run.json"), "utf8")) as {
       children: { pid: number; command: string }[];
     };
     process.kill(
-      children.find(({ command }) => command.includes(`${folder}/${asked?.name ?? ""}/sidecar/`))?.pid ?? NaN,
+      children.find(({ command }) => command.includes(`${directory}/${asked?.name ?? ""}/sidecar/`))?.pid ?? NaN,
       "SIGKILL",
     );
     await eventually(() =>
-      expect(said).toMatch(
+      expect(devOutput).toMatch(
         new RegExp(`sidecar ${asked?.name ?? ""} ended unexpectedly by SIGKILL.*\n.*To ask ${last?.name ?? ""}`),
       ),
     );
 
     await eventually(
       async () => {
-        const { nodes: listed } = JSON.parse((await pasted(`${suggested("cluster list")} --json`)).stdout) as {
+        const { nodes: listed } = JSON.parse(
+          (await runInShell(`${suggestedCommand("cluster list")} --json`)).stdout,
+        ) as {
           nodes: { node: string; alive: boolean; workloads: { job: string; status: string }[] }[];
         };
         expect(listed.find(({ node }) => node === name)).toMatchObject({ alive: false });
@@ -132,15 +134,15 @@ test(
       },
       { timeoutMs: 90_000, everyMs: 1_000 },
     );
-    expect((await pasted(`${suggested("cluster list").replace(" list", " logs")} --id ${id}`)).stdout).toMatch(
-      /\d\d:\d\d:\d\d/,
-    );
+    expect(
+      (await runInShell(`${suggestedCommand("cluster list").replace(" list", " logs")} --id ${id}`)).stdout,
+    ).toMatch(/\d\d:\d\d:\d\d/);
 
-    const start = async () => (await runCli(["dev", "--start", join(folder, name)])).stdout;
+    const start = async () => (await runCli(["dev", "--start", join(directory, name)])).stdout;
     expect(await start()).toContain(`${name} runs again`);
     expect(await start()).toContain(`${name} runs already`);
     await eventually(async () =>
-      expect(JSON.parse((await pasted(`${suggested("cluster list")} --json`)).stdout)).toMatchObject({
+      expect(JSON.parse((await runInShell(`${suggestedCommand("cluster list")} --json`)).stdout)).toMatchObject({
         nodes: expect.arrayContaining([expect.objectContaining({ node: name, alive: true })]) as unknown,
       }),
     );
@@ -148,10 +150,10 @@ test(
     const ended = once(dev, "close");
     dev.kill("SIGINT");
     expect(await ended).toEqual([0, null]);
-    expect(existsSync(folder)).toBe(false);
-    expect(said).not.toMatch(/Warning/);
+    expect(existsSync(directory)).toBe(false);
+    expect(devOutput).not.toMatch(/Warning/);
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test.each([
@@ -164,7 +166,7 @@ test.each([
 });
 
 test.each(["--kill", "--start", "--slow", "--lossy", "--fault=some-paths"])(
-  "%s of a node that no cluster has says only that",
+  "dev %s reports an unknown node and prints nothing else",
   async (flag) => {
     const { code, stdout, stderr } = await runCli(["dev", flag, "no-such-node"]);
     expect([code, stdout]).toEqual([2, ""]);
