@@ -1,23 +1,23 @@
-// `npm start`: set-up, then `hypercore dev` with the arguments given, until it ends.
+// `npm start` installs and builds what is missing, and then runs `hypercore dev` with the given arguments.
 import "./node-version.mjs";
 import { join } from "node:path";
 import { passThrough, root } from "./children.mjs";
 import { setup } from "./setup.mjs";
 
-const PARENT_EVERY_MS = 500;
+const PARENT_POLL_INTERVAL_MS = 500;
 
-endWithNpm();
+exitWithNpm();
 if (!(await setup())) process.exit(1);
 process.exitCode = await passThrough([process.execPath, join(root, "bin", "run.js"), "dev", ...process.argv.slice(2)]);
 
-/** `kill PID` of npm ends npm and its shell, and would leave the cluster running. */
-function endWithNpm() {
+/** Stops the cluster when npm exits. A SIGTERM for npm ends only npm and its shell, and never reaches this process. */
+function exitWithNpm() {
   if (process.env.npm_lifecycle_event !== "start") return;
   const parent = process.ppid;
   const watch = setInterval(() => {
     if (process.ppid === parent) return;
     clearInterval(watch);
     process.kill(process.pid, "SIGTERM");
-  }, PARENT_EVERY_MS);
+  }, PARENT_POLL_INTERVAL_MS);
   watch.unref();
 }

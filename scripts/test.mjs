@@ -1,8 +1,11 @@
-// `npm test [-- FILES AND JEST FLAGS]`: set-up, the guards, the unit tests, and on real agents the main paths. With
-// files or folders, those alone and no guards. `npm run test:all`: every test, on the pinned Consul and Nomad. The last
-// line is `N passed, N failed, N skipped`; a guard, and a suite that could not run, count as one each. Without files,
-// or with --again, a file on real agents that fails is run once more, alone, and named: a machine that stood still for
-// seconds looks like a fault of the cluster, and the second failure is a fault of ours.
+// The test runner behind `npm test`, `npm run test:all` (--all) and `npm run test:coverage` (--coverage). Other arguments
+// are test files, directories, or flags for jest. CONTRIBUTING.md says what each command runs.
+//
+// The last line is `N passed, N failed, N skipped`. Each guard (a static check of check.mjs) counts as one test, and so
+// does a test file that could not run.
+//
+// In a full run, or with --again, a failed test file that uses real agents is retried once. A machine that stalls for a
+// few seconds looks like a fault in the cluster, and only a second failure points to a bug.
 import "./node-version.mjs";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,17 +19,13 @@ import { setup } from "./setup.mjs";
 
 const [node, jest] = tool("jest/bin/jest.js");
 const JEST = [node, "--experimental-vm-modules", "--disable-warning=ExperimentalWarning", jest, "--json"];
+/** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
+const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"];
 /**
- * What most people do with it: `npm test` has these of the tests on real agents, and only `npm run test:all` has the
- * others.
+ * These test files run one at a time, because their assertions about timing and packet loss fail if another cluster
+ * competes for the CPU.
  */
-const MAIN_PATHS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"];
-/**
- * What these say of packets, of processes or of equal nodes holds only while no other cluster takes the processor: one
- * at a time, and nothing beside them. All other files on real agents mostly wait, each with ports, folders and
- * processes of its own.
- */
-const ALONE = [
+const SERIAL_TESTS = [
   "integration/distribution",
   "integration/limited-link",
   "integration/measured-bandwidth",
@@ -41,63 +40,77 @@ const ALONE = [
   "e2e/probe-in-cluster",
 ];
 const isOneOf = (names) => (file) => names.some((name) => file === join(root, "test", `${name}.test.ts`));
-const isAlone = isOneOf(ALONE);
-/** How test/harness/needs.ts begins the title above tests that it skips: the reason follows. */
-const SKIPPED = "not run: ";
+const isSerial = isOneOf(SERIAL_TESTS);
+/** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
+const SKIP_TITLE_PREFIX = "not run: ";
 const AGAIN = "--again";
 const ALL = "--all";
 const COVERAGE = "--coverage";
-const ON_AGENTS = { folders: ["contract", "integration", "e2e"], onAgents: true };
+const ON_AGENTS = { directories: ["contract", "integration", "e2e"], onAgents: true };
 const GROUPS = [
-  { name: "unit tests", folders: ["unit"], takes: () => true, flags: ["--maxWorkers=2", "--testTimeout=180000"] },
+  {
+    name: "unit tests",
+    directories: ["unit"],
+    includes: () => true,
+    flags: ["--maxWorkers=2", "--testTimeout=180000"],
+  },
   {
     ...ON_AGENTS,
     name: "tests on agents",
-    takes: (file) => !isAlone(file),
-    // These mostly wait, so two cores carry four of them.
+    includes: (file) => !isSerial(file),
+    // These tests mostly wait, so four workers do not overload two cores.
     flags: ["--maxWorkers=4", "--testTimeout=180000"],
   },
-  { ...ON_AGENTS, name: "those that run alone", takes: isAlone, flags: ["--runInBand", "--testTimeout=180000"] },
-  // Runs of `npm run test:long`: a run of everything has none of them.
-  { ...ON_AGENTS, name: "long tests", folders: ["long"], takes: () => true, flags: ["--runInBand"], onlyNamed: true },
+  { ...ON_AGENTS, name: "those that run alone", includes: isSerial, flags: ["--runInBand", "--testTimeout=180000"] },
+  // The long tests run only if their paths are given, as `npm run test:long` does.
+  {
+    ...ON_AGENTS,
+    name: "long tests",
+    directories: ["long"],
+    includes: () => true,
+    flags: ["--runInBand"],
+    onlyNamed: true,
+  },
 ];
-/** jest has written its results and does not end: something keeps it alive, which is a fault of a test. */
-const END_WITHIN_MS = 20_000;
+/** If jest has not exited this long after writing its results, a test has leaked a handle, and the run fails. */
+const JEST_EXIT_TIMEOUT_MS = 20_000;
 
 const counts = { passed: 0, failed: 0, skipped: 0 };
 const remarks = [];
-/** How many by file and reason. */
+/** Maps "file: reason" to the number of tests that were skipped in that file for that reason. */
 const skipped = new Map();
-const passedAtSecondTry = [];
-const took = [];
+const passedOnRetry = [];
+const stageTimes = [];
 let interrupted = false;
 
 const startedAt = performance.now();
 await main(process.argv.slice(2));
 for (const [line, tests] of skipped) console.log(`skipped: ${tests} of ${line}`);
 for (const remark of remarks) console.log(remark);
-if (passedAtSecondTry.length > 0) console.log(`${passedAtSecondTry.length} passed at the second try only:`);
-for (const test of passedAtSecondTry) console.log(`  ${test}`);
-console.log(`Took ${formatElapsed(performance.now() - startedAt)}${took.length > 0 ? `: ${took.join(", ")}` : ""}`);
+if (passedOnRetry.length > 0) console.log(`${passedOnRetry.length} passed at the second try only:`);
+for (const test of passedOnRetry) console.log(`  ${test}`);
+console.log(
+  `Took ${formatElapsed(performance.now() - startedAt)}${stageTimes.length > 0 ? `: ${stageTimes.join(", ")}` : ""}`,
+);
 console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`);
 process.exitCode = interrupted ? 130 : counts.failed > 0 ? 1 : 0;
 
 async function main(args) {
-  // A file that is not there must not become a flag of jest, which would then run everything.
+  // An argument that looks like a path counts as one even if it does not exist, so that a typo is reported.
   const named = args.filter((arg) => !arg.startsWith("-") && (/\/|\.ts$/.test(arg) || existsSync(resolve(arg))));
   const flags = args.filter((arg) => !named.includes(arg) && ![AGAIN, ALL, COVERAGE].includes(arg));
   const coverage = args.includes(COVERAGE);
-  const again = named.length === 0 || args.includes(AGAIN);
+  const retry = named.length === 0 || args.includes(AGAIN);
   const wanted = named.length > 0 ? named.map((name) => resolve(name)) : [join(root, "test")];
-  const isMain = named.length > 0 || args.includes(ALL) ? () => true : isOneOf(MAIN_PATHS);
+  const isMain = named.length > 0 || args.includes(ALL) ? () => true : isOneOf(MAIN_SCENARIOS);
   const isWanted = (file) => wanted.some((path) => file === path || file.startsWith(`${path}/`));
   const groups = GROUPS.filter(({ onlyNamed }) => !onlyNamed || named.length > 0)
     .filter(({ onAgents }) => !onAgents || !coverage)
     .map((group) => {
-      const files = group.folders.flatMap((folder) => testsIn(join(root, "test", folder)));
+      const files = group.directories.flatMap((directory) => testsIn(join(root, "test", directory)));
       return {
         ...group,
-        files: files.filter((file) => isWanted(file) && group.takes(file) && (!group.onAgents || isMain(file))),
+        files: files.filter((file) => isWanted(file) && group.includes(file) && (!group.onAgents || isMain(file))),
       };
     })
     .filter(({ files }) => files.length > 0);
@@ -114,9 +127,9 @@ async function main(args) {
   for (const { name, files, flags: own, onAgents } of groups) {
     if (interrupted) return;
     console.error(`\n${name}: ${files.length} ${files.length === 1 ? "file" : "files"}`);
-    if (onAgents) await endStaleClusters();
-    await timed(name, () => runJest(files, [...own, ...flags], onAgents && again));
-    if (onAgents) for (const folder of await endStaleClusters()) fail(`a test left a cluster behind: ${folder}`);
+    if (onAgents) await stopStaleClusters();
+    await timed(name, () => runJest(files, [...own, ...flags], onAgents && retry));
+    if (onAgents) for (const directory of await stopStaleClusters()) fail(`a test left a cluster behind: ${directory}`);
   }
   if (coverage) printCoverage();
 }
@@ -130,10 +143,13 @@ async function timed(name, run) {
 
 function noteTime(name, from) {
   const ms = performance.now() - from;
-  if (ms >= 1_000) took.push(`${name} ${formatElapsed(ms)}`);
+  if (ms >= 1_000) stageTimes.push(`${name} ${formatElapsed(ms)}`);
 }
 
-/** Before a test needs them. No test downloads HashiCorp's archives, unless somebody asks for that. */
+/**
+ * Finds or builds Consul and Nomad in advance, so that a build does not count against a test's timeout. HashiCorp's
+ * archives are downloaded only if IBRL_AGENTS includes `release`.
+ */
 async function findAgents(pinned) {
   process.env.IBRL_AGENTS ??= "path,cache,conda,go";
   if (pinned) process.env.IBRL_AGENTS_PINNED = "1";
@@ -175,19 +191,19 @@ function fail(what) {
   remarks.push(`failed: ${what}`);
 }
 
-function testsIn(folder) {
-  if (!existsSync(folder)) return [];
-  return readdirSync(folder, { recursive: true })
+function testsIn(directory) {
+  if (!existsSync(directory)) return [];
+  return readdirSync(directory, { recursive: true })
     .filter((name) => name.endsWith(".test.ts"))
-    .map((name) => join(folder, name))
+    .map((name) => join(directory, name))
     .filter((file) => statSync(file).isFile())
     .sort();
 }
 
-/** Resolves with the tests that failed. */
-async function runJest(files, flags, again) {
-  const folder = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
-  const resultFile = join(folder, "result.json");
+/** Runs the files, adds their results to the totals, and resolves with the names of the failed tests. */
+async function runJest(files, flags, retry) {
+  const directory = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
+  const resultFile = join(directory, "result.json");
   const built = files.map((file) => join(root, "build", relative(root, file).replace(/\.ts$/, ".js")));
   // With --runTestsByPath, jest would repeat every path in its summary.
   const patterns = built.map((file) => `--testMatch=<rootDir>/${relative(join(root, "build"), file)}`);
@@ -198,7 +214,7 @@ async function runJest(files, flags, again) {
       let writtenAt;
       watch = setInterval(() => {
         writtenAt ??= existsSync(resultFile) ? performance.now() : undefined;
-        if (writtenAt === undefined || performance.now() - writtenAt < END_WITHIN_MS) return;
+        if (writtenAt === undefined || performance.now() - writtenAt < JEST_EXIT_TIMEOUT_MS) return;
         hung = true;
         child.kill("SIGKILL");
       }, 1_000);
@@ -206,7 +222,7 @@ async function runJest(files, flags, again) {
   });
   clearInterval(watch);
   const result = existsSync(resultFile) ? JSON.parse(readFileSync(resultFile, "utf8")) : undefined;
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
   if (hung) fail("jest did not end: a test left something open (--detectOpenHandles names it)");
   interrupted ||= code === 130 || code === 143;
   if (result === undefined) {
@@ -215,7 +231,7 @@ async function runJest(files, flags, again) {
   }
   const failed = result.testResults.filter(({ status }) => status === "failed");
   const failedTests = failed.flatMap(failures);
-  if (!again || interrupted || failed.length === 0) {
+  if (!retry || interrupted || failed.length === 0) {
     count(result);
     return failedTests;
   }
@@ -224,14 +240,14 @@ async function runJest(files, flags, again) {
     result.numFailedTests -= file.assertionResults.filter(({ status }) => status === "failed").length;
   }
   count({ ...result, testResults: result.testResults.filter(({ status }) => status !== "failed") });
-  await endStaleClusters();
+  await stopStaleClusters();
   const filesAgain = files.filter((_, at) => failed.some(({ name }) => name === built[at]));
   const failedAgain = await runJest(
     filesAgain,
     flags.map((flag) => (flag.startsWith("--maxWorkers") ? "--runInBand" : flag)),
     false,
   );
-  passedAtSecondTry.push(...failedTests.filter((test) => !failedAgain.includes(test)));
+  passedOnRetry.push(...failedTests.filter((test) => !failedAgain.includes(test)));
   return failedAgain;
 }
 
@@ -253,8 +269,8 @@ function count(result) {
     for (const test of file.assertionResults) {
       if (test.status !== "pending" && test.status !== "todo") continue;
       counts.skipped += 1;
-      const why = test.ancestorTitles.find((title) => title.startsWith(SKIPPED));
-      const line = `${sourceOf(file.name)}: ${why?.slice(SKIPPED.length) ?? test.fullName}`;
+      const why = test.ancestorTitles.find((title) => title.startsWith(SKIP_TITLE_PREFIX));
+      const line = `${sourceOf(file.name)}: ${why?.slice(SKIP_TITLE_PREFIX.length) ?? test.fullName}`;
       skipped.set(line, (skipped.get(line) ?? 0) + 1);
     }
     if (file.status !== "failed") continue;
@@ -263,8 +279,8 @@ function count(result) {
   }
 }
 
-/** Clusters of test runs that are over, by the same code that cleans up before each start. Returns their folders. */
-async function endStaleClusters() {
+/** Stops the clusters that finished test processes left running, and returns their directories. */
+async function stopStaleClusters() {
   const script = `
     const { RunFolder } = await import(${JSON.stringify(join(root, "build/src/dev/run-folder.js"))});
     console.log((await RunFolder.cleanStale("hypercore-test")).join("\\n"));`;
