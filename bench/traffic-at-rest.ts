@@ -2,6 +2,7 @@
  * Measures how much traffic the sidecars add to a healthy cluster: their own probes, and the gossip that their Consul
  * user events cause. Each node is a network namespace, in which nftables counts the bytes that the node sends.
  */
+import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Host, Lab, whyNoLab } from "../test/harness/lab.js";
 import { PROBE_PORT } from "../test/harness/lab-faults.js";
@@ -18,6 +19,7 @@ async function measure({ nodes, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
   const why = whyNoLab ?? missing("nft");
   if (why !== null) throw new Error(why);
   if (nodes < 2 || seconds < 1) throw new RangeError("--nodes must be at least 2, and --seconds at least 1.");
+  setMaxListeners(0, signal); // Every counter of every node waits on this signal.
   const lab = await Lab.start(0, { spare: nodes });
   const onEachNode = <T>(run: (host: Host) => Promise<T>): Promise<T[]> => Promise.all(lab.hosts.map(run));
   const medianRate = async (counter: Counter): Promise<number> =>
