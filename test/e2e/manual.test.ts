@@ -1,6 +1,6 @@
 /**
- * The commands of the manual's first pages, typed as they stand there, on a local cluster. Each works, and prints the
- * lines that the page shows, but for what differs from run to run.
+ * Runs the commands of README.md and of the manual's main pages on a local cluster. Each command must succeed and print
+ * the lines that the page shows, apart from values that differ from run to run.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
@@ -11,56 +11,65 @@ import { join } from "node:path";
 import { builtProject, finished, type Finished, plainEnvironment, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 
-/** The tour kills a node, so it is the last. */
-const PAGES = [
-  "README.md",
-  "docs/how-to/install.md",
-  "docs/how-to/uninstall.md",
-  "docs/how-to/place-jobs.md",
-  "docs/how-to/write-a-policy.md",
-  "docs/explain/trust.md",
-  "docs/how-to/manage-keys.md",
-  "docs/start/try-it.md",
-];
-/** Installed packages and services have tests of their own: e2e/package, integration/deployment. */
-const ELSEWHERE = /^(#|npm|sudo|tar|cd|\.\/hypercore|docker|nomad|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
-const START_MS = 600_000; // the programs may have to be built first
+/** README.md and the tour cause faults, which the status line mentions for a while, so each gets a new cluster. */
+const PAGES_BY_CLUSTER = {
+  README: ["README.md"],
+  manual: [
+    "docs/how-to/install.md",
+    "docs/how-to/uninstall.md",
+    "docs/how-to/place-jobs.md",
+    "docs/how-to/write-a-policy.md",
+    "docs/explain/trust.md",
+    "docs/how-to/manage-keys.md",
+  ],
+  tour: ["docs/start/try-it.md"],
+};
+/** These commands are skipped, because e2e/package and integration/deployment test installed packages and services. */
+const SKIPPED_COMMAND =
+  /^(#|npm|sudo|tar|cd|\.\/hypercore|docker|nomad|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
+const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
+/** This command runs until Ctrl-C, so the test runs it in the background. */
+const LOSSY_COMMAND = /dev --lossy (\S+)/;
 
 const root = builtProject();
 let dev: ChildProcess;
-let said = "";
-let folder: string;
+let devOutput = "";
+let directory: string;
+let fault: ChildProcess | undefined;
 
-beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-manual-"));
-  symlinkSync(join(root, "bin"), join(folder, "bin"));
-  writeFileSync(join(folder, "hypercore"), `#!/bin/sh\nexec '${process.execPath}' '${root}/bin/run.js' "$@"\n`, {
+async function startCluster(): Promise<void> {
+  devOutput = "";
+  directory = mkdtempSync(join(tmpdir(), "ibrl-manual-"));
+  symlinkSync(join(root, "bin"), join(directory, "bin"));
+  writeFileSync(join(directory, "hypercore"), `#!/bin/sh\nexec '${process.execPath}' '${root}/bin/run.js' "$@"\n`, {
     mode: 0o755,
   });
   dev = startCli(["dev"]);
-  for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (said += data.toString()));
+  for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (devOutput += data.toString()));
   await eventually(
     () => {
-      expect([dev.exitCode, said]).toEqual([null, expect.stringContaining("Ctrl-C stops the cluster")]);
-      expect(said).toMatch(/Nomad \S+ is ready/);
+      expect([dev.exitCode, devOutput]).toEqual([null, expect.stringContaining("Ctrl-C stops the cluster")]);
+      expect(devOutput).toMatch(/Nomad \S+ is ready/);
     },
-    { timeoutMs: START_MS },
+    { timeoutMs: START_TIMEOUT_MS },
   );
-  said += readFileSync(/^ {2}cat (.+)/m.exec(said)?.[1] ?? "", "utf8");
-}, START_MS);
+  devOutput += readFileSync(/^ {2}cat (.+)/m.exec(devOutput)?.[1] ?? "", "utf8");
+}
 
-afterAll(async () => {
+async function stopCluster(): Promise<void> {
+  fault?.kill("SIGINT");
+  fault = undefined;
   const closed = once(dev, "close");
   if (dev.kill("SIGINT")) await closed;
-  rmSync(folder, { recursive: true, force: true });
-}, 60_000);
+  rmSync(directory, { recursive: true, force: true });
+}
 
 interface Command {
   command: string;
   shown: string[];
 }
 
-/** Those of its `console` blocks that can be tried here. */
+/** Returns the commands in the page's `console` blocks that can run on a local cluster. */
 function commandsOf(page: string): Command[] {
   const text = readFileSync(join(root, page), "utf8");
   const blocks = Array.from(text.matchAll(/^( *)```console\n([^]*?)^ *```/gm), ([, indent = "", block = ""]) =>
@@ -72,40 +81,46 @@ function commandsOf(page: string): Command[] {
       const [command = "", ...shown] = part.trimEnd().split("\n");
       return { command: command.replace(/^\$ /, ""), shown };
     })
-    .filter(({ command }) => !ELSEWHERE.test(command));
+    .filter(({ command }) => !SKIPPED_COMMAND.test(command));
 }
 
 const key = Buffer.from(generateKeyPairSync("ed25519").publicKey.export({ format: "jwk" }).x ?? "", "base64url");
-/** IDs that the page shows, and those that this cluster made. */
+/** Maps each workload ID that a page shows to the ID that the workload has in this cluster. */
 const ids = new Map<string, string>();
 
-/** With what the reader puts there, and without Docker. */
-function typed(command: string): string {
-  const cluster = /Logs and state: +(.+)/.exec(said)?.[1] ?? "";
-  const page = /^Web UI: +http:\/\/(\S+)/m.exec(said)?.[1] ?? "";
+/** Nodes are named by their path in this directory, because other local clusters may run at the same time. */
+function clusterDirectory(): string {
+  return /Logs and state: +(.+)/.exec(devOutput)?.[1] ?? "";
+}
+
+/** Fills in placeholders and this cluster's addresses, and replaces the Docker image, since the cluster has no Docker. */
+function adaptToCluster(command: string): string {
+  const consul = /http:\/\/(\S+)\/v1\/catalog/.exec(devOutput)?.[1] ?? "";
+  const webUi = /^Web UI: +http:\/\/(\S+)/m.exec(devOutput)?.[1] ?? "";
   return command
     .replace(/ibrl-[\da-f]{20}/g, (id) => ids.get(id) ?? id)
     .replace("=KEY", `=${key.toString("hex")}`)
     .replace("nginx:1.27 --ports 8080:80", "'raw_exec:///bin/sleep?arg=600' --ports auto:80")
     .replace(/ -f$/, "")
-    .replace("127.0.0.1:8001", page)
-    .replace("--kill ", `--kill ${cluster}/`);
+    .replace("127.0.0.1:8001", webUi)
+    .replace("127.0.0.1:8500", consul)
+    .replace("--kill ", `--kill ${clusterDirectory()}/`);
 }
 
-/** In a terminal, where listings begin with the sentence of the page. */
-function run(command: string): Promise<Finished> {
-  const exports = said.split("\n").filter((line) => line.startsWith("  export "));
-  const host = `export IBRL_STATE_DIR=$(dirname "$IBRL_API_TOKEN_FILE") HOME='${folder}' PATH="${folder}:$PATH"`;
+/** The command gets a pseudo-terminal, because listings print the status line only in a terminal. */
+function runInTerminal(command: string): Promise<Finished> {
+  const exports = devOutput.split("\n").filter((line) => line.startsWith("  export "));
+  const host = `export IBRL_STATE_DIR=$(dirname "$IBRL_API_TOKEN_FILE") HOME='${directory}' PATH="${directory}:$PATH"`;
   return finished(
     spawn("script", ["-qec", [...exports, host, "stty cols 100", command].join("\n"), "/dev/null"], {
-      cwd: folder,
+      cwd: directory,
       env: plainEnvironment({ NO_COLOR: "1" }),
       stdio: ["ignore", "pipe", "pipe"],
     }),
   );
 }
 
-/** Of `Label: value` only the label counts, and of a table the columns that it has at any width. */
+/** Reduces a line to what is the same in every run: the label of `Label: value`, or the first six words without numbers. */
 function shapeOf(line: string): string {
   return line
     .replace(/^( *[\w -]+: ).*/, "$1")
@@ -117,33 +132,54 @@ function shapeOf(line: string): string {
     .join(" ");
 }
 
-test.each(PAGES)(
-  "%s",
-  async (page) => {
-    const policy = /```json\n([^]*?)```/.exec(readFileSync(join(root, "docs/how-to/write-a-policy.md"), "utf8"))?.[1];
-    writeFileSync(join(folder, "policy.json"), policy ?? "");
-    const commands = commandsOf(page);
-    expect(commands).not.toHaveLength(0);
-    for (const { command, shown } of commands) {
-      // What was started a moment ago is measured and listed some seconds later.
-      await eventually(
-        async () => {
-          const { code, stdout } = await run(typed(command));
-          const printed = stdout.split("\r\n").map(shapeOf);
-          const wanted = shown.filter((line) => line.trim() !== "…").map(shapeOf);
-          const missing = wanted.filter((line) => !printed.some((each) => each.startsWith(line)));
-          expect({ command, code, missing, printed: missing.length > 0 ? printed : [] }).toEqual({
-            command,
-            code: 0,
-            missing: [],
-            printed: [],
-          });
-          const [made, named] = [stdout, shown.join()].map((text) => /ibrl-[\da-f]{20}/.exec(text)?.[0]);
-          if (made !== undefined && named !== undefined) ids.set(named, made);
-        },
-        { timeoutMs: 90_000, everyMs: 2_000 },
-      );
+/** Ends the packet loss that a page has started, and waits until the cluster has recovered from it. */
+async function endFault(): Promise<void> {
+  if (fault === undefined) return;
+  fault.kill("SIGINT");
+  fault = undefined;
+  await eventually(
+    async () => expect((await runInTerminal("hypercore cluster links")).stdout).toContain("is good again"),
+    { timeoutMs: 180_000, everyMs: 2_000 },
+  );
+}
+
+async function runCommandsOf(page: string): Promise<void> {
+  const policy = /```json\n([^]*?)```/.exec(readFileSync(join(root, "docs/how-to/write-a-policy.md"), "utf8"))?.[1];
+  writeFileSync(join(directory, "policy.json"), policy ?? "");
+  const commands = commandsOf(page);
+  expect(commands).not.toHaveLength(0);
+  for (const { command, shown } of commands) {
+    const lossyNode = LOSSY_COMMAND.exec(command)?.[1];
+    if (lossyNode !== undefined) {
+      fault = startCli(["dev", "--lossy", join(clusterDirectory(), lossyNode)]);
+      continue;
     }
-  },
-  400_000,
-);
+    // The tour tells the reader to end the fault before this step.
+    if (command.includes("cluster spawn")) await endFault();
+    // A command is retried, because the effect of the previous command takes some seconds to appear in listings.
+    await eventually(
+      async () => {
+        const { code, stdout } = await runInTerminal(adaptToCluster(command));
+        const printed = stdout.split("\r\n").map(shapeOf);
+        const wanted = shown.filter((line) => line.trim() !== "…").map(shapeOf);
+        const missing = wanted.filter((line) => !printed.some((each) => each.startsWith(line)));
+        expect({ command, code, missing, printed: missing.length > 0 ? printed : [] }).toEqual({
+          command,
+          code: 0,
+          missing: [],
+          printed: [],
+        });
+        const [made, named] = [stdout, shown.join()].map((text) => /ibrl-[\da-f]{20}/.exec(text)?.[0]);
+        if (made !== undefined && named !== undefined) ids.set(named, made);
+      },
+      { timeoutMs: 90_000, everyMs: 2_000 },
+    );
+  }
+}
+
+describe.each(Object.entries(PAGES_BY_CLUSTER))("commands of the %s", (_, pages) => {
+  beforeAll(startCluster, START_TIMEOUT_MS);
+  afterAll(stopCluster, 60_000);
+
+  test.each(pages)("%s: each command succeeds and prints what the page shows", runCommandsOf, 600_000);
+});
