@@ -1,4 +1,4 @@
-/** The metrics of bandwidth. They are registered also while the feature is off. */
+/** Declares the metrics of bandwidth. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
 import { metricsIn } from "../../runtime/metric-factories.js";
 

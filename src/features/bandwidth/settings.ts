@@ -1,4 +1,4 @@
-/** The settings of bandwidth tests. */
+/** Declares the settings of bandwidth tests. */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
 const measuring = settingGroup("Measuring");

@@ -15,7 +15,7 @@ export interface FederationInputs {
   /** The URL is undefined if the sidecar joins no federation. */
   url: URL | undefined;
   tlsFiles: FederationSettings["beaconTls"];
-  networkKeys: ReadonlySet<string>;
+  serverKeys: ReadonlySet<string>;
 }
 
 /** Checks the settings and the files that they name, and writes nothing. Throws SettingsError. */
@@ -28,10 +28,10 @@ export function readFederationInputs({
   if (beaconTls.caFile !== "") pemAt("--beacon-ca-file", beaconTls.caFile, "certificate");
   if (beaconTls.certFile !== "") pemAt("--beacon-cert-file", beaconTls.certFile, "certificate");
   if (beaconTls.keyFile !== "") pemAt("--beacon-key-file", beaconTls.keyFile, "private key");
-  return { url, tlsFiles: beaconTls, networkKeys: readPublicKeys("--beacon-network-key", beaconNetworkKeys) };
+  return { url, tlsFiles: beaconTls, serverKeys: readPublicKeys("--beacon-network-key", beaconNetworkKeys) };
 }
 
-export function createFederation(core: Core, { url, tlsFiles, networkKeys }: FederationInputs): Feature {
+export function createFederation(core: Core, { url, tlsFiles, serverKeys }: FederationInputs): Feature {
   const { self, attestor } = core;
   const { clock, logger, metrics: coreMetrics } = core.runtime;
   const metrics = createFederationMetrics(coreMetrics.registry);
@@ -48,7 +48,7 @@ export function createFederation(core: Core, { url, tlsFiles, networkKeys }: Fed
         logger,
         metrics,
         tlsFiles,
-        networkKeys,
+        serverKeys,
         intervalMs: core.settings.measureIntervalMs,
         onListed: coreMetrics.setFederatedNodes,
       })

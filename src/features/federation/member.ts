@@ -30,7 +30,7 @@ export interface FederationMemberDeps {
   metrics: FederationMetrics;
   tlsFiles: FederationSettings["beaconTls"];
   /** One of these keys must have signed the federation's list. If the set is empty, the first key seen is expected. */
-  networkKeys: ReadonlySet<string>;
+  serverKeys: ReadonlySet<string>;
   /** The member checks for a new beacon at this interval. */
   intervalMs: number;
   /** Is called with the number of nodes of other clusters, after each list. */
@@ -69,11 +69,11 @@ export class FederationMember {
 
   /** Verifies the list and replaces the known remote nodes. Rejects, and uses none of it, if its root is invalid. */
   async applyListing({ sealedRoot, nodes }: FederationListing, ownDatacenter: string): Promise<void> {
-    const { clock, metrics, logger, networkKeys, onListed } = this.deps;
+    const { clock, metrics, logger, serverKeys, onListed } = this.deps;
     const result = verifyStatement(NETWORK_ROOT, sealedRoot);
     if (!result.ok) throw new Error(`the federation's root is not valid: ${result.reason}: ${result.detail}`);
     const { record, key } = result.signed;
-    if (networkKeys.size > 0 ? !networkKeys.has(key.hex) : key.hex !== (this.#serverKey ?? key.hex)) {
+    if (serverKeys.size > 0 ? !serverKeys.has(key.hex) : key.hex !== (this.#serverKey ?? key.hex)) {
       throw new Error(`the federation's root is signed by ${key.hex}, which is not the key that is expected`);
     }
     if (this.#serverKey === undefined) logger.info({ key: key.hex }, "the federation signs with this key");

@@ -1,4 +1,4 @@
-/** The metrics of a sidecar's membership in a federation. They are registered also while the feature is off. */
+/** Declares the metrics of a sidecar's membership in a federation. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
 import { metricsIn } from "../../runtime/metric-factories.js";
 

@@ -1,4 +1,4 @@
-/** The settings with which a sidecar joins a federation. Their flags begin with `beacon`, as in Vistara Hypercore. */
+/** Declares the settings with which a sidecar joins a federation. As in Vistara Hypercore, they begin with `beacon`. */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 
 const beacon = settingGroup("Beacon");

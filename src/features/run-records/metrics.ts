@@ -1,4 +1,4 @@
-/** The metrics of run records and traffic reports. They are registered also while the feature is off. */
+/** Declares the metrics of run records and traffic reports. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
 import { metricsIn } from "../../runtime/metric-factories.js";
 

@@ -1,4 +1,4 @@
-/** The settings of run records and traffic reports. */
+/** Declares the settings of run records and traffic reports. */
 import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
 import { SettingsError } from "../../runtime/setting-values.js";
 

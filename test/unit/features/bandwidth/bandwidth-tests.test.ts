@@ -1,4 +1,4 @@
-/** Tests of bandwidth between two ends on loopback: who is answered, and what an end signs that hears lies. */
+/** Checks bandwidth tests: the transfer on loopback with honest and dishonest testers, and when tests run. */
 import { pino } from "pino";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, Socket } from "node:net";
@@ -14,8 +14,8 @@ import { allMetrics } from "../../../harness/all-metrics.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 
-const KEY = Buffer.alloc(32, 7);
-const FRIEND = "ab".repeat(32);
+const SHARED_KEY = Buffer.alloc(32, 7);
+const TESTER_PUBLIC_KEY = "ab".repeat(32);
 const { signal } = new AbortController();
 const ALL_BUT_TIMEOUTS = [
   "Date",
@@ -37,7 +37,7 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-describe("two ends", () => {
+describe("BandwidthSender and receive", () => {
   let port: number;
   let sender: BandwidthSender;
   let refusal: string | undefined;
@@ -45,7 +45,7 @@ describe("two ends", () => {
   beforeEach(async () => {
     [port, refusal, ended] = [await freePort(), undefined, []];
     sender = new BandwidthSender({
-      keyOf: (key) => (key === FRIEND ? KEY : undefined),
+      keyOf: (key) => (key === TESTER_PUBLIC_KEY ? SHARED_KEY : undefined),
       refuse: () => refusal,
       ended: (_, result) => ended.push(result),
     });
@@ -56,77 +56,77 @@ describe("two ends", () => {
     return sender.close();
   });
 
-  const order = (more: Partial<TestRequest> = {}): TestRequest => ({
+  const request = (more: Partial<TestRequest> = {}): TestRequest => ({
     address: "127.0.0.1",
     port,
-    publicKey: FRIEND,
-    key: KEY,
+    publicKey: TESTER_PUBLIC_KEY,
+    key: SHARED_KEY,
     id: 5,
     mostOctets: 3e8,
     ...more,
   });
 
-  test("both measure the same", async () => {
-    const result = await receive(order(), signal);
+  test("measure about the same rate at both ends", async () => {
+    const result = await receive(request(), signal);
     expect(result).toMatchObject({ ok: true });
     const { kbit = 0 } = result as { kbit?: number };
     expect(kbit).toBeGreaterThan(100_000);
     expect(ended).toHaveLength(1);
-    expect(ended[0]).toMatchObject({ tester: FRIEND, id: 5 });
-    expect(Math.abs((ended[0]?.kbit ?? 0) / kbit - 1)).toBeLessThan(0.5); // a busy machine: on loopback nothing is steady
+    expect(ended[0]).toMatchObject({ tester: TESTER_PUBLIC_KEY, id: 5 });
+    expect(Math.abs((ended[0]?.kbit ?? 0) / kbit - 1)).toBeLessThan(0.5); // loopback rates vary on a busy machine
   });
 
-  test("unknown, without the pair's key, and while it refuses: nothing is sent", async () => {
-    expect(await receive(order({ publicKey: "cd".repeat(32) }), signal)).toMatchObject({
+  test("sends no data to an unknown tester, to one without the shared key, or while it refuses tests", async () => {
+    expect(await receive(request({ publicKey: "cd".repeat(32) }), signal)).toMatchObject({
       ok: false,
       reason: "unknown",
       octets: 0,
     });
-    expect(await receive(order({ key: Buffer.alloc(32, 8) }), signal)).toMatchObject({
+    expect(await receive(request({ key: Buffer.alloc(32, 8) }), signal)).toMatchObject({
       ok: false,
       reason: "unknown",
       octets: 0,
     });
     refusal = "budget";
-    expect(await receive(order(), signal)).toMatchObject({ ok: false, reason: "budget", octets: 0 });
+    expect(await receive(request(), signal)).toMatchObject({ ok: false, reason: "budget", octets: 0 });
     expect(ended).toEqual([]);
   });
 
-  test("one test at a time", async () => {
-    const [first, second] = await Promise.all([receive(order(), signal), receive(order({ id: 6 }), signal)]);
+  test("refuses a second test as busy while one is running", async () => {
+    const [first, second] = await Promise.all([receive(request(), signal), receive(request({ id: 6 }), signal)]);
     expect([first, second].filter(({ ok }) => ok)).toHaveLength(1);
     expect([first, second].find(({ ok }) => !ok)).toMatchObject({ reason: "busy" });
   });
 
-  /** A tester whose test has begun, and that takes what comes. */
-  async function admitted(): Promise<Socket> {
+  /** Starts a test as a known tester, and discards the data that arrives. */
+  async function startTest(): Promise<Socket> {
     const socket = connect(port, "127.0.0.1");
     socket.on("error", () => {});
     const [salt] = (await once(socket, "data")) as [Buffer];
     const { salt: text } = JSON.parse(salt.toString()) as { salt: string };
-    socket.write(line({ key: FRIEND, id: 9, mac: macOf(KEY, text, 9) }));
+    socket.write(line({ key: TESTER_PUBLIC_KEY, id: 9, mac: macOf(SHARED_KEY, text, 9) }));
     await once(socket, "data");
     socket.on("data", () => {});
     return socket;
   }
 
-  /** Says what it likes. */
-  async function liar(said: Record<string, unknown>): Promise<void> {
-    const socket = await admitted();
+  /** Acknowledges 60,000 octets in 100 ms, then sends the given final message. */
+  async function claimResult(message: Record<string, unknown>): Promise<void> {
+    const socket = await startTest();
     socket.write(line({ octets: 10_000 }));
     await new Promise((resolve) => setTimeout(resolve, 100));
-    socket.write(line({ octets: 60_000 }) + line(said));
+    socket.write(line({ octets: 60_000 }) + line(message));
     if (!socket.destroyed) await new Promise((resolve) => socket.once("close", resolve)); // `once` rejects if the sender resets it
   }
 
-  test("a tester that says more than it took: the node signs what it saw itself", async () => {
-    await liar({ from: 10_000, to: 60_000, kbit: 9_000_000, isSteady: true });
+  test("signs its own measurement if the tester overstates the rate", async () => {
+    await claimResult({ from: 10_000, to: 60_000, kbit: 9_000_000, isSteady: true });
     expect(ended[0]?.kbit).toBeLessThan(10_000);
   });
 
-  /** As a sender that stood still reads them: in one piece. Resolves with what it signs. */
-  async function saidAtOnce(to: number, kbit: number): Promise<number | undefined> {
-    const socket = await admitted();
+  /** Sends all messages in one write, as a stalled sender would read them. Resolves with the rate that it signs. */
+  async function claimInOneWrite(to: number, kbit: number): Promise<number | undefined> {
+    const socket = await startTest();
     do await new Promise((resolve) => setTimeout(resolve, 200));
     while (socket.bytesRead < to);
     socket.write([{ octets: 1_000 }, { octets: to }, { from: 1_000, to, kbit }].map(line).join(""));
@@ -137,80 +137,83 @@ describe("two ends", () => {
   test.each([
     [200_000, 50_000],
     [20_000_000, 9_400_000],
-  ])("acknowledgements of %i octets that are read at once do not raise the rate above %i kbit/s", async (to, kbit) => {
-    expect(await saidAtOnce(to, kbit)).toBe(kbit);
-  });
+  ])(
+    "does not let acknowledgements of %i octets that are read together raise the rate above %i kbit/s",
+    async (to, kbit) => {
+      expect(await claimInOneWrite(to, kbit)).toBe(kbit);
+    },
+  );
 
-  test("a tester that says less than it took in the whole test: the node signs that mean", async () => {
-    const kbit = await saidAtOnce(200_000, 5);
+  test("signs the mean of the whole test if the tester reports less than that", async () => {
+    const kbit = await claimInOneWrite(200_000, 5);
     expect(kbit).toBeGreaterThan(100);
     expect(kbit).toBeLessThan(9_000);
   });
 
-  test.each([2 ** 32, 2 ** 50])("%i kbit/s, which no record can have, give no result", async (kbit) => {
-    expect(await saidAtOnce(20_000_000, kbit)).toBeUndefined();
+  test.each([2 ** 32, 2 ** 50])("gives no result for a claim of %i kbit/s, which no record can hold", async (kbit) => {
+    expect(await claimInOneWrite(20_000_000, kbit)).toBeUndefined();
   });
 
-  test("while a tester takes all at once, the process does its other work between any two writes", async () => {
+  test("writes at most once per event loop iteration, even if the tester reads everything at once", async () => {
     const writes = jest.spyOn(Socket.prototype, "write");
-    const socket = await admitted();
-    const perTurn: number[] = [];
-    while (perTurn.length < 200) {
+    const socket = await startTest();
+    const writesPerIteration: number[] = [];
+    while (writesPerIteration.length < 200) {
       writes.mockClear();
       await new Promise(setImmediate);
-      perTurn.push(writes.mock.calls.length);
+      writesPerIteration.push(writes.mock.calls.length);
     }
     writes.mockRestore();
     socket.destroy();
-    expect(Math.max(...perTurn)).toBe(1);
+    expect(Math.max(...writesPerIteration)).toBe(1);
   });
 
   test.each([
     { from: 0, to: 60_000, kbit: 5, isSteady: true },
     { from: 60_000, to: 10_000, kbit: 5 },
     { from: 1, to: "x", kbit: -4 },
-  ])("nonsense at the end gives no result: %j", async (said) => {
-    await Promise.race([liar(said), new Promise((resolve) => setTimeout(resolve, 1_000).unref())]);
+  ])("gives no result for an invalid final message: %j", async (message) => {
+    await Promise.race([claimResult(message), new Promise((resolve) => setTimeout(resolve, 1_000).unref())]);
     await sender.close();
     expect(ended.filter((result) => result !== undefined)).toEqual([]);
     sender = new BandwidthSender({ keyOf: () => undefined, refuse: () => undefined, ended: () => {} });
     await sender.listen({ host: "127.0.0.1", port });
   });
 
-  /** Holds connections that say nothing. */
-  async function strangers(count: number): Promise<Socket[]> {
+  /** Opens connections that never send a request. */
+  async function openIdleConnections(count: number): Promise<Socket[]> {
     const sockets: Socket[] = [];
     for (let i = 0; i < count; i += 1) {
       const socket = connect(port, "127.0.0.1");
       socket.on("error", () => {});
-      await once(socket, "data"); // the salt: it was let in
+      await once(socket, "data"); // the salt shows that the connection was accepted
       sockets.push(socket);
     }
     return sockets;
   }
 
-  test("strangers who hold connections do not keep a tester out: the oldest go first", async () => {
-    jest.useFakeTimers({ doNotFake: [...ALL_BUT_TIMEOUTS] }); // their time is never over
-    const held = await strangers(CONNECTION_LIMITS.perClient);
-    const [next] = await strangers(1);
+  test("closes the oldest idle connections, so that unknown hosts cannot keep a tester out", async () => {
+    jest.useFakeTimers({ doNotFake: [...ALL_BUT_TIMEOUTS] }); // the connections must not time out
+    const held = await openIdleConnections(CONNECTION_LIMITS.perClient);
+    const [next] = await openIdleConnections(1);
     if (held[0]?.destroyed === false) await new Promise((resolve) => held[0]?.once("close", resolve));
     jest.useRealTimers();
     expect([held[1], held.at(-1), next].map((socket) => socket?.destroyed)).toEqual([false, false, false]);
-    expect(await receive(order(), signal)).toMatchObject({ ok: true });
+    expect(await receive(request(), signal)).toMatchObject({ ok: true });
     for (const socket of [...held, next]) socket?.destroy();
   });
 
-  test("a tester that only takes is cut off after 12 s, one that says nothing after 3 s", async () => {
+  test("disconnects a tester that only reads after 12 s, and one that sends no request after 3 s", async () => {
     jest.useFakeTimers({ doNotFake: [...ALL_BUT_TIMEOUTS] });
     try {
-      const [silent] = await strangers(1);
-      const taker = await admitted();
+      const [silent] = await openIdleConnections(1);
+      const taker = await startTest();
       jest.advanceTimersByTime(HANDSHAKE_TIMEOUT_MS);
       await new Promise((resolve) => silent?.once("close", resolve));
       jest.advanceTimersByTime(TEST_TIMEOUT_MS - HANDSHAKE_TIMEOUT_MS - 1);
       expect(ended).toEqual([]);
       jest.advanceTimersByTime(1);
-      expect(ended).toStrictEqual([undefined]); // toEqual takes an empty list for the same
+      expect(ended).toStrictEqual([undefined]); // toEqual would also accept an empty list
       taker.destroy();
     } finally {
       jest.useRealTimers();
@@ -218,20 +221,20 @@ describe("two ends", () => {
   });
 
   test.each([
-    ["ever new numbers", (i: number) => ({ octets: i })],
-    ["anything else", () => ({ x: 1 })],
-  ])("a tester that sends more lines than a test has ends it: %s", async (_, said) => {
-    const lines = (count: number) => Array.from({ length: count }, (__, i) => line(said(i))).join("");
-    const few = await admitted();
+    ["acknowledgements", (i: number) => ({ octets: i })],
+    ["other messages", () => ({ x: 1 })],
+  ])("ends the test if the tester sends too many lines: %s", async (_, message) => {
+    const lines = (count: number) => Array.from({ length: count }, (__, i) => line(message(i))).join("");
+    const few = await startTest();
     few.write(lines(400));
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(ended).toEqual([]);
     few.write(lines(101));
     if (!few.destroyed) await new Promise((resolve) => few.once("close", resolve));
-    expect(ended).toStrictEqual([undefined]); // toEqual takes an empty list for the same
+    expect(ended).toStrictEqual([undefined]); // toEqual would also accept an empty list
   });
 
-  test("a host that sends anything else is cut off", async () => {
+  test("disconnects a host that speaks another protocol", async () => {
     const socket = connect(port, "127.0.0.1");
     socket.on("error", () => {});
     socket.on("data", () => {});
@@ -240,13 +243,13 @@ describe("two ends", () => {
   });
 });
 
-/** Days pass in it, in steps of ten seconds. */
-const DAYS_MS = 60_000;
+/** These tests need a long timeout, because they simulate days in steps of ten seconds. */
+const SIMULATION_TIMEOUT_MS = 60_000;
 
-describe("when to test", () => {
+describe("BandwidthTesting", () => {
   const contact = { address: "192.0.2.2", port: 1, publicKey: "00" };
-  const peer = { key: "cd".repeat(32), name: "node-2", contact, keys: { outgoing: KEY, incoming: KEY } };
-  function testing(more: Partial<TestingDeps> = {}) {
+  const peer = { key: "cd".repeat(32), name: "node-2", contact, keys: { outgoing: SHARED_KEY, incoming: SHARED_KEY } };
+  function startTesting(more: Partial<TestingDeps> = {}) {
     const time = new VirtualTime(NOW_MS);
     const seen = {
       asked: 0,
@@ -258,7 +261,7 @@ describe("when to test", () => {
     const loop = new BandwidthTesting({
       clock: time,
       random: () => 0.5,
-      self: { key: FRIEND },
+      self: { key: TESTER_PUBLIC_KEY },
       receive: async () => ((seen.asked += 1), seen.result),
       sender: () => ({ listen: async () => {}, close: async () => {} }),
       contact: () => ({ host: "192.0.2.1", port: 0 }),
@@ -288,25 +291,25 @@ describe("when to test", () => {
   }
 
   test(
-    "within minutes, then once a day; results are kept",
+    "tests a new peer within minutes and then once a day, and stores the results",
     async () => {
-      const { seen, loop, pass, stop } = testing();
+      const { seen, loop, pass, stop } = startTesting();
       await pass(300_000);
       expect(seen.asked).toBe(1);
-      expect(seen.paused).toBe(0); // probes go on
+      expect(seen.paused).toBe(0); // probes have resumed
       expect(loop.tests()).toMatchObject([{ peer: "node-2", kbit: 940_000, hasSent: false }]);
       expect(seen.kept).toEqual(loop.tests());
       await pass(3 * 86_400_000);
       expect(seen.asked).toBe(4);
       await stop();
     },
-    DAYS_MS,
+    SIMULATION_TIMEOUT_MS,
   );
 
   test(
-    "not beside users' traffic, and not before it is known",
+    "starts no test while the uplink is busy or its usage is unknown",
     async () => {
-      const { seen, pass, stop } = testing();
+      const { seen, pass, stop } = startTesting();
       for (const kbit of [undefined, 50_000]) {
         seen.recentKbit = kbit;
         await pass(3_600_000);
@@ -317,38 +320,38 @@ describe("when to test", () => {
       expect(seen.asked).toBe(1);
       await stop();
     },
-    DAYS_MS,
+    SIMULATION_TIMEOUT_MS,
   );
 
   test(
-    "within the budget of a day",
+    "starts no test if the daily budget is too small",
     async () => {
-      const { seen, pass, stop } = testing({ budgetOctets: 4e6 });
+      const { seen, pass, stop } = startTesting({ budgetOctets: 4e6 });
       await pass(3_600_000);
       expect(seen.asked).toBe(0);
       await stop();
     },
-    DAYS_MS,
+    SIMULATION_TIMEOUT_MS,
   );
 
-  test("what a tester took before it broke off counts for the budget after a restart too", async () => {
+  test("stores the bytes sent in an aborted test, so that they count against the budget after a restart", async () => {
     const ends: BandwidthSenderDeps[] = [];
     let kept: TestingDeps["kept"] | undefined;
-    const { pass, stop } = testing({
+    const { pass, stop } = startTesting({
       observed: () => [],
       sender: (end) => (ends.push(end), { listen: async () => {}, close: async () => {} }),
       keep: (all) => (kept = all),
     });
     await pass(10_000);
-    expect(ends[0]?.refuse(FRIEND)).toBeUndefined();
+    expect(ends[0]?.refuse(TESTER_PUBLIC_KEY)).toBeUndefined();
     ends[0]?.ended(9e7, undefined);
     await stop();
     expect(kept?.transfers).toMatchObject([{ octets: 9e7 }]);
   });
 
-  test("and so does what a test received before the sidecar stopped", async () => {
+  test("stores the bytes received in a test that the sidecar's shutdown interrupted", async () => {
     let kept: TestingDeps["kept"] | undefined;
-    const { pass, stop } = testing({
+    const { pass, stop } = startTesting({
       receive: (_, until) => once(until, "abort").then(() => ({ ok: false, octets: 9e7, reason: "stopped" })),
       keep: (all) => (kept = all),
     });
@@ -358,22 +361,22 @@ describe("when to test", () => {
   });
 
   test(
-    "a node that takes no part in tests has refused nobody",
+    "records no refusal for a peer that does not take part in tests",
     async () => {
-      const { seen, loop, pass, stop } = testing({ takesPart: () => false });
+      const { seen, loop, pass, stop } = startTesting({ takesPart: () => false });
       seen.result = { ok: false, octets: 0, reason: "ECONNREFUSED" };
       await pass(3 * 86_400_000);
       expect(seen.asked).toBeGreaterThan(2);
       expect(loop.tests()).toEqual([]);
       await stop();
     },
-    DAYS_MS,
+    SIMULATION_TIMEOUT_MS,
   );
 
   test(
-    "a node that refuses counts as untested after ten minutes; what it let others measure before counts for another day",
+    "records a refusal after ten minutes, or after a day if the peer has an earlier result",
     async () => {
-      const { seen, loop, pass, stop } = testing();
+      const { seen, loop, pass, stop } = startTesting();
       seen.result = { ok: false, octets: 0, reason: "busy" };
       await pass(500_000);
       expect(loop.tests()).toEqual([]);
@@ -391,15 +394,17 @@ describe("when to test", () => {
       expect(last()).toBeUndefined();
       await stop();
     },
-    DAYS_MS,
+    SIMULATION_TIMEOUT_MS,
   );
 });
 
-test("quiet hours are the eight with the least traffic, once a day is known", () => {
-  const hours = new QuietHours();
-  const HOUR_MS = 3_600_000;
-  expect(hours.isQuiet(12 * HOUR_MS)).toBe(true);
-  for (let hour = 0; hour < 50; hour += 1) hours.addSample(hour * HOUR_MS, hour % 24 < 8 ? 10 : 900);
-  expect(hours.isQuiet(51 * HOUR_MS)).toBe(true); // 3 o'clock
-  expect(hours.isQuiet(60 * HOUR_MS)).toBe(false); // noon
+describe("QuietHours", () => {
+  test("treats every hour as quiet at first, and the eight with the least traffic once a day is known", () => {
+    const hours = new QuietHours();
+    const HOUR_MS = 3_600_000;
+    expect(hours.isQuiet(12 * HOUR_MS)).toBe(true);
+    for (let hour = 0; hour < 50; hour += 1) hours.addSample(hour * HOUR_MS, hour % 24 < 8 ? 10 : 900);
+    expect(hours.isQuiet(51 * HOUR_MS)).toBe(true); // 3 o'clock
+    expect(hours.isQuiet(60 * HOUR_MS)).toBe(false); // noon
+  });
 });

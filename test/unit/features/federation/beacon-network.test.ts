@@ -1,5 +1,5 @@
 /**
- * A federation: what its server accepts and refuses, what a member makes of its listing, and the service over real
+ * Checks what a federation server accepts and refuses, how a member verifies its list, and the gRPC service over real
  * sockets.
  */
 import { once } from "node:events";
@@ -31,12 +31,15 @@ import { proofFileText } from "../../../../src/beacon/proofs/proof-file.js";
 import { registryHash } from "../../../../src/beacon/trust/node-view.js";
 
 const { signal } = new AbortController();
-const reasonOf = (stated: ReturnType<MemberStore["accept"]>) => (stated.ok ? "taken" : stated.reason);
+const outcomeOf = (result: ReturnType<MemberStore["accept"]>) => (result.ok ? "taken" : result.reason);
 
-describe("the members", () => {
-  test("takes a listed node's word over a nonce of its own, and lists it under the root that it signs", () => {
+describe("MemberStore", () => {
+  test("accepts and lists allow-listed nodes whose statements contain a nonce of this server", () => {
     const { memberStore, nonces } = someNetwork();
-    expect([1, 2].map((by) => reasonOf(memberStore.accept(statement(nonces.issue(), by))))).toEqual(["taken", "taken"]);
+    expect([1, 2].map((by) => outcomeOf(memberStore.accept(statement(nonces.issue(), by))))).toEqual([
+      "taken",
+      "taken",
+    ]);
     const { members } = memberStore.list();
     expect(members.map(({ member }) => member.beacon.record.datacenter)).toEqual(["dc1", "dc2"]);
   });
@@ -59,34 +62,37 @@ describe("the members", () => {
     ["malformed-envelope", (nonce) => ({ ...statement(nonce), sealedBeacon: Uint8Array.of(1, 2, 3) })],
     ["malformed-envelope", (nonce) => ({ ...statement(nonce), sealedAttestation: Uint8Array.of(1, 2, 3) })],
     ["wrong-purpose", (nonce) => ({ ...statement(nonce), sealedAttestation: statement(nonce).sealedBeacon })],
-    ["bad-signature", (nonce) => ({ ...statement(nonce), sealedBeacon: flipped(statement(nonce).sealedBeacon) })],
     [
       "bad-signature",
-      (nonce) => ({ ...statement(nonce), sealedAttestation: flipped(statement(nonce).sealedAttestation) }),
+      (nonce) => ({ ...statement(nonce), sealedBeacon: withFlippedBit(statement(nonce).sealedBeacon) }),
     ],
-  ])("refuses as %s", (reason, make) => {
+    [
+      "bad-signature",
+      (nonce) => ({ ...statement(nonce), sealedAttestation: withFlippedBit(statement(nonce).sealedAttestation) }),
+    ],
+  ])("refuses an invalid statement as %s", (reason, make) => {
     const { memberStore, nonces } = someNetwork();
-    expect(reasonOf(memberStore.accept(make(nonces.issue())))).toBe(reason);
+    expect(outcomeOf(memberStore.accept(make(nonces.issue())))).toBe(reason);
     expect(memberStore.list().members).toEqual([]);
   });
 
-  test("a replay, an older record, two records of one sequence, and an answer to an old nonce are refused; what was taken stays", () => {
+  test("refuses a replay, an older record, an equivocation and an expired nonce, and keeps the accepted statement", () => {
     const { memberStore, nonces, at } = someNetwork();
     const first = statement(nonces.issue(), 1, { sequence: 5 });
     const old = nonces.issue();
-    expect(reasonOf(memberStore.accept(first))).toBe("taken");
-    expect(reasonOf(memberStore.accept(first))).toBe("replay");
-    expect(reasonOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 4 })))).toBe("superseded");
-    expect(reasonOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 5, queueDepth: 77 })))).toBe(
+    expect(outcomeOf(memberStore.accept(first))).toBe("taken");
+    expect(outcomeOf(memberStore.accept(first))).toBe("replay");
+    expect(outcomeOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 4 })))).toBe("superseded");
+    expect(outcomeOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 5, queueDepth: 77 })))).toBe(
       "equivocation",
     );
     at.monoMs += 60_001;
-    expect(reasonOf(memberStore.accept(statement(old, 1, { sequence: 6 })))).toBe("wrong-nonce");
-    expect(reasonOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 6 })))).toBe("taken");
+    expect(outcomeOf(memberStore.accept(statement(old, 1, { sequence: 6 })))).toBe("wrong-nonce");
+    expect(outcomeOf(memberStore.accept(statement(nonces.issue(), 1, { sequence: 6 })))).toBe("taken");
     expect(memberStore.list().members.map(({ member }) => member.beacon.record.sequence)).toEqual([6]);
   });
 
-  test("a node that is over its validity is not listed", () => {
+  test("does not list a node whose beacon has expired", () => {
     const { memberStore, nonces, at } = someNetwork();
     memberStore.accept(statement(nonces.issue()));
     expect(memberStore.list().members).toHaveLength(1);
@@ -96,27 +102,29 @@ describe("the members", () => {
   });
 });
 
-test("every leaf's proof of one pass is the one that is made alone", () => {
-  for (const count of [0, 1, 2, 3, 5, 8, 13]) {
-    const leaves = Array.from({ length: count }, (_, i) => Uint8Array.from({ length: 32 }, () => i));
-    const { root, proofs } = merkleTree(leaves);
-    expect(root).toEqual(merkleRoot(leaves));
-    expect(proofs).toEqual(leaves.map((_, i) => inclusionProof(leaves, i)));
-    for (const [i, leaf] of leaves.entries()) expect(isIncluded(leaf, i, count, proofs[i] ?? [], root)).toBe(true);
-  }
+describe("merkleTree", () => {
+  test("gives the same root and proofs as merkleRoot and inclusionProof", () => {
+    for (const count of [0, 1, 2, 3, 5, 8, 13]) {
+      const leaves = Array.from({ length: count }, (_, i) => Uint8Array.from({ length: 32 }, () => i));
+      const { root, proofs } = merkleTree(leaves);
+      expect(root).toEqual(merkleRoot(leaves));
+      expect(proofs).toEqual(leaves.map((_, i) => inclusionProof(leaves, i)));
+      for (const [i, leaf] of leaves.entries()) expect(isIncluded(leaf, i, count, proofs[i] ?? [], root)).toBe(true);
+    }
+  });
 });
 
-describe("in KV", () => {
-  /** What a store needs of Consul, in memory. */
+describe("FederationKvStore", () => {
+  /** Implements in memory the two KV calls that the store uses. */
   function someKv() {
-    const kept = new Map<string, string>();
+    const documents = new Map<string, string>();
     const consul = {
       kvPut: async (key: string, value: string | Uint8Array) => {
-        kept.set(key, value.toString());
+        documents.set(key, value.toString());
         return true;
       },
       kvList: async (prefix: string) => ({
-        value: [...kept]
+        value: [...documents]
           .filter(([key]) => key.startsWith(prefix))
           .map(([key, value]): KvEntry => ({ key, value: Buffer.from(value), modifyIndex: "1" })),
         index: "1",
@@ -125,7 +133,7 @@ describe("in KV", () => {
         oversized: [],
       }),
     } as Pick<ConsulApi, "kvPut" | "kvList">;
-    return { kept, consul };
+    return { documents, consul };
   }
   const storeOf = (
     consul: Pick<ConsulApi, "kvPut" | "kvList">,
@@ -137,15 +145,15 @@ describe("in KV", () => {
       clock: { ...systemClock, ...clock },
     });
 
-  test("a node is written when it is new, then once a minute; another server takes it over, and nothing that was changed there", async () => {
-    const { consul, kept } = someKv();
+  test("writes a new node at once and then once a minute; another server adopts it unless it was tampered with", async () => {
+    const { consul, documents } = someKv();
     const one = someNetwork();
     const store = storeOf(consul, one);
     const tell = async (sequence: number) => {
-      const stated = one.memberStore.accept(statement(one.nonces.issue(), 1, { sequence }));
-      if (stated.ok) store.enqueue(stated.member);
+      const result = one.memberStore.accept(statement(one.nonces.issue(), 1, { sequence }));
+      if (result.ok) store.enqueue(result.member);
       await store.write(signal);
-      return JSON.parse(kept.get("ibrl/v1/network/nodes/dc1/node-1") ?? "{}") as { sequence?: number };
+      return JSON.parse(documents.get("ibrl/v1/network/nodes/dc1/node-1") ?? "{}") as { sequence?: number };
     };
     expect(await tell(1)).toMatchObject({ sequence: 1, node: "node-1" });
     expect(await tell(2)).toMatchObject({ sequence: 1 });
@@ -156,24 +164,27 @@ describe("in KV", () => {
     await storeOf(consul, other).read(signal);
     expect(other.memberStore.list().members.map(({ member }) => member.beacon.record.sequence)).toEqual([3]);
 
-    const [key = "", document = ""] = [...kept][0] ?? [];
+    const [key = "", document = ""] = [...documents][0] ?? [];
     const { beacon: sealed, ...rest } = JSON.parse(document) as { beacon: string };
-    kept.set(
+    documents.set(
       key,
-      JSON.stringify({ ...rest, beacon: Buffer.from(flipped(Buffer.from(sealed, "base64"))).toString("base64") }),
+      JSON.stringify({
+        ...rest,
+        beacon: Buffer.from(withFlippedBit(Buffer.from(sealed, "base64"))).toString("base64"),
+      }),
     );
     const third = someNetwork();
     await storeOf(consul, third).read(signal);
     expect(third.memberStore.list().members).toEqual([]);
   });
 
-  test("what stands there unchanged is verified once; whom a list names again is found again", async () => {
+  test("verifies an unchanged document once, and again after the allow-lists have changed", async () => {
     const { consul } = someKv();
     const one = someNetwork();
-    const stated = one.memberStore.accept(statement(one.nonces.issue()));
-    if (!stated.ok) throw new Error(stated.reason);
+    const result = one.memberStore.accept(statement(one.nonces.issue()));
+    if (!result.ok) throw new Error(result.reason);
     const writer = storeOf(consul, one);
-    writer.enqueue(stated.member);
+    writer.enqueue(result.member);
     await writer.write(signal);
     const other = someNetwork();
     const adopted = jest.spyOn(other.memberStore, "adopt");
@@ -189,16 +200,16 @@ describe("in KV", () => {
   });
 });
 
-describe("a member", () => {
-  function listed(): { listing: FederationListing; network: ReturnType<typeof someNetwork> } {
-    const network = someNetwork();
-    for (const by of [1, 2]) network.memberStore.accept(statement(network.nonces.issue(), by));
-    return { network, listing: listingOf(network.memberStore) };
+describe("FederationMember", () => {
+  function listed(): { listing: FederationListing; server: ReturnType<typeof someNetwork> } {
+    const server = someNetwork();
+    for (const by of [1, 2]) server.memberStore.accept(statement(server.nonces.issue(), by));
+    return { server, listing: listingOf(server.memberStore) };
   }
-  function someFederation(networkKeys: string[] = []) {
+  function someMember(serverKeys: string[] = []) {
     const metrics = allMetrics({ defaults: false });
     const federation = new FederationMember({
-      networkKeys: new Set(networkKeys),
+      serverKeys: new Set(serverKeys),
       clock: { nowMs: () => NOW_MS },
       metrics,
       logger: { info: () => {} },
@@ -207,8 +218,8 @@ describe("a member", () => {
     return { federation, metrics };
   }
 
-  test("sees the other clusters' nodes as federated, under a name with their datacenter, and not its own", async () => {
-    const { federation } = someFederation();
+  test("shows other clusters' nodes as federated, with the datacenter in their name, and omits its own", async () => {
+    const { federation } = someMember();
     await federation.applyListing(listed().listing, "dc1");
     expect(federation.views([])).toMatchObject([
       { name: "node-1.dc2", datacenter: "dc2", trust: "federated", beacon: { record: { node: "node-1" } } },
@@ -219,18 +230,18 @@ describe("a member", () => {
   });
 
   test.each<[string, (nodes: FederationListing["nodes"][number]) => Partial<FederationListing["nodes"][number]>]>([
-    ["a proof that leads elsewhere", () => ({ proof: [new Uint8Array(32)] })],
-    ["no proof", () => ({ proof: [] })],
-    ["another place", () => ({ index: 0 })],
+    ["a Merkle proof for another root", () => ({ proof: [new Uint8Array(32)] })],
+    ["no Merkle proof", () => ({ proof: [] })],
+    ["a wrong leaf index", () => ({ index: 0 })],
     [
       "another beacon by the same key",
       () => ({
         sealedBeacon: signRecord(BEACON, beacon({ node: "node-1", datacenter: "dc2", queueDepth: 99 }), identity(2)),
       }),
     ],
-    ["a changed byte", ({ sealedBeacon }) => ({ sealedBeacon: flipped(sealedBeacon) })],
+    ["a changed byte", ({ sealedBeacon }) => ({ sealedBeacon: withFlippedBit(sealedBeacon) })],
   ])("does not show a node with %s", async (_, change) => {
-    const { federation, metrics } = someFederation();
+    const { federation, metrics } = someMember();
     const { listing } = listed();
     await federation.applyListing(
       { ...listing, nodes: listing.nodes.map((node, i) => (i === 1 ? { ...node, ...change(node) } : node)) },
@@ -240,32 +251,29 @@ describe("a member", () => {
     expect((await metrics.listedNodesRefused.get()).values).toMatchObject([{ value: 1 }]);
   });
 
-  test("takes nothing under a root that another key signed, or that is changed", async () => {
+  test("rejects a list whose root is signed by another key or was tampered with", async () => {
     const { listing } = listed();
-    await expect(someFederation(["00".repeat(32)]).federation.applyListing(listing, "dc1")).rejects.toThrow(
+    await expect(someMember(["00".repeat(32)]).federation.applyListing(listing, "dc1")).rejects.toThrow(
       "not the key that is expected",
     );
-    await someFederation([Buffer.from(NETWORK_IDENTITY.publicKey).toString("hex")]).federation.applyListing(
-      listing,
-      "dc1",
-    );
+    await someMember([Buffer.from(NETWORK_IDENTITY.publicKey).toString("hex")]).federation.applyListing(listing, "dc1");
     await expect(
-      someFederation().federation.applyListing({ ...listing, sealedRoot: flipped(listing.sealedRoot) }, "dc1"),
+      someMember().federation.applyListing({ ...listing, sealedRoot: withFlippedBit(listing.sealedRoot) }, "dc1"),
     ).rejects.toThrow("bad-signature");
   });
 });
 
-describe("the service", () => {
-  const ending: (() => unknown)[] = [];
+describe("federationCalls", () => {
+  const cleanups: (() => unknown)[] = [];
   afterEach(async () => {
-    for (const end of ending.splice(0).reverse()) await end();
+    for (const end of cleanups.splice(0).reverse()) await end();
   });
 
   async function serve() {
-    const network = someNetwork();
+    const server = someNetwork();
     const refused: string[] = [];
     const calls = networkCalls({
-      ...network,
+      ...server,
       identity: NETWORK_IDENTITY,
       onAccepted: () => {},
       onRefused: (reason) => refused.push(reason),
@@ -284,21 +292,21 @@ describe("the service", () => {
     );
     port.serve(grpcService(NetworkCallsDefinition, calls));
     const at = await port.start();
-    ending.push(() => port.close(0));
+    cleanups.push(() => port.close(0));
     const url = new URL(`grpc://127.0.0.1:${String(at.port)}`);
     const connect = () => {
       const session = connectFederation(url, { caFile: "", certFile: "", keyFile: "" }, new AbortController().signal);
-      ending.push(() => session.close());
+      cleanups.push(() => session.close());
       return session;
     };
-    return { ...network, refused, connect, calls, address: url.host };
+    return { ...server, refused, connect, calls, address: url.host };
   }
   const message = ({ sealedBeacon, sealedAttestation }: Statement) => ({
     sealed_beacon: sealedBeacon,
     sealed_attestation: sealedAttestation,
   });
 
-  test("a node states its beacons over a stream, each over the nonce of the answer before, and is listed with its proof", async () => {
+  test("accepts a stream of statements, each with the previous response's nonce, and lists the newest", async () => {
     const { connect } = await serve();
     const session = connect();
     let nonce = await session.send({});
@@ -310,14 +318,14 @@ describe("the service", () => {
     );
   });
 
-  test("streams and other calls have limits of their own, and neither takes the other's place", async () => {
+  test("limits streams and unary calls separately, so that neither displaces the other", async () => {
     const { connect, address } = await serve();
     const streams = Array.from({ length: 5 }, connect);
     for (const stream of streams) await stream.send({});
     await expect(connect().send({})).rejects.toMatchObject({ code: "RESOURCE_EXHAUSTED" });
-    // Two who ask for the list and read no answer.
+    // Two clients request the list and never read the response.
     const slow = http2.connect(`http://${address}`, { settings: { initialWindowSize: 1 } });
-    ending.push(() => slow.destroy());
+    cleanups.push(() => slow.destroy());
     for (let i = 0; i < 2; i += 1) {
       const request = slow.request({
         ":method": "POST",
@@ -333,7 +341,7 @@ describe("the service", () => {
     for (const stream of streams) await stream.send({});
   });
 
-  test("all who ask get one encoding of the list, until it changes", async () => {
+  test("returns the same encoded list to all callers until the list changes", async () => {
     const { memberStore, nonces, at, calls } = await serve();
     const asked = () => calls.ListNodes({}, { signal });
     const first = await asked();
@@ -345,21 +353,21 @@ describe("the service", () => {
     expect(await asked()).toBe(second);
   });
 
-  test("policies wait for each other; one too many is refused, and the next ones are not", async () => {
+  test("queues 16 policy queries, refuses the 17th, and accepts new ones afterwards", async () => {
     const { calls } = await serve();
     const order = (policy: string) => calls.QueryPolicy({ policy: Buffer.from(policy) }, { signal });
     const asked = await Promise.allSettled(Array.from({ length: 17 }, () => order('{"version":2}')));
-    const said = asked.map((one) => (one.status === "rejected" ? (one.reason as ServiceError).code : status.OK));
+    const codes = asked.map((one) => (one.status === "rejected" ? (one.reason as ServiceError).code : status.OK));
     const invalid = status.INVALID_ARGUMENT;
-    expect(said).toEqual([...Array.from({ length: 16 }, () => invalid), status.RESOURCE_EXHAUSTED]);
+    expect(codes).toEqual([...Array.from({ length: 16 }, () => invalid), status.RESOURCE_EXHAUSTED]);
     await expect(order('{"version":2}')).rejects.toMatchObject({ code: invalid });
     const misspelled = '{"name": "near", "mode": "enforce", "rules": {"max_latency": 1}}';
     expect((await order(misspelled)).policy_warnings).toEqual([expect.stringContaining("Did you mean max_latency_ms")]);
   });
 
-  test("a question at which the thread ends fails alone: the next one, which waits already, gets its answer", async () => {
+  test("fails only the query that crashes the worker thread, and serves the next one in the queue", async () => {
     const { calls, memberStore } = await serve();
-    jest.spyOn(memberStore, "admittedKeys", "get").mockReturnValueOnce(5 as never); // no keys: the thread throws
+    jest.spyOn(memberStore, "admittedKeys", "get").mockReturnValueOnce(5 as never); // a number in place of the keys makes the worker throw
     const file = Buffer.from('{"v":1,"chains":[{"segments":["AAAA"]}],"rotations":[]}');
     const asked = await Promise.allSettled([1, 2].map(() => calls.VerifyProof({ file }, { signal })));
     expect(asked).toMatchObject([
@@ -368,21 +376,21 @@ describe("the service", () => {
     ]);
   });
 
-  test("what is refused ends the stream with the reason, and is counted; others go on", async () => {
+  test("ends a stream with the reason of a refusal and counts it, while other streams continue", async () => {
     const { connect, refused } = await serve();
-    const [stranger, member] = [connect(), connect()];
-    const [first, second] = [await stranger.send({}), await member.send({})];
-    await expect(stranger.send(message(statement(first, 3)))).rejects.toMatchObject({
+    const [outsider, member] = [connect(), connect()];
+    const [first, second] = [await outsider.send({}), await member.send({})];
+    await expect(outsider.send(message(statement(first, 3)))).rejects.toMatchObject({
       code: "PERMISSION_DENIED",
       transient: false,
       message: expect.stringContaining("unknown-node"),
     });
-    await expect(stranger.send({})).rejects.toThrow("unknown-node");
+    await expect(outsider.send({})).rejects.toThrow("unknown-node");
     await member.send(message(statement(second, 1)));
     expect(refused).toEqual(["unknown-node"]);
   });
 
-  test("a fault of ours in the middle of a stream ends that stream, and nothing else", async () => {
+  test("ends only the affected stream after an internal error", async () => {
     const { connect, nonces } = await serve();
     const [session, other] = [connect(), connect()];
     await session.send({});
@@ -397,7 +405,7 @@ describe("the service", () => {
     issue.mockRestore();
   });
 
-  test("a flood ends the stream, and is counted", async () => {
+  test("ends a stream that sends too fast, and counts it as a flood", async () => {
     const { connect, refused } = await serve();
     const session = connect();
     for (let i = 0; i < 10; i++) await session.send({});
@@ -408,10 +416,10 @@ describe("the service", () => {
     expect(refused).toEqual(["flood"]);
   });
 
-  test("Attest takes one statement; one that is larger than any honest one never reaches the members", async () => {
+  test("Attest accepts one statement, and refuses a replay and oversized statements", async () => {
     const { address, nonces, refused } = await serve();
     const client = new Client(address, credentials.createInsecure());
-    ending.push(() => client.close());
+    cleanups.push(() => client.close());
     const { path, requestSerialize, responseDeserialize } = BeaconNetworkDefinition.Attest;
     const attest = (given: Statement) =>
       new Promise<string>((resolve) => {
@@ -436,13 +444,13 @@ describe("the service", () => {
     expect(refused).toEqual(["replay", "oversized"]);
   });
 
-  test("QueryPolicy orders the network's nodes by a policy, under the network's signature; what is no policy file is refused by name", async () => {
+  test("QueryPolicy returns a signed ranking of the nodes, and says why it refuses anything but a valid policy file", async () => {
     const { address, memberStore, nonces } = await serve();
     for (const [by, price] of [
       [1, 30_000],
       [2, 10_000],
     ] as const)
-      expect(reasonOf(memberStore.accept(statement(nonces.issue(), by, { priceMicroUsdPerGb: price })))).toBe("taken");
+      expect(outcomeOf(memberStore.accept(statement(nonces.issue(), by, { priceMicroUsdPerGb: price })))).toBe("taken");
     const ask = (policy: string | Uint8Array) =>
       callSidecar(BeaconNetworkDefinition.QueryPolicy, { policy: Buffer.from(policy) }, { address });
     const neutral = { latency: "neutral", reputation: "neutral", queue_depth: "neutral" };
@@ -454,7 +462,7 @@ describe("the service", () => {
     expect(opened.signed.key.bytes).toEqual(NETWORK_IDENTITY.publicKey);
     expect(opened.signed.record.candidates.map(({ facts }) => facts.node)).toEqual(["node-1.dc2", "node-1.dc1"]);
     await expect(ask('{"version":2}')).rejects.toMatchObject({ message: expect.stringContaining("name") });
-    // JSON.parse repeats half of it, which grpc-js cannot send: the process ended.
+    // JSON.parse's error quotes half of the surrogate pair. grpc-js cannot send that, and would crash the process.
     await expect(ask("😀")).rejects.toMatchObject({
       code: "invalid",
       message: expect.stringContaining("not a valid policy"),
@@ -467,7 +475,7 @@ describe("the service", () => {
     });
   });
 
-  test("VerifyProof holds a file against the keys that the lists name, and names the step that is wrong", async () => {
+  test("VerifyProof verifies a file against the allow-listed keys, and names the step that fails", async () => {
     const { address, memberStore } = await serve();
     const verify = (text: string) =>
       callSidecar(BeaconNetworkDefinition.VerifyProof, { file: Buffer.from(text) }, { address });
@@ -487,7 +495,7 @@ describe("the service", () => {
   });
 });
 
-function flipped(bytes: Uint8Array): Uint8Array {
+function withFlippedBit(bytes: Uint8Array): Uint8Array {
   return bytes.map((byte, i) => (i === bytes.length - 3 ? byte ^ 1 : byte));
 }
 

@@ -1,6 +1,4 @@
-/**
- * The allow-lists that a federation admits: newer ones count, others leave the one before, and an end is an end.
- */
+/** Checks how a federation server reloads its allow-lists when a file is newer, unusable or expired. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -21,7 +19,7 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const path = () => join(dir, "dc1.list");
-function put(fields: Partial<AllowList> = {}, by = operator): void {
+function writeList(fields: Partial<AllowList> = {}, by = operator): void {
   const list = {
     datacenter: "dc1",
     serial: 1,
@@ -45,51 +43,57 @@ const lists = () =>
   });
 const serial = (of: MemberLists) => of.current[0]?.serial;
 
-test("a newer list counts from the next look on, and is said once", () => {
-  put();
-  const members = lists();
-  expect(members.reload()).toBe(false);
-  put({ serial: 2, nodes: [] });
-  expect([members.reload(), serial(members), members.reload()]).toEqual([true, 2, false]);
-  expect(logged).toEqual(["using a newer allow-list"]);
-});
+describe("MemberLists", () => {
+  test("uses a newer list from the next reload on, and logs it once", () => {
+    writeList();
+    const members = lists();
+    expect(members.reload()).toBe(false);
+    writeList({ serial: 2, nodes: [] });
+    expect([members.reload(), serial(members), members.reload()]).toEqual([true, 2, false]);
+    expect(logged).toEqual(["using a newer allow-list"]);
+  });
 
-test.each<[string, () => void, RegExp]>([
-  ["an older one", () => put({ serial: 4 }), /has serial 4; the list that counts has 5/],
-  ["another of the same serial", () => put({ serial: 5, issuedAtMs: NOW_MS + 1 }), /has serial 5/],
-  ["another datacenter's", () => put({ serial: 6, datacenter: "dc2" }), /is for datacenter dc2/],
-  ["one that somebody else signed", () => put({ serial: 6 }, identity(5)), /which is not an --operator-key/],
-  ["one that is over", () => put({ serial: 6, expiresAtMs: NOW_MS - 1 }), /has expired/],
-  ["no list", () => writeFileSync(path(), "{}"), /is not a signed allow-list/],
-  ["nothing", () => rmSync(path()), /does not exist/],
-])("%s leaves the one before it, and the reason is said once", (_, change, reason) => {
-  put({ serial: 5 });
-  const members = lists();
-  change();
-  expect([members.reload(), members.reload(), serial(members)]).toEqual([false, false, 5]);
-  expect(logged).toEqual([expect.stringMatching(reason)]);
-  put({ serial: 7 });
-  expect([members.reload(), serial(members)]).toEqual([true, 7]);
-});
-
-test("a file that is gone a second time is said again, also if the same list was back in between", () => {
-  put();
-  const members = lists();
-  for (const change of [() => rmSync(path()), put, () => rmSync(path())]) {
+  test.each<[string, () => void, RegExp]>([
+    ["an older list", () => writeList({ serial: 4 }), /has serial 4; the list that counts has 5/],
+    ["a different list with the same serial", () => writeList({ serial: 5, issuedAtMs: NOW_MS + 1 }), /has serial 5/],
+    ["another datacenter's list", () => writeList({ serial: 6, datacenter: "dc2" }), /is for datacenter dc2/],
+    [
+      "signed by a key that is not an operator's",
+      () => writeList({ serial: 6 }, identity(5)),
+      /which is not an --operator-key/,
+    ],
+    ["an expired list", () => writeList({ serial: 6, expiresAtMs: NOW_MS - 1 }), /has expired/],
+    ["not a list", () => writeFileSync(path(), "{}"), /is not a signed allow-list/],
+    ["missing", () => rmSync(path()), /does not exist/],
+  ])("keeps the previous list and logs the reason once if the file is %s", (_, change, reason) => {
+    writeList({ serial: 5 });
+    const members = lists();
     change();
-    members.reload();
-  }
-  expect(logged).toEqual([expect.stringMatching(/does not exist/), expect.stringMatching(/does not exist/)]);
-});
+    expect([members.reload(), members.reload(), serial(members)]).toEqual([false, false, 5]);
+    expect(logged).toEqual([expect.stringMatching(reason)]);
+    writeList({ serial: 7 });
+    expect([members.reload(), serial(members)]).toEqual([true, 7]);
+  });
 
-test("a list that comes to its end while the server runs names nobody any more", () => {
-  put({ expiresAtMs: NOW_MS + 1_000 });
-  const members = lists();
-  nowMs += 2_000;
-  expect([members.reload(), members.current[0]?.nodes, members.reload()]).toEqual([true, [], false]);
-});
+  test("logs a missing file again if it came back unchanged in between", () => {
+    writeList();
+    const members = lists();
+    for (const change of [() => rmSync(path()), writeList, () => rmSync(path())]) {
+      change();
+      members.reload();
+    }
+    expect(logged).toEqual([expect.stringMatching(/does not exist/), expect.stringMatching(/does not exist/)]);
+  });
 
-test("at the start one that cannot be used is an error that names the file", () => {
-  writeFileSync(path(), "{}");
-  expect(lists).toThrow(/--admit: .*dc1\.list is not a signed allow-list/);
+  test("empties a list that expires while the server runs", () => {
+    writeList({ expiresAtMs: NOW_MS + 1_000 });
+    const members = lists();
+    nowMs += 2_000;
+    expect([members.reload(), members.current[0]?.nodes, members.reload()]).toEqual([true, [], false]);
+  });
+
+  test("throws an error that names the file if a list is unusable at the start", () => {
+    writeFileSync(path(), "{}");
+    expect(lists).toThrow(/--admit: .*dc1\.list is not a signed allow-list/);
+  });
 });

@@ -1,5 +1,5 @@
 /**
- * Whatever Nomad accepts of its users passes the decoder, and is then signed: in the node's state, in traffic reports
+ * Checks that every job that Nomad accepts can be decoded and then signed: in the node's state, in traffic reports
  * and in run records.
  */
 import { createHash } from "node:crypto";
@@ -38,7 +38,7 @@ let stateDir: string;
 beforeEach(() => void (stateDir = mkdtempSync(join(tmpdir(), "ibrl-odd-"))));
 afterEach(() => rmSync(stateDir, { recursive: true, force: true }));
 
-const PLAIN = {
+const ORDINARY_JOB = {
   job: "web",
   group: "app",
   tasks: ["main"],
@@ -52,9 +52,12 @@ const PLAIN = {
   signal: 0,
 };
 
-/** An entry of `GET /v1/node/ID/allocations`. Each task has the ten events that Nomad keeps. */
-function allocation(i: number, changes: Partial<typeof PLAIN> = {}) {
-  const { job, group, tasks, driver, label, port, meta, config, restarts, exitCode, signal } = { ...PLAIN, ...changes };
+/** Builds an entry of `GET /v1/node/ID/allocations`. Each task has the ten events that Nomad keeps. */
+function allocation(i: number, changes: Partial<typeof ORDINARY_JOB> = {}) {
+  const { job, group, tasks, driver, label, port, meta, config, restarts, exitCode, signal } = {
+    ...ORDINARY_JOB,
+    ...changes,
+  };
   const Events = Array.from({ length: 10 }, (_, n) => ({
     Type: n % 2 === 0 ? "Terminated" : "Started",
     Time: (STARTED_MS + n) * 1e6,
@@ -80,14 +83,14 @@ function allocation(i: number, changes: Partial<typeof PLAIN> = {}) {
   };
 }
 
-function decoded(entries: readonly object[]): NodeAllocation[] {
+function decodeAllocations(entries: readonly object[]): NodeAllocation[] {
   return decodeNodeAllocations(entries, ({ item, reason }) => {
     throw new Error(`${item} was left out: ${reason}`);
   });
 }
 
-/** Runs the recorder for two samples, and returns it with what it left out. */
-async function recorded(allocations: NodeAllocation[], stats: object = {}) {
+/** Runs the recorder for two samples, and returns it with the allocations that it skipped. */
+async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
   const stop = new AbortController();
   let samples = 0;
   const clock = {
@@ -133,7 +136,7 @@ async function recorded(allocations: NodeAllocation[], stats: object = {}) {
   return { recorder, leftOut: leftOut.list() };
 }
 
-/** The verified run records of an allocation, which must be one chain. */
+/** Returns an allocation's verified run records, and expects them to form one chain. */
 function chainOf(id: string) {
   const { segments = [] } = new SeriesFolder(stateDir, RUN_LOGS).read(id) ?? {};
   const opened = segments.map((sealed) => verifyOwnRecord(RUN_LOGS, sealed, { isOwnKey: () => true }));
@@ -141,8 +144,8 @@ function chainOf(id: string) {
   return opened.map(({ record }) => record);
 }
 
-/** The signed reports of one period with these counts, and what they lack. */
-function reported(counted: readonly TrafficDelta["of"][]) {
+/** Runs a ledger for one period, and returns the entries of its reports and the deltas that it skipped. */
+function runLedger(counted: readonly TrafficDelta["of"][]) {
   const reports = new Map<number, UsageStatement>();
   const leftOut: string[] = [];
   const ledger = new UsageLedger({
@@ -163,65 +166,67 @@ const local = ({ id, jobId: job, namespace }: Pick<NodeAllocation, "id" | "jobId
   allocation: { id, job, namespace, endpoints: [] },
 });
 
-test("signer, ledger and recorder take every allocation that Nomad accepts", async () => {
-  const unit = fc.oneof(
-    fc.constantFrom("\t", "\n", "\x1b", "\x7f", "\u009b", "\u2028", "\u202e", "\ufffd", "😀", "語", "a"),
-    fc.string({ unit: "binary", minLength: 1, maxLength: 1 }),
-  );
-  const short = fc.string({ unit, minLength: 1, maxLength: 3 });
-  const name = fc.oneof(
-    short,
-    fc.constantFrom("__proto__", "constructor", "toString"),
-    fc.tuple(short, fc.integer({ min: 300, max: 2_000 })).map(([part, times]) => part.repeat(times)),
-  );
-  const count = fc.oneof(fc.nat(300), fc.constantFrom(2 ** 31, 2 ** 32, Number.MAX_SAFE_INTEGER));
-  const job = fc.record({
-    job: name,
-    group: name,
-    tasks: fc.uniqueArray(name, { minLength: 1, maxLength: 4 }),
-    driver: name,
-    label: fc.oneof(name, fc.constant("")),
-    port: fc.oneof(fc.integer({ min: -1, max: 65_536 }), count),
-    meta: fc.dictionary(fc.constantFrom("ibrl_bandwidth_mbit", "ibrl_order", "ibrl_name", "ibrl_decision_id"), name),
-    restarts: count,
-    exitCode: fc.oneof(count, fc.constant(-1)),
-    signal: count,
-  });
-  const figure = fc.oneof(fc.double({ min: 0, max: 400, noNaN: true }), fc.constant(2 ** 64));
-  await fc.assert(
-    fc.asyncProperty(fc.array(job, { minLength: 1, maxLength: 12 }), figure, figure, async (jobs, Percent, RSS) => {
-      rmSync(join(stateDir, RUN_LOGS.folder), { recursive: true, force: true });
-      const allocations = decoded(jobs.map((one, i) => allocation(i, one)));
-      const ids = jobs.map((_, i) => idOf(i));
+describe("RunRecorder, RecordSigner and TrafficLedger", () => {
+  test("sign every allocation that Nomad accepts, whatever its names and numbers", async () => {
+    const unit = fc.oneof(
+      fc.constantFrom("\t", "\n", "\x1b", "\x7f", "\u009b", "\u2028", "\u202e", "\ufffd", "😀", "語", "a"),
+      fc.string({ unit: "binary", minLength: 1, maxLength: 1 }),
+    );
+    const short = fc.string({ unit, minLength: 1, maxLength: 3 });
+    const name = fc.oneof(
+      short,
+      fc.constantFrom("__proto__", "constructor", "toString"),
+      fc.tuple(short, fc.integer({ min: 300, max: 2_000 })).map(([part, times]) => part.repeat(times)),
+    );
+    const count = fc.oneof(fc.nat(300), fc.constantFrom(2 ** 31, 2 ** 32, Number.MAX_SAFE_INTEGER));
+    const job = fc.record({
+      job: name,
+      group: name,
+      tasks: fc.uniqueArray(name, { minLength: 1, maxLength: 4 }),
+      driver: name,
+      label: fc.oneof(name, fc.constant("")),
+      port: fc.oneof(fc.integer({ min: -1, max: 65_536 }), count),
+      meta: fc.dictionary(fc.constantFrom("ibrl_bandwidth_mbit", "ibrl_order", "ibrl_name", "ibrl_decision_id"), name),
+      restarts: count,
+      exitCode: fc.oneof(count, fc.constant(-1)),
+      signal: count,
+    });
+    const figure = fc.oneof(fc.double({ min: 0, max: 400, noNaN: true }), fc.constant(2 ** 64));
+    await fc.assert(
+      fc.asyncProperty(fc.array(job, { minLength: 1, maxLength: 12 }), figure, figure, async (jobs, Percent, RSS) => {
+        rmSync(join(stateDir, RUN_LOGS.folder), { recursive: true, force: true });
+        const allocations = decodeAllocations(jobs.map((one, i) => allocation(i, one)));
+        const ids = jobs.map((_, i) => idOf(i));
 
-      const CpuStats = { Percent, Measured: ["Percent"] };
-      const stats = { ResourceUsage: { CpuStats, MemoryStats: { RSS, Measured: ["RSS"] } } };
-      const { recorder, leftOut } = await recorded(allocations, stats);
-      expect(leftOut).toEqual([]);
-      const events = ids.map((id) => chainOf(id).flatMap((segment) => segment.events).length);
-      expect(events).toEqual(jobs.map(({ tasks }) => 10 * tasks.length));
+        const CpuStats = { Percent, Measured: ["Percent"] };
+        const stats = { ResourceUsage: { CpuStats, MemoryStats: { RSS, Measured: ["RSS"] } } };
+        const { recorder, leftOut } = await runRecorder(allocations, stats);
+        expect(leftOut).toEqual([]);
+        const events = ids.map((id) => chainOf(id).flatMap((segment) => segment.events).length);
+        expect(events).toEqual(jobs.map(({ tasks }) => 10 * tasks.length));
 
-      const self = { identity: identity(1), epoch: { next: () => ({ epoch: 1, sequence: 1 }) } } as unknown as Self;
-      const signer = new RecordSigner(self, systemClock, 1, (id) => recorder.newestRecordOf(id));
-      const node = { node: "node-1", datacenter: "dc1", nodeId: "", address: "10.0.0.1" };
-      const workloads = workloadsOf(measured(allocations)).value ?? [];
-      const { state } = signer.sign(node, { capabilities: [], workloads }, 300_000);
-      expect(state.record.workloads?.map(({ id, proof }) => proof && id)).toEqual(ids);
+        const self = { identity: identity(1), epoch: { next: () => ({ epoch: 1, sequence: 1 }) } } as unknown as Self;
+        const signer = new RecordSigner(self, systemClock, 1, (id) => recorder.newestRecordOf(id));
+        const node = { node: "node-1", datacenter: "dc1", nodeId: "", address: "10.0.0.1" };
+        const workloads = workloadsOf(measured(allocations)).value ?? [];
+        const { state } = signer.sign(node, { capabilities: [], workloads }, 300_000);
+        expect(state.record.workloads?.map(({ id, proof }) => proof && id)).toEqual(ids);
 
-      expect(reported(allocations.map(local))).toMatchObject({
-        rows: ids.map((id) => ({ allocation: id, bytesIn: 1, bytesOut: 2 })),
-        leftOut: [],
-      });
-    }),
-    { seed: 50, numRuns: 15 },
-  );
-}, 120_000);
+        expect(runLedger(allocations.map(local))).toMatchObject({
+          rows: ids.map((id) => ({ allocation: id, bytesIn: 1, bytesOut: 2 })),
+          leftOut: [],
+        });
+      }),
+      { seed: 50, numRuns: 15 },
+    );
+  }, 120_000);
+});
 
-describe("UsageLedger", () => {
-  test("leaves out and names a count that no report can contain, and reports the others", () => {
+describe("TrafficLedger", () => {
+  test("skips and names a delta that no report can contain, and reports the others", () => {
     const [good, bad] = ["web", "report\t"].map((jobId, i) => local({ id: idOf(i), jobId, namespace: "default" }));
     const peer = { key: keyOf(identity(2)), node: "no name" };
-    const { rows, seen, leftOut } = reported([bad!, { ...good!, peer }, { far: { ...peer, allocation: "a" } }, good!]);
+    const { rows, seen, leftOut } = runLedger([bad!, { ...good!, peer }, { far: { ...peer, allocation: "a" } }, good!]);
     expect([rows, seen]).toEqual([[expect.objectContaining({ job: "web", bytesOut: 2, peers: [] })], []]);
     expect(leftOut).toEqual([
       `allocation ${idOf(1)} of job report\t`,
@@ -230,9 +235,9 @@ describe("UsageLedger", () => {
     ]);
   });
 
-  test("begins another part by the bytes of the names, also of those that a peer signed", () => {
+  test("starts a new part when long names fill one, including names that a peer signed", () => {
     const many = Array.from({ length: 150 }, (_, i) => `${i}${"語".repeat(1_000)}`);
-    const { rows, seen, leftOut } = reported([
+    const { rows, seen, leftOut } = runLedger([
       ...many.map((jobId, i) => local({ id: idOf(i), jobId, namespace: "default" })),
       ...many.map((id) => ({ far: { key: keyOf(identity(2)), node: "node-2", allocation: id } })),
     ]);
@@ -240,36 +245,38 @@ describe("UsageLedger", () => {
   });
 });
 
-describe("ProofRecorder", () => {
-  test("records all events of a group that has more than fit into one entry", async () => {
+describe("RunRecorder", () => {
+  test("splits events that do not fit into one segment over several, and loses none", async () => {
     const tasks = Array.from({ length: 60 }, (_, i) => `task-${i}`);
-    await recorded(decoded([{ ...allocation(0, { tasks }), ClientStatus: "complete" }]));
+    await runRecorder(decodeAllocations([{ ...allocation(0, { tasks }), ClientStatus: "complete" }]));
     const chain = chainOf(idOf(0));
     expect(chain.flatMap(({ events }) => events)).toHaveLength(600);
     expect(chain.map(({ ended }) => ended)).toEqual(["", "complete"]);
   });
 
-  test("leaves out and names a job that is nested too deeply to be hashed, and records the next one", async () => {
+  test("skips and names a job that is nested too deeply to hash, and records the next one", async () => {
     const config: unknown = JSON.parse(`${'{"a":'.repeat(9_000)}1${"}".repeat(9_000)}`);
-    const { leftOut } = await recorded(decoded([allocation(0, { config }), allocation(1)]));
+    const { leftOut } = await runRecorder(decodeAllocations([allocation(0, { config }), allocation(1)]));
     expect(leftOut).toMatchObject([{ part: "run-records", item: `allocation ${idOf(0)}` }]);
     expect(chainOf(idOf(1))[0]?.job).toBe("web");
   });
 });
 
-test("keptProofs warns of a damaged log and returns the others, unless that one is asked for", async () => {
-  await recorded(decoded([allocation(0, { job: "damaged" }), allocation(1)]));
-  const damage = (i: number) => writeFileSync(join(stateDir, RUN_LOGS.folder, `${idOf(i)}.json`), "{");
-  damage(0);
-  const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
-  try {
-    expect(keptProofs(stateDir).map((kept) => kept.allocation)).toEqual([idOf(1)]);
-    expect(stderr.mock.calls).toEqual([[expect.stringMatching(`^warning: left out: .*${idOf(0)}`)]]);
-    expect(exportProofs(stateDir, "web").found).toHaveLength(1);
-    expect(() => exportProofs(stateDir, "00000000")).toThrow("is not a run record");
-    damage(1);
-    expect(() => keptProofs(stateDir)).toThrow("is not a run record");
-  } finally {
-    stderr.mockRestore();
-  }
+describe("readRunLogs", () => {
+  test("warns about a damaged log and returns the others, but throws if that log is requested or all are damaged", async () => {
+    await runRecorder(decodeAllocations([allocation(0, { job: "damaged" }), allocation(1)]));
+    const damage = (i: number) => writeFileSync(join(stateDir, RUN_LOGS.folder, `${idOf(i)}.json`), "{");
+    damage(0);
+    const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
+    try {
+      expect(keptProofs(stateDir).map((kept) => kept.allocation)).toEqual([idOf(1)]);
+      expect(stderr.mock.calls).toEqual([[expect.stringMatching(`^warning: left out: .*${idOf(0)}`)]]);
+      expect(exportProofs(stateDir, "web").found).toHaveLength(1);
+      expect(() => exportProofs(stateDir, "00000000")).toThrow("is not a run record");
+      damage(1);
+      expect(() => keptProofs(stateDir)).toThrow("is not a run record");
+    } finally {
+      stderr.mockRestore();
+    }
+  });
 });

@@ -1,4 +1,4 @@
-/** What the kernel is asked to count, what it says, and what becomes of that: totals that only grow. */
+/** Checks which counters go into the kernel, how nft's listing is parsed, and that the totals only grow. */
 import fc from "fast-check";
 import { TrafficAccounts } from "../../../../src/features/run-records/accounts.js";
 import { peerAddresses, type Counter, counterId, countersFor } from "../../../../src/features/run-records/counters.js";
@@ -19,174 +19,189 @@ const peer = (n: number, workloads?: { id: string; endpoints: { address: string;
 });
 const ids = (counted: ReturnType<typeof countersFor>) => counted.flatMap(({ counters }) => counters.map(counterId));
 
-test("a host port is counted, its share with each peer, and the workloads of those that this node has a link with", () => {
-  const counted = countersFor({
-    address: "10.0.0.1",
-    allocations: [allocation("a", 8080)],
-    peers: [peer(2, [{ id: "b", endpoints: [{ address: "10.0.0.2", port: 9090 }] }]), peer(3)],
+describe("countersFor", () => {
+  test("counts a host port, its traffic with each peer, and the workloads of linked peers", () => {
+    const counted = countersFor({
+      address: "10.0.0.1",
+      allocations: [allocation("a", 8080)],
+      peers: [peer(2, [{ id: "b", endpoints: [{ address: "10.0.0.2", port: 9090 }] }]), peer(3)],
+    });
+    expect(ids(counted)).toEqual([
+      "served in 10.0.0.1 8080 ",
+      "served out 10.0.0.1 8080 ",
+      "peer in 10.0.0.1 8080 10.0.0.2",
+      "peer out 10.0.0.1 8080 10.0.0.2",
+      "peer in 10.0.0.1 8080 10.0.0.3",
+      "peer out 10.0.0.1 8080 10.0.0.3",
+      "far in 10.0.0.2 9090 10.0.0.1",
+      "far out 10.0.0.2 9090 10.0.0.1",
+    ]);
   });
-  expect(ids(counted)).toEqual([
-    "served in 10.0.0.1 8080 ",
-    "served out 10.0.0.1 8080 ",
-    "peer in 10.0.0.1 8080 10.0.0.2",
-    "peer out 10.0.0.1 8080 10.0.0.2",
-    "peer in 10.0.0.1 8080 10.0.0.3",
-    "peer out 10.0.0.1 8080 10.0.0.3",
-    "far in 10.0.0.2 9090 10.0.0.1",
-    "far out 10.0.0.2 9090 10.0.0.1",
-  ]);
-});
 
-test("an allocation with a network of its own is counted by its address, also what it asks for itself; its host port is the peers'", () => {
-  expect(
-    ids(countersFor({ address: "10.0.0.1", allocations: [allocation("a", 8080, "172.26.64.5")], peers: [peer(2)] })),
-  ).toEqual([
-    "own in 172.26.64.5  ",
-    "own out 172.26.64.5  ",
-    "peer in 10.0.0.1 8080 10.0.0.2",
-    "peer out 10.0.0.1 8080 10.0.0.2",
-  ]);
-});
-
-test("IPv6 is spelled as the kernel spells it, and never paired with IPv4", () => {
-  const counted = countersFor({
-    address: "2001:DB8:0:0::1",
-    allocations: [{ ...allocation("a", 1), endpoints: [{ address: "2001:db8:0::1", port: 80 }] }],
-    peers: [{ ...peer(2), address: "2001:db8::2" }, peer(3)],
+  test("counts a bridge-mode allocation by its own address, and its traffic with peers by its host port", () => {
+    expect(
+      ids(countersFor({ address: "10.0.0.1", allocations: [allocation("a", 8080, "172.26.64.5")], peers: [peer(2)] })),
+    ).toEqual([
+      "own in 172.26.64.5  ",
+      "own out 172.26.64.5  ",
+      "peer in 10.0.0.1 8080 10.0.0.2",
+      "peer out 10.0.0.1 8080 10.0.0.2",
+    ]);
   });
-  expect(ids(counted)).toEqual([
-    "served in 2001:db8::1 80 ",
-    "served out 2001:db8::1 80 ",
-    "peer in 2001:db8::1 80 2001:db8::2",
-    "peer out 2001:db8::1 80 2001:db8::2",
-  ]);
-});
 
-const endpoint = (address: string, port = 5432) => [{ id: "b", endpoints: [{ address, port }] }];
-const farOf = (peers: Parameters<typeof countersFor>[0]["peers"]) =>
-  countersFor({ address: "10.0.0.1", allocations: [], peers }).flatMap(({ of, counters }) =>
-    "far" in of ? counters.map(({ address }) => `${of.far.node} ${address}`) : [],
-  );
-
-test.each([
-  ["another node's", "10.0.0.3"],
-  ["this node's", "10.0.0.1"],
-  ["a host's on the internet", "192.0.2.7"],
-  ["another node's in IPv6's spelling", "::ffff:10.0.0.3"],
-])("an address that is not the peer's is not counted as its workload's, though it signs it: %s", (_, address) => {
-  expect(farOf([peer(2, endpoint(address)), peer(3, endpoint("10.0.0.3"))])).toEqual([
-    "node-3 10.0.0.3",
-    "node-3 10.0.0.3",
-  ]);
-});
-
-test("a peer's workload counts at each of its addresses, and at none that another peer claims too", () => {
-  const second = { ...peer(2, endpoint("198.51.100.2")), otherAddress: "198.51.100.2" };
-  expect(farOf([second, peer(3)])).toEqual(["node-2 198.51.100.2", "node-2 198.51.100.2"]);
-  expect(farOf([second, { ...peer(3, endpoint("198.51.100.2")), otherAddress: "198.51.100.2" }])).toEqual([]);
-});
-
-test.each([
-  ["Consul's word counts, not the record's", "192.0.2.7", "10.0.0.2", undefined, { address: "10.0.0.2" }],
-  ["while Consul's is not known, the record's does", "10.0.0.2", undefined, undefined, { address: "10.0.0.2" }],
-  [
-    "an address where the node answers is its own",
-    "198.51.100.2",
-    "10.0.0.2",
-    { answeredAtMs: 5 },
-    { address: "198.51.100.2", otherAddress: "10.0.0.2" },
-  ],
-  [
-    "one where it does not answer any more is not",
-    "198.51.100.2",
-    "10.0.0.2",
-    { answeredAtMs: 5, silentSinceMs: 6 },
-    { address: "10.0.0.2" },
-  ],
-])("a peer's addresses: %s", (_, address, inConsul, reach, expected) => {
-  expect(peerAddresses({ address, probe: { address, port: 1, publicKey: "" } }, inConsul, reach)).toEqual(expected);
-});
-
-test("what is no address and no port gets into no command, whoever signed it", () => {
-  const hostile = [
-    "10.0.0.1 }; delete table inet x; add element inet x y { 10.0.0.1",
-    "fe80::1%eth0",
-    "",
-    "localhost",
-    "10.0.0.256",
-    "10.0.0.1\n",
-  ];
-  fc.assert(
-    fc.property(fc.constantFrom(...hostile), fc.constantFrom(0, -1, 65_536, 1.5, Number.NaN, 80), (address, port) => {
-      const all = countersFor({
-        address: "10.0.0.1",
-        allocations: [{ ...allocation("a", 80), endpoints: [{ address, port }], ownAddress: address }],
-        peers: [
-          {
-            ...peer(2, [
-              {
-                id: "b",
-                endpoints: [
-                  { address, port },
-                  { address: "10.0.0.2", port },
-                ],
-              },
-            ]),
-            address: "10.0.0.2",
-          },
-          { ...peer(3), address },
-        ],
-      });
-      for (const { address: at, other = "10.0.0.1", port: on = 80 } of all.flatMap(({ counters }) => counters)) {
-        expect([at, other]).toEqual([expect.stringMatching(/^[0-9a-f.:]+$/), expect.stringMatching(/^[0-9a-f.:]+$/)]);
-        expect(Number.isInteger(on) && on > 0 && on < 65_536).toBe(true);
-      }
-    }),
-  );
-});
-
-test("with more pairs than the kernel is to hold, workloads are counted and peers are not", () => {
-  const peers = Array.from({ length: 200 }, (_, i) => ({
-    ...peer(2),
-    key: String(i),
-    address: `10.1.0.${String(i + 1)}`,
-  }));
-  const counted = countersFor({
-    address: "10.0.0.1",
-    allocations: Array.from({ length: 100 }, (_, i) => allocation(String(i), 1_000 + i)),
-    peers,
+  test("writes IPv6 addresses in canonical form and never pairs them with IPv4", () => {
+    const counted = countersFor({
+      address: "2001:DB8:0:0::1",
+      allocations: [{ ...allocation("a", 1), endpoints: [{ address: "2001:db8:0::1", port: 80 }] }],
+      peers: [{ ...peer(2), address: "2001:db8::2" }, peer(3)],
+    });
+    expect(ids(counted)).toEqual([
+      "served in 2001:db8::1 80 ",
+      "served out 2001:db8::1 80 ",
+      "peer in 2001:db8::1 80 2001:db8::2",
+      "peer out 2001:db8::1 80 2001:db8::2",
+    ]);
   });
-  expect(new Set(counted.flatMap(({ counters }) => counters.map(({ kind }) => kind)))).toEqual(new Set(["served"]));
-});
 
-test("a peer that signs more ports than the kernel is to hold takes its share, and no other's", () => {
-  const signed = (n: number, workloads: number, ports: number) =>
-    peer(
-      n,
-      Array.from({ length: workloads }, (_, i) => ({
-        id: `${String(n)}-${String(i)}`,
-        endpoints: Array.from({ length: ports }, (__, p) => ({
-          address: `10.0.0.${String(n)}`,
-          port: 1 + i * ports + p,
-        })),
-      })),
+  const endpoint = (address: string, port = 5432) => [{ id: "b", endpoints: [{ address, port }] }];
+  const peerWorkloadCounters = (peers: Parameters<typeof countersFor>[0]["peers"]) =>
+    countersFor({ address: "10.0.0.1", allocations: [], peers }).flatMap(({ of, counters }) =>
+      "far" in of ? counters.map(({ address }) => `${of.far.node} ${address}`) : [],
     );
-  const counted = countersFor({
-    address: "10.0.0.1",
-    allocations: [allocation("a", 8080)],
-    peers: [signed(2, 1_000, 64), signed(3, 100, 2), signed(4, 129, 64)],
+
+  test.each([
+    ["another node's", "10.0.0.3"],
+    ["this node's", "10.0.0.1"],
+    ["a host's on the internet", "192.0.2.7"],
+    ["another node's in IPv6's spelling", "::ffff:10.0.0.3"],
+  ])("ignores a workload that a peer signs at an address that is not its own: %s", (_, address) => {
+    expect(peerWorkloadCounters([peer(2, endpoint(address)), peer(3, endpoint("10.0.0.3"))])).toEqual([
+      "node-3 10.0.0.3",
+      "node-3 10.0.0.3",
+    ]);
   });
-  const of = (key: string) => counted.filter(({ of: what }) => "far" in what && what.far.key.startsWith(key));
-  expect(of("3")).toHaveLength(100);
-  for (const greedy of ["2", "4"]) expect(of(greedy).length).toBeGreaterThan(60);
-  expect(counted.flatMap(({ counters }) => counters).filter(({ kind }) => kind === "far").length).toBeLessThanOrEqual(
-    16_384,
-  );
-  expect(counted.filter(({ of: what }) => "allocation" in what)).toHaveLength(4);
+
+  test("counts a peer's workload at its second address, unless another peer claims that address too", () => {
+    const second = { ...peer(2, endpoint("198.51.100.2")), otherAddress: "198.51.100.2" };
+    expect(peerWorkloadCounters([second, peer(3)])).toEqual(["node-2 198.51.100.2", "node-2 198.51.100.2"]);
+    expect(
+      peerWorkloadCounters([second, { ...peer(3, endpoint("198.51.100.2")), otherAddress: "198.51.100.2" }]),
+    ).toEqual([]);
+  });
 });
 
-test("what nft prints is read: both families, and nothing else of the table", () => {
-  const listed = `table inet ibrl_x { # progname nft
+describe("peerAddresses", () => {
+  test.each([
+    ["prefers Consul's address to the self-reported one", "192.0.2.7", "10.0.0.2", undefined, { address: "10.0.0.2" }],
+    [
+      "uses the self-reported address while Consul's is unknown",
+      "10.0.0.2",
+      undefined,
+      undefined,
+      { address: "10.0.0.2" },
+    ],
+    [
+      "accepts a self-reported address at which the peer replies",
+      "198.51.100.2",
+      "10.0.0.2",
+      { answeredAtMs: 5 },
+      { address: "198.51.100.2", otherAddress: "10.0.0.2" },
+    ],
+    [
+      "drops a self-reported address at which the peer has stopped replying",
+      "198.51.100.2",
+      "10.0.0.2",
+      { answeredAtMs: 5, silentSinceMs: 6 },
+      { address: "10.0.0.2" },
+    ],
+  ])("%s", (_, address, inConsul, reach, expected) => {
+    expect(peerAddresses({ address, probe: { address, port: 1, publicKey: "" } }, inConsul, reach)).toEqual(expected);
+  });
+});
+
+describe("countersFor with invalid or excessive input", () => {
+  test("lets no invalid address or port into an nft command, whoever signed it", () => {
+    const hostile = [
+      "10.0.0.1 }; delete table inet x; add element inet x y { 10.0.0.1",
+      "fe80::1%eth0",
+      "",
+      "localhost",
+      "10.0.0.256",
+      "10.0.0.1\n",
+    ];
+    fc.assert(
+      fc.property(fc.constantFrom(...hostile), fc.constantFrom(0, -1, 65_536, 1.5, Number.NaN, 80), (address, port) => {
+        const all = countersFor({
+          address: "10.0.0.1",
+          allocations: [{ ...allocation("a", 80), endpoints: [{ address, port }], ownAddress: address }],
+          peers: [
+            {
+              ...peer(2, [
+                {
+                  id: "b",
+                  endpoints: [
+                    { address, port },
+                    { address: "10.0.0.2", port },
+                  ],
+                },
+              ]),
+              address: "10.0.0.2",
+            },
+            { ...peer(3), address },
+          ],
+        });
+        for (const { address: at, other = "10.0.0.1", port: on = 80 } of all.flatMap(({ counters }) => counters)) {
+          expect([at, other]).toEqual([expect.stringMatching(/^[0-9a-f.:]+$/), expect.stringMatching(/^[0-9a-f.:]+$/)]);
+          expect(Number.isInteger(on) && on > 0 && on < 65_536).toBe(true);
+        }
+      }),
+    );
+  });
+
+  test("counts workloads but not their traffic per peer if there are too many pairs", () => {
+    const peers = Array.from({ length: 200 }, (_, i) => ({
+      ...peer(2),
+      key: String(i),
+      address: `10.1.0.${String(i + 1)}`,
+    }));
+    const counted = countersFor({
+      address: "10.0.0.1",
+      allocations: Array.from({ length: 100 }, (_, i) => allocation(String(i), 1_000 + i)),
+      peers,
+    });
+    expect(new Set(counted.flatMap(({ counters }) => counters.map(({ kind }) => kind)))).toEqual(new Set(["served"]));
+  });
+
+  test("limits a peer that signs too many ports to its share, without displacing other peers", () => {
+    const signed = (n: number, workloads: number, ports: number) =>
+      peer(
+        n,
+        Array.from({ length: workloads }, (_, i) => ({
+          id: `${String(n)}-${String(i)}`,
+          endpoints: Array.from({ length: ports }, (__, p) => ({
+            address: `10.0.0.${String(n)}`,
+            port: 1 + i * ports + p,
+          })),
+        })),
+      );
+    const counted = countersFor({
+      address: "10.0.0.1",
+      allocations: [allocation("a", 8080)],
+      peers: [signed(2, 1_000, 64), signed(3, 100, 2), signed(4, 129, 64)],
+    });
+    const of = (key: string) => counted.filter(({ of: what }) => "far" in what && what.far.key.startsWith(key));
+    expect(of("3")).toHaveLength(100);
+    for (const greedy of ["2", "4"]) expect(of(greedy).length).toBeGreaterThan(60);
+    expect(counted.flatMap(({ counters }) => counters).filter(({ kind }) => kind === "far").length).toBeLessThanOrEqual(
+      16_384,
+    );
+    expect(counted.filter(({ of: what }) => "allocation" in what)).toHaveLength(4);
+  });
+});
+
+describe("parseCounters", () => {
+  test("reads the IPv4 and IPv6 counters and ignores the rest of the table", () => {
+    const listed = `table inet ibrl_x { # progname nft
 \tflags owner
 
 \tset served_in {
@@ -212,12 +227,13 @@ test("what nft prints is read: both families, and nothing else of the table", ()
 \t\ttype filter hook prerouting priority -350; policy accept;
 \t}
 }`;
-  expect([...parseCounters(listed)]).toEqual([
-    ["served in 10.0.0.1 8080 ", 180],
-    ["served in 10.0.0.1 8081 ", 0],
-    ["own out 2001:db8::1  ", 72],
-    ["peer out 10.0.0.1 8080 10.0.0.2", Number.MAX_SAFE_INTEGER],
-  ]);
+    expect([...parseCounters(listed)]).toEqual([
+      ["served in 10.0.0.1 8080 ", 180],
+      ["served in 10.0.0.1 8081 ", 0],
+      ["own out 2001:db8::1  ", 72],
+      ["peer out 10.0.0.1 8080 10.0.0.2", Number.MAX_SAFE_INTEGER],
+    ]);
+  });
 });
 
 const [counted] = countersFor({ address: "10.0.0.1", allocations: [allocation("a", 8080)], peers: [] });
@@ -228,40 +244,42 @@ const counts = (bytesIn: number, bytesOut: number) =>
     [counterId(outward), bytesOut],
   ]);
 
-test("totals grow by what was added, also where the kernel began anew; time counts from the first count on", () => {
-  const accounts = new TrafficAccounts();
-  accounts.track([counted!]);
-  expect(accounts.update(new Map(), 1_000)).toEqual([]);
-  expect(accounts.update(counts(10, 20), 2_000)).toMatchObject([{ bytesIn: 10, bytesOut: 20, meteredMs: 0 }]);
-  accounts.update(counts(15, 20), 3_000);
-  accounts.reset();
-  expect(accounts.update(counts(1, 2), 9_000)).toMatchObject([{ bytesIn: 1, bytesOut: 2, meteredMs: 0 }]);
-  accounts.update(counts(2, 2), 10_000);
-  expect(accounts.totals.get("a")).toEqual({ bytesIn: 17, bytesOut: 22, meteredMs: 2_000 });
-});
+describe("TrafficAccounts", () => {
+  test("keeps adding to a total after the counters restart, and meters time from a counter's first read", () => {
+    const accounts = new TrafficAccounts();
+    accounts.track([counted!]);
+    expect(accounts.update(new Map(), 1_000)).toEqual([]);
+    expect(accounts.update(counts(10, 20), 2_000)).toMatchObject([{ bytesIn: 10, bytesOut: 20, meteredMs: 0 }]);
+    accounts.update(counts(15, 20), 3_000);
+    accounts.reset();
+    expect(accounts.update(counts(1, 2), 9_000)).toMatchObject([{ bytesIn: 1, bytesOut: 2, meteredMs: 0 }]);
+    accounts.update(counts(2, 2), 10_000);
+    expect(accounts.totals.get("a")).toEqual({ bytesIn: 17, bytesOut: 22, meteredMs: 2_000 });
+  });
 
-test("an allocation that is over keeps its total for who asks later", () => {
-  const accounts = new TrafficAccounts();
-  accounts.track([counted!]);
-  accounts.update(counts(10, 20), 1_000);
-  accounts.track([]);
-  expect(accounts.totals.get("a")).toMatchObject({ bytesIn: 10 });
-});
+  test("keeps the total of an allocation that has ended", () => {
+    const accounts = new TrafficAccounts();
+    accounts.track([counted!]);
+    accounts.update(counts(10, 20), 1_000);
+    accounts.track([]);
+    expect(accounts.totals.get("a")).toMatchObject({ bytesIn: 10 });
+  });
 
-test("however the kernel's counts go, totals never shrink", () => {
-  fc.assert(
-    fc.property(fc.array(fc.tuple(fc.nat(1e6), fc.nat(1e6), fc.boolean()), { maxLength: 40 }), (reads) => {
-      const accounts = new TrafficAccounts();
-      accounts.track([counted!]);
-      let before = 0;
-      for (const [at, [bytesIn, bytesOut, lost]] of reads.entries()) {
-        if (lost) accounts.reset();
-        for (const added of accounts.update(counts(bytesIn, bytesOut), at * 100))
-          expect(Math.min(added.bytesIn, added.bytesOut, added.meteredMs)).toBeGreaterThanOrEqual(0);
-        const now = accounts.totals.get("a")?.bytesIn ?? 0;
-        expect(now).toBeGreaterThanOrEqual(before);
-        before = now;
-      }
-    }),
-  );
+  test("never lets a total shrink, whatever the kernel's counters do", () => {
+    fc.assert(
+      fc.property(fc.array(fc.tuple(fc.nat(1e6), fc.nat(1e6), fc.boolean()), { maxLength: 40 }), (reads) => {
+        const accounts = new TrafficAccounts();
+        accounts.track([counted!]);
+        let before = 0;
+        for (const [at, [bytesIn, bytesOut, lost]] of reads.entries()) {
+          if (lost) accounts.reset();
+          for (const added of accounts.update(counts(bytesIn, bytesOut), at * 100))
+            expect(Math.min(added.bytesIn, added.bytesOut, added.meteredMs)).toBeGreaterThanOrEqual(0);
+          const now = accounts.totals.get("a")?.bytesIn ?? 0;
+          expect(now).toBeGreaterThanOrEqual(before);
+          before = now;
+        }
+      }),
+    );
+  });
 });

@@ -1,47 +1,49 @@
-/** A node's statements in KV: what stands there is a chain at every moment. */
+/** Checks that a node's traffic reports in KV form a valid chain at every moment. */
 import { usagePrefix } from "../../../../src/beacon/records/consul-documents.js";
 import { statementName, usageDocument } from "../../../../src/beacon/proofs/usage-record.js";
 import { UsagePublisher } from "../../../../src/features/run-records/usage-publisher.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { PERIOD_MS, START_MS, statement } from "../../../harness/usage.js";
 
-test("a period that a killed sidecar left open is written before the one that follows it, however new that is", async () => {
-  const consul = new KvStore();
-  const publisher = new UsagePublisher({
-    consul,
-    clock: { monoMs: () => 0 },
-    everyMs: () => 2_000,
-    mayWrite: () => true,
-    keep: () => 24,
-    health: {
-      up: () => {},
-      down: (error) => {
-        throw error;
+describe("TrafficReportPublisher", () => {
+  test("writes the report that a killed sidecar left open before the report that follows it", async () => {
+    const consul = new KvStore();
+    const publisher = new UsagePublisher({
+      consul,
+      clock: { monoMs: () => 0 },
+      everyMs: () => 2_000,
+      mayWrite: () => true,
+      keep: () => 24,
+      health: {
+        up: () => {},
+        down: (error) => {
+          throw error;
+        },
       },
-    },
-  });
-  const signal = new AbortController().signal;
-  const offer = () => publisher.offer({ node: "node-1", datacenter: "dc1" }, signal);
-  const stands = () => [...consul.entries.values()].map(({ value }) => Buffer.from(value).toString());
+    });
+    const signal = new AbortController().signal;
+    const offer = () => publisher.offer({ node: "node-1", datacenter: "dc1" }, signal);
+    const documentsInKv = () => [...consul.entries.values()].map(({ value }) => Buffer.from(value).toString());
 
-  const left = statement({ untilMs: START_MS + 5_000 });
-  publisher.take(left);
-  await offer();
-  expect(stands()).toEqual([usageDocument(left)]);
-  // After the restart: signed again, and over.
-  const again = statement({ untilMs: START_MS + 5_000, epoch: 2 });
-  const next = statement({
-    periodStartMs: START_MS + PERIOD_MS,
-    untilMs: START_MS + 2 * PERIOD_MS,
-    issuedAtMs: START_MS + 2 * PERIOD_MS,
-    epoch: 2,
-    previousHash: again.hash,
+    const left = statement({ untilMs: START_MS + 5_000 });
+    publisher.take(left);
+    await offer();
+    expect(documentsInKv()).toEqual([usageDocument(left)]);
+    // After the restart, the open report is signed again and its period has ended.
+    const resigned = statement({ untilMs: START_MS + 5_000, epoch: 2 });
+    const next = statement({
+      periodStartMs: START_MS + PERIOD_MS,
+      untilMs: START_MS + 2 * PERIOD_MS,
+      issuedAtMs: START_MS + 2 * PERIOD_MS,
+      epoch: 2,
+      previousHash: resigned.hash,
+    });
+    publisher.take(resigned);
+    publisher.take(next);
+    await offer();
+    expect(documentsInKv()).toEqual([usageDocument(resigned), usageDocument(next)]);
+    expect(consul.writes.flatMap(({ set }) => set)).toEqual(
+      [left, resigned, next].map(({ record }) => usagePrefix("dc1", "node-1") + statementName(record)),
+    );
   });
-  publisher.take(again);
-  publisher.take(next);
-  await offer();
-  expect(stands()).toEqual([usageDocument(again), usageDocument(next)]);
-  expect(consul.writes.flatMap(({ set }) => set)).toEqual(
-    [left, again, next].map(({ record }) => usagePrefix("dc1", "node-1") + statementName(record)),
-  );
 });
