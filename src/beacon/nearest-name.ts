@@ -1,17 +1,19 @@
 /** Suggests a known name for a mistyped flag, variable or policy field. */
 
-/** The name that was probably meant. Undefined if none is near: a wrong suggestion is worse than none. */
+/**
+ * Returns the known name that was probably meant, or undefined if none is close, because a wrong suggestion misleads.
+ */
 export function nearest(name: string, known: readonly string[]): string | undefined {
-  const wanted = plain(name);
+  const wanted = toSnakeCase(name);
   const [best] = known
-    .map((candidate) => ({ candidate, distance: edits(wanted, plain(candidate)) }))
+    .map((candidate) => ({ candidate, distance: editDistance(wanted, toSnakeCase(candidate)) }))
     .sort((a, b) => a.distance - b.distance || (a.candidate < b.candidate ? -1 : 1));
   if (best === undefined) return undefined;
   return best.distance <= Math.max(1, Math.floor(wanted.length / 3)) ? best.candidate : undefined;
 }
 
-/** maxLatencyMs, max-latency-ms and max_latency_ms count as the same name. */
-function plain(name: string): string {
+/** Converts a name to snake case, so that maxLatencyMs, max-latency-ms and max_latency_ms are equal. */
+function toSnakeCase(name: string): string {
   return name
     .slice(0, 64)
     .replace(/([a-z])([A-Z])/g, "$1_$2")
@@ -19,8 +21,8 @@ function plain(name: string): string {
     .toLowerCase();
 }
 
-/** Levenshtein: insertions, deletions and replacements. */
-function edits(a: string, b: string): number {
+/** Returns the Levenshtein distance: the number of insertions, deletions and replacements. */
+function editDistance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, j) => j);
   for (let i = 1; i <= a.length; i++) {
     const next = [i];

@@ -14,7 +14,7 @@ const wire = ibrl.v1;
 /** The order gives each type its number on the wire, beginning at 1. */
 export const ATTESTATION_TYPES = ["NODE_IDENTITY", "STATE_HASH", "WORKLOAD"] as const;
 export type AttestationType = (typeof ATTESTATION_TYPES)[number];
-export const NONCE_BYTES = { least: 16, most: 64 } as const;
+export const NONCE_BYTES = { min: 16, max: 64 } as const;
 
 const workload = {
   allocation: text,
@@ -29,7 +29,7 @@ const fields = {
   ...header,
   type: oneOf(ATTESTATION_TYPES),
   /** The caller chooses the nonce. It is in lower-case hex. */
-  nonce: hex(NONCE_BYTES.least, NONCE_BYTES.most),
+  nonce: hex(NONCE_BYTES.min, NONCE_BYTES.max),
   /** This is the Consul node ID (a UUID). */
   nodeId: text,
   /** This is the SHA-256 of the signed state in lower-case hex. */
@@ -63,7 +63,7 @@ export const ATTESTATION: Purpose<Attestation> = {
 };
 
 export function isNonce(bytes: Uint8Array): boolean {
-  return bytes.length >= NONCE_BYTES.least && bytes.length <= NONCE_BYTES.most;
+  return bytes.length >= NONCE_BYTES.min && bytes.length <= NONCE_BYTES.max;
 }
 
 export interface Asked {

@@ -68,7 +68,7 @@ export interface NodeFault {
   isSilent?: true;
 }
 
-/** These values are computed from both ends of a node's links (quality/judged.ts). An unknown value is absent. */
+/** These values are computed from both ends of a node's links (quality/peer-measurements.ts). An unknown value is absent. */
 export interface NetworkValues {
   latencyUs?: number;
   jitterUs?: number;

@@ -30,7 +30,7 @@ export default class TrustAttest extends PlainCommand {
     })(),
     workload: Flags.string({ summary: "Nomad job ID or allocation ID of a workload on the node.", helpValue: "ID" }),
     nonce: Flags.string({
-      summary: `Number to sign: ${2 * NONCE_BYTES.least} to ${2 * NONCE_BYTES.most} hex digits. Default: random.`,
+      summary: `Number to sign: ${2 * NONCE_BYTES.min} to ${2 * NONCE_BYTES.max} hex digits. Default: random.`,
       helpValue: "HEX",
     }),
   };
@@ -76,10 +76,8 @@ function requestFromFlags({
   [name in "type" | "workload" | "nonce"]?: Asked[name] | undefined;
 }) {
   const digits = nonce.length;
-  if (!/^(?:[0-9a-f]{2})+$/i.test(nonce) || digits < 2 * NONCE_BYTES.least || digits > 2 * NONCE_BYTES.most)
-    throw new UsageError(
-      `--nonce must be ${2 * NONCE_BYTES.least} to ${2 * NONCE_BYTES.most} hex digits, an even number`,
-    );
+  if (!/^(?:[0-9a-f]{2})+$/i.test(nonce) || digits < 2 * NONCE_BYTES.min || digits > 2 * NONCE_BYTES.max)
+    throw new UsageError(`--nonce must be ${2 * NONCE_BYTES.min} to ${2 * NONCE_BYTES.max} hex digits, an even number`);
   const chosen = type ?? (workload === undefined ? "NODE_IDENTITY" : "WORKLOAD");
   if ((chosen === "WORKLOAD") !== (workload !== undefined))
     throw new UsageError("--type WORKLOAD needs --workload ID, and --workload is only for this type");

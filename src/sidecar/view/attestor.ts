@@ -59,7 +59,7 @@ export class Attestor {
     if (!isNonce(request.nonce))
       throw new AttestError(
         "invalid",
-        `nonce: ${request.nonce.length} bytes; it takes ${NONCE_BYTES.least} to ${NONCE_BYTES.most}, random`,
+        `nonce: ${request.nonce.length} bytes; it takes ${NONCE_BYTES.min} to ${NONCE_BYTES.max}, random`,
       );
     const state = self.records?.state;
     if (state === undefined)
