@@ -15,16 +15,8 @@ export type {
   SignedLinkReport as SignedLinkHalf,
 } from "./link-codec.js";
 export type { BandwidthTest, NodeState, Observation, PolicyContext, WorkOutcome } from "./state-codec.js";
-export type {
-  Endpoint,
-  ProofReference,
-  ProofTotals,
-  Traffic,
-  Workload,
-  WorkloadBatches,
-  WorkloadSource,
-} from "./workload-codec.js";
-export { FAULT_CODES, type FaultCode } from "./fault-codes.js";
+export type { Endpoint, ProofReference, ProofTotals, Traffic, Workload, WorkloadSource } from "./workload-codec.js";
+export type { FaultCode } from "./fault-codes.js";
 export { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
 export { NAME_RULE } from "./fields.js";
 
