@@ -117,55 +117,61 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
 
   const recordsRejected = counter(
     "hypercore_ibrl_records_rejected_total",
-    "Records that were rejected, by reason and source.",
+    "Signed records that this sidecar rejected, by reject reason and by carrier, which is where the record " +
+      "was read.",
     "reason",
     "carrier",
   );
   for (const reason of REJECT_REASONS) for (const carrier of CARRIERS) recordsRejected.inc({ reason, carrier }, 0);
   const consulErrors = countBy(
     "hypercore_ibrl_consul_request_errors_total",
-    "Failed requests to the Consul agent, by code.",
+    "Failed requests from this sidecar to its Consul agent, by error code.",
     "code",
     CONSUL_ERROR_CODES,
   );
   const apiRequests = counter(
     "hypercore_ibrl_api_requests_total",
-    "Answered requests, by api (http, grpc), call and status code of that api.",
+    "Requests that this sidecar responded to, by API (http or grpc), by path, and by HTTP or gRPC status " + "code.",
     "api",
     "call",
     "code",
   );
-  const nodes = gaugeBy("hypercore_ibrl_nodes", "Nodes that this sidecar lists, by trust state.", "trust");
+  const nodes = gaugeBy("hypercore_ibrl_nodes", "Number of nodes that this sidecar knows, by trust state.", "trust");
   const clockFaults = gaugeBy(
     "hypercore_ibrl_clock_faults",
-    "Wrong clocks: own and fleet are 1 or 0, peer is a number of nodes.",
+    "Wrong clocks that this sidecar has detected. The sample own is 1 if this node's clock is wrong. The " +
+      "sample fleet is 1 if most clocks in the cluster jumped together. The sample peer is the number of peers " +
+      "with a wrong clock.",
     "whose",
   );
   const trustMode = gaugeBy(
     "hypercore_ibrl_trust_mode",
-    "1 for the trust mode of this sidecar, 0 for the others.",
+    "1 for the trust mode that this sidecar uses, and 0 for the other trust modes.",
     "mode",
   );
   const latency = gaugeBy(
     "hypercore_ibrl_latency_seconds",
-    "This node's latency: the median over the nodes that it probes, by source; no sample while unmeasured.",
+    "This node's self-reported latency, which is the median round-trip time to its peers. The label source is " +
+      "measured (by probes) or estimated (from Consul's network coordinates).",
     "source",
   );
   const linkLatency = gaugeBy(
     "hypercore_ibrl_link_latency_seconds",
-    "Median round trip to each node that this one has a link with; no sample if none was answered.",
+    "Median round-trip time from this node to each peer. A peer that replied to no probe has no sample.",
     "peer",
   );
   const linkLoss = gaugeBy(
     "hypercore_ibrl_link_loss_ratio",
-    "Packets lost on the way to (to) and from (from) each node that this one has a link with.",
+    'Packet loss between this node and each peer, from 0 to 1. The label direction is "to" for packets to the ' +
+      'peer, and "from" for packets from the peer.',
     "peer",
     "direction",
   );
   let faultSources: FaultSources | undefined;
   scraped(
     "hypercore_ibrl_link_fault",
-    "1 while this node signs that a link has this fault (no-answer, loss or slow), otherwise 0.",
+    "1 while this node reports a fault on its link to the peer, and otherwise 0. The label fault is " +
+      "no-answer, loss or slow.",
     ["peer", "fault"],
     function () {
       this.reset();
@@ -175,8 +181,10 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   );
   scraped(
     "hypercore_ibrl_faults",
-    "What the first sentence of the page counts, by kind (hosts-down, hosts-bad, links-bad). " +
-      "Only from sidecars that read the whole cluster: those that place jobs, and others while somebody looks.",
+    "Number of problems in the web UI's status line, by kind: nodes that are down (hosts-down), bad nodes " +
+      "(hosts-bad) and bad links (links-bad). A sidecar exports this metric only while it reads the whole " +
+      "cluster. A placement sidecar always does, and other sidecars do while their web UI or a listing is in " +
+      "use.",
     ["kind"],
     async function () {
       const counts = await faultSources?.cluster();
@@ -186,7 +194,8 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   );
   scraped(
     "hypercore_ibrl_finding",
-    "1 for each present finding and each node that it names, by kind, scope and level. A finding of the whole cluster names no node.",
+    "1 for each current finding and each node that the finding names. The label node is empty for a finding " +
+      "about the whole cluster.",
     ["kind", "scope", "level", "node"],
     async function () {
       const findings = (await faultSources?.findings()) ?? [];
@@ -197,64 +206,78 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
   );
   interfaceBytes(
     "hypercore_ibrl_interface_receive_bytes_total",
-    "Bytes that each network interface received, without loopback.",
+    "Bytes received on each network interface of the host, except loopback.",
     "receiveBytes",
   );
   interfaceBytes(
     "hypercore_ibrl_interface_transmit_bytes_total",
-    "Bytes that each network interface sent, without loopback.",
+    "Bytes sent on each network interface of the host, except loopback.",
     "transmitBytes",
   );
 
   const attestations = countBy(
     "hypercore_ibrl_attestations_total",
-    "Answers that this node signed on request, by type.",
+    "Attestations that this node signed on request, such as for `hypercore trust attest`, by attestation " + "type.",
     "type",
     ATTESTATION_TYPES,
   );
-  const attestationTime = histogram("hypercore_ibrl_attestation_seconds", "Time from such a request to the signature.");
+  const attestationTime = histogram(
+    "hypercore_ibrl_attestation_seconds",
+    "Time that this sidecar took to create and sign a requested attestation.",
+  );
 
   return {
     registry,
     ...createAlwaysZeroMetrics(registry, CARRIERS),
 
     // These four metrics keep their names from Vistara Hypercore.
-    serfQueueDepth: gauge("hypercore_serf_queue_depth", "Messages waiting in the local agent's Serf queues."),
-    workloadCount: gauge("hypercore_workload_count", "Workloads on this node; no sample without Nomad."),
+    serfQueueDepth: gauge(
+      "hypercore_serf_queue_depth",
+      "Number of messages that are waiting in the Serf (gossip) queues of the local Consul agent.",
+    ),
+    workloadCount: gauge(
+      "hypercore_workload_count",
+      "Number of workloads on this node. There is no sample if the node has no Nomad agent.",
+    ),
     broadcastSkipped: counter(
       "hypercore_broadcast_skipped_total",
-      "Publications left out because no value had changed enough.",
+      "Writes to Consul that the sidecar skipped because none of this node's values had changed significantly.",
     ),
-    stateChanges: counter("hypercore_state_changes_total", "Changes of this node's values that were published."),
+    stateChanges: counter(
+      "hypercore_state_changes_total",
+      "Updates of this node's beacon or node record that the sidecar wrote to Consul.",
+    ),
 
     // These metrics describe the records and nodes that this sidecar reads.
     recordAccepted: countBy(
       "hypercore_ibrl_records_accepted_total",
-      "Verified records that were newer than the known ones, by the source that they were read from.",
+      "Signed records that this sidecar verified and accepted as a node's newest, by carrier, which is where " +
+        "the record was read.",
       "carrier",
       CARRIERS,
     ),
     recordRejected: (reason: RejectReason, carrier: Carrier) => recordsRejected.inc({ reason, carrier }),
     evidenceKept: countBy(
       "hypercore_ibrl_evidence_kept_total",
-      "Signed records that contradict each other and were stored, by kind.",
+      "Contradictions between signed records that this sidecar stored as evidence, by kind of contradiction.",
       "kind",
       CONTRADICTIONS,
     ),
     clockOffset: gauge(
       "hypercore_ibrl_clock_offset_seconds",
-      "How far this node's clock is behind the median of all clocks; no sample with fewer than two peers.",
+      "How far this node's clock is behind the median of its own and its peers' clocks. There is no sample if " +
+        "the node has fewer than two peers.",
     ),
     clockFaults: (counts: Record<(typeof CLOCK_OWNERS)[number], number>) => {
       for (const whose of CLOCK_OWNERS) clockFaults.set({ whose }, counts[whose]);
     },
     duplicateProcess: gauge(
       "hypercore_ibrl_duplicate_process",
-      "1 after another process with this node's key was found.",
+      "1 if this sidecar has detected another process that uses this node's key, and otherwise 0.",
     ),
     publishingYielded: gauge(
       "hypercore_ibrl_publishing_yielded",
-      "1 while this sidecar publishes nothing, because another process uses its key.",
+      "1 while this sidecar has stopped publishing because another process uses this node's key, and otherwise " + "0.",
     ),
     setNodes: (counts: Partial<Record<TrustState, number>>) => {
       for (const trust of TRUST_STATES) if (trust !== "federated") nodes.set({ trust }, counts[trust] ?? 0);
@@ -266,11 +289,12 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     },
     allowListSerial: gauge(
       "hypercore_ibrl_allow_list_serial",
-      "Serial number of the allow-list in use; no sample without one.",
+      "Serial number of the allow-list that this sidecar uses. There is no sample if it has no allow-list.",
     ),
     allowListExpiry: gauge(
       "hypercore_ibrl_allow_list_expiry_timestamp_seconds",
-      "Unix time at which the allow-list expires; no sample if it does not.",
+      "Unix time at which the current allow-list expires. There is no sample if the allow-list has no expiry " +
+        "time.",
     ),
     /** Sets this node's overall latency. With undefined the sample is removed, because no latency is measured. */
     setLatency: (value: { us: number; source: LatencySource } | undefined) => {
@@ -279,23 +303,33 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
         else latency.remove({ source });
       }
     },
-    epoch: gauge("hypercore_ibrl_epoch", "Start counter of this sidecar: rises at each start."),
-    sequence: gauge("hypercore_ibrl_sequence", "Number of the newest record since the start."),
+    epoch: gauge("hypercore_ibrl_epoch", "This node's epoch, a counter that increases each time the sidecar starts."),
+    sequence: gauge(
+      "hypercore_ibrl_sequence",
+      "Sequence number of this node's newest signed record. The numbering restarts with each epoch.",
+    ),
     rotationsFollowed: counter(
       "hypercore_ibrl_rotations_followed_total",
-      "Nodes whose new key was accepted after a key rotation.",
+      "Key rotations of other nodes that this sidecar accepted.",
     ),
-    registrySweeps: counter("hypercore_ibrl_registry_sweeps_total", "Searches for expired records."),
-    registryExpired: counter("hypercore_ibrl_registry_expired_total", "Records that expired before a newer one came."),
+    registrySweeps: counter(
+      "hypercore_ibrl_registry_sweeps_total",
+      "Number of times that this sidecar checked its stored records for expired ones.",
+    ),
+    registryExpired: counter(
+      "hypercore_ibrl_registry_expired_total",
+      "Records of nodes that expired before this sidecar received a newer record.",
+    ),
     registryForgotten: counter(
       "hypercore_ibrl_registry_forgotten_total",
-      "Expired nodes that were deleted because Consul no longer lists them.",
+      "Nodes that this sidecar removed from its list because their records had expired and Consul no longer " +
+        "listed them.",
     ),
 
     // These metrics describe the sidecar's use of Consul.
     consulUp: gauge(
       "hypercore_ibrl_consul_up",
-      "1 while the local Consul agent answers and its servers have a leader.",
+      "1 while the local Consul agent responds and the Consul servers have a leader, and otherwise 0.",
     ),
     /** Counts a ConsulError, unless the request was aborted. Other errors are ignored. */
     consulError: (error: unknown) => {
@@ -303,91 +337,120 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     },
     targetWrite: countBy(
       "hypercore_ibrl_plane_writes_total",
-      "Successful writes to Consul, by what is written (check, service, kv, pin, event).",
+      "Successful writes from this sidecar to Consul, by target: the health check (check), the service " +
+        "registration (service), the node record (kv), the pinned key (pin) or a user event (event).",
       "target",
       WRITE_TARGETS,
     ),
     targetWriteFailure: countBy(
       "hypercore_ibrl_plane_write_failures_total",
-      "Failed writes to Consul, by what is written.",
+      "Failed writes from this sidecar to Consul, by target (check, service, kv, pin or event).",
       "target",
       WRITE_TARGETS,
     ),
-    writeDeferred: counter("hypercore_ibrl_write_deferred_total", "Writes that had to wait for the write limit."),
+    writeDeferred: counter(
+      "hypercore_ibrl_write_deferred_total",
+      "Writes to Consul that the sidecar postponed to stay within its write rate limit.",
+    ),
     catalogStaleness: gauge(
       "hypercore_ibrl_catalog_staleness_seconds",
-      "How old the newest word of Consul's servers is; it grows while they are silent.",
+      "Age of the newest data that this sidecar has received from the Consul servers. The age grows while the " +
+        "servers do not respond.",
     ),
-    kvPeriod: gauge("hypercore_ibrl_kv_period_seconds", "How often unchanged data is written to KV again."),
-    servicePeriod: gauge("hypercore_ibrl_service_period_seconds", "How often the unchanged service is written again."),
+    kvPeriod: gauge(
+      "hypercore_ibrl_kv_period_seconds",
+      "Interval at which the sidecar rewrites its unchanged node record in Consul KV.",
+    ),
+    servicePeriod: gauge(
+      "hypercore_ibrl_service_period_seconds",
+      "Interval at which the sidecar rewrites its unchanged service registration in Consul.",
+    ),
     eventPeriod: gauge(
       "hypercore_ibrl_event_period_seconds",
-      "How often user events are sent; no sample while they are stopped.",
+      "Interval at which the sidecar sends its beacon as a Consul user event. There is no sample while user " +
+        "events are stopped.",
     ),
     eventStopped: gauge(
       "hypercore_ibrl_event_stopped",
-      "1 while user events are stopped, because the cluster is too large for them.",
+      "1 while the sidecar sends no Consul user events because the cluster is too large for them, and otherwise " +
+        "0.",
     ),
-    validity: gauge("hypercore_ibrl_validity_seconds", "Time after which this node's records expire."),
+    validity: gauge(
+      "hypercore_ibrl_validity_seconds",
+      "Lifetime of this node's signed records, after which they expire.",
+    ),
     writeBudget: gauge(
       "hypercore_ibrl_write_budget_per_second",
-      "Write limit of this node: its share of the cluster's Raft writes.",
+      "Maximum rate of this sidecar's writes to Consul, which is its share of the Raft writes that all sidecars " +
+        "can make together.",
     ),
     eventsReceived: counter(
       "hypercore_ibrl_events_received_total",
-      "IBRL's user events that were read from the local agent, each once.",
+      "Consul user events from IBRL sidecars that this sidecar read from its local agent. Each event is counted " +
+        "once.",
     ),
     eventGaps: counter(
       "hypercore_ibrl_event_gaps_total",
-      "Times that events were lost, because the local agent keeps only 256.",
+      "Number of times that this sidecar missed Consul user events, because the local agent's API returns only " +
+        "the latest 256.",
     ),
 
     // These metrics describe probes and their results.
     probeRtt: histogram(
       "hypercore_ibrl_probe_rtt_seconds",
-      "Round trips of this node's probes, without the time that the other node needed for its reply.",
+      "Round-trip times of this node's probes, excluding the time that the peer took to reply.",
     ),
     coordinateError: histogram(
       "hypercore_ibrl_coordinate_error_seconds",
-      "Difference between Consul's estimate and the measured round trip of a probed link.",
+      "Difference between a link's measured round-trip time and the estimate from Consul's network coordinates.",
     ),
-    probesSent: counter("hypercore_ibrl_probes_sent_total", "Probes that were answered in time or lost."),
+    probesSent: counter(
+      "hypercore_ibrl_probes_sent_total",
+      "Probes that this node sent. A probe is counted when its reply arrives or its timeout passes.",
+    ),
     scanBytes: counter(
       "hypercore_ibrl_scan_sent_bytes_total",
-      "Bytes of the probes of scans and bursts, with IP headers.",
+      "Bytes that this node sent in link scans and in bursts of probes, including IP headers.",
     ),
-    probesLost: counter("hypercore_ibrl_probes_lost_total", "Probes that were not answered in time."),
+    probesLost: counter(
+      "hypercore_ibrl_probes_lost_total",
+      "Probes from this node that got no reply before their timeout.",
+    ),
     probesDiscarded: counter(
       "hypercore_ibrl_probes_discarded_total",
-      "Replies whose round trip was not used, because this process was too busy to read them in time.",
+      "Probe replies whose round-trip time was discarded, because the sidecar was too busy to read them " + "promptly.",
     ),
-    probeDuplicates: counter("hypercore_ibrl_probe_duplicates_total", "Second and later replies to one probe."),
+    probeDuplicates: counter(
+      "hypercore_ibrl_probe_duplicates_total",
+      "Duplicate replies to this node's probes. The first reply to a probe is not counted.",
+    ),
     probeReordered: counter(
       "hypercore_ibrl_probe_reordered_total",
-      "Replies that came after the reply to a later probe.",
+      "Probe replies that arrived out of order, after the reply to a later probe.",
     ),
     reflectorAnswered: counter(
       "hypercore_ibrl_reflector_answered_total",
-      "Probes of other nodes that this node answered.",
+      "Probes from other nodes that this node replied to.",
     ),
     /** A reason that REFLECTOR_DROP_REASONS does not list gets its sample at its first drop. */
     reflectorDropped: countBy<string>(
       "hypercore_ibrl_reflector_dropped_total",
-      "Probes of other nodes that this node did not answer, by reason.",
+      "Incoming probes that this node dropped without a reply, by reason.",
       "reason",
       REFLECTOR_DROP_REASONS,
     ),
     proberRestarts: counter(
       "hypercore_ibrl_prober_restarts_total",
-      "Restarts of the thread that sends probes, after it failed.",
+      "Number of times that the sidecar restarted its probe thread after the thread had failed.",
     ),
     jitter: gauge(
       "hypercore_ibrl_jitter_seconds",
-      "This node's jitter (RFC 3550): the median over the nodes that it probes.",
+      "This node's self-reported jitter (RFC 3550), which is the median of the jitter to its peers.",
     ),
     lossRatio: gauge(
       "hypercore_ibrl_loss_ratio",
-      "Packet loss of this node's own network, 0 to 1; no sample while unmeasured.",
+      "This node's self-reported packet loss, from 0 to 1. Loss on a single link does not count. There is no " +
+        "sample until the loss has been measured.",
     ),
     /** Replaces the latency and loss samples of all links, so that former peers disappear. */
     setLinks: (links: readonly LinkSample[]) => {
@@ -401,19 +464,26 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
     },
     /** Sets the functions from which each scrape reads the current faults and findings. */
     showTroubles: (sources: FaultSources) => void (faultSources = sources),
-    probePeers: gauge("hypercore_ibrl_probe_peers", "Nodes that this node probes, without dead ones."),
-    probePeersAnswering: gauge("hypercore_ibrl_probe_peers_answering", "Of these, nodes that answer now."),
+    probePeers: gauge(
+      "hypercore_ibrl_probe_peers",
+      "Number of peers that this node probes, not counting nodes that are down.",
+    ),
+    probePeersAnswering: gauge(
+      "hypercore_ibrl_probe_peers_answering",
+      "Number of peers that currently reply to this node's probes.",
+    ),
     reputation: gauge(
       "hypercore_ibrl_reputation_ratio",
-      "This node's reputation, 0 to 1, computed from what other nodes signed; no sample while unknown.",
+      "This node's reputation, from 0 to 1, computed from the signed observations of other nodes. There is no " +
+        "sample while the reputation is unknown.",
     ),
     reputationObservers: gauge(
       "hypercore_ibrl_reputation_observers",
-      "Nodes whose observations that reputation is made from.",
+      "Number of other nodes whose observations this node's reputation is computed from.",
     ),
     priceScriptFailures: counter(
       "hypercore_ibrl_price_script_failures_total",
-      "Runs of the price script that printed no valid price.",
+      "Runs of the program in --beacon-price-script that did not print a valid price.",
     ),
 
     attested: (type: AttestationType, elapsedMs: number) => {
@@ -423,16 +493,18 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
 
     nodeMetadataWrites: counter(
       "hypercore_ibrl_nomad_metadata_writes_total",
-      "Writes of this node's values to its Nomad client's metadata; each is a Raft write of Nomad's servers.",
+      "Writes of this node's measurements to its Nomad client metadata. Each of them causes a Raft write on the " +
+        "Nomad servers.",
     ),
     nodeMetadataWriteFailures: counter(
       "hypercore_ibrl_nomad_metadata_write_failures_total",
-      "Failed writes to the Nomad client's metadata.",
+      "Failed writes of this node's measurements to its Nomad client metadata.",
     ),
 
     leftOut: countBy(
       "hypercore_ibrl_left_out_total",
-      "Entries, jobs, allocations and peers that the sidecar skipped because of an error, by part. /readyz names them.",
+      "Items that the sidecar skipped because of an error, such as Consul entries, jobs, allocations and peers. " +
+        "The label part is the part of the sidecar that skipped the item. /readyz lists the skipped items.",
       "part",
       LEFT_OUT_PARTS,
     ),

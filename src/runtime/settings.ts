@@ -38,9 +38,10 @@ export const CORE_SETTINGS = [
   node(
     "state-dir",
     "path",
-    "Directory for the node's key, start counter and pinned keys (mode 0700). Default: /var/lib/hypercore-ibrl for root, otherwise ~/.local/state/hypercore-ibrl.",
+    "Directory for the node's private key, its epoch counter and the pinned keys of other nodes (mode 0700). " +
+      "Default: /var/lib/hypercore-ibrl for root, otherwise ~/.local/state/hypercore-ibrl.",
   ),
-  node("node-name", "text", "Node name to use while there is no Consul agent. Default: the host name."),
+  node("node-name", "text", "Node name to use until the sidecar has found its Consul agent. Default: the host name."),
   node(
     "advertise-addr",
     "text",
@@ -49,42 +50,57 @@ export const CORE_SETTINGS = [
   node(
     "capability",
     "list",
-    "Capability to publish in addition to the detected ones: lower-case letters, digits, dots, dashes and underscores.",
+    "Capability to publish for this node, such as gpu, in addition to the detected capabilities. A name can " +
+      "contain lower-case letters, digits, dots, dashes and underscores.",
     { env: "IBRL_CAPABILITIES" },
   ),
   trust(
     "trust-mode",
     "choice",
-    "Which nodes to trust. first-use: those whose key is the pinned one. allow-list: only those on the operator's signed list. open: none, all are shown as unverified.",
+    "Which nodes the sidecar trusts. With first-use, it trusts a node that signs with its pinned key. With " +
+      "allow-list, it trusts only the nodes on the operator's allow-list. With open, it trusts no node and " +
+      "shows all nodes as unverified.",
     { default: "first-use", choices: TRUST_MODES },
   ),
   trust(
     "operator-key",
     "list",
-    "Public key of an operator who signs allow-lists: 64 hex digits or a file. In first-use mode, nodes on the list are trusted by the key in the list.",
+    "Public key of an operator who signs allow-lists, as 64 hex digits or a file. In trust mode first-use, a " +
+      "node's key on the allow-list overrides its pinned key.",
     { env: "IBRL_OPERATOR_KEYS", items: "keys" },
   ),
   trust(
     "allow-list",
     "path",
-    "File with a signed allow-list from `hypercore trust allow`. An older list in Consul KV is then rejected, also at the first start.",
+    "File with a signed allow-list from `hypercore trust allow`. The sidecar rejects any allow-list in Consul " +
+      "KV that is older than this file's, even on its first start.",
   ),
-  serving("grpc-bind-addr", "text", "HOST:PORT of the gRPC server.", { default: "127.0.0.1:8000" }),
-  serving("http-bind-addr", "text", "HOST:PORT of the HTTP server: /list, /metrics, /healthz, /readyz.", {
-    default: "127.0.0.1:8001",
+  serving("grpc-bind-addr", "text", "Address that the gRPC server listens on, as HOST:PORT.", {
+    default: "127.0.0.1:8000",
   }),
+  serving(
+    "http-bind-addr",
+    "text",
+    "Address that the HTTP server listens on, as HOST:PORT. The HTTP server serves the web UI, /list, " +
+      "/metrics, /healthz and /readyz.",
+    {
+      default: "127.0.0.1:8001",
+    },
+  ),
   serving(
     "http-host-name",
     "list",
-    "Name under which browsers reach the HTTP server, such as that of a reverse proxy. IP addresses, localhost, the host name and its names in Consul's DNS always work.",
+    "Additional host name that the HTTP server accepts in requests, such as the name of a reverse proxy. The " +
+      "server always accepts IP addresses, localhost, the host's own name, and the node's names in Consul DNS.",
     { env: "IBRL_HTTP_HOST_NAMES" },
   ),
   measuring(
     "probe-bind-addr",
     "text",
-    "IP address and port (UDP) to send and answer probes, such as 0.0.0.0:8862 for all addresses. off: no probes. Default: the address of the Consul agent, port 8862.",
+    "IP address and UDP port for sending and receiving probes, such as 0.0.0.0:8862 for all addresses. The " +
+      "value off disables probes. Default: the address of the Consul agent, with port 8862.",
   ),
-  measuring("probe-interval", "duration", "Time between two probes to the same node.", {
+  measuring("probe-interval", "duration", "Time between two regular probes to the same peer.", {
     default: "1s",
     min: 50,
     max: 60_000,
@@ -92,84 +108,110 @@ export const CORE_SETTINGS = [
   measuring(
     "probe-window",
     "duration",
-    "Time window for latency, jitter and packet loss. A broken link shows after this time.",
+    "Time window over which the sidecar computes this node's self-reported latency, jitter and packet loss. A " +
+      "broken link shows in these values after this time.",
     { default: "30s", min: 2_000, max: 600_000 },
   ),
   measuring(
     "probe-peers",
     "number",
-    "How many other nodes to have links with. Four more are probed in turn, for reputation.",
+    "Number of peers that this node probes continuously. The sidecar also probes the remaining nodes in " +
+      "rotation, four at a time, to compute their reputation.",
     { default: "8", min: 1, max: 64 },
   ),
   measuring(
     "probe-scans",
     "choice",
-    "on: test each link every two minutes with large packets, other source ports and TCP, and confirm loss with bursts of probes. off: neither send nor invite such scans.",
+    "Whether to scan each link every two minutes with large packets, other source ports and TCP, and to " +
+      "confirm packet loss with bursts of probes. With off, the sidecar neither sends nor accepts scans.",
     { default: "on", choices: ["on", "off"] },
   ),
   measuring(
     "probe-source-ports",
     "text",
-    "Range of UDP ports to send probes from, such as 40000-40199, for stateless firewalls. It needs 40 ports or more. Default: the kernel chooses.",
+    "Range of UDP source ports for probes, such as 40000-40199, if a stateless firewall needs fixed ports. " +
+      "The range must contain at least 40 ports. Default: the kernel chooses the ports.",
   ),
   measuring(
     "probe-key-file",
     "path",
-    "File with a secret that all nodes share, to authenticate probes: raw bytes, or hex: and hex digits. Default: each pair of nodes agrees on its own key.",
+    "File with a secret that all nodes share to authenticate probes. The file contains raw bytes, or the " +
+      "prefix hex: followed by hex digits. Default: each pair of nodes derives its own key.",
   ),
   measuring(
     "probe-open-rate",
     "number",
-    "How many unauthenticated probes from unknown hosts to answer per second, in total. 0: none.",
+    "Maximum number of unauthenticated probes per second that the sidecar replies to, from all unknown " +
+      "senders together. With 0, the sidecar ignores unauthenticated probes.",
     { default: "0", min: 0, max: 1000 },
   ),
-  serving("insecure-bind", "boolean", "Allow bind addresses other than loopback without TLS.", { default: "false" }),
+  serving(
+    "insecure-bind",
+    "boolean",
+    "Allow the gRPC and HTTP servers to listen without TLS on an address other than loopback.",
+    { default: "false" },
+  ),
   serving(
     "tls-cert-file",
     "path",
-    "Certificate (PEM, with its chain) for mTLS on the gRPC and HTTP ports. Needs --tls-key-file and --tls-client-ca-file. If the files change, the sidecar reads them again within two seconds.",
+    "Server certificate (PEM, with its chain) that turns on mTLS for the gRPC and HTTP ports. It requires " +
+      "--tls-key-file and --tls-client-ca-file. The sidecar reloads these three files within two seconds of a " +
+      "change.",
   ),
-  serving("tls-key-file", "path", "Private key (PEM) of the certificate."),
+  serving("tls-key-file", "path", "Private key (PEM) of the certificate in --tls-cert-file."),
   serving(
     "tls-client-ca-file",
     "path",
-    "CA certificates (PEM) that sign clients' certificates. Clients without a certificate are rejected.",
+    "CA certificates (PEM) for verifying client certificates. The sidecar rejects a client that has no " +
+      "certificate from one of these CAs.",
   ),
-  serving("tls-ports", "choice", "Which ports use mTLS. The other one stays plain text.", {
-    default: "both",
-    choices: ["both", "grpc", "http"],
-  }),
+  serving(
+    "tls-ports",
+    "choice",
+    "Ports that use mTLS if --tls-cert-file is set. With grpc or http, the other port stays unencrypted.",
+    {
+      default: "both",
+      choices: ["both", "grpc", "http"],
+    },
+  ),
   serving(
     "tls-allow",
     "list",
-    "Name in a client certificate (SPIFFE URI, DNS name or common name) that is allowed to make changes, such as spawn and stop. Default: none.",
+    "Name in a client certificate (SPIFFE URI, DNS name or common name) that allows the client to make " +
+      "changes, such as starting and stopping workloads. Default: no certificate allows changes.",
     { items: "names" },
   ),
   beacon(
     "beacon-price",
     "text",
-    "Price in US dollars per GB (10^9 bytes). If nobody sets it, people see no price, and programs get the default.",
+    "Price of this node's network traffic, in US dollars per GB (10^9 bytes). If you set no price, the " +
+      "default appears only in JSON and in piped output.",
     { default: "0.01" },
   ),
   beacon(
     "beacon-price-to",
     "text",
-    "Prices for some destinations, such as same-zone=0,other-zone=0.01,other-datacenter=0.02,internet=0.09. For all others --beacon-price applies.",
+    "Traffic prices by destination, such as same-zone=0,other-zone=0.01,other-datacenter=0.02,internet=0.09. " +
+      "Traffic to any other destination has the price of --beacon-price.",
   ),
   beacon(
     "beacon-price-schedule",
     "text",
-    "Prices by time of day in UTC, such as 00:00-06:00=0.005,18:00-23:00=0.02. At other times --beacon-price applies.",
+    "Traffic prices by time of day in UTC, such as 00:00-06:00=0.005,18:00-23:00=0.02. Outside these times, " +
+      "traffic has the price of --beacon-price.",
   ),
   beacon(
     "beacon-price-script",
     "path",
-    "Program that prints the price. It runs every minute, without arguments, for at most 10 s. If it fails, its last price stays valid for an hour. Then the price is unknown.",
+    "Program that prints this node's current traffic price. The sidecar runs the program every minute, " +
+      "without arguments and with a timeout of 10 s. If the program keeps failing, its last price stays valid " +
+      "for an hour, and then the price is unknown.",
   ),
   beacon(
     "beacon-reputation",
     "number",
-    "Reputation that the node declares for itself, 0 to 1. It is only shown, if it is less than 1, and never used.",
+    'Self-reported reputation of this node, from 0 to 1. Only policies that contain "reputation": "declared" ' +
+      "use this value. Listings show it only if it is below 1.",
     { default: "1.0", min: 0, max: 1 },
   ),
   consul(
@@ -177,63 +219,111 @@ export const CORE_SETTINGS = [
     "text",
     "Address of the local Consul agent: HOST:PORT, URL or unix:///path. Default: 127.0.0.1:8500.",
   ),
-  consul("consul-http-ssl", "text", "true: use HTTPS."),
-  consul("consul-http-ssl-verify", "text", "false: do not check the agent's certificate."),
-  consul("consul-ca-file", "path", "File with CA certificates.", { env: "CONSUL_CACERT" }),
-  consul("consul-ca-path", "path", "Directory with CA certificates.", { env: "CONSUL_CAPATH" }),
-  consul("consul-client-cert", "path", "File with the client certificate."),
-  consul("consul-client-key", "path", "File with the client's private key."),
-  consul("consul-tls-server-name", "text", "Expected name in the agent's certificate."),
-  consul("consul-token", "text", "ACL token.", { env: "CONSUL_HTTP_TOKEN", secret: true }),
-  consul("consul-token-file", "path", "File with the ACL token. Read again when it changes.", {
-    env: "CONSUL_HTTP_TOKEN_FILE",
+  consul("consul-http-ssl", "text", "Whether to connect to the Consul agent with HTTPS (true or false)."),
+  consul(
+    "consul-http-ssl-verify",
+    "text",
+    "Whether to verify the Consul agent's TLS certificate. Set it to false to skip the verification.",
+  ),
+  consul("consul-ca-file", "path", "File with CA certificates for verifying the Consul agent's TLS certificate.", {
+    env: "CONSUL_CACERT",
   }),
-  consul("consul-http-auth", "text", "USER:PASSWORD for HTTP basic authentication.", { secret: true }),
+  consul("consul-ca-path", "path", "Directory with CA certificates for verifying the Consul agent's TLS certificate.", {
+    env: "CONSUL_CAPATH",
+  }),
+  consul("consul-client-cert", "path", "File with the client certificate to present to the Consul agent."),
+  consul("consul-client-key", "path", "File with the private key of the certificate in --consul-client-cert."),
+  consul("consul-tls-server-name", "text", "Server name to expect in the Consul agent's TLS certificate."),
+  consul("consul-token", "text", "ACL token for requests to Consul.", { env: "CONSUL_HTTP_TOKEN", secret: true }),
+  consul(
+    "consul-token-file",
+    "path",
+    "File with the ACL token for requests to Consul. The file is reloaded when it changes.",
+    {
+      env: "CONSUL_HTTP_TOKEN_FILE",
+    },
+  ),
+  consul(
+    "consul-http-auth",
+    "text",
+    "Credentials for HTTP basic authentication to the Consul agent, as USER:PASSWORD.",
+    { secret: true },
+  ),
   consul(
     "consul-datacenter",
     "text",
-    "Datacenter to read, for commands with --consul. A sidecar is always in its agent's.",
+    "Consul datacenter that commands with --consul read. A sidecar always uses the datacenter of its own " +
+      "Consul agent.",
   ),
   nomad("nomad-addr", "text", "Address of the local Nomad agent. Default: http://127.0.0.1:4646."),
-  nomad("nomad-region", "text", "Nomad region."),
-  nomad("nomad-namespace", "text", "Nomad namespace."),
-  nomad("nomad-ca-file", "path", "File with CA certificates.", { env: "NOMAD_CACERT" }),
-  nomad("nomad-ca-path", "path", "Directory with CA certificates.", { env: "NOMAD_CAPATH" }),
-  nomad("nomad-client-cert", "path", "File with the client certificate."),
-  nomad("nomad-client-key", "path", "File with the client's private key."),
-  nomad("nomad-tls-server-name", "text", "Expected name in the agent's certificate."),
-  nomad("nomad-skip-verify", "text", "true: do not check the agent's certificate."),
-  nomad("nomad-token", "text", "ACL token.", { secret: true }),
-  nomad("nomad-http-auth", "text", "USER:PASSWORD for HTTP basic authentication.", { secret: true }),
+  nomad("nomad-region", "text", "Region for requests to Nomad."),
+  nomad("nomad-namespace", "text", "Namespace for requests to Nomad."),
+  nomad("nomad-ca-file", "path", "File with CA certificates for verifying the Nomad agent's TLS certificate.", {
+    env: "NOMAD_CACERT",
+  }),
+  nomad("nomad-ca-path", "path", "Directory with CA certificates for verifying the Nomad agent's TLS certificate.", {
+    env: "NOMAD_CAPATH",
+  }),
+  nomad("nomad-client-cert", "path", "File with the client certificate to present to the Nomad agent."),
+  nomad("nomad-client-key", "path", "File with the private key of the certificate in --nomad-client-cert."),
+  nomad("nomad-tls-server-name", "text", "Server name to expect in the Nomad agent's TLS certificate."),
+  nomad(
+    "nomad-skip-verify",
+    "text",
+    "Whether to skip the verification of the Nomad agent's TLS certificate (true or false).",
+  ),
+  nomad("nomad-token", "text", "ACL token for requests to Nomad.", { secret: true }),
+  nomad("nomad-http-auth", "text", "Credentials for HTTP basic authentication to the Nomad agent, as USER:PASSWORD.", {
+    secret: true,
+  }),
   placement(
     "nomad-metadata",
     "boolean",
-    "Publish this node's values as metadata of its Nomad client, for constraints and affinities in any job. The Nomad token then needs node:write, which also allows draining nodes.",
+    "Publish this node's measurements as Nomad client metadata, so that any job can use them in constraints " +
+      "and affinities. The sidecar's Nomad token then needs the permission node:write, which also allows " +
+      "draining nodes.",
     { default: "false" },
   ),
-  logging("log-level", "choice", "Lowest level to log. debug logs every measurement.", {
-    default: "info",
-    choices: ["debug", "info", "warn", "error"],
-  }),
-  logging("log-format", "choice", "auto: text on a terminal, otherwise JSON.", {
-    default: "auto",
-    choices: ["auto", "json", "text"],
-  }),
-  timing("measure-interval", "duration", "How often to measure and to renew the health check in Consul.", {
-    default: "5s",
-    min: 200,
-    max: 30_000,
-  }),
+  logging(
+    "log-level",
+    "choice",
+    "Lowest level of messages to log. At the level debug, the sidecar logs every measurement.",
+    {
+      default: "info",
+      choices: ["debug", "info", "warn", "error"],
+    },
+  ),
+  logging(
+    "log-format",
+    "choice",
+    "Format of the log. With auto, the sidecar writes text on a terminal and JSON otherwise.",
+    {
+      default: "auto",
+      choices: ["auto", "json", "text"],
+    },
+  ),
+  timing(
+    "measure-interval",
+    "duration",
+    "How often the sidecar updates this node's measurements and renews its health check in Consul.",
+    {
+      default: "5s",
+      min: 200,
+      max: 30_000,
+    },
+  ),
   timing(
     "publish-interval-min",
     "duration",
-    "Shortest time after which unchanged data is written to Consul again. It grows with the cluster.",
+    "Minimum publish interval, which is the time after which the sidecar rewrites unchanged records in " +
+      "Consul. Large clusters automatically use a longer interval.",
     { default: "100s", min: 1_000, max: 86_400_000 },
   ),
   timing(
     "validity-min",
     "duration",
-    "Shortest time after which a signed record expires. It is always at least three publish intervals.",
+    "Minimum lifetime of this node's signed records. The actual lifetime is always at least three publish " +
+      "intervals.",
     { default: "300s", min: 3_000, max: 86_400_000 },
   ),
 ] as const;

@@ -9,25 +9,26 @@ export function createBandwidthMetrics(registry: Registry) {
   return {
     bandwidthLimit: gauge(
       "hypercore_ibrl_bandwidth_limit_bits_per_second",
-      "What this node can send, as its operator declared it.",
+      "This node's capacity for outgoing traffic, as declared with --bandwidth-limit.",
     ),
     bandwidthMeasured: gauge(
       "hypercore_ibrl_bandwidth_measured_bits_per_second",
-      "What this node can send, as other nodes measured it.",
+      "This node's capacity for outgoing traffic, as measured by other nodes in bandwidth tests.",
     ),
     bandwidthTest: countBy(
       "hypercore_ibrl_bandwidth_test_bytes_total",
-      "Bytes of bandwidth tests, sent and received.",
+      "Bytes that this node transferred in bandwidth tests, by direction (sent or received).",
       "direction",
       ["sent", "received"],
     ),
     bandwidthUsed: gauge(
       "hypercore_ibrl_bandwidth_used_bits_per_second",
-      "What this node sends beside its promises to workloads: the 95th percentile of an hour.",
+      "This node's sending rate, excluding traffic that is covered by workloads' reservations. The value is the " +
+        "95th percentile of the last hour.",
     ),
     bandwidthPromised: gauge(
       "hypercore_ibrl_bandwidth_promised_bits_per_second",
-      "What is promised to workloads on this node.",
+      "Total bandwidth that is reserved for workloads on this node.",
     ),
   };
 }

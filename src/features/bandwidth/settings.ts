@@ -7,13 +7,16 @@ export const BANDWIDTH_SETTINGS = [
   measuring(
     "bandwidth-limit",
     "number",
-    "The most that this node may send, in Mbit/s. Default: what other nodes measure.",
+    "Capacity that you declare for this node's outgoing traffic, in Mbit/s. If other nodes also measure the " +
+      "capacity, the lower value is used. With 0, no capacity is declared.",
     { default: "0", min: 0, max: 4_000_000, unit: "Mbit/s" },
   ),
   measuring(
     "bandwidth-test-mb",
     "number",
-    "Measure how much hosts can send, with at most this many MB a day, sent and received. 2000 is enough for most: a test takes about 100 MB at 1 Gbit/s, and each node has about six a day. 0: no tests.",
+    "Daily traffic budget for bandwidth tests, in MB sent and received. With 0, bandwidth tests are off. A " +
+      "budget of 2000 suits most nodes, because a node takes part in about six tests per day, and one test uses " +
+      "about 100 MB at 1 Gbit/s.",
     { default: "0", min: 0, max: 1_000_000, unit: "MB" },
   ),
 ] as const;

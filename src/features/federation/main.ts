@@ -76,19 +76,28 @@ export async function runBeaconNetwork(
   const memberStore = new MemberStore({ lists: members.current, nonces, identity, clock });
   const registry = new Registry();
   const { counter, countBy, scraped } = metricsIn(registry);
-  const accepted = counter("hypercore_ibrl_network_statements_total", "Statements of nodes that this server took.");
+  const accepted = counter(
+    "hypercore_ibrl_network_statements_total",
+    "Signed messages from nodes that this federation server accepted.",
+  );
   const onRefused = countBy(
     "hypercore_ibrl_network_refused_total",
-    "Statements that it refused, by reason.",
+    "Messages from nodes that this federation server refused, by reason.",
     "reason",
     FEDERATION_REFUSALS,
   );
-  scraped("hypercore_ibrl_network_nodes", "Nodes whose record is within its validity.", [], function () {
-    this.set(memberStore.list().members.length);
-  });
+  scraped(
+    "hypercore_ibrl_network_nodes",
+    "Number of nodes in the federation whose record has not expired.",
+    [],
+    function () {
+      this.set(memberStore.list().members.length);
+    },
+  );
   const calls = counter(
     "hypercore_ibrl_network_calls_total",
-    "Calls by method and gRPC status; one whose message is too large to be read counts as CANCELLED.",
+    "gRPC calls to this federation server, by method and status code. A call with an oversized message is " +
+      "counted as CANCELLED.",
     "method",
     "code",
   );

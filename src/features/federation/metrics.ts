@@ -7,15 +7,19 @@ export type FederationMetrics = ReturnType<typeof createFederationMetrics>;
 export function createFederationMetrics(registry: Registry) {
   const { counter, gauge } = metricsIn(registry);
   return {
-    beaconConnected: gauge("hypercore_ibrl_beacon_connected", "1 while the federation answers."),
-    beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if a federation is configured."),
+    beaconConnected: gauge(
+      "hypercore_ibrl_beacon_connected",
+      "1 while the federation server responds to this sidecar, and otherwise 0.",
+    ),
+    beaconConfigured: gauge("hypercore_ibrl_beacon_configured", "1 if --beacon-endpoint is set, and otherwise 0."),
     statementsAccepted: counter(
       "hypercore_ibrl_beacon_statements_total",
-      "Records of this node that the federation accepted.",
+      "Signed records from this node that the federation server accepted.",
     ),
     listedNodesRefused: counter(
       "hypercore_ibrl_beacon_listed_refused_total",
-      "Nodes in the federation's list that failed the checks here.",
+      "Entries in the federation server's list of nodes that this sidecar rejected because they failed its " +
+        "checks.",
     ),
   };
 }

@@ -7,18 +7,24 @@ export const FEDERATION_SETTINGS = [
   beacon(
     "beacon-endpoint",
     "text",
-    "URL of a federation to join (grpc or grpcs). With http, https or tcp, the sidecar only checks if it answers.",
+    "URL of the federation server to join, beginning with grpc:// or grpcs://. With an http, https or tcp " +
+      "URL, the sidecar joins no federation and only checks whether the endpoint responds.",
   ),
   beacon(
     "beacon-network-key",
     "list",
-    "Public key of the federation, or of each of its servers: 64 hex digits or a file. " +
-      "Default: the first key that is seen after the start.",
+    "Public key of the federation server, as 64 hex digits or a file. Give one key for each server if their " +
+      "keys differ. Default: the sidecar trusts the first key that it sees after it starts.",
     { env: "IBRL_BEACON_NETWORK_KEYS", items: "keys" },
   ),
-  beacon("beacon-ca-file", "path", "CA certificates (PEM) to check a grpcs endpoint with. Default: those of Node.js."),
-  beacon("beacon-cert-file", "path", "Client certificate (PEM) for a grpcs endpoint."),
-  beacon("beacon-key-file", "path", "Private key (PEM) of the client certificate."),
+  beacon(
+    "beacon-ca-file",
+    "path",
+    "CA certificates (PEM) for verifying the TLS certificate of a grpcs federation server. Default: the CA " +
+      "certificates that are built into Node.js.",
+  ),
+  beacon("beacon-cert-file", "path", "Client certificate (PEM) to present to a grpcs federation server."),
+  beacon("beacon-key-file", "path", "Private key (PEM) of the certificate in --beacon-cert-file."),
 ] as const;
 
 export interface FederationSettings {

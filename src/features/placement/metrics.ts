@@ -24,45 +24,49 @@ export function createPlacementMetrics(registry: Registry) {
   const { counter, countBy, gauge, gaugeBy, histogram } = metricsIn(registry);
   const stuck = gaugeBy(
     "hypercore_ibrl_workloads_stuck",
-    "Workloads that should move and do not, by state (moved-too-often and may-live, whose old copy may still run, need " +
-      "an operator; no-node: no node can run it). Only from the sidecar that moves workloads.",
+    "Number of workloads that need to move but cannot, by state. With moved-too-often, the workload keeps " +
+      "failing and needs an operator. With may-live, its old allocation may still be running, which also needs " +
+      "an operator. With no-node, no node can run the workload. Only the placement leader exports this metric.",
     "state",
   );
   return {
     policyEvaluation: countBy(
       "hypercore_ibrl_policy_evaluations_total",
-      "Decisions by policy, by result (match, no-match, failed).",
+      "Placement decisions that this sidecar computed, by result: a node matched the policy (match), no node " +
+        "matched (no-match), or the policy could not be evaluated (failed).",
       "result",
       EVALUATION_RESULTS,
     ),
     policyViolation: countBy(
       "hypercore_ibrl_policy_violations_total",
-      "Nodes that broke a rule in these decisions, by rule; each policy counts.",
+      "Nodes that violated a policy rule in this sidecar's placement decisions, by rule. A node that violates " +
+        "both the cluster policy and the workload's policy is counted twice.",
       "rule",
       RULE_KINDS,
     ),
     policyDecision: histogram(
       "hypercore_ibrl_policy_decision_seconds",
-      "Time to compute a decision, without reading and writing.",
+      "Time to compute a placement decision, excluding the time to read its inputs and to store it.",
     ),
-    policyWasm: histogram("hypercore_ibrl_policy_wasm_seconds", "Time of one call of a WebAssembly policy."),
+    policyWasm: histogram("hypercore_ibrl_policy_wasm_seconds", "Duration of one call to a WebAssembly policy."),
     policyWasmFault: countBy(
       "hypercore_ibrl_policy_wasm_faults_total",
-      "Calls of a WebAssembly policy that gave no result, by fault.",
+      "Calls to a WebAssembly policy that returned no valid result, by kind of failure.",
       "fault",
       WASM_FAULTS,
     ),
     policyWasmKills: counter(
       "hypercore_ibrl_policy_wasm_kills_total",
-      "WebAssembly policies that were stopped at their deadline.",
+      "Calls to a WebAssembly policy that the sidecar terminated because they exceeded their time limit.",
     ),
     placementLeader: gauge(
       "hypercore_ibrl_placement_leader",
-      "1 while this sidecar is the one that moves workloads; no sample without --enable-placement.",
+      "1 while this sidecar is the placement leader, which moves workloads, and otherwise 0. There is no sample " +
+        "without --enable-placement.",
     ),
     workloadMoved: countBy(
       "hypercore_ibrl_workload_moves_total",
-      "Workloads that this sidecar moved to another node, by cause.",
+      "Workloads that this sidecar moved to another node, by cause of the move.",
       "cause",
       MOVE_CAUSES,
     ),

@@ -8,41 +8,51 @@ export const PLACEMENT_SETTINGS = [
   policy(
     "cluster-policy",
     "path",
-    "Policy file or WebAssembly module that applies to every placement decision of this sidecar, in addition to the job's own policy. Read at start.",
+    "Policy (JSON file or WebAssembly module) that applies to every placement decision of this sidecar, in " +
+      "addition to the workload's own policy. The sidecar reads the file only at startup.",
   ),
   placement(
     "enable-placement",
     "boolean",
-    "Start, stop and move workloads through Nomad. The Nomad token then needs submit-job, or each caller uses their own token.",
+    "Let this sidecar start, stop and move workloads through Nomad. The sidecar's Nomad token then needs the " +
+      "permission submit-job, unless each caller sends its own Nomad token.",
     { default: "false" },
   ),
   placement(
     "nomad-eligibility",
     "choice",
-    "Keep all Nomad jobs off bad hosts: make a host ineligible after two bad minutes, and eligible after five good ones. dry-run only reports it. Needs --enable-placement, and for on the Nomad policy nomad-eligibility.hcl.",
+    "Whether to keep all Nomad jobs off bad nodes. With on, a node becomes ineligible in Nomad after it has " +
+      "been bad for two minutes, and eligible again after it has been good for five minutes. With dry-run, the " +
+      "sidecar only reports what it would do. Both values require --enable-placement, and on also requires the " +
+      "Nomad ACL policy nomad-eligibility.hcl.",
     { default: "off", choices: ["off", "dry-run", "on"] },
   ),
   placement(
     "job-drivers",
     "list",
-    "Nomad drivers that `cluster spawn` can use. Add raw_exec or qemu only if you trust all callers: they can read the host's files.",
+    "Nomad task drivers that `hypercore cluster spawn` can use. Add raw_exec or qemu only if you trust all " +
+      "callers, because workloads with these drivers can read the host's files.",
     { default: "docker,exec,java,podman" },
   ),
   placement(
     "job-templates",
     "path",
-    "Directory with your own job templates (DRIVER.json), which replace the built-in ones.",
+    "Directory with your own Nomad job templates. A file named DRIVER.json replaces the built-in template for " +
+      "that task driver.",
   ),
   placement(
     "stop-on-client-after",
     "duration",
-    "If a node loses its connection to the Nomad servers, workloads without --allow-overlap stop on it after this time. It must be longer than --nomad-down-after.",
+    "Time after which a node that has lost its connection to the Nomad servers stops its workloads. Workloads " +
+      "started with --allow-overlap keep running. The time must be longer than --nomad-down-after.",
     { default: "30s", min: 5_000, max: 86_400_000 },
   ),
   placement(
     "nomad-down-after",
     "duration",
-    "Shortest time after which Nomad's servers mark a silent client as down. Set it to the sum of their min_heartbeat_ttl and heartbeat_grace, or to failover_heartbeat_ttl if that is shorter.",
+    "Shortest time after which your Nomad servers mark an unresponsive client as down. Set it to the sum of " +
+      "the Nomad server options min_heartbeat_ttl and heartbeat_grace, or to failover_heartbeat_ttl if that is " +
+      "shorter.",
     { default: "20s", min: 0, max: 86_400_000 },
   ),
 ] as const;

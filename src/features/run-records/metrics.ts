@@ -10,18 +10,19 @@ export function createRunRecordMetrics(registry: Registry) {
   const { countBy, gauge, histogram } = metricsIn(registry);
   const proofVerifications = countBy(
     "hypercore_ibrl_proof_verifications_total",
-    "PROOF_VERIFY requests, by result (newest, not-newest, not-found).",
+    "Requests to verify the hash of a workload's run record (PROOF_VERIFY), by result. The hash is either " +
+      "that of the newest entry (newest) or not (not-newest), or no trusted node runs the workload (not-found).",
     "result",
     VERIFICATION_RESULTS,
   );
   const proofVerificationTime = histogram(
     "hypercore_ibrl_proof_verification_seconds",
-    "Time of a PROOF_VERIFY request.",
+    "Time to handle a request to verify the hash of a run record (PROOF_VERIFY).",
   );
   return {
     runRecordWriteTime: histogram(
       "hypercore_ibrl_proof_generation_seconds",
-      "Time to make and store an entry of a run record.",
+      "Time to create and store one entry of a run record.",
     ),
     proofVerified: (result: (typeof VERIFICATION_RESULTS)[number], elapsedMs: number) => {
       proofVerifications(result);
@@ -29,11 +30,13 @@ export function createRunRecordMetrics(registry: Registry) {
     },
     trafficMetered: gauge(
       "hypercore_ibrl_traffic_metered",
-      "1 while the traffic of allocations is counted, 0 if it cannot be; no sample if it is off.",
+      "1 while the sidecar counts the network traffic of Nomad allocations, and 0 if counting is turned on but " +
+        "does not work. There is no sample with --traffic-meter off.",
     ),
     trafficBytes: countBy(
       "hypercore_ibrl_carried_bytes_total",
-      "Network traffic of this node's Nomad allocations: to them (in) and from them (out).",
+      "Network traffic of this node's Nomad allocations, by direction: received by the allocations (in) or sent " +
+        "by them (out).",
       "direction",
       ["in", "out"],
     ),

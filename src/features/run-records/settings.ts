@@ -8,7 +8,8 @@ export const RUN_RECORD_SETTINGS = [
   measuring(
     "run-records",
     "boolean",
-    "Keep a signed log of each Nomad allocation on this node, in the state directory.",
+    "Keep a run record (a signed log) of each Nomad allocation on this node. Run records are stored in the " +
+      "state directory.",
     { default: "true" },
   ),
   measuring(
@@ -20,13 +21,16 @@ export const RUN_RECORD_SETTINGS = [
   measuring(
     "traffic-meter",
     "choice",
-    "nft: count the traffic of each Nomad allocation, in an nftables table of the sidecar's own. This needs the program nft and CAP_NET_ADMIN. off: do not count.",
+    "Method for counting the network traffic of each Nomad allocation. With nft, the sidecar counts traffic " +
+      "in its own nftables table, which requires the program nft and CAP_NET_ADMIN. With off, traffic is not " +
+      "counted.",
     { default: "off", choices: ["nft", "off"] },
   ),
   measuring(
     "usage-period",
     "duration",
-    "Time that one traffic report covers, in whole seconds that divide a day. It must be the same on all nodes.",
+    "Length of the period that one traffic report covers. The period must be a whole number of seconds, must " +
+      "divide a day evenly, and must be the same on all nodes.",
     { default: "1h", min: 1_000, max: 86_400_000 },
   ),
 ] as const;

@@ -10,38 +10,50 @@ import type { TrustState } from "../../../beacon/trust/trust-state.js";
 
 /** Explains each trust state and what to do about it. The table in docs/reference/trust-states.md is generated from this. */
 export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: string }>> = {
-  pinned: { means: "verified; the key is the expected one", todo: "nothing" },
+  pinned: {
+    means: "the node's records are verified, and signed with its pinned key",
+    todo: "nothing",
+  },
   "first-use": {
-    means: "verified, but the reader cannot know which key to expect: its token may not read the keys in KV",
+    means:
+      "the node's records are verified, but the reader cannot check the pinned key, because its Consul token may not read the pinned keys in KV",
     todo: "compare the key ID with the output of `hypercore identity show` on the node",
   },
-  expired: { means: "its last record has expired", todo: "check the node's sidecar, its Consul token and its clock" },
+  expired: {
+    means: "the node's newest record has expired",
+    todo: "check the node's sidecar, its Consul token and its clock",
+  },
   "pin-conflict": {
     means:
-      "the node's service in Consul has another key than expected, or the expected key was changed or deleted in KV",
-    todo: "if a sidecar ran there before as another user, run `sudo hypercore identity adopt --replace` there; if you reinstalled the node, accept its key with `hypercore trust allow NODE=KEY`; if not, find out who did",
+      "the key in the node's Consul service differs from its pinned key, or the pinned key was changed or deleted in Consul KV",
+    todo: "if a sidecar ran on the node before as another user, run `sudo hypercore identity adopt --replace` on the node; if you reinstalled the node, accept its new key with `hypercore trust allow NODE=KEY`; otherwise find out who changed the key",
   },
   "id-collision": {
-    means: "its key has the same first 8 bytes as another node's key",
-    todo: "find out who created it: such a key is never an accident",
+    means: "the node's key has the same key ID (first 8 bytes) as another node's key",
+    todo: "find out who created the key, because such a collision does not happen by accident",
   },
   equivocation: {
-    means: "it signed two different records with the same number; usually two sidecars use one key",
-    todo: "stop the second sidecar, then restart the first",
+    means:
+      "the node signed two different records with the same sequence number, usually because two sidecars use the same key",
+    todo: "stop the second sidecar that uses the key, then restart the first one",
   },
   unlisted: {
-    means: "it is not on the operator's allow-list",
-    todo: "add it with `hypercore trust allow`, or find out what it is",
+    means: "the node is not on the operator's allow-list",
+    todo: "if the node is yours, add it with `hypercore trust allow`; otherwise find out who runs it",
   },
   unverified: {
-    means: "no valid record of it was found, or its expected key cannot be read yet; in open mode this is every node",
-    todo: "the reason says which check failed; in open mode choose another mode",
+    means:
+      "the reader found no valid record of the node, or cannot read its pinned key yet; in trust mode `open`, every node is unverified",
+    todo: "read the reason that `hypercore trust list` shows, which names the failed check; in trust mode `open`, choose another `--trust-mode`",
   },
   federated: {
-    means: "a node of another cluster; only the federation says that the key is the node's",
-    todo: "nothing; a policy uses it only with `federated: use`",
+    means: "the node belongs to another cluster, and only the federation server confirms that the key is this node's",
+    todo: 'nothing; a policy considers the node only if the policy contains `"federated": "use"`',
   },
-  "no-sidecar": { means: "a Consul node without a sidecar", todo: "start one, or ignore it" },
+  "no-sidecar": {
+    means: "the node is a member of the Consul cluster, but runs no sidecar",
+    todo: "start a sidecar on the node, or ignore the node",
+  },
 };
 
 const COLUMNS: Columns<NodeView> = {

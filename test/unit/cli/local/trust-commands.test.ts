@@ -223,7 +223,7 @@ describe("the output of the trust commands", () => {
     const records = { pin: { publicKey: keyOf(1) }, list: { serial: 4, signedBy: keyOf(200), publicKey: null } };
     const text = trustShowText(conflict, records);
     expect(text).toContain(
-      "Do:          if a sidecar ran there before as another user, run `sudo hypercore identity adopt --replace` there",
+      "Do:          if a sidecar ran on the node before as another user, run `sudo hypercore identity adopt --replace` on the node",
     );
     expect(text).toContain(`Key in KV:   ${keyOf(1)}`);
     expect(text).toContain(`Allow-list:  serial 4, signed by ${keyOf(200)}, without this node`);
