@@ -1,6 +1,6 @@
 /**
- * Converts the probe messages for both client and server. One table of fields reads and writes a message, without
- * validating it.
+ * Builds codecs that convert between a protobuf message and a plain object from one table of fields, without
+ * validation. The codecs of the probe messages are here too, because both client and server use them.
  */
 import { type Field, type Fields, flag, list, message, optional } from "../../beacon/records/fields.js";
 import type { ibrl } from "../../proto/messages.js";

@@ -1,6 +1,6 @@
 /**
- * Tests how clients are identified and their calls are limited. http-api.test.ts and e2e/hostile-clients.test.ts test
- * the limits over real sockets.
+ * Tests how clients are identified and their calls are limited. The tests of HttpApi and e2e/hostile-clients.test.ts
+ * check the limits over real sockets.
  */
 import { CALL_BUDGET, CallLimits } from "../../../src/api/guard/call-limits.js";
 import { clientKeyOf } from "../../../src/runtime/connections.js";
