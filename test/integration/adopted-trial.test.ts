@@ -1,6 +1,6 @@
 /**
- * A host that was tried and then installed: with a new state directory it is pin-conflict, and after `identity adopt`
- * it is itself again.
+ * Tests a node where the sidecar was run by hand and then installed as a service. With its new state directory the node
+ * is in pin-conflict, until `identity adopt` moves the key of the manual run there.
  */
 import {
   chmodSync,
@@ -23,7 +23,7 @@ import { notLinux, testUnless } from "../harness/needs.js";
 import { listed, sidecarOf } from "../harness/observe.js";
 
 const WITHIN = { timeoutMs: 60_000 };
-/** The trial's user has no name, which files do not need. */
+/** This user ID owns the files of the manual run. Files need no account for it. */
 const TRIAL = 54_320;
 let cluster: LocalCluster;
 let home: string;
@@ -67,7 +67,7 @@ afterAll(async () => {
 
 const onLinux = testUnless(notLinux);
 onLinux(
-  "the service has a key of its own and is rejected; with the trial's key it is pinned, and no second copy is left",
+  "identity adopt: moves the key of a manual run to the service, which ends the pin-conflict and leaves no second copy",
   async () => {
     const key = await keyOf(service());
     await sidecarOf(tried()).stop();
@@ -91,7 +91,7 @@ onLinux(
       stdout: expect.stringMatching(/^Moved .*trial to .*\n.* of node-1 in dc1, .* 1 key of other/) as string,
     });
     expect([existsSync(trial), await keyOf(service())]).toEqual([false, key]);
-    trial = service(); // nothing is deleted if both are one
+    trial = service(); // Nothing may be deleted if source and target are the same directory.
     expect(await adopt()).toMatchObject({ code: 0, stdout: expect.stringMatching(/^Nothing to move/) as string });
     expect(await keyOf(service())).toBe(key);
 
@@ -109,9 +109,9 @@ onLinux(
 );
 
 onLinux(
-  "--create makes the directory with the trial of the user who calls sudo, or empty, and takes no other user's",
+  "identity adopt --create: adopts the key of the user who calls sudo if there is one, and never another user's",
   async () => {
-    // The only user of this host.
+    // The fake getent knows only one user.
     writeFileSync(join(home, "getent"), `#!/bin/sh\n[ "\${2:-ann}" = ann ] && echo ann:x:0:0::${home}:/bin/sh`, {
       mode: 0o700,
     });

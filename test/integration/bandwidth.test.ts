@@ -1,7 +1,4 @@
-/**
- * Bandwidth on three hosts with a network each and a real Nomad: what one sends is in use there, and what is left of
- * another is promised once.
- */
+/** Tests measured use and reservations of bandwidth, on three nodes in network namespaces with a real Nomad. */
 import { readFileSync } from "node:fs";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -14,9 +11,9 @@ import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { sidecarOf } from "../harness/observe.js";
 
 const SPAWN_MS = 120_000;
-/** Only node-3 has a limit, so that only its bandwidth can be promised. */
+/** Only node-3 has a bandwidth limit, so reservations are possible only there. */
 const LIMITS = [0, 0, 300];
-/** 40 Mbit/s of UDP to nobody: 1,400 bytes and their headers, as many as are due every 5 ms. */
+/** This script sends 40 Mbit/s of UDP, headers included, to the discard port, in a burst every 5 ms. */
 const SENDER = `
   const socket = require("node:dgram").createSocket("udp4"), bytes = Buffer.alloc(1400), began = performance.now();
   let sent = 0;
@@ -71,7 +68,7 @@ const rowOf = async (name: string, at = 0) =>
     .split("\n")
     .find((line) => line.startsWith(name));
 
-test("what a host sends is in use, and only there", async () => {
+test("bandwidth in use: counts traffic on the node that sends it, and on no other", async () => {
   const sender = await network.nodes[1]!.start("sender", process.execPath, "-e", SENDER, network.nodes[0]!.address);
   await eventually(
     async () => {
@@ -87,7 +84,7 @@ test("what a host sends is in use, and only there", async () => {
 });
 
 test(
-  "the last 200 Mbit/s are given once, if two sidecars are asked for them at the same moment; other people's jobs count",
+  "bandwidth reservation: grants one of two concurrent requests for the last 200 Mbit/s, and counts foreign jobs",
   async () => {
     await eventually(
       async () => {

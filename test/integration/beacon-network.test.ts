@@ -1,6 +1,6 @@
 /**
- * Two clusters and a federation that runs on one of them: `hypercore beacon serve`, as a user starts it, over mTLS,
- * with a secured Consul as its store and the shipped policy.
+ * Tests a federation of two clusters. The federation server is `hypercore beacon serve` with mTLS. It stores its data
+ * in the first cluster's secured Consul, under the shipped ACL policy.
  */
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -86,7 +86,7 @@ const gauges = async (cluster: 0 | 1) => [
   await sidecar(cluster).getJson("/readyz"),
 ];
 
-/** What `hypercore trust allow` signs, for the cluster's one node. */
+/** Writes an allow-list for the cluster's only node, as `hypercore trust allow` signs it, and returns its path. */
 function allowList(cluster: 0 | 1, serial = 1, names: readonly string[] = ["node-1"]): string {
   const datacenter = `dc${String(cluster + 1)}`;
   const publicKey = Buffer.from(readIdentity(sidecar(cluster).stateFolder)?.publicKey ?? []).toString("hex");
@@ -108,7 +108,7 @@ async function startNetwork(admit: readonly string[]): Promise<void> {
   network = await serve("network", admit, ports);
 }
 
-/** A server of the network, each with a folder and a key of its own. */
+/** Starts a federation server with its own state directory and key. */
 async function serve(name: string, admit: readonly string[], { grpc, http }: typeof ports): Promise<ChildProcess> {
   const server = startCli(
     [
@@ -150,7 +150,7 @@ async function stopNetwork(server = network): Promise<void> {
 const networkMetrics = async (): Promise<string> =>
   (await fetch(`http://127.0.0.1:${String(ports.http)}/metrics`)).text();
 
-test("without the network both work alone, and say so", async () => {
+test("federation: without the server, a cluster works alone and reports the server as unreachable", async () => {
   await eventually(async () => {
     expect(await gauges(0)).toEqual([
       0,
@@ -160,7 +160,7 @@ test("without the network both work alone, and say so", async () => {
   }, WAIT);
 }, 100_000);
 
-test("each cluster sees the other's node as federated, verified again by the client that asks", async () => {
+test("federation: each cluster lists the other's node as federated, and the client verifies its record again", async () => {
   await startNetwork([allowList(0), allowList(1)]);
   await eventually(async () => {
     expect(await trustOf(0)).toEqual({ "node-1": "pinned", "node-1.dc2": "federated" });
@@ -184,7 +184,7 @@ test("each cluster sees the other's node as federated, verified again by the cli
   );
 }, 120_000);
 
-test("a policy uses the other cluster's node, or refuses it, as it says", async () => {
+test("federation: a policy includes or excludes the other cluster's node according to its field federated", async () => {
   const ranked = async (federated: string) => {
     const path = join(folder.path, `${federated}.json`);
     writeFileSync(
@@ -204,7 +204,7 @@ test("a policy uses the other cluster's node, or refuses it, as it says", async 
   expect(statuses(used.stdout)).toEqual({ "node-1": "eligible", "node-1.dc2": "eligible" });
   expect(statuses((await ranked("refuse")).stdout)).toEqual({ "node-1": "eligible", "node-1.dc2": "excluded" });
 
-  // The network orders all members' nodes, for whoever has a certificate.
+  // The federation server ranks the nodes of all clusters for any client with a certificate.
   const policy = readFileSync(join(folder.path, "use.json"));
   const { name, value } = await callSidecar(
     BeaconNetworkDefinition.QueryPolicy,
@@ -235,7 +235,7 @@ test("a policy uses the other cluster's node, or refuses it, as it says", async 
   );
 }, 60_000);
 
-test("a second server on the same Consul lists whom nobody stated to it; a list that is exchanged counts without a restart, an older one does not", async () => {
+test("beacon serve: a second server lists the nodes from the shared KV, and both reload a newer allow-list but not an older one", async () => {
   const [grpc, http] = await Promise.all([freePort(), freePort()]);
   const second = await serve("second", [join(folder.path, "dc1.list"), join(folder.path, "dc2.list")], { grpc, http });
   try {
@@ -253,7 +253,7 @@ test("a second server on the same Consul lists whom nobody stated to it; a list 
     };
     const both = ["node-1.dc1", "node-1.dc2"];
     await eventually(async () => expect(await listedBy(grpc)).toEqual(both), WAIT);
-    allowList(1, 2, []); // dc2's operator takes the node off
+    allowList(1, 2, []); // The operator of dc2 removes the node.
     await eventually(
       async () => expect([await listedBy(ports.grpc), await listedBy(grpc)]).toEqual([["node-1.dc1"], ["node-1.dc1"]]),
       WAIT,
@@ -263,8 +263,8 @@ test("a second server on the same Consul lists whom nobody stated to it; a list 
         expect(await networkMetrics()).toMatch(/hypercore_ibrl_network_refused_total\{reason="unknown-node"\} [1-9]/),
       WAIT,
     );
-    allowList(1, 1); // the older list, which somebody kept
-    await sleep(5_000); // more than two looks at it
+    allowList(1, 1); // Somebody puts the older list back.
+    await sleep(5_000); // The server polls the file more than twice in this time.
     expect(await listedBy(ports.grpc)).toEqual(["node-1.dc1"]);
     allowList(1, 3);
     await eventually(
@@ -276,7 +276,7 @@ test("a second server on the same Consul lists whom nobody stated to it; a list 
   }
 }, 150_000);
 
-test("the network gone: local work goes on, the metric tells; back again, without one cluster's list, it knows the rest from KV and refuses whom nobody names", async () => {
+test("beacon serve: sidecars keep working while it is down, and after a restart it admits only nodes on its allow-lists", async () => {
   await stopNetwork();
   await eventually(async () => {
     expect((await gauges(0))[0]).toBe(0);

@@ -1,7 +1,4 @@
-/**
- * The catalog is usable: what Consul's own CLI, its filters, its DNS and its KV show of the sidecars, with every period
- * at its default.
- */
+/** Tests what Consul's own CLI, catalog filters, DNS and KV show about the sidecars, with default intervals. */
 import { execFile } from "node:child_process";
 import { Resolver } from "node:dns/promises";
 import { promisify } from "node:util";
@@ -10,7 +7,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { instances, type Instance } from "../harness/observe.js";
 
-/** Of node-3 alone: TEST-NET-1, so that it is nobody's address. */
+/** Only node-3 advertises this address. It is in TEST-NET-1, so no real host has it. */
 const ADVERTISED = "192.0.2.30";
 let cluster: LocalCluster;
 let server: LocalNode;
@@ -44,7 +41,7 @@ async function instanceOf(name: string): Promise<Instance> {
   return found;
 }
 
-/** The real program, asking the first node's agent. */
+/** Runs the real Consul CLI against the first node's agent. */
 async function consul(...args: string[]): Promise<string> {
   const env = { PATH: process.env["PATH"], ...cluster.environment() };
   return (await promisify(execFile)(cluster.consulBinary.path, args, { env })).stdout;
@@ -57,18 +54,18 @@ const at = (node: string): VerifyContext => ({
   node,
 });
 
-test("`consul catalog nodes -service=ibrl-beacon` names every node with a sidecar", async () => {
+test("`consul catalog nodes -service=ibrl-beacon` lists every node with a sidecar", async () => {
   const [heading = "", ...rows] = (await consul("catalog", "nodes", "-service=ibrl-beacon")).trimEnd().split("\n");
   expect(heading.split(/\s+/)).toEqual(["Node", "ID", "Address", "DC"]);
   expect(rows.map((row) => row.split(/\s+/)[0])).toEqual(["node-1", "node-2", "node-3"]);
 });
 
-test("`consul catalog services -tags` shows what a node can be asked for by", async () => {
+test("`consul catalog services -tags` shows the tag signed and the capabilities", async () => {
   const line = (await consul("catalog", "services", "-tags")).split("\n").find((row) => row.startsWith("ibrl-beacon "));
   expect(line?.split(/\s+/)[1]?.split(",")).toEqual(expect.arrayContaining(["signed", "gpu"]));
 });
 
-describe("a catalog filter on ServiceMeta", () => {
+describe("catalog filter on ServiceMeta", () => {
   const filtered = async (filter: string): Promise<string[]> => {
     const found = await server.consul.getJson<{ Node: string }[]>(
       `/v1/catalog/service/ibrl-beacon?filter=${encodeURIComponent(filter)}`,
@@ -76,13 +73,13 @@ describe("a catalog filter on ServiceMeta", () => {
     return found.map(({ Node }) => Node).sort();
   };
 
-  test("picks nodes by their price", async () => {
+  test("selects nodes by price", async () => {
     expect(await filtered('ServiceMeta["ibrl-price-microusd"] == "250000"')).toEqual(["node-2"]);
     expect(await filtered('ServiceMeta["ibrl-price-microusd"] == "10000"')).toEqual(["node-1", "node-3"]);
     expect(await filtered('ServiceMeta["ibrl-price-microusd"] == "1"')).toEqual([]);
   });
 
-  test("picks nodes by their latency class, whichever it is at the moment", async () => {
+  test("selects nodes by their current latency class", async () => {
     await eventually(async () => {
       const classes = new Map(
         (await instances(server.consul)).map(({ Node, Service }) => [Node.Node, Service.Meta["ibrl-class"] ?? ""]),
@@ -99,7 +96,7 @@ describe("a catalog filter on ServiceMeta", () => {
   });
 });
 
-describe("DNS", () => {
+describe("Consul DNS", () => {
   const resolver = new Resolver({ timeout: 5_000, tries: 3 });
   beforeAll(() => resolver.setServers([`${server.consul.address}:${String(server.consul.dnsPort)}`]));
   const addresses = async (name: string): Promise<string[]> => (await resolver.resolve4(name)).sort();
@@ -109,16 +106,16 @@ describe("DNS", () => {
     "ibrl-beacon.service.consul",
     "signed.ibrl-beacon.service.consul",
     "signed.ibrl-beacon.service.dc1.consul",
-  ])("%s answers with the service address of every node", async (name) =>
+  ])("%s resolves to the service address of every node", async (name) =>
     expect(await addresses(name)).toEqual(everyAddress()),
   );
 
-  test("a capability is a name of the nodes that have it, and of no other", async () => {
+  test("a capability resolves to the nodes that have it, and to no other", async () => {
     expect(await addresses("gpu.ibrl-beacon.service.consul")).toEqual([cluster.nodes[1]?.address]);
     await expect(addresses("tpu.ibrl-beacon.service.consul")).rejects.toMatchObject({ code: "ENOTFOUND" });
   });
 
-  test("a latency class is a name too", async () => {
+  test("a latency class resolves to a node of that class", async () => {
     await eventually(async () => {
       const { Service } = await instanceOf("node-2");
       expect(await addresses(`${Service.Meta["ibrl-class"] ?? ""}.ibrl-beacon.service.consul`)).toContain(
@@ -128,8 +125,8 @@ describe("DNS", () => {
   });
 });
 
-test("the service address is the agent's, or the one of --advertise-addr; the port is 0 while gRPC is on loopback", async () => {
-  // The catalog's answer: the health one leaves out a port of 0.
+test("service registration: has the agent's address or --advertise-addr, and port 0 while gRPC is on loopback", async () => {
+  // The test uses the catalog endpoint, because the health endpoint omits a port of 0.
   const found = await server.consul.getJson<{ Node: string; ServiceAddress: string; ServicePort: number }[]>(
     "/v1/catalog/service/ibrl-beacon",
   );
@@ -143,7 +140,7 @@ test("the service address is the agent's, or the one of --advertise-addr; the po
   ]);
 });
 
-test("the meta is the sealed beacon and its headline numbers, and says nothing that is not sealed", async () => {
+test("service meta: contains the sealed beacon, and meta and tags agree with its values", async () => {
   const { Service } = await instanceOf("node-2");
   const opened = verifyRecord(BEACON, Buffer.from(Service.Meta["ibrl-beacon"] ?? "", "base64"), at("node-2"));
   if (!opened.ok) throw new Error(opened.detail);
@@ -165,12 +162,12 @@ test("the meta is the sealed beacon and its headline numbers, and says nothing t
   ]);
   expect(Service.Meta["ibrl-latency-us"]).toBe(record.latency === undefined ? undefined : String(record.latency.us));
   expect(Service.Meta["ibrl-queue"]).toBe(String(record.queueDepth));
-  // What is unknown has no key, which a filter could take for a value.
+  // An unknown value has no key, so that a filter cannot mistake it for a value.
   expect("ibrl-jitter-us" in Service.Meta).toBe(record.jitterUs !== undefined);
   expect("ibrl-loss-ppm" in Service.Meta).toBe(record.lossRatio !== undefined);
 });
 
-test("the KV state is a document that a person can read, and its sealed bytes say the same", async () => {
+test("node record in KV: is readable JSON that agrees with its sealed bytes", async () => {
   const text = await consul("kv", "get", "ibrl/v1/nodes/node-3/state");
   const document = JSON.parse(text) as { v: number; state: Record<string, unknown>; sealed: string };
   expect(text.split("\n").length).toBeGreaterThan(5);
@@ -191,12 +188,12 @@ test("the KV state is a document that a person can read, and its sealed bytes sa
       sequence: record.sequence,
       issuedAt: new Date(record.issuedAtMs).toISOString(),
       validitySeconds: 300,
-      workloads: null, // no Nomad to ask: unknown, which is not none
+      workloads: null, // Without Nomad the workloads are unknown, which differs from an empty list.
     },
   });
 });
 
-test("the pins in KV name each node's key, and the key is the one that signs", async () => {
+test("pinned keys in KV: each is the key that signs the node's beacon", async () => {
   for (const { name } of cluster.nodes) {
     const pin = JSON.parse(await consul("kv", "get", `ibrl/v1/pins/dc1/${name}`)) as object;
     const opened = verifyRecord(
@@ -209,7 +206,7 @@ test("the pins in KV name each node's key, and the key is the one that signs", a
   }
 });
 
-test("what the agent checks is the sidecar's own word, without an output that would be written again", async () => {
+test("service check: passes with an empty output, so that Consul has nothing to rewrite", async () => {
   const { Checks } = await instanceOf("node-1");
   const check = Checks.find(({ CheckID }) => CheckID === "service:ibrl-beacon");
   expect(check).toMatchObject({ Status: "passing", Output: "", Notes: "The sidecar passes this check while it runs." });

@@ -1,8 +1,9 @@
 /**
- * What an operator may rely on after a bad day: five nodes, three of which die, are cut off, restart and fill up for a
- * minute, in any combination. Then every workload runs exactly once, where its policy wants it or with the reason why
- * not; and at no time does a node that had no trouble look worse because of the others. Repeat a run with
- * HYPERCORE_TEST_SEED; HYPERCORE_TEST_CHURN_MINUTES makes it longer.
+ * Tests placement under random faults. For a minute, three of five nodes die, are cut off, restart and run out of
+ * capacity, in any combination. Afterwards every workload must run exactly once, on the node that its policy prefers or
+ * with a recorded reason. The two healthy nodes must never look worse because of the others.
+ *
+ * HYPERCORE_TEST_SEED repeats a run, and HYPERCORE_TEST_CHURN_MINUTES makes it longer.
  */
 import { mkdirSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -22,9 +23,9 @@ import { listed, sidecarOf } from "../harness/observe.js";
 const MINUTE_MS = 60_000;
 const lengthMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"] ?? 1);
 const seed = Number(process.env["HYPERCORE_TEST_SEED"] ?? Math.floor(Math.random() * 1_000_000));
-/** node-1 has the servers of Consul and Nomad. It and node-2 have no trouble. */
+/** These nodes get the faults. node-1, which runs the Consul and Nomad servers, and node-2 stay healthy. */
 const CHURNED = [2, 3, 4];
-/** Dies a minute before the end, and stays dead. */
+/** This node dies a minute before the end and stays dead. */
 const doomed = CHURNED[seed % CHURNED.length] as number;
 
 interface Workload {
@@ -76,7 +77,7 @@ const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) a
 const stamps = (): string => join(cluster.folder, "stamps");
 const policy = (more: object) => Buffer.from(JSON.stringify({ version: 2, name: "churned", mode: "enforce", ...more }));
 
-/** Each copy writes down when it lives, by bash alone: no process is started for it. */
+/** Each allocation appends timestamps to its own file. The loop uses only bash builtins, so it starts no process. */
 const PROGRAM = () =>
   `mkdir -p ${stamps()}/$NOMAD_JOB_ID; exec 3<> <(:); while :; do echo $EPOCHREALTIME; read -t 0.3 -u 3; done >> ${stamps()}/$NOMAD_JOB_ID/$NOMAD_ALLOC_ID`;
 
@@ -89,7 +90,7 @@ async function spawn(name: string, more: object): Promise<Workload> {
     request_id: name,
     ...more,
   };
-  // The same request is the same workload, so it can be sent until there is an answer.
+  // The request ID makes the spawn idempotent, so it can be retried until there is a response.
   const { id = "" } = await eventually(() => (client as WorkloadClient).spawn(request, 60_000), {
     timeoutMs: 120_000,
     everyMs: 1_000,
@@ -97,7 +98,7 @@ async function spawn(name: string, more: object): Promise<Workload> {
   return { name, id: id ?? "", isExclusive: !("allow_overlap" in more) };
 }
 
-/** When each copy lived, in Unix seconds. */
+/** Returns the first and last timestamp of each allocation, in Unix seconds. */
 function livesOf({ id }: Workload): { from: number; to: number }[] {
   const of = join(stamps(), id);
   return readdirSync(of)
@@ -111,10 +112,10 @@ function livesOf({ id }: Workload): { from: number; to: number }[] {
 const living = ({ id }: Workload): string[] =>
   readdirSync(join(stamps(), id)).filter((copy) => Date.now() - statSync(join(stamps(), id, copy)).mtimeMs < 3_000);
 
-/** With fewer nodes there is no reputation. A sidecar that is stopped takes its node's record with it. */
+/** Fewer nodes than this get no reputation. A sidecar that stops removes its node record. */
 const LEAST_NODES = 4;
 
-/** What both steady nodes tell of each other and of themselves. */
+/** Returns what the two healthy nodes list about each other and about themselves. */
 async function steady(): Promise<
   { name: string; reputation: number | "too few nodes"; lossPercent: number; latencyMs: number }[]
 > {
@@ -133,19 +134,19 @@ async function steady(): Promise<
 }
 
 /**
- * A busy machine loses packets for a second or two. So many looks in a row are more than that, and less than a node is
- * dead.
+ * A healthy node fails the test after this many bad polls in a row. That is longer than a busy machine loses packets (a
+ * second or two), and shorter than a node stays dead.
  */
 const MOMENT = 8;
 
 /**
- * A dead, starting or cut off node costs the steady ones nothing. A charge would be a quarter of all probes, or half a
+ * A dead, starting or cut-off node must not affect the healthy ones. If it did, they would show 25% loss or half their
  * reputation.
  */
 const looksWell = ({ reputation, lossPercent, latencyMs }: Awaited<ReturnType<typeof steady>>[number]): boolean =>
   (reputation === "too few nodes" || reputation >= 0.8) && lossPercent < 10 && latencyMs > 0;
 
-/** One copy that Nomad wants, on a node that is alive, and no other process beside it. Resolves with its node. */
+/** Asserts that exactly one allocation runs, on a live node, with no other process beside it. Returns its node. */
 async function runsOnce(workload: Workload): Promise<string> {
   const allocations = await nomad<{ ID: string; NodeName: string; ClientStatus: string; DesiredStatus: string }[]>(
     `/v1/job/${workload.id}/allocations`,
@@ -161,7 +162,7 @@ async function runsOnce(workload: Workload): Promise<string> {
   return running[0]?.NodeName ?? "";
 }
 
-/** As `explain` reads it: why the workload is not on any of the nodes that its policy likes better. */
+/** Asserts that `cluster explain` has a reason for each node that the policy ranks above the workload's node. */
 async function isExplained({ name, id }: Workload, at: string): Promise<void> {
   const {
     kept: {
@@ -180,7 +181,7 @@ async function isExplained({ name, id }: Workload, at: string): Promise<void> {
 }
 
 test(
-  `churn from seed ${String(seed)}: every workload runs once, where its policy wants it or with the reason why not, and steady nodes stay as they were`,
+  `placement under churn, seed ${String(seed)}: every workload runs once on an explained node, and healthy nodes stay unaffected`,
   async () => {
     await eventually(
       async () => {

@@ -1,4 +1,4 @@
-/** Our estimate is the figure that `consul rtt` prints, on agents with production timings. */
+/** Compares our round-trip estimate with the output of `consul rtt`, on agents with production timings. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
@@ -9,8 +9,8 @@ import type { NodeCoordinate } from "../../src/agents/consul/api.js";
 import { estimateRttUs, readCoordinate, readLatencyEstimate } from "../../src/sidecar/measure/coordinates.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
-const START_MS = 600_000; // the programs may have to be built first
-const COORDINATES_MS = 150_000; // seen after 50 s on a quiet machine
+const START_MS = 600_000; // The programs may have to be built first.
+const COORDINATES_MS = 150_000; // Coordinates appear after about 50 s on an idle machine.
 
 let cluster: LocalCluster;
 beforeAll(async () => {
@@ -19,7 +19,7 @@ beforeAll(async () => {
 afterAll(() => stopTestCluster(cluster), 60_000);
 
 test(
-  "the estimate between two nodes waits for their coordinates, and then is what `consul rtt` says",
+  "latency estimate: is unknown until both nodes have coordinates, and then equals the output of `consul rtt`",
   async () => {
     const env = { ...process.env, ...cluster.environment() };
     const consul = connectConsul(consulSettingsFrom(cluster.environment()));
@@ -42,7 +42,8 @@ test(
       expect(seen.peers).toBe(1);
       expect([...reasons].filter((reason) => !/^(own|no-peer)-coordinate/.test(reason))).toEqual([]);
 
-      // Coordinates move every few seconds: the figure counts where they were the same before and after the command.
+      // Coordinates change every few seconds, so the output counts only if they were equal before and after the
+      // command.
       const printed = await waitFor(
         "coordinates at rest",
         async () => {

@@ -1,7 +1,7 @@
 /**
- * Histories that contradict each other, on a real cluster: one key in two processes (fault test 17), an 8-byte ID with
- * another key (18), two records with one sequence (19). Each is named, its evidence kept, and verified again by
- * anybody. And times that contradict: a clock that is an hour off (16), a process that was stopped for a while (13).
+ * Tests contradictory records on a real cluster: one key in two processes, one key ID with two keys, and two records
+ * with one sequence number. A contradiction is reported, with evidence that anybody can verify again. Also tests a
+ * clock that is an hour off, and a process that was paused.
  */
 import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer, type AddressInfo } from "node:net";
@@ -69,11 +69,11 @@ const shown = async (node: LocalNode): Promise<{ trust: string; verified: Verifi
   return { trust, verified: opened.ok ? opened.verified : undefined };
 };
 
-/** Of the same agent, with a copy of the node's state. */
+/** Starts a second sidecar on the node's agent, with a copy of its state directory. */
 async function twinOf(node: LocalNode): Promise<SidecarProcess> {
   const home = join(folder.path, "twin");
   mkdirSync(home, { recursive: true });
-  // Node.js does not copy sockets: the sidecar that runs has one there.
+  // Node.js cannot copy sockets, and the running sidecar has one in this directory.
   const filter = (path: string): boolean => !statSync(path).isSocket();
   cpSync(sidecarOf(node).stateFolder, join(home, "data"), { recursive: true, filter });
   const [sidecarGrpc, sidecarHttp, sidecarProbe] = await Promise.all([
@@ -105,7 +105,7 @@ async function freePort(host: string): Promise<number> {
   return port;
 }
 
-test("one key in two processes: both notice, the earlier one goes silent, and no peer ever doubts the node", async () => {
+test("duplicate process: both processes detect the shared key, the older one stops publishing, and peers keep trusting the node", async () => {
   const twin = await twinOf(doubled);
   const gaps: string[] = [];
   const both = [sidecarOf(doubled), twin];
@@ -122,7 +122,7 @@ test("one key in two processes: both notice, the earlier one goes silent, and no
 
   const epoch = await metric(twin, "hypercore_ibrl_epoch");
   const silentAt = await metric(sidecarOf(doubled), "hypercore_ibrl_sequence");
-  await sidecarOf(doubled).stop(); // does not take the other's service away
+  await sidecarOf(doubled).stop(); // This must not deregister the other process's service.
   for (let last = 0, seen = 0; seen < 4;) {
     const { trust, verified } = await shown(doubled);
     if (trust !== "pinned") gaps.push(trust);
@@ -145,8 +145,8 @@ test("one key in two processes: both notice, the earlier one goes silent, and no
 }, 180_000);
 
 /**
- * The node's own folder and ports, with a clock that the test sets; timers stay real, as they are under a stepped
- * clock.
+ * Creates a sidecar on the node's ports whose wall clock the test sets. Its timers keep real time, as they do when a
+ * clock is stepped.
  */
 function withOwnClock(node: LocalNode): { sidecar: SidecarProcess; set: (offset: string) => void } {
   const clockFile = join(folder.path, "clock");
@@ -185,7 +185,7 @@ const refused = async (reason: string): Promise<number> =>
   (await metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason })) ?? Number.NaN;
 
 testUnless(missing("faketime"))(
-  "a node whose clock is an hour off: its timers go on, its peers refuse it by the reason, the clock is named at both ends, and all heals",
+  "clock that is an hour off: the sidecar keeps running, peers reject its records, both report the clock, and all recover",
   async () => {
     const { sidecar, set } = withOwnClock(doubled);
     doubled.sidecar = sidecar;
@@ -223,15 +223,16 @@ testUnless(missing("faketime"))(
   240_000,
 );
 
-test("a sidecar that was stopped for a while catches up with one record, not with those it missed", async () => {
+test("paused sidecar: publishes one current record when it resumes, and not those that it missed", async () => {
   const stopped = sidecarOf(doubled);
   const [epoch, sequence] = [
     (await metric(stopped, "hypercore_ibrl_epoch")) ?? Number.NaN,
     (await metric(stopped, "hypercore_ibrl_sequence")) ?? Number.NaN,
   ];
   process.kill(stopped.pid ?? Number.NaN, "SIGSTOP");
-  await new Promise((resolve) => setTimeout(resolve, 8_000)); // eight beats
-  await eventually(async () => expect(await sidecarCheck(reader.consul, doubled.name)).toBe("critical"), WITHIN); // its TTL is three
+  await new Promise((resolve) => setTimeout(resolve, 8_000)); // The sidecar misses eight ticks.
+  // The check's TTL is three ticks.
+  await eventually(async () => expect(await sidecarCheck(reader.consul, doubled.name)).toBe("critical"), WITHIN);
   const resumedAtMs = Date.now();
   const resumed = performance.now();
   process.kill(stopped.pid ?? Number.NaN, "SIGCONT");
@@ -246,14 +247,14 @@ test("a sidecar that was stopped for a while catches up with one record, not wit
       : [];
   });
   const stale = said.filter(({ issuedAtMs }) => issuedAtMs < resumedAtMs - 3_000);
-  expect(stale.length).toBeLessThanOrEqual(1); // it was on its way
-  // A beat a second, and the few that were due at once.
+  expect(stale.length).toBeLessThanOrEqual(1); // One record can have been in flight.
+  // The limit allows one tick per second, plus a few that were due at once.
   expect(said.filter(({ issuedAtMs }) => issuedAtMs >= resumedAtMs).length).toBeLessThanOrEqual(
     (performance.now() - resumed) / 1_000 + 4,
   );
 }, 120_000);
 
-test("a made-up pin takes nobody's 8-byte ID: the node that has it is believed, and nothing is kept against it", async () => {
+test("key ID collision: an invented pinned key with a node's key ID does not affect trust in that node", async () => {
   const { verified: held } = await shown(doubled);
   if (held === undefined) throw new Error("the node is not shown");
   const namesake = `${held.key.hex.slice(0, 16)}${"ab".repeat(24)}`;
@@ -266,18 +267,18 @@ test("a made-up pin takes nobody's 8-byte ID: the node that has it is believed, 
     () => expect(readFileSync(join(sidecarOf(reader).stateFolder, "pins.json"), "utf8")).toContain(namesake),
     WITHIN,
   );
-  await sidecarOf(reader).restart(); // with the made-up pin on its disk
+  await sidecarOf(reader).restart(); // The reader starts with the invented key on its disk.
   await eventually(async () => expect((await shown(doubled)).trust).toBe("pinned"), WITHIN);
   const { code } = await runCli(["cluster", "metrics", "--strict", "--consul"], cluster.environment());
   expect(code).toBe(0);
   expect(await metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason: "id-collision" })).toBe(0);
 }, 120_000);
 
-test("two records with one sequence: both are kept, the peer is flagged, the earlier one stays, and a new start clears it", async () => {
+test("equivocation: two records with one sequence number flag the node and are stored as evidence, and a restart clears the flag", async () => {
   const { verified: held } = await shown(liar);
   const key = readIdentity(sidecarOf(liar).stateFolder);
   if (held === undefined || key === null) throw new Error("the liar is not shown");
-  sidecarOf(liar).kill(); // its key is in other hands now
+  sidecarOf(liar).kill(); // From here on the test signs with this node's key.
   const lies = [1, 2].map((queueDepth) =>
     signRecord(
       BEACON,
@@ -324,7 +325,7 @@ test("two records with one sequence: both are kept, the peer is flagged, the ear
     new RegExp(`^equivocation  ${liar.name} in dc1, seen .*: verified\n  beacon  .*\n  beacon  .*\n$`),
   );
 
-  // Another machine verifies it again; with one record exchanged for another there it proves nothing.
+  // Another machine can verify the evidence. Verification fails if one of the two records is replaced.
   const elsewhere = join(folder.path, "elsewhere");
   mkdirSync(elsewhere);
   copyFileSync(join(stateDir, "evidence.json"), join(elsewhere, "evidence.json"));

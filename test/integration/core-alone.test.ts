@@ -44,7 +44,7 @@ afterAll(async () => {
   await stopTestCluster(cluster);
 });
 
-describe("a sidecar without any feature", () => {
+describe("createCore without any feature", () => {
   test("measures its peer, and lists both nodes as verified", async () => {
     const measured = { trust: "pinned", beacon: { record: { latency: { source: "measured" } } } };
     await eventually(

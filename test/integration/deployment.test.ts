@@ -1,7 +1,8 @@
 /**
- * nomad/sidecar.nomad.hcl as an operator runs it: the packed package on two Nomad clients, Consul with ACLs and mutual
- * TLS, Nomad with ACLs and mutual TLS; each host's own token and key in host volumes; updated in place, removed. And
- * what is beside it, as far as it can be tried without Docker and without systemd as the first process.
+ * Tests nomad/sidecar.nomad.hcl as an operator runs it: deployed, updated in place and removed. The packed package runs
+ * on two Nomad clients, with each node's token and key in host volumes. Consul and Nomad have ACLs and mutual TLS.
+ *
+ * The Docker job and the systemd unit are checked as far as that is possible without Docker and a running systemd.
  */
 import { execFile, execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -49,7 +50,7 @@ const NODE_PROGRAM = "/usr/bin/node";
 const LONG = { timeoutMs: 120_000, everyMs: 500 };
 const NODES = ["node-1", "node-2"];
 const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
-/** Every Linux has it; an operator makes one for the sidecar. */
+/** Every Linux has this user. An operator would create one for the sidecar. */
 const USER = "nobody";
 const project = builtProject();
 let scratch: string;
@@ -76,7 +77,7 @@ const userId = (): number => Number(execFileSync("id", ["-u", USER], { encoding:
 const keyFile = (): string => `--key-file=${join(scratch, "operator.pem")}`;
 const consul = (): ConsulAgent => (cluster.nodes[0] as LocalNode).consul;
 
-/** As root would: files that only the sidecar's user reads. */
+/** Writes the node's configuration as root would, in files that only the sidecar's user can read. */
 function fillConfig({ index, name, ports }: LocalNode): void {
   const env = cluster.environment(index);
   const config = volume("config", index);
@@ -100,7 +101,7 @@ function fillConfig({ index, name, ports }: LocalNode): void {
   }
 }
 
-/** As `npm install --global` of the packed package, for the hosts' tasks. */
+/** Installs the packed package for the tasks, in place of `npm install --global`. */
 async function install(): Promise<void> {
   await run("npm", ["pack", "--pack-destination", scratch], project);
   await run(
@@ -131,12 +132,12 @@ async function makeTarball(): Promise<Buffer> {
 async function deploy(release: string, more: Record<string, string> = {}): Promise<void> {
   const { ports } = cluster.nodes[0] as LocalNode;
   const given = {
-    // A test has less time than an operator; still many times what a sidecar takes to start.
+    // The stagger is shorter than an operator's, but still many times a sidecar's start time.
     release,
     stagger: "20s",
     user: USER,
     count_traffic: "true",
-    // Two hosts on one machine.
+    // Both nodes run on one machine, so each needs its own address.
     bind_address: "${meta.address}",
     consul_http_addr: `https://\${meta.address}:${String(ports.consulHttp)}`,
     consul_client_certificate: "true",
@@ -165,11 +166,11 @@ async function running(version: number): Promise<Allocation[]> {
   return all.filter(({ ClientStatus, JobVersion }) => ClientStatus === "running" && JobVersion === version);
 }
 
-/** Of each node that Consul lists: its beacon, verified, with the key that signed it. */
+/** Returns each listed node's verified beacon and signing key, keyed by node name. */
 const beacons = async () =>
   Object.fromEntries((await instances(consul())).map((instance) => [instance.Node.Node, beaconIn(instance)]));
 
-/** How each sidecar sees every node. */
+/** Returns the trust state of every node as each sidecar lists it. */
 async function trust(): Promise<string[]> {
   const views = await Promise.all(
     cluster.nodes.map(async ({ address, ports }) => {
@@ -192,7 +193,7 @@ async function runsEverywhere(version: number): Promise<void> {
 const FROM_PACKAGE = new RegExp(`^${NODE_PROGRAM}\0${INSTALLED}/hypercore-ibrl/`);
 const FROM_TARBALL = /^local\/ibrl\/hypercore-ibrl-0\.0\.0/;
 
-/** Processes of the task, by the path that only its chroot has. */
+/** Returns the PIDs of the tasks, found by a path that exists only in their chroot. */
 function processes(commands = [FROM_PACKAGE, FROM_TARBALL]): string[] {
   return readdirSync("/proc").filter((pid) => {
     try {
@@ -200,12 +201,12 @@ function processes(commands = [FROM_PACKAGE, FROM_TARBALL]): string[] {
         /^\d+$/.test(pid) && commands.some((command) => command.test(readFileSync(`/proc/${pid}/cmdline`, "utf8")))
       );
     } catch {
-      return false; // it has ended
+      return false; // The process has exited.
     }
   });
 }
 
-/** As `install -d` leaves them. */
+/** Empties the state volumes, so that they are as `install -d` creates them. */
 function emptyVolumes(): void {
   for (const folder of [volume("state", 0), volume("state", 1)])
     for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
@@ -214,7 +215,7 @@ function emptyVolumes(): void {
 const pinOf = async ({ name }: LocalNode): Promise<string> =>
   (await consul().getJson<{ publicKey: string }>(`/v1/kv/ibrl/v1/pins/dc1/${name}?raw`)).publicKey;
 
-/** A sidecar that somebody runs by hand, and ends with Ctrl-C. Returns its state directory. */
+/** Runs a sidecar by hand until it has registered, and ends it with Ctrl-C. Returns its state directory. */
 async function tryByHand(node: LocalNode, release: string): Promise<string> {
   const { index, name, address, ports } = node;
   const folder = join(scratch, `trial-${name}`);
@@ -248,13 +249,13 @@ async function purge(): Promise<void> {
   await nomad("system", "gc");
 }
 
-describe("the system job", () => {
-  // Without root there is no exec driver.
+describe("Nomad system job", () => {
+  // The exec driver needs root.
   const test = testUnless(notRoot ?? missing("nft"));
 
   beforeAll(async () => {
     scratch = mkdtempSync(join(tmpdir(), "ibrl-deployment-"));
-    chmodSync(scratch, 0o711); // `identity adopt` writes to a volume as its user
+    chmodSync(scratch, 0o711); // `identity adopt` writes to a volume as the volume's owner.
     writeFileSync(join(scratch, "package.json"), "{}");
     await install();
     for (const index of [0, 1]) {
@@ -272,13 +273,13 @@ describe("the system job", () => {
       nomad: true,
       nomadAccess: tls.access,
       sidecars: false,
-      // The task's socket stands below it, and a socket's path has at most 107 bytes.
+      // The prefix is short because the task's socket is below it, and a socket path has at most 107 bytes.
       folderPrefix: "ibrl",
       secured: SHIPPED_RULES,
       nomadConfig: (index) => ({
         acl: { enabled: true },
         tls: tls.config,
-        // Nomad's own list, and what counting takes.
+        // These are Nomad's default capabilities, plus net_admin for the traffic counters.
         plugin: [
           {
             exec: [
@@ -310,9 +311,9 @@ describe("the system job", () => {
         client: {
           node_pool: index === 0 ? "default" : "other",
           meta: { address: `127.0.0.${String(index + 1)}` },
-          // The machine may have it.
+          // The machine may have Docker, and a test expects that driver to be missing.
           options: { "driver.denylist": "mock_driver,docker" },
-          // Nomad's JSON wants labelled blocks as lists.
+          // Nomad's JSON configuration needs labelled blocks as lists.
           host_volume: [
             { "hypercore-ibrl-state": [{ path: volume("state", index) }] },
             { "hypercore-ibrl-config": [{ path: volume("config", index), read_only: true }] },
@@ -343,7 +344,7 @@ describe("the system job", () => {
     if (scratch !== undefined) rmSync(scratch, { recursive: true, force: true });
   }, 120_000);
 
-  test("neither job evicts a job of the lowest priority that has its port, unless its own priority is raised", async () => {
+  test("does not evict a lowest-priority job that holds its port, unless its own priority is raised", async () => {
     const file = join(scratch, "tenant.nomad.hcl");
     writeFileSync(
       file,
@@ -376,11 +377,11 @@ describe("the system job", () => {
     await nomad("job", "stop", "-purge", "-detach", "tenant");
   }, 200_000);
 
-  test("one sidecar on each client of both node pools, with its health checked by Nomad, and Nomad read over the task's socket", async () => {
+  test("runs one sidecar on each client of both node pools, with Nomad's health checks and Nomad read over the task's socket", async () => {
     await deploy("1");
     await runsEverywhere(0);
-    // Before 1.6.3 Nomad's checks take no variable in a service's address (hashicorp/nomad#18574), and this test needs
-    // one.
+    // Before 1.6.3, Nomad's checks do not accept a variable in a service's address (hashicorp/nomad#18574), and this
+    // test needs one.
     const checked =
       (cluster.nomadBinary?.version ?? "").localeCompare("1.6.3", "en", { numeric: true }) < 0 ? "failure" : "success";
     await eventually(async () => {
@@ -392,12 +393,12 @@ describe("the system job", () => {
           `ready ${checked}`,
         ]);
       }
-      // Drivers are Nomad's word alone.
+      // A sidecar learns the drivers only from Nomad, so this shows that it can read Nomad.
       for (const { capabilities } of Object.values(await beacons())) expect(capabilities).toContain("exec");
     }, LONG);
   }, 200_000);
 
-  test("a new release replaces the one before, one by one: the service is never gone, each keeps its key and counts on", async () => {
+  test("updates one node at a time: the service stays available, and each sidecar keeps its key and raises its epoch", async () => {
     const before = await beacons();
     expect(Object.keys(before).sort()).toEqual(NODES);
     await deploy("2");
@@ -413,7 +414,7 @@ describe("the system job", () => {
     );
     expect(Math.min(...listed)).toBeGreaterThan(0);
     await runsEverywhere(1);
-    // The kernel counts for a user without other rights.
+    // The traffic counters work for an otherwise unprivileged user.
     await eventually(async () => {
       for (const { address, ports } of cluster.nodes)
         expect(
@@ -427,7 +428,7 @@ describe("the system job", () => {
     }
   }, 200_000);
 
-  test("with a tarball it needs a checksum, runs the download with only the state volume, and keeps each host's key", async () => {
+  test("with a tarball, requires a checksum, runs the download with only the state volume, and keeps each node's key", async () => {
     const before = await beacons();
     const tarball = await makeTarball();
     const server = createServer((_, response) => response.end(tarball)).listen(0, "127.0.0.1");
@@ -443,7 +444,7 @@ describe("the system job", () => {
         user: "",
         [`${own}tarball_url`]: url,
         [`${own}tarball_sha256`]: createHash("sha256").update(tarball).digest("hex"),
-        // A host that took the tarball of the other architecture would refuse it.
+        // The wrong checksum fails the test if a node downloads the other architecture's tarball.
         [`${other}tarball_url`]: url,
         [`${other}tarball_sha256`]: "0".repeat(64),
       });
@@ -460,7 +461,7 @@ describe("the system job", () => {
     for (const name of NODES) expect(after[name]?.key).toBe(before[name]?.key);
   }, 200_000);
 
-  test("stopped and purged it leaves only pins, proofs' roots and statements of usage in Consul and the volumes on the hosts; those removed, nothing", async () => {
+  test("when purged, leaves only pinned keys, run record roots and traffic reports in Consul, and the volumes on the hosts", async () => {
     await nomad("job", "stop", "-purge", "-detach", JOB);
     const keys = async (): Promise<string[]> => {
       const answer = await consul().request("/v1/kv/ibrl/?keys", {});
@@ -487,7 +488,7 @@ describe("the system job", () => {
   }, 200_000);
 
   testUnless(notRoot ?? missing("nft") ?? whyNoRelease())(
-    "after trials of both releases it publishes nothing, says what to type, and then continues with their keys by itself",
+    "after manual runs of either release, publishes nothing and prints the adopt command, then continues with the adopted keys",
     async () => {
       const [one, two] = cluster.nodes as [LocalNode, LocalNode];
       const folder = testRunFolder();
@@ -541,7 +542,7 @@ describe("the system job", () => {
   );
 
   testUnless(notRoot ?? missing("nft") ?? whyNoRelease())(
-    "if its Consul agent is a new one, it says the same, and continues with the trial's key too",
+    "with a new Consul agent, also prints the adopt command and continues with the adopted key",
     async () => {
       const [, two] = cluster.nodes as [LocalNode, LocalNode];
       const [key, trial] = [await pinOf(two), join(scratch, "trial")];
@@ -566,7 +567,7 @@ describe("the system job", () => {
   );
 
   testUnless(notRoot ?? missing("nft") ?? whyNoRelease())(
-    "if the keys are gone, a rebuilt machine publishes and the other one waits, until an operator accepts their new keys",
+    "if the keys are lost, only a rebuilt node publishes, and both are trusted once an operator allows their new keys",
     async () => {
       const [one, rebuilt] = cluster.nodes as [LocalNode, LocalNode];
       emptyVolumes();
@@ -593,7 +594,7 @@ describe("the system job", () => {
     400_000,
   );
 
-  test("the Docker job is one that Nomad takes; only the driver is missing here", async () => {
+  test("the Docker variant is valid, and its plan fails only for the missing driver", async () => {
     const file = "nomad/sidecar-docker.nomad.hcl";
     await nomad("job", "validate", file);
     const { stdout } = await nomad("job", "plan", file);
@@ -601,10 +602,10 @@ describe("the system job", () => {
   }, 60_000);
 });
 
-test("the image's build is sent all that the package is made of", () => {
+test(".dockerignore: lets everything that the package needs into the image's build context", () => {
   const { files } = JSON.parse(readFileSync(join(project, "package.json"), "utf8")) as { files: string[] };
   const parts = new Set(files.map((path) => path.split("/")[0] as string));
-  parts.delete("dist"); // the build makes it
+  parts.delete("dist"); // The build creates this directory.
   const sent = [...readFileSync(join(project, ".dockerignore"), "utf8").matchAll(/^!(.+)$/gm)].map(
     ([, path]) => path as string,
   );
@@ -622,10 +623,10 @@ test("the image's build is sent all that the package is made of", () => {
   for (const path of sent) expect(existsSync(join(project, path))).toBe(true);
 });
 
-testUnless(missing("systemd-analyze"))("systemd takes the unit, token and all", () => {
+testUnless(missing("systemd-analyze"))("systemd unit: passes systemd-analyze verify", () => {
   const folder = mkdtempSync(join(tmpdir(), "ibrl-unit-"));
   try {
-    // The program is not installed here.
+    // The program is not installed on this machine.
     const unit = readFileSync(join(project, "nomad/hypercore-ibrl.service"), "utf8").replace(
       "/usr/bin/hypercore",
       process.execPath,

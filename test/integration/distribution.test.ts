@@ -1,4 +1,4 @@
-/** Equal workloads on five equal nodes with a real Nomad: asked of three sidecars at once, and one after the other. */
+/** Tests how equal workloads spread over five equal nodes with a real Nomad, spawned concurrently and in sequence. */
 import { readFileSync } from "node:fs";
 import {
   type SpawnAnswer,
@@ -9,13 +9,13 @@ import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { jobIdOf } from "../../src/features/placement/job/job.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
-/** Half a minute on an idle machine; each workload is two programs of Nomad's beside its own. */
+/** A test takes 30 s on an idle machine. Nomad starts two processes of its own for each workload. */
 const TEST_MS = 400_000;
 const SPAWN_MS = 300_000;
 
 /**
- * All prices are equal, so that only what is placed already can put one node before another. Latencies differ while the
- * machine is busy.
+ * All prices are equal, so only the workloads already placed decide the ranking. A policy on latency would not do,
+ * because latencies differ on a busy machine.
  */
 const byPrice = Buffer.from(
   JSON.stringify({ version: 2, name: "by-price", mode: "permissive", scoring: { price_weight: 1 } }),
@@ -61,7 +61,7 @@ const spawn = (more: SpawnRequest, at: number): Promise<SpawnAnswer> =>
     { image_ref: "raw_exec:///bin/sleep?arg=600", cores: 1, cpu_mhz: 20, memory: 10, policy: byPrice, ...more },
     SPAWN_MS,
   );
-/** As Nomad's servers have it. On a busy machine the last ones may still start. */
+/** Counts the allocations that Nomad's servers want on each node. On a busy machine some may still be starting. */
 async function placedOnEach(): Promise<number[]> {
   const allocations =
     (await cluster.nodes[0]?.nomad?.getJson<{ NodeName: string; DesiredStatus: string }[]>("/v1/allocations")) ?? [];
@@ -72,7 +72,7 @@ async function placedOnEach(): Promise<number[]> {
 }
 
 test(
-  "50 asked of three sidecars at once are ten on each; 12 more, one after the other, are 3, 3, 2, 2 and 2",
+  "spawn: places 50 concurrent requests to three sidecars as ten per node, and 12 sequential ones as 3, 3, 2, 2 and 2",
   async () => {
     await Promise.all(Array.from({ length: 50 }, (_, i) => spawn({}, i % 3)));
     expect(await placedOnEach()).toEqual([10, 10, 10, 10, 10]);
@@ -83,7 +83,7 @@ test(
 );
 
 test(
-  "six at once that must be apart: one on each node, and none for the sixth",
+  "spawn with anti-affinity: places five of six concurrent requests on different nodes, and refuses the sixth",
   async () => {
     const ids = Array.from({ length: 6 }, (_, i) => `apart-${String(i)}`);
     const policy = Buffer.from(

@@ -1,6 +1,5 @@
 /**
- * A node dies under its workloads, on Consul's and Nomad's own timings: who moves them, where to, how often, and never
- * twice.
+ * Tests failover with the default timings of Consul and Nomad: which sidecar moves a workload, where to, and how often.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,15 +16,15 @@ import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";
 
-const START_MS = 600_000; // the programs may have to be built first
+const START_MS = 600_000; // The programs may have to be built first.
 const TEST_MS = 180_000;
-/** node-3 is the cheapest; node-1 has the servers of Consul and Nomad, and does not move anything. */
+/** These are the prices of node-1 and node-2, and node-3 is cheaper. node-1 runs the servers and does not place. */
 const PRICES = ["0.003", "0.002"];
 const folder = mkdtempSync(join(tmpdir(), "ibrl-failover-"));
-/** What node-3 asks: a sidecar runs its script when it starts, and once a minute. */
+/** Writes node-3's price script. A sidecar runs the script at its start and once a minute. */
 const priceOfNode3 = (dollars: string): void =>
   writeFileSync(join(folder, "price"), `#!/bin/sh\necho ${dollars}\n`, { mode: 0o755 });
-/** With a fixed scale, since one dear node would otherwise make the other two equal. */
+/** The price range is fixed, because one expensive node would otherwise make the other two score the same. */
 const policy = Buffer.from(
   JSON.stringify({
     version: 2,
@@ -45,7 +44,7 @@ interface Allocation {
 }
 
 let cluster: LocalCluster;
-/** Only node-3 is cheap enough for it. */
+/** Only node-3 is cheap enough for this workload. */
 let staying: SpawnAnswer;
 let clients: WorkloadClient[] = [];
 
@@ -97,7 +96,7 @@ async function spawn(request: SpawnRequest): Promise<SpawnAnswer & { decisionOrd
   return { ...answer, decisionOrder: order?.length ?? 0 };
 }
 
-/** Who holds the mover's lock, by the lock itself and by everybody's metrics. */
+/** Returns the node that holds the placement leader's lock. */
 async function mover(): Promise<string> {
   const [{ Value }] = await node(0).consul.getJson<[{ Value: string }]>("/v1/kv/ibrl/v1/placement/dc1/mover");
   return (JSON.parse(Buffer.from(Value, "base64").toString()) as { node: string }).node;
@@ -110,7 +109,7 @@ async function metric(index: number, name: string): Promise<number> {
   return Number(line?.split(" ")[1]);
 }
 
-/** By having the other placer's sidecar leave for a while. */
+/** Makes `wanted` the placement leader, by stopping the other placement sidecar for a while. */
 async function moverIs(wanted: "node-2" | "node-3"): Promise<void> {
   const other = wanted === "node-2" ? 2 : 1;
   if ((await mover()) !== wanted) {
@@ -134,21 +133,21 @@ async function moverIs(wanted: "node-2" | "node-3"): Promise<void> {
 }
 
 test(
-  "one of the placers moves; where that one leaves, the other",
+  "placement leader: exactly one placement sidecar leads, and the other takes over when it stops",
   async () => {
     await eventually(async () =>
       expect(
         (await metric(1, "hypercore_ibrl_placement_leader")) + (await metric(2, "hypercore_ibrl_placement_leader")),
       ).toBe(1),
     );
-    expect(await metric(0, "hypercore_ibrl_placement_leader")).toBeNaN(); // it does not place
+    expect(await metric(0, "hypercore_ibrl_placement_leader")).toBeNaN(); // node-1 is not a placement sidecar.
     await moverIs((await mover()) === "node-3" ? "node-2" : "node-3");
   },
   TEST_MS,
 );
 
 test(
-  "a workload that fails where it runs goes to the next best; its node is alive",
+  "failover: moves a workload that fails on a live node to the next best node",
   async () => {
     const flag = join(cluster.folder, "fail");
     const {
@@ -173,7 +172,7 @@ test(
 );
 
 test(
-  "a workload that fails everywhere again and again ends in a named state that is counted and logged as an error once, and nothing moves it; the same request places it anew",
+  "failover: a workload that keeps failing everywhere is counted and logged once as stuck, and stays until it is spawned again",
   async () => {
     const stuck = async (state: string) => {
       const counts = await Promise.all(
@@ -196,7 +195,7 @@ test(
     const job = () => nomad<Job>(`/v1/job/${id}`);
     expect(spawned.node).toBe("node-3");
 
-    // Each node once, the last one left as it is.
+    // The workload is tried once on each node, and is left on the last one.
     await eventually(async () => expect(await stuck("no-node")).toEqual([1]), { timeoutMs: 90_000 });
     const failedOn = async () =>
       (await allocations(id))
@@ -211,7 +210,8 @@ test(
       ),
     ]);
 
-    // Where there are more nodes it is moved five times. The job's meta is all that a mover knows of that.
+    // With more nodes it would be moved five times. The leader knows that count only from the job's meta, so the test
+    // sets it there.
     const {
       Meta: { ibrl_placed: placed, ...meta },
       ...rest
@@ -222,7 +222,7 @@ test(
       body: JSON.stringify({ Job: { ...rest, Meta: { ...meta, ibrl_placed: often } } }),
     });
     expect(changed?.status).toBe(200);
-    // This starts it once more. Nomad itself starts a task again before it gives up.
+    // The update starts the workload again, and Nomad restarts the task before it gives up.
     await eventually(
       async () =>
         expect((await allocations(id)).map(({ ClientStatus }) => ClientStatus)).toEqual([
@@ -239,7 +239,8 @@ test(
     expect(errors(id).filter((line) => line.includes("moved too often"))).toHaveLength(1);
     const [index, ran] = [(await job()).JobModifyIndex, (await allocations(id)).length];
     const looks = await metric(1, "hypercore_ibrl_sequence");
-    await eventually(async () => expect(await metric(1, "hypercore_ibrl_sequence")).toBeGreaterThan(looks + 10)); // five looks at least
+    // The leader polls at least five times meanwhile.
+    await eventually(async () => expect(await metric(1, "hypercore_ibrl_sequence")).toBeGreaterThan(looks + 10));
     expect([(await job()).JobModifyIndex, (await allocations(id)).length, errors(id).length]).toEqual([index, ran, 2]);
 
     writeFileSync(cured, "");
@@ -255,7 +256,7 @@ test(
 );
 
 test(
-  "a workload on a node that breaks its policy for longer than its grace is moved, the old copy ends first, and explain says why; a better node by rebalance is another reason, and a price that comes and goes is none",
+  "policy moves: a violation beyond the grace period or a rebalance moves a workload with an explanation, and a flapping price does not",
   async () => {
     await moverIs("node-2");
     const limited = (grace: object) =>
@@ -263,8 +264,8 @@ test(
         JSON.stringify({ ...(JSON.parse(policy.toString()) as object), rules: { max_price_per_gb: 0.0025 }, ...grace }),
       );
     const moved = await spawn({ policy: limited({ grace_s: 2 }) });
-    // Those that have to stay may overlap: before Nomad 1.10.2 every exclusive one makes the later ones of its node
-    // wait longer (client-stops.ts).
+    // The workloads that must stay allow overlap. Before Nomad 1.10.2, each exclusive workload makes the later ones on
+    // its node wait longer (client-stops.ts).
     const patient = await spawn({ policy: limited({ grace_s: 86_400 }), allow_overlap: true });
     const indifferent = await spawn({ allow_overlap: true });
     const rebalance = (more: object) =>
@@ -312,7 +313,7 @@ test(
     expect(Date.parse(first?.FinishedAt ?? "")).toBeLessThanOrEqual(Date.parse(next?.StartedAt ?? ""));
     expect(await metric(1, 'hypercore_ibrl_workload_moves_total{cause="policy"}')).toBe(1);
     expect(await metric(1, 'hypercore_ibrl_workload_moves_total{cause="rebalance"}')).toBe(1);
-    // Cheap again, and dear, and cheap: what went stays where it is, and what had not gone stays too.
+    // While the price flaps, no workload moves in either direction.
     await costs("0.001");
     await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }));
     const unmoved = await spawn({ policy: rebalance({ dry_run: false, hold_s: 60 }), allow_overlap: true });
@@ -334,7 +335,7 @@ test(
     for (const stays of [patient, indifferent, planned, unmoved])
       expect(await running(stays.id ?? "")).toMatchObject([{ ID: stays.allocation_id }]);
 
-    // By the states that the nodes sign, which come after the move.
+    // `cluster explain` reads the signed node records, which lag behind the move.
     const explain = async (job: string, why: string) =>
       eventually(async () => {
         const { stdout } = await runCli(["cluster", "explain", job, "--verbose"], cluster.environment(1));
@@ -358,7 +359,7 @@ test(
 );
 
 test(
-  "a drained node: what runs there ends in order, and is moved; the node takes work again when the drain is over",
+  "failover: a drained node's workload ends gracefully and moves, and the node gets work again after the drain",
   async () => {
     const stopped = async () => (await metric(1, MOVED_AS_STOPPED)) + (await metric(2, MOVED_AS_STOPPED));
     const before = await stopped();
@@ -388,7 +389,7 @@ test(
 );
 
 test(
-  "a node cut off for a while, and back: overlap has a second copy, shown as such, and then one; exclusive stays where it is",
+  "failover: while a node is cut off, a workload with overlap has a second allocation, and an exclusive one stays",
   async () => {
     const beats = join(cluster.folder, "beats");
     mkdirSync(beats);
@@ -401,7 +402,7 @@ test(
     ];
     const [overlapId, old, stays] = [overlap.id ?? "", overlap.allocation_id ?? "", exclusive.allocation_id ?? ""];
     expect([overlap.node, exclusive.node]).toEqual(["node-3", "node-3"]);
-    // Both are in node-3's signed state, which is what the others know of it while it is away.
+    // Both workloads must be in node-3's signed record, which is all that the others know of it while it is cut off.
     const listed = async (id: string) =>
       (await listNodes({ address: cluster.environment(1)["IBRL_GRPC_ADDR"] ?? "" }))
         .flatMap(({ state }) => state?.record.workloads ?? [])
@@ -414,7 +415,7 @@ test(
     for (const agent of [node(2).consul, node(2).nomad]) agent?.pause();
     let second = "";
     try {
-      // The agents are away, and the workloads live: nobody can know.
+      // The agents are paused while the workloads keep running, which no other node can know.
       second = await eventually(
         async () => {
           const [only, ...more] = (await running(overlapId)).filter(({ ID }) => ID !== old);
@@ -436,7 +437,7 @@ test(
     );
     await eventually(async () => expect(await listed(overlapId)).toEqual([second]), { timeoutMs: 60_000 });
     expect((await allocations(overlapId)).map(({ ID }) => ID).sort()).toEqual([old, second].sort());
-    // On a machine so slow that Nomad called the node down in between, it may have moved by its rules.
+    // On a very slow machine Nomad may have marked the node as down meanwhile, and then a move is correct.
     const [{ ID: nodeId = "" } = {}] = (await nomad<{ ID: string; Name: string }[]>("/v1/nodes")).filter(
       ({ Name }) => Name === "node-3",
     );
@@ -449,7 +450,7 @@ test(
   TEST_MS,
 );
 
-test("a killed node, the mover's own: overlap moves on Consul's word, exclusive not before Nomad's; each once", async () => {
+test("failover: if the leader's node is killed, each workload moves once, with overlap on Consul's status and exclusive on Nomad's", async () => {
   await moverIs("node-3");
   const [overlap, exclusive] = [
     await spawn({ allow_overlap: true, request_id: "overlap" }),
@@ -481,7 +482,8 @@ test("a killed node, the mover's own: overlap moves on Consul's word, exclusive 
     return Date.now() - killedAtMs;
   };
   const overlapMs = await eventually(() => replaced(overlap), { timeoutMs: 60_000 });
-  await eventually(() => replaced(limited), { timeoutMs: 60_000 }); // its limit gives way, because no node that is left keeps it
+  // Its limit becomes a preference, because no remaining node meets it.
+  await eventually(() => replaced(limited), { timeoutMs: 60_000 });
   const exclusiveMs = await eventually(() => replaced(exclusive), { timeoutMs: 150_000 });
   const nodes = await nomad<{ ID: string; Name: string; Status: string }[]>("/v1/nodes");
   const [{ ID: nodeId = "" } = {}] = nodes.filter(({ Name, Status }) => Name === "node-3" && Status === "down");
@@ -499,15 +501,15 @@ test("a killed node, the mover's own: overlap moves on Consul's word, exclusive 
     });
     expect((await allocations(id ?? "")).filter(({ ID }) => ID !== old)).toHaveLength(1);
   }
-  // The same request finds the workload where it is now.
+  // The same request returns the workload on its new node.
   expect(await spawn({ allow_overlap: true, request_id: "overlap" })).toMatchObject({ id: overlap.id, node: "node-2" });
   expect(await metric(1, 'hypercore_ibrl_workload_moves_total{cause="node-failed"}')).toBeGreaterThanOrEqual(2);
 }, 300_000);
 
 test(
-  "a dead node that was removed from Nomad holds up nobody's failover",
+  "failover: a dead node that was purged from Nomad does not block other workloads' moves",
   async () => {
-    // It may run on node-3 alone, also after a failure. The test before killed that node.
+    // This workload may run only on node-3, even after a failure. The previous test killed that node.
     const stays = staying.id ?? "";
     const nodes = await nomad<{ ID: string; Name: string }[]>("/v1/nodes");
     const purged = await node(0).nomad?.request(

@@ -1,4 +1,4 @@
-/** Fault tests 1, 2, 9, 11 and 12: agents and sidecars that stop, die, come back, or lose what they held. */
+/** Tests Consul agents and sidecars that stop, are killed, restart or lose their data. */
 import { mkdirSync, renameSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -27,12 +27,13 @@ const passing = (timeoutMs = 30_000) =>
   eventually(async () => expect(await sidecarCheck(server.consul, client.name)).toBe("passing"), { timeoutMs });
 
 /**
- * Its own agent holds the service, one entry for the node is in the catalog, passing, and the peer believes its record.
+ * Waits until the client's agent has the service, the catalog has one passing entry for it, and the peer trusts its
+ * record.
  */
 async function whole(timeoutMs: number): Promise<void> {
   await eventually(
     async () => {
-      // The catalog may still show what a wiped agent had: the agent itself is asked first.
+      // The catalog may still show what a wiped agent had, so the agent itself is asked first.
       expect(await client.consul.getJson<object>("/v1/agent/services")).toHaveProperty("ibrl-beacon");
       const entries = (await instances(server.consul)).filter(({ Node }) => Node.Node === client.name);
       expect(entries.map(({ Service }) => Service.ID)).toEqual(["ibrl-beacon"]);
@@ -59,12 +60,12 @@ const recordOf = async (name: string) => {
   return opened.verified;
 };
 
-test("1: the agent restarted with its data: service and check pass within 15 s of its answer, same ID, no duplicate", async () => {
+test("agent restart with its data: the service passes within 15 s, with the same ID and no duplicate", async () => {
   await client.consul.restart();
   await whole(15_000);
 }, 120_000);
 
-test("2: the agent restarted empty: registered again within 15 s, and the TTL is passed at once", async () => {
+test("agent restart without its data: the service is registered again and passes within 15 s", async () => {
   const before = (await instances(server.consul)).find(({ Node }) => Node.Node === client.name)?.Node.ID;
   await client.consul.restart({ wipe: true });
   await whole(15_000);
@@ -73,18 +74,18 @@ test("2: the agent restarted empty: registered again within 15 s, and the TTL is
   expect((await listedNode(sidecarOf(server), client.name)).node.id).toBe(after);
 }, 120_000);
 
-test("9: the service removed by hand is back within two periods", async () => {
+test("deregistered service: is registered again within two intervals", async () => {
   const response = await client.consul.request("/v1/agent/service/deregister/ibrl-beacon", { method: "PUT" });
   expect(response.status).toBe(200);
   await whole(2 * BEAT_MS + 2_000);
 }, 60_000);
 
-test("9: the KV state removed by hand is back within two of its periods, and a state folder that takes no file is no failure of Consul's", async () => {
+test("deleted node record: is rewritten within two intervals, and an unwritable epoch file is not counted as a KV failure", async () => {
   const failures = () => metric(sidecarOf(client), "hypercore_ibrl_plane_write_failures_total", { target: "kv" });
   const before = await failures();
   const epochFile = join(sidecarOf(client).stateFolder, "epoch.json");
   renameSync(epochFile, `${epochFile}.kept`);
-  mkdirSync(epochFile); // whatever is written there is refused
+  mkdirSync(epochFile); // A directory in the file's place makes every write fail.
   try {
     const key = `/v1/kv/ibrl/v1/nodes/${client.name}/state`;
     await client.consul.request(key, { method: "DELETE" });
@@ -96,7 +97,7 @@ test("9: the KV state removed by hand is back within two of its periods, and a s
   }
 }, 60_000);
 
-test("11: SIGKILL: critical within TTL + 1 s; restarted it has the same key, a higher epoch, and its first record is accepted", async () => {
+test("SIGKILL: the check is critical within TTL + 1 s, and the restarted sidecar is trusted with the same key and a higher epoch", async () => {
   const before = await recordOf(client.name);
   sidecarOf(client).kill("SIGKILL");
   await eventually(async () => expect(await sidecarCheck(server.consul, client.name)).toBe("critical"), {
@@ -127,7 +128,7 @@ test("11: SIGKILL: critical within TTL + 1 s; restarted it has the same key, a h
   expect(await metric(sidecarOf(server), "hypercore_ibrl_records_rejected_total", { reason: "pin-conflict" })).toBe(0);
 }, 60_000);
 
-test("12: SIGTERM: deregistered, exit 0 within 10 s, and back after a start", async () => {
+test("SIGTERM: the sidecar deregisters, exits with 0 within 10 s, and registers again at its next start", async () => {
   const exit = await sidecarOf(client).stop(10_000);
   expect(exit).toMatchObject({ code: 0, signal: null });
   expect((await instances(server.consul)).map(({ Node }) => Node.Node)).toEqual([server.name]);
@@ -138,16 +139,16 @@ test("12: SIGTERM: deregistered, exit 0 within 10 s, and back after a start", as
   await whole(15_000);
 }, 60_000);
 
-test("12: a second SIGTERM exits at once, although the agent does not answer the leave", async () => {
+test("second SIGTERM: the sidecar exits at once, although the agent does not respond to its deregistration", async () => {
   const stops = () => sidecarOf(client).tail(Infinity).split("stopping").length;
-  const before = stops(); // its last run has ended in order
+  const before = stops(); // The log already has this line from the previous run.
   client.consul.pause();
   try {
     sidecarOf(client).kill("SIGTERM");
-    // Two signals at once are one.
+    // Two signals that are pending together are delivered as one.
     await eventually(() => stops() > before, { timeoutMs: 5_000, everyMs: 20 });
     sidecarOf(client).kill("SIGTERM");
-    // The leave itself has 4 s.
+    // The deregistration alone would time out after 4 s.
     expect(await Promise.race([sidecarOf(client).exited, sleep(3_000)])).toMatchObject({ code: 143 });
   } finally {
     client.consul.resume();

@@ -1,7 +1,4 @@
-/**
- * Fault test 5, in network namespaces: a node cut off and healed. Its peers believe its last record to its age, not
- * longer.
- */
+/** Tests partitions in network namespaces. Peers trust a cut-off node's last record until it expires, and no longer. */
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
@@ -36,8 +33,8 @@ afterAll(async () => {
   await network?.remove();
 }, 60_000);
 
-test("5: cut off, it expires at its maximum age and not before; healed, a new record counts, and no old one", async () => {
-  // No server: Consul's servers take a dead one of theirs out of the catalog.
+test("partitioned node: its record expires at the end of its validity, and a new record is trusted after the partition heals", async () => {
+  // The cut-off node is a client, because Consul removes a dead server from the catalog.
   const [watching, , , cutOff] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
   const namespace = network.nodes[3]!;
   const losses: number[] = [];
@@ -49,7 +46,7 @@ test("5: cut off, it expires at its maximum age and not before; healed, a new re
     timeoutMs: 60_000,
   });
 
-  // Of a handful of probes one that a busy machine loses is much.
+  // Wait for enough probes that one lost on a busy machine does not matter.
   await eventually(
     async () => {
       expect(await metric(sidecarOf(watching), "hypercore_ibrl_probe_peers_answering")).toBe(3);
@@ -63,9 +60,9 @@ test("5: cut off, it expires at its maximum age and not before; healed, a new re
   await eventually(async () => expect(await look()).toMatchObject({ alive: false }), { timeoutMs: 30_000 });
   expect(await look()).toMatchObject({ trust: "pinned" });
   await eventually(async () => expect((await look()).trust).toBe("expired"), { timeoutMs: VALIDITY_MS + 10_000 });
-  // One of its three peers is gone, and its own network is as good as before. A busy machine may lose a probe.
+  // Losing one of three peers must not count as this node's packet loss. A busy machine may lose a probe.
   expect(Math.max(...losses)).toBeLessThan(0.1);
-  // The last record that got through was sealed at most a beat before the cut.
+  // The last record that arrived was signed at most one tick before the cut.
   expect(Date.now() - cutAtMs).toBeGreaterThan(VALIDITY_MS - 2_000 - 2_000);
   expect(await look()).not.toHaveProperty("beacon");
 
@@ -81,7 +78,7 @@ test("5: cut off, it expires at its maximum age and not before; healed, a new re
   );
 }, 240_000);
 
-test("one server lags behind the others: its own sidecar reaches no leader and says so, and no other does", async () => {
+test("partitioned Consul server: its own sidecar reports no-leader, and the sidecar on another server does not", async () => {
   const [watching, , lagging] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   await network.nodes[2]!.cut();
   try {
@@ -93,7 +90,7 @@ test("one server lags behind the others: its own sidecar reaches no leader and s
           silent: [{ source: "consul-servers", reason: "no-leader" }],
         });
         expect(await metric(sidecarOf(lagging), "hypercore_ibrl_consul_up")).toBe(0);
-        // Whom it can neither ask nor ask about: unknown, and never alive.
+        // A node that this sidecar can neither probe nor look up in Consul is unknown, never alive.
         for (const { name } of cluster.nodes.filter((node) => node !== lagging))
           expect(await listedNode(sidecarOf(lagging), name)).not.toHaveProperty("alive");
         expect(await sidecarOf(watching).getJson("/readyz")).toEqual({

@@ -1,7 +1,7 @@
 /**
- * Fault tests 3 and 4 on three servers with production timings: the leader is lost, then the quorum; and what every
- * output says meanwhile, against what is true. A lagging server is in fault-partition.test.ts, a refused token in
- * secured-consul.test.ts.
+ * Tests the loss of the Consul leader and then of the quorum, on three servers with production timings, and checks what
+ * every output reports meanwhile. fault-partition.test.ts tests a partitioned server, and secured-consul.test.ts a
+ * refused token.
  */
 import { listCluster } from "../../src/api/client/client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -9,13 +9,11 @@ import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 
-/**
- * So many failed requests, and beats after the first failed write, that the loops, whose backoff grows, went on trying.
- */
+/** This many failed requests and ticks show that the loops keep retrying while their backoff grows. */
 const FAILED_REQUESTS = 5;
 const BEATS = 5;
 const HEARTBEAT_MS = 10_000;
-/** Sidecars look every 15 s whom they probe and answer. */
+/** This is longer than the 15 s after which sidecars update whom they probe and reply to. */
 const PROBED_ON_S = 20;
 let cluster: LocalCluster;
 
@@ -52,10 +50,7 @@ async function leader(): Promise<LocalNode> {
   return found;
 }
 
-/**
- * What each output of a node's sidecar says of its silent sources, and of the others: by HTTP, gRPC, /readyz and the
- * metrics.
- */
+/** Returns what a sidecar reports about outages and about each node, over HTTP, gRPC, /readyz and the metrics. */
 async function outputs(node: LocalNode) {
   const sidecar = sidecarOf(node);
   const ready = await sidecar.request("/readyz");
@@ -96,7 +91,7 @@ const allWhole = () => ({
 const cli = (node: LocalNode, ...args: string[]) =>
   runCli(["cluster", ...args, `--grpc-addr=${sidecarOf(node).grpcAddr}`]);
 
-test("3: the leader killed: reads go on, writes are tried again, all converge within 30 s of the election", async () => {
+test("Consul leader killed: reads continue, writes are retried, and all sidecars converge within 30 s of the election", async () => {
   await allSeeAll(cluster.nodes, 60_000);
   await eventually(async () => expect(await outputs(cluster.nodes[0]!)).toEqual(allWhole()), { timeoutMs: 60_000 });
   const lost = await leader();
@@ -106,11 +101,11 @@ test("3: the leader killed: reads go on, writes are tried again, all converge wi
   lost.consul.kill("SIGKILL");
   const killedAtMs = performance.now();
 
-  // Reads go on from what the others hold, while there is no leader.
+  // While there is no leader, the sidecars list the records that they already have.
   for (const node of rest) expect(await sees(node)).toHaveLength(3);
   await eventually(async () => expect(await leader()).not.toBe(lost), { timeoutMs: 30_000 });
   const before = await Promise.all(rest.map((node) => writes(node, "kv")));
-  // Whole again: nothing is silent, and what became of the leader's agent is known.
+  // Recovery is complete when no outage is reported and the old leader's agent is known to be down.
   await eventually(
     async () => {
       for (const node of rest) {
@@ -138,7 +133,7 @@ test("3: the leader killed: reads go on, writes are tried again, all converge wi
     { timeoutMs: 30_000 },
   );
 
-  // Its sidecar and its network are well: the others answer its probes also after Consul said that it is dead.
+  // The node's sidecar and network are healthy, so peers keep replying to its probes although Consul calls it dead.
   const sent = async () => (await metric(sidecarOf(lost), "hypercore_ibrl_probes_sent_total")) ?? Number.NaN;
   const enough = (await sent()) + 2 * PROBED_ON_S;
   await eventually(async () => expect(await sent()).toBeGreaterThan(enough), { timeoutMs: 60_000 });
@@ -150,7 +145,7 @@ test("3: the leader killed: reads go on, writes are tried again, all converge wi
   await allSeeAll(cluster.nodes, 30_000);
 }, 240_000);
 
-test("4: no quorum: every output says so, and what nobody knows is unknown; one log line for each change, one write a plane on recovery", async () => {
+test("Consul without quorum: every output reports it, the log has one line per change, and recovery causes no burst of writes", async () => {
   await eventually(
     async () => {
       for (const node of cluster.nodes) expect(await outputs(node)).toEqual(allWhole());
@@ -163,7 +158,7 @@ test("4: no quorum: every output says so, and what nobody knows is unknown; one 
   for (const { consul } of [halted, dead]) consul.pause();
   sidecarOf(dead).kill("SIGKILL");
 
-  // Consul cannot say that a node died; the probes of the others can say that it does not answer.
+  // Consul cannot report a dead node, but the probes show that it does not reply.
   await eventually(
     async () => {
       expect(await outputs(survivor)).toEqual(
@@ -220,8 +215,7 @@ test("4: no quorum: every output says so, and what nobody knows is unknown; one 
   );
   expect(await sees(survivor)).toHaveLength(3);
   expect(await writes(survivor, "kv")).toBe(before);
-  // Tries went on, and said nothing that was not said: each dependency's lines are a change each, never the same twice
-  // in a row.
+  // The retries add no log lines: each line about a dependency is a change of its state.
   const lines = dependencyLines(survivor);
   expect(lines.get("consul leader")?.at(-1)).toBe("Dependency is down");
   for (const said of lines.values()) expect(said.filter((line, i) => line === said[i - 1])).toEqual([]);
@@ -240,13 +234,14 @@ test("4: no quorum: every output says so, and what nobody knows is unknown; one 
     },
     { timeoutMs: 60_000, everyMs: 100 },
   );
-  // No burst for what was missed: one write, and one more at most, since a link that begins again is news of its own.
+  // Missed writes are not made up for. There is one write, and at most one more because a link has come back.
   await new Promise((resolve) => setTimeout(resolve, HEARTBEAT_MS / 2));
   const after = await writes(survivor, "kv");
-  const dueSince = Math.floor((performance.now() - unwrittenMs) / HEARTBEAT_MS); // none, unless this machine stood still
+  // This is 0 unless the machine stalled.
+  const dueSince = Math.floor((performance.now() - unwrittenMs) / HEARTBEAT_MS);
   expect(after).toBeLessThanOrEqual(before + 2 + dueSince);
   expect(sidecarOf(survivor).tail(10_000)).not.toContain("another process uses this node's key");
-  // Killed while nobody could say so, its sidecar is now known to be down; the node is alive.
+  // The sidecar that was killed during the outage is now known to be down, and its node to be alive.
   await eventually(async () => expect((await outputs(survivor)).nodes[dead.name]).toBe("true sidecar-down"), {
     timeoutMs: 30_000,
   });
@@ -254,7 +249,7 @@ test("4: no quorum: every output says so, and what nobody knows is unknown; one 
   await allSeeAll(cluster.nodes, 30_000);
 }, 420_000);
 
-test("a sidecar that stands still: the others say so of it, and know that its node is alive", async () => {
+test("paused sidecar: the others report it as down and its node as alive", async () => {
   const [watching, , still] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   await eventually(async () => expect(await outputs(watching)).toEqual(allWhole()), { timeoutMs: 60_000 });
   sidecarOf(still).pause();
@@ -287,12 +282,12 @@ test("a sidecar that stands still: the others say so of it, and know that its no
   );
 }, 180_000);
 
-/** Figures that bench/README.md quotes. */
+/** Prints a figure that bench/README.md quotes. */
 function told(what: string, value: string): void {
   process.stdout.write(`${what}: ${value}\n`);
 }
 
-/** What the sidecar's log says of each dependency, oldest first. */
+/** Returns the sidecar's log messages about each dependency, oldest first. */
 function dependencyLines(node: LocalNode): Map<string, string[]> {
   const said = new Map<string, string[]>();
   for (const line of sidecarOf(node).tail(10_000).split("\n")) {

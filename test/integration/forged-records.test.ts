@@ -1,6 +1,6 @@
 /**
- * Forged, foreign and replayed records on a real cluster, in each carrier (fault tests 20, 21, 23): never believed,
- * counted by their reason. The fourth agent has no sidecar of its own; what it shows is written by hand.
+ * Tests forged, foreign and replayed records in service meta, user events and KV, on a real cluster. They are never
+ * trusted, and are counted by reason. The fourth agent has no sidecar: the tests write its records.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -39,7 +39,7 @@ beforeAll(async () => {
   folder = testRunFolder();
   cluster = await startTestCluster({ nodes: 4, servers: 3, sidecars: false });
   [reader, victim, , bare] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
-  // No heartbeat meanwhile: what a test puts back must still be the newest that the node wrote.
+  // The long interval prevents periodic rewrites, so a record that a test restores is still the node's newest.
   await startSidecars(cluster, [0, 1, 2], folder, ["--publish-interval-min=20m"]);
   await eventually(whole, { timeoutMs: 60_000 });
 }, 240_000);
@@ -48,7 +48,7 @@ afterAll(async () => {
   await folder?.remove();
 }, 60_000);
 
-/** Every sidecar believes the three, with their states, and expects nothing of the fourth. */
+/** Asserts that every sidecar trusts the three sidecars and has their node records, and lists node-4 as no-sidecar. */
 async function whole(): Promise<void> {
   for (const node of cluster.nodes.slice(0, 3)) {
     const states = await listed(sidecarOf(node));
@@ -64,17 +64,17 @@ async function whole(): Promise<void> {
 const rejections = async (reason: RejectReason, carrier: string): Promise<number> =>
   (await metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason, carrier })) ?? NaN;
 
-/** `act` raises the reader's counter of exactly this reason in this carrier; it may be repeated. */
+/** Asserts that `act` raises the reader's rejection counter for this reason and carrier. `act` may run repeatedly. */
 async function counted(reason: RejectReason, carrier: string, act: () => Promise<unknown>): Promise<void> {
   const before = await rejections(reason, carrier);
   let actedAtMs = Number.NEGATIVE_INFINITY;
   await eventually(async () => {
-    // The node itself may write over it before anybody read it: then once more.
+    // The node may overwrite the forgery before anybody has read it, so the action is repeated.
     if (performance.now() - actedAtMs > 3_000) {
       await act();
       actedAtMs = performance.now();
     }
-    await listed(sidecarOf(reader)); // states are read when somebody asks
+    await listed(sidecarOf(reader)); // Node records are read only on demand.
     expect(await rejections(reason, carrier)).toBeGreaterThan(before);
   }, WITHIN);
 }
@@ -97,11 +97,11 @@ async function victimsBeacons(): Promise<Verified<Beacon>[]> {
   });
 }
 
-/** Well sealed, by a key that is nobody's here. */
+/** Returns a beacon in the victim's name, validly signed with an unknown key. */
 const strangersBeacon = (seed: number): Uint8Array =>
   signRecord(BEACON, beacon({ node: victim.name, issuedAtMs: Date.now(), epoch: 1_000_000 }), identity(seed));
 
-describe("a service `ibrl-beacon` registered by hand at another node", () => {
+describe("forged service meta at another node", () => {
   afterEach(async () => {
     await deregisterByHand(bare.consul);
     await eventually(whole, WITHIN);
@@ -128,7 +128,7 @@ describe("a service `ibrl-beacon` registered by hand at another node", () => {
     expect((await strict("--consul")).stderr).toContain(`warning: node-4: unverified: ${reason}: `);
   }
 
-  test("with a copy of another node's beacon: wrong-node", async () => {
+  test("rejects a copy of another node's beacon as wrong-node", async () => {
     const stolen = await instanceOf(victim.name);
     await counted("wrong-node", "meta", () => registerByHand(bare.consul, { Meta: stolen.Meta, Tags: stolen.Tags }));
     await neverBelieved("wrong-node");
@@ -138,7 +138,7 @@ describe("a service `ibrl-beacon` registered by hand at another node", () => {
     ["of its signature", -1, "bad-signature"],
     ["of its framing", 0, "malformed-envelope"],
   ] as const)(
-    "with one bit %s changed: %s %s",
+    "rejects a beacon with one bit %s changed (byte %s) as %s",
     async (_, at, reason) => {
       const { Meta } = await instanceOf(victim.name);
       const sealed = flipped(Buffer.from(Meta["ibrl-beacon"] ?? "", "base64"), at);
@@ -150,13 +150,13 @@ describe("a service `ibrl-beacon` registered by hand at another node", () => {
     120_000,
   );
 
-  test("with no beacon at all: an empty envelope has no purpose", async () => {
+  test("rejects a service without a beacon as wrong-purpose", async () => {
     await counted("wrong-purpose", "meta", () => registerByHand(bare.consul, { Meta: { team: "blue" } }));
     await neverBelieved("wrong-purpose");
   }, 120_000);
 });
 
-describe("the victim's own service, changed by somebody at its agent", () => {
+describe("forged service meta at the victim's own agent", () => {
   let honest: Instance["Service"];
   beforeEach(async () => (honest = await instanceOf(victim.name)));
   afterEach(async () => {
@@ -164,7 +164,7 @@ describe("the victim's own service, changed by somebody at its agent", () => {
     await eventually(whole, WITHIN);
   });
 
-  test("a better price beside the sealed one is tampering: a reader without history refuses, the others keep what they hold", async () => {
+  test("rejects a price that differs from the signed one: a new reader has no beacon, and others keep the one they have", async () => {
     const price = (await listedNode(sidecarOf(reader), victim.name)).beacon?.["price_per_gb"];
     const forge = () =>
       registerByHand(victim.consul, { ...honest, Meta: { ...honest.Meta, "ibrl-price-microusd": "1" } });
@@ -173,7 +173,7 @@ describe("the victim's own service, changed by somebody at its agent", () => {
       trust: "pinned",
       beacon: { price_per_gb: price },
     });
-    // The victim may have written over it before the command reads.
+    // The victim may overwrite the forgery before the command reads it.
     await eventually(async () => {
       await forge();
       const { code, stdout, stderr } = await strict("--consul");
@@ -185,8 +185,8 @@ describe("the victim's own service, changed by somebody at its agent", () => {
     }, WITHIN);
   }, 60_000);
 
-  test("an older beacon of its own, which is verified and superseded", async () => {
-    // Older than what stands in meta, and never there before: events bring a new one at every beat.
+  test("counts an older beacon of the node as superseded, and keeps the newer one", async () => {
+    // Events carry a new beacon at every tick, so they have one that was never in the service meta.
     await eventually(async () => expect((await victimsBeacons()).length).toBeGreaterThan(2), { timeoutMs: 60_000 });
     const held = await instanceOf(victim.name);
     const old = (await victimsBeacons()).find(
@@ -196,10 +196,10 @@ describe("the victim's own service, changed by somebody at its agent", () => {
     const before = await newest();
     await counted("superseded", "meta", () => registerByHand(victim.consul, { ...honest, Meta: serviceMeta(old) }));
     expect(await newest()).toBeGreaterThanOrEqual(before);
-    expect((await strict()).code).toBe(0); // an older copy at a slower carrier is no offence
+    expect((await strict()).code).toBe(0); // An older record in a slower carrier is not a verification failure.
   }, 120_000);
 
-  test("the very bytes that stood there before, once others have: a replay is counted though it was believed in its time", async () => {
+  test("counts a replay of the previous meta as superseded, although it was once accepted", async () => {
     const stood = verifyRecord(BEACON, Buffer.from(honest.Meta["ibrl-beacon"] ?? "", "base64"), {
       ...now(victim.name),
     });
@@ -211,11 +211,11 @@ describe("the victim's own service, changed by somebody at its agent", () => {
         throw new Error("no event is newer");
       return newest;
     }, WITHIN);
-    // A reader that was not quick enough to see the newer one stand there has seen no replay: then both once more.
+    // A reader that missed the newer meta sees no replay, so both writes are repeated together.
     await counted("superseded", "meta", async () => {
       await registerByHand(victim.consul, { ...honest, Meta: serviceMeta(current) });
       await eventually(async () => expect((await instanceOf(victim.name)).Meta).toEqual(serviceMeta(current)), WITHIN);
-      await sleep(1_500); // readers read once a second at most
+      await sleep(1_500); // Readers read at most once per second.
       await registerByHand(victim.consul, honest);
     });
     expect(await listedNode(sidecarOf(reader), victim.name)).toMatchObject({ trust: "pinned" });
@@ -229,8 +229,8 @@ describe("the victim's own service, changed by somebody at its agent", () => {
   }
 });
 
-describe("a user event fired by hand", () => {
-  test("with the bytes of an earlier one: superseded, and the newer record stays", async () => {
+describe("forged user event", () => {
+  test("counts a replayed event as superseded, and keeps the newer record", async () => {
     const [old] = await victimsBeacons();
     if (old === undefined) throw new Error("the agent holds no event of the victim");
     await counted("superseded", "event", () => fireByHand(bare.consul, old.sealed));
@@ -238,7 +238,7 @@ describe("a user event fired by hand", () => {
     expect(sealed_beacon).not.toBe(Buffer.from(old.sealed).toString("base64"));
   }, 60_000);
 
-  test("by another key in the victim's name: pin-conflict, and the pinned key stays", async () => {
+  test("rejects another key in the victim's name as pin-conflict, and keeps the pinned key", async () => {
     const { beacon: honest } = await listedNode(sidecarOf(reader), victim.name);
     await counted("pin-conflict", "event", () => fireByHand(bare.consul, strangersBeacon(77)));
     const after = await listedNode(sidecarOf(reader), victim.name);
@@ -249,13 +249,13 @@ describe("a user event fired by hand", () => {
   test.each<[string, RejectReason, () => Uint8Array | Promise<Uint8Array>]>([
     ["foreign bytes", "malformed-envelope", () => Buffer.from("an event of somebody else")],
     [
-      "one bit of a signature changed",
+      "a beacon with one signature bit changed",
       "bad-signature",
       async () => flipped((await victimsBeacons()).at(-1)?.sealed ?? new Uint8Array(), -1),
     ],
-    ["more than a beacon has", "oversized", () => Buffer.alloc(360, 0x0a)],
+    ["an oversized payload", "oversized", () => Buffer.alloc(360, 0x0a)],
     [
-      "a sealed state",
+      "a node record",
       "wrong-purpose",
       () => signRecord(STATE, state({ node: "node-2", issuedAtMs: Date.now() }), identity(78)),
     ],
@@ -265,17 +265,17 @@ describe("a user event fired by hand", () => {
       () => signRecord(BEACON, beacon({ datacenter: "dc2", issuedAtMs: Date.now() }), identity(79)),
     ],
     [
-      "one from the future",
+      "a beacon from the future",
       "issued-in-future",
       () => signRecord(BEACON, beacon({ issuedAtMs: Date.now() + 3_600_000 }), identity(80)),
     ],
     [
-      "one over its validity",
+      "an expired beacon",
       "expired",
       () => signRecord(BEACON, beacon({ issuedAtMs: Date.now() - 3_600_000 }), identity(81)),
     ],
   ])(
-    "with %s: %s",
+    "rejects %s as %s",
     async (_, reason, payload) => {
       const bytes = await payload();
       await counted(reason, "event", () => fireByHand(bare.consul, bytes));
@@ -284,12 +284,12 @@ describe("a user event fired by hand", () => {
     60_000,
   );
 
-  test("nobody that is not a node is listed for it", async () => {
+  test("does not list a node that is not in the catalog", async () => {
     let made = 0;
     const invented = () =>
       signRecord(BEACON, beacon({ node: `no-such-node-${String((made += 1))}`, issuedAtMs: Date.now() }), identity(82));
     await counted("unknown-node", "event", () => fireByHand(bare.consul, invented()));
-    // Nor is its key kept, in memory or on disk.
+    // Its key is not stored either.
     const pins = readFileSync(join(sidecarOf(reader).stateFolder, "pins.json"), "utf8");
     expect([pins.includes("no-such-node"), pins.includes("node-3")]).toEqual([false, true]);
     expect((await listed(sidecarOf(reader))).map(({ node }) => node.name)).toEqual([
@@ -301,8 +301,8 @@ describe("a user event fired by hand", () => {
   }, 60_000);
 });
 
-describe("a state in KV", () => {
-  /** The node's newest word: it may write while its place is taken. */
+describe("forged node record in KV", () => {
+  /** This is the victim's newest record. It can change while the forgery is in place. */
   let honest: string;
   let forged: string;
   beforeEach(async () => {
@@ -325,15 +325,14 @@ describe("a state in KV", () => {
     await putByHand(bare.consul, stateKey(victim.name), by);
   }
   /**
-   * Stands at the node's path until `seen` holds: the node itself may write over it at any time, and is written over
-   * again.
+   * Keeps `by` at the victim's key until `seen` passes. The node may overwrite it at any time, so it is written again.
    */
   const standing = (by: string | Uint8Array, seen: () => Promise<void>): Promise<void> =>
     eventually(async () => {
       await overwrite(by);
       await seen();
     }, WITHIN);
-  /** The beacon is another record, and stands; of the state nothing is shown. */
+  /** Asserts that the victim's beacon, which is a separate record, is still listed, and its node record is not. */
   async function withoutState(): Promise<void> {
     const shown = await listedNode(sidecarOf(reader), victim.name);
     expect(shown).toMatchObject({ trust: "pinned", beacon: {} });
@@ -365,7 +364,7 @@ describe("a state in KV", () => {
     ["other JSON in its place", "malformed-envelope", () => '{"v":1}'],
     ["no JSON in its place", "malformed-envelope", () => "\u0000 nothing"],
   ])(
-    "with %s: %s",
+    "rejects a record with %s as %s",
     async (_, reason, change) => {
       const changed = change(honest);
       expect(changed).not.toBe(honest);
@@ -383,14 +382,14 @@ describe("a state in KV", () => {
     60_000,
   );
 
-  test("under another node's path: wrong-node, and that node gains nothing", async () => {
+  test("rejects a record under another node's key as wrong-node, and does not show it for that node", async () => {
     await counted("wrong-node", "kv", () => putByHand(bare.consul, stateKey(bare.name), honest));
     const shown = await listedNode(sidecarOf(reader), bare.name);
     expect(shown).toMatchObject({ trust: "no-sidecar" });
     expect(shown).not.toHaveProperty("sealed_state");
   }, 60_000);
 
-  test("sealed by another key at the victim's path is not shown beside the victim's beacon", async () => {
+  test("does not show a record that another key signed next to the victim's beacon", async () => {
     const opened = verifyRecord(
       STATE,
       signRecord(STATE, state({ node: victim.name, issuedAtMs: Date.now(), epoch: 1_000_000 }), identity(83)),
@@ -400,7 +399,7 @@ describe("a state in KV", () => {
     await standing(stateDocument(opened.verified), withoutState);
   }, 60_000);
 
-  test("a foreign value of 512 KiB, in a node's place and beside: skipped, the others are read, and the node itself starts over it", async () => {
+  test("skips foreign values of 512 KiB and reads the other records, and the restarted node overwrites its own", async () => {
     const foreign = Buffer.alloc(512 * 1024, 0x78);
     await putByHand(bare.consul, "ibrl/v1/nodes/dump", foreign);
     await counted("malformed-envelope", "kv", () => overwrite(foreign));
@@ -410,14 +409,14 @@ describe("a state in KV", () => {
     expect((await strict("--consul", "--node=node-1", "--node=node-3")).code).toBe(0);
 
     await sidecarOf(victim).restart();
-    await putByHand(bare.consul, "ibrl/v1/nodes/dump", ""); // small again: only the room counts
+    await putByHand(bare.consul, "ibrl/v1/nodes/dump", ""); // The value is emptied, because only its size matters.
     await eventually(whole, { timeoutMs: 60_000 });
     honest = await kvText(reader.consul, stateKey(victim.name));
   }, 180_000);
 
-  test("replayed from before: superseded, and the newer one that was read goes on being shown", async () => {
+  test("counts a replayed record as superseded, and keeps showing the newer one", async () => {
     const old = honest;
-    await sidecarOf(victim).restart(); // a new epoch, written at once
+    await sidecarOf(victim).restart(); // The sidecar writes a record with a new epoch at once.
     await eventually(
       async () => {
         const current = await kvText(reader.consul, stateKey(victim.name));

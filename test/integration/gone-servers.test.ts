@@ -1,6 +1,6 @@
 /**
- * Consul removes a dead server from its catalog after some seconds, and one that leaves at once. The first stays named,
- * and the second is nobody's trouble.
+ * Consul removes a dead server from its catalog after some seconds, and a server that leaves at once. The status line
+ * must keep naming the dead one, and must not report the one that left.
  */
 import { stateKey } from "../../src/beacon/records/consul-documents.js";
 import { eventually } from "../harness/cluster.js";
@@ -23,7 +23,7 @@ const consul = async (path: string, method = "GET"): Promise<string> =>
   (await hosts[0].exec("curl", "-s", "-X", method, `http://127.0.0.1:8500/v1/${path}`)).stdout;
 const says = (suspect: string) => eventually(async () => expect(await pageSays(hosts[0])).toBe(suspect), WITHIN);
 
-test("a server that left in order is not missed", async () => {
+test("status line: does not report a Consul server that left gracefully", async () => {
   await says("All 10 links are good.");
   const [, , , , leaving] = hosts;
   await leaving.sidecar.stop();
@@ -31,7 +31,7 @@ test("a server that left in order is not missed", async () => {
   await says("All 6 links are good.");
 }, 300_000);
 
-test("a dead one stays named after Consul removed it, also by a sidecar that starts then, until its record is deleted", async () => {
+test("status line: names a dead server that Consul removed until its record is deleted, also on a sidecar that starts later", async () => {
   const [one, two, , dead] = hosts;
   dead.sidecar.kill();
   dead.agent.kill();

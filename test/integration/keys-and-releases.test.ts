@@ -1,6 +1,6 @@
 /**
- * Keys change in a cluster that is updated host by host: what one release does, the other one follows. Hosts 1 and 2
- * stay as they are, the first release and this one.
+ * Tests key changes in a cluster with mixed releases. host-1 runs release 0.1 and host-2 the current code, and both
+ * must follow the key of host-3.
  */
 import { mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -38,7 +38,7 @@ afterAll(async () => {
   await folder?.remove();
 }, 60_000);
 
-/** As the sidecars of both releases list the third host: its trust and its key. */
+/** Returns the trust state and key of host-3, as the sidecar of each release lists them. */
 async function seen(): Promise<string[][]> {
   return Promise.all(
     [oldOne, newOne].map(async (host) => {
@@ -63,11 +63,11 @@ const isPinned = async (): Promise<void> => {
 };
 
 test.each([
-  ["the first release", () => released],
-  ["this one", builtProject],
-  ["the first release again", () => released],
+  ["release 0.1", () => released],
+  ["the current code", builtProject],
+  ["release 0.1 again", () => released],
 ])(
-  "a host with %s keeps its key, and both follow when it changes it",
+  "key rotation: a node that switches to %s keeps its key, and both releases follow its rotation",
   async (_, project) => {
     const host = changing as Host;
     const publicKey = await ownKey();
@@ -84,7 +84,7 @@ test.each([
 );
 
 test(
-  "a host that was tried with the first release, and has a new state directory with this one, has its key",
+  "update: a node with a new state directory takes over the key of a manual run of release 0.1",
   async () => {
     const host = changing as Host;
     const publicKey = await ownKey();
@@ -101,7 +101,7 @@ test(
 );
 
 test(
-  "a rebuilt host is accepted by each with the command that its own release prints",
+  "trust pin --replace: each release accepts the new key of a rebuilt node",
   async () => {
     const host = changing as Host;
     await host.sidecar.stop();

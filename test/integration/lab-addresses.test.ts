@@ -1,14 +1,11 @@
-/**
- * Hosts with addresses as they are: behind NAT, with ports on a wildcard, and with another address than a minute ago.
- * No flag says where others reach them.
- */
+/** Tests nodes behind NAT, with a wildcard bind address, and with changing addresses, all without --advertise-addr. */
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { areMeasured } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 
 const test = testUnless(whyNoLab);
-/** Two minutes, and as much again for a machine that is busy. */
+/** The timeout is two minutes, doubled for a busy machine. */
 const MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
 const WITHIN_MS = 400_000;
 
@@ -25,7 +22,7 @@ beforeAll(async () => {
 afterAll(() => lab?.end(), 60_000);
 const all = () => lab.hosts.map(({ name }) => name);
 
-test("a name in place of an address is refused at the start, with its flag, and nothing is published", async () => {
+test("--advertise-addr: a host name is refused at the start with an error that names the flag, and nothing is published", async () => {
   for (const name of ["localhost", "web-17.example"]) {
     const folder = `--state-dir=${onWildcard.sidecar.stateFolder}`;
     const { code, stderr } = await onWildcard.run("sidecar", folder, `--advertise-addr=${name}`);
@@ -37,7 +34,7 @@ test("a name in place of an address is refused at the start, with its flag, and 
 });
 
 test(
-  "behind 1:1 NAT and on a wildcard, all are measured",
+  "probes: measure nodes behind 1:1 NAT and on a wildcard address",
   async () => {
     await behindNat.goBehindNat();
     onWildcard.flags = ["--probe-bind-addr=[::]:9862"];
@@ -49,7 +46,7 @@ test(
 );
 
 test(
-  "after a change of their addresses, hosts are measured at the new ones, also one whose clock was wrong by hours meanwhile",
+  "address change: nodes are measured at their new addresses, also one whose clock was hours off meanwhile",
   async () => {
     const movedAtMs = Date.now();
     onWildcard.setClock("+3h");
@@ -61,7 +58,7 @@ test(
       await host.moveTo(address);
       await host.agent.start();
     }
-    // Nobody believes the one whose clock is wrong.
+    // The node with the wrong clock is not trusted, so it is left out.
     await eventually(() => areMeasured(one, movedAtMs, one.name, two.name, behindNat.name), MEASURED);
     const rightAtMs = Date.now();
     onWildcard.setClock("+0");

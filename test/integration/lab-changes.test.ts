@@ -1,6 +1,6 @@
 /**
- * What happens to hosts and their Consul in the long run, and needs nobody: soon all links are agreed again, and each
- * name has its key.
+ * Tests changes to nodes and to Consul that need no operator. After each, all links are measured again and each node
+ * keeps its key.
  */
 import { join } from "node:path";
 import { eventually } from "../harness/cluster.js";
@@ -12,7 +12,7 @@ import { sidecarCheck } from "../harness/observe.js";
 const test = testUnless(whyNoLab);
 const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
 const TEST_MS = 500_000;
-/** From the second test on. */
+/** The nodes have these names from the second test on. */
 const NAMES = ["db-4", "host-1", "host-2", "host-3"];
 const SNAPSHOT = "http://127.0.0.1:8500/v1/snapshot";
 let lab: Lab;
@@ -27,7 +27,7 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => lab?.end(), 60_000);
 
-/** The present names with their keys. */
+/** Returns the pinned keys, keyed by the nodes' current names. */
 const pinned = async (): Promise<Record<string, string>> => {
   const { nodes } = await one.json<{ nodes: { node: string; trust: string; publicKey: string }[] }>("trust", "list");
   const known = nodes.filter(({ node, trust }) => trust === "pinned" && NAMES.includes(node));
@@ -35,7 +35,7 @@ const pinned = async (): Promise<Record<string, string>> => {
 };
 
 test(
-  "a sidecar that starts before its Consul agent, as at a boot, joins by itself",
+  "boot order: a sidecar that starts before its Consul agent joins by itself",
   async () => {
     await four.sidecar.start();
     await eventually(async () => expect((await four.sidecar.request("/healthz")).ok).toBe(true), WITHIN);
@@ -46,7 +46,7 @@ test(
 );
 
 test(
-  "two hosts exchange their addresses while a third gets another name",
+  "address and name change: all links are measured after two nodes swap addresses and a third is renamed",
   async () => {
     const changedMs = Date.now();
     const [second, third] = [two.address, three.address];
@@ -61,7 +61,7 @@ test(
 );
 
 test(
-  "a sidecar that was killed stays critical when its agent restarts",
+  "service check: stays critical when the agent of a killed sidecar restarts",
   async () => {
     two.sidecar.kill();
     await eventually(async () => expect(await sidecarCheck(one.agent, two.name)).toBe("critical"), WITHIN);
@@ -78,7 +78,7 @@ test(
 );
 
 test(
-  "Consul is restored from a snapshot that is older than a host, and later lost as a whole: each host keeps its key",
+  "pinned keys: survive a restore of an old Consul snapshot and the loss of all Consul data",
   async () => {
     let before: Record<string, string> = {};
     await eventually(async () => {

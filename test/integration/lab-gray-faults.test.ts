@@ -1,6 +1,6 @@
 /**
- * The gray faults that need a kernel, with default settings and sidecars that are not root. The unit tests have all
- * kinds in virtual time. Most faults are there before the sidecars start, because the first scan comes at once.
+ * Tests the gray faults that need a real kernel, with default settings and unprivileged sidecars. The unit tests cover
+ * all kinds in virtual time. Most faults are set up before the sidecars start, because the first scan runs at once.
  */
 import { readFileSync } from "node:fs";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
@@ -15,9 +15,9 @@ const test = testUnless(whyNoLab ?? missing("nft"));
 const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
 const TEST_MS = WITHIN.timeoutMs + 30_000;
 
-/** Each faulty link has two hosts of its own, so that no host is to blame. */
+/** In this lab each faulty link has its own two nodes, so that no node is blamed. */
 let links: Lab;
-/** Only a routine scan finds that a host takes no new flows. This lab waits for it while the other tests run. */
+/** Only a routine scan finds that a node accepts no new flows. This lab waits for it while the other tests run. */
 let flows: Lab;
 
 const host = (number: number, lab = links): Host => lab.hosts[number - 1] as Host;
@@ -48,7 +48,7 @@ beforeAll(async () => {
 }, TEST_MS);
 afterAll(() => Promise.all([links?.end(), flows?.end()]), 60_000);
 
-/** A busy machine can make a link degraded, so only bad findings count. */
+/** Returns only the bad findings, because a busy machine can make a link degraded. */
 async function alarms(lab = links): Promise<Finding[]> {
   const { verdict } = await pageOf(host(1, lab));
   return verdict.findings
@@ -65,7 +65,7 @@ function named(expected: Pick<Finding, "kind" | "scope" | "nodes">, lab = links)
 }
 
 test(
-  "a link that drops large packets is named with the largest size that passes",
+  "scan: reports a link that drops large packets, with the largest size that passes",
   async () => {
     const { worst } = await named({ kind: "large-packets", scope: "link", nodes: ["host-2", "host-3"] });
     expect(worst?.packetBytes).toBe(1_372);
@@ -74,7 +74,7 @@ test(
 );
 
 test(
-  "a link that drops TCP is named",
+  "scan: reports a link that drops TCP",
   async () => {
     const { worst } = await named({ kind: "tcp", scope: "link", nodes: ["host-4", "host-5"] });
     expect(worst?.level).toBe("bad");
@@ -83,10 +83,10 @@ test(
 );
 
 test(
-  "a link with one dead path of eight is named with the share of the flows",
+  "scan: reports a link with one dead path of eight, with the share of affected flows",
   async () => {
     const { shareRatio } = await named({ kind: "some-paths", scope: "link", nodes: ["host-6", "host-7"] });
-    // A flow meets the dead path in either direction, which is 23 % on average.
+    // A flow can hit the dead path in either direction, so 23% are affected on average.
     expect(shareRatio).toBeGreaterThan(0);
     expect(shareRatio).toBeLessThan(0.6);
   },
@@ -94,7 +94,7 @@ test(
 );
 
 test(
-  "a smaller MTU that ICMP reports is no fault",
+  "scan: does not report a smaller MTU that ICMP announces",
   async () => {
     await eventually(async () => {
       const { verdict } = await pageOf(host(1));
@@ -106,15 +106,15 @@ test(
   TEST_MS,
 );
 
-test("the scans need no root, and Consul logs nothing for their handshakes", () => {
+test("scan: needs no root, and its TCP handshakes add nothing to Consul's log", () => {
   const status = readFileSync(`/proc/${String(host(2).sidecar.pid)}/status`, "utf8");
   expect(status).toMatch(new RegExp(`^Uid:\\s+${String(NOBODY)}\\s+${String(NOBODY)}\\s`, "m"));
-  // No host is cut off from this agent, and Consul names the sender of a stream that it cannot read.
+  // No node is cut off from this agent, and Consul logs the sender of any stream that it cannot read.
   expect(readFileSync(host(1).agent.logFile, "utf8").match(/^.*memberlist.*from=.*$/gm)).toBeNull();
 });
 
 test(
-  "a host whose gossip port is blocked is named, although Consul calls it failed",
+  "scan: reports a node whose gossip port is blocked, although Consul calls it failed",
   async () => {
     await faults.blockGossip([[host(5)], links.hosts.filter((other) => other !== host(5))]);
     await named({ kind: "consul-port", scope: "host", nodes: ["host-5"] });
@@ -124,7 +124,7 @@ test(
 );
 
 test(
-  "a host that takes no new flows is named",
+  "scan: reports a node that accepts no new flows",
   async () => {
     await named({ kind: "new-flows", scope: "host", nodes: ["host-3"] }, flows);
     expect(await alarms(flows)).toHaveLength(1);

@@ -1,4 +1,4 @@
-/** Hosts that have IPv6 only, but for 127.0.0.1: no flag is needed for that. */
+/** Tests nodes whose only IPv4 address is 127.0.0.1. They need no flag for IPv6. */
 import { networkInterfaces } from "node:os";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
@@ -27,7 +27,7 @@ afterAll(() => lab?.end(), 60_000);
 const names = () => hosts.map(({ name }) => name);
 
 test(
-  "all are measured, also the one whose probes are on a wildcard; a command reaches a sidecar at [::1]",
+  "IPv6: all nodes are measured, also on a wildcard address, and a command reaches a sidecar at [::1]",
   async () => {
     const [one, , other] = hosts;
     await eventually(() => areMeasured(one, 0, ...names()), MEASURED);
@@ -41,7 +41,7 @@ test(
 );
 
 test(
-  "a host that gets another address is measured there",
+  "IPv6: a node is measured at its new address after a change",
   async () => {
     const [one, moved] = hosts;
     const movedAtMs = Date.now();

@@ -1,6 +1,6 @@
 /**
- * Why a host is not in its cluster: its sidecar says so first, with what mends it. What needs nobody is mended within a
- * minute.
+ * Tests problems that keep a node out of its cluster. The sidecar reports the cause and the fix in its status line, or
+ * repairs the problem within a minute if it needs no operator.
  */
 import { randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
@@ -13,7 +13,7 @@ import { sidecarCheck } from "../harness/observe.js";
 const test = testUnless(whyNoLab);
 const SOON = { timeoutMs: 150_000, everyMs: 1_000 };
 const WITHIN_MS = 300_000;
-/** Consul's management token. */
+/** This is Consul's management token. */
 const OPERATOR = "5d4a0a7e-93b1-4c1f-8a2b-0c6f3f1d2e7a";
 const METRICS = ["cluster", "metrics"];
 const ACL_TOKEN = "http://127.0.0.1:8500/v1/acl/token";
@@ -38,7 +38,7 @@ const readyz = async (host: Host): Promise<object> =>
   JSON.parse(await get(host, "http://127.0.0.1:8001/readyz")) as object;
 
 test(
-  "an agent's name that cannot be used is named by the listing, by /readyz and in the log",
+  "unusable node name: is reported by the listing, by /readyz and in the log",
   async () => {
     misnamed.consul["node_name"] = "node x:1";
     await misnamed.agent.start();
@@ -52,7 +52,7 @@ test(
 );
 
 test(
-  "a sidecar is in the datacenter of its agent, whatever the shell has for commands; a beacon that is too large for events arrives all the same",
+  "sidecar: ignores CONSUL_DATACENTER, and publishes a beacon that is too large for user events",
   async () => {
     elsewhere.env["CONSUL_DATACENTER"] = "dc2";
     const name = "n".repeat(110);
@@ -74,7 +74,7 @@ test(
 );
 
 test(
-  "a second sidecar with the same state directory does not start, and the first goes on",
+  "state directory: a second sidecar on the same one does not start, and the first keeps running",
   async () => {
     const second = await two.run(
       "sidecar",
@@ -91,7 +91,7 @@ test(
 );
 
 test(
-  "a service and a record that somebody changed are written again",
+  "reconciliation: rewrites a service and a node record that somebody changed",
   async () => {
     const service = "http://127.0.0.1:8500/v1/agent/service/ibrl-beacon";
     const record = `http://127.0.0.1:8500/v1/kv/ibrl/v1/nodes/${two.name}/state`;
@@ -107,7 +107,7 @@ test(
 );
 
 test(
-  "in a terminal without UTF-8, both directions of a link still have headings of their own",
+  "cluster links: has an ASCII heading for each direction in a terminal without UTF-8",
   async () => {
     two.env["LC_ALL"] = "C";
     await eventually(async () => {
@@ -121,7 +121,7 @@ test(
 );
 
 test(
-  "a token is replaced and deleted before its agent restarts: nothing is lost; one that is for the agent's old name is named",
+  "Consul token: a replaced token survives an agent restart, and a token for the agent's old name is reported",
   async () => {
     const acl = async (path: string, body: object) => {
       const call = ["-X", "PUT", "-H", `X-Consul-Token: ${OPERATOR}`, "-d", JSON.stringify(body)];
@@ -165,7 +165,7 @@ test(
 );
 
 test(
-  "of 1,000 nodes in the catalog that have no sidecar, whatever their names, a slow pipe gets every one, and one that closes early ends the command",
+  "cluster metrics: writes all of 1,000 nodes with any names to a slow pipe, and ends quietly if the pipe closes",
   async () => {
     const nodes = Array.from({ length: 1_000 }, (_, i) => ({
       Node: {

@@ -1,4 +1,4 @@
-/** A host's name and its key, on real hosts: rebuilt, copied as a machine image, renamed, and gone for good. */
+/** Tests the name and key of a node that is rebuilt, cloned from a machine image, renamed or removed. */
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -40,7 +40,7 @@ afterAll(async () => {
 
 const json = async <T>(host: Host, ...args: string[]): Promise<T> =>
   JSON.parse((await host.run(...args, "--json")).stdout) as T;
-/** Consul's KV, as this host's agent answers. */
+/** Calls Consul's KV API on this node's agent. */
 const kv = async (host: Host, path: string, ...more: string[]): Promise<string> =>
   (await host.exec("curl", "-s", `http://127.0.0.1:8500/v1/kv/${path}`, ...more)).stdout;
 const keyFile = () => join(folder, "operator.pem");
@@ -56,7 +56,7 @@ const headOf = async (host: Host): Promise<string> =>
   (await host.run("cluster", "metrics", "--format", "table")).stdout.split("\n\n", 1)[0] ?? "";
 
 test(
-  "a rebuilt host is back for all when an operator types, once, what the first line of a listing says",
+  "rebuilt node: all nodes trust it after an operator runs the command from the status line once",
   async () => {
     const [one, two, three] = hosts;
     await eventually(() => allPinned("host-1", "host-2", "host-3"), SOON);
@@ -78,7 +78,7 @@ test(
 );
 
 test(
-  "a host from a machine image with a state directory says so, and costs the one whose key it has nothing",
+  "cloned state directory: the clone reports that it is a copy, and the original node is unaffected",
   async () => {
     const [one, two] = hosts;
     cpSync(two.sidecar.stateFolder, image.sidecar.stateFolder, {
@@ -96,7 +96,7 @@ test(
       async () => expect((await links()).filter(({ state }) => state === "agreed").length).toBeGreaterThanOrEqual(3),
       SOON,
     );
-    // Also if the image is older than the original's present key.
+    // The copy is also detected after the original node has rotated its key.
     await image.sidecar.stop();
     const { publicKey } = await json<{ publicKey: string }>(
       two,
@@ -122,7 +122,7 @@ test(
 );
 
 test(
-  "a renamed host keeps its key",
+  "renamed node: is trusted under its new name",
   async () => {
     await image.agent.stop();
     image.consul["node_name"] = "db-4";
@@ -133,7 +133,7 @@ test(
 );
 
 test(
-  "what a host left that is long gone is deleted, but for its key; all of the others' comes back if it is deleted",
+  "cluster prune: deletes the records of a long-gone node but not its pinned key, and live nodes rewrite theirs if deleted",
   async () => {
     const [one] = hosts;
     const gone = verifiedState({ node: "gone", issuedAtMs: Date.now() - 8 * 86_400_000 }, identity(9));

@@ -1,4 +1,7 @@
-/** Work goes where the page says that all is well, it spreads, and what is refused or fails leaves nothing behind. */
+/**
+ * Tests that workloads go to nodes that the web UI shows as good, that they spread, and that a refused spawn reserves
+ * nothing.
+ */
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -30,13 +33,13 @@ afterAll(() => lab?.end(), 60_000);
 const SPAWN = ["cluster", "spawn", "--cpu=0.05", "--mem=16"];
 const shell = (source: string): string => `--image-ref=raw_exec:///bin/sh?arg=-c&arg=${encodeURIComponent(source)}`;
 
-/** The host that runs it. */
+/** Spawns a workload and returns the name of its node. */
 async function placed(...flags: string[]): Promise<string> {
   const { node } = await one.json<SpawnDocument>(...SPAWN, shell("exec sleep 900"), ...flags);
   return node;
 }
 
-test("bandwidth that is promised on most hosts does not send all other work to the last one; a refused request takes no place there", async () => {
+test("cluster spawn: still spreads workloads if most nodes have bandwidth reservations, and a refused request reserves nothing", async () => {
   const promised = new Set([
     await placed("--bandwidth=900"),
     await placed("--bandwidth=900"),
@@ -50,7 +53,7 @@ test("bandwidth that is promised on most hosts does not send all other work to t
   expect(promised).not.toContain(await placed("--bandwidth=900"));
 }, 180_000);
 
-test("a program that fails at once is tried on two hosts, and its last line is in the answer", async () => {
+test("cluster spawn: tries a program that fails at once on two nodes, and prints its last line", async () => {
   const ran = join(one.sidecar.stateFolder, "../ran");
   const { code, stderr } = await one.run(
     ...SPAWN,
@@ -64,7 +67,7 @@ test("a program that fails at once is tried on two hosts, and its last line is i
   expect(new Set(readFileSync(ran, "utf8").trim().split("\n")).size).toBe(2);
 }, 180_000);
 
-test("a host that loses packets is shown with its loss, and gets no work that needs a good network", async () => {
+test("cluster spawn: the low-latency policy avoids a node that is listed with packet loss", async () => {
   const lossy = lab.hosts[2] as Host;
   await lossy.lose(0.1);
   await eventually(async () => {
@@ -76,7 +79,7 @@ test("a host that loses packets is shown with its loss, and gets no work that ne
     expect(verdict.suspect).toBe("host-3 loses packets.");
     expect(nodes.find(({ node }) => node === lossy.name)?.loss?.ratio).toBeGreaterThan(0.005);
   }, WITHIN);
-  // Latencies change between two questions. Among equal hosts, the job's name decides.
+  // Latencies can change between the two commands, so the check is retried. The job's name breaks ties between nodes.
   await eventually(async () => {
     const request = randomUUID();
     const { nodes } = await one.json<{ nodes: { node: string }[] }>(
@@ -90,7 +93,7 @@ test("a host that loses packets is shown with its loss, and gets no work that ne
   expect([await placed("--policy", LOW_LATENCY), await placed("--policy", LOW_LATENCY)]).not.toContain(lossy.name);
 }, 240_000);
 
-test("the page does not say that work runs on a host that died", async () => {
+test("web UI: marks the workloads of a dead node as not current", async () => {
   let dying = one;
   while (dying === one) {
     const name = await placed();

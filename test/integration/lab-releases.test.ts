@@ -1,4 +1,4 @@
-/** A cluster is updated host by host: three hosts have the first release, and three have this one. */
+/** Tests a cluster in the middle of a rolling update: three nodes run release 0.1, and three the current code. */
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { runCli } from "../harness/built-cli.js";
@@ -28,7 +28,7 @@ beforeAll(async () => {
       host.flags.push(`--operator-key=${operatorKey}`);
       if (isOld(host)) {
         host.project = released;
-        // On a link as fast as these, the first release can find a rate that it cannot sign, and then signs nothing.
+        // On links this fast, release 0.1 can measure a rate that it cannot encode, and then it signs nothing.
         host.flags.push("--bandwidth-test-mb=0");
       }
       if (host.number === 3) host.setClock("+0");
@@ -43,11 +43,11 @@ afterAll(async () => {
 const WITHIN = { timeoutMs: 120_000, everyMs: 2_000 };
 const MEASURED = { timeoutMs: 240_000, everyMs: 3_000 };
 
-/** All but the machine images. */
+/** Returns all hosts except the two spare ones, which become clones. */
 const running = (): readonly Host[] => lab.hosts.slice(0, 6);
 const names = (): string[] => running().map(({ name }) => name);
 
-/** As a sidecar of each release says. */
+/** Asserts that a sidecar of each release lists these nodes as pinned. */
 async function allPinned(...hosts: string[]): Promise<void> {
   for (const host of running().slice(0, 2)) {
     const { nodes } = await host.json<{ nodes: { node: string; trust: string }[] }>("trust", "list");
@@ -56,7 +56,7 @@ async function allPinned(...hosts: string[]): Promise<void> {
   }
 }
 
-test("all 15 links are agreed, by old and new commands alike, and nobody is called bad", async () => {
+test("mixed releases: the commands of both show all 15 links as agreed, and no node is reported as bad", async () => {
   const said = new Set<string>();
   const [one, two, three] = lab.hosts as [Host, Host, Host];
   await eventually(async () => {
@@ -65,7 +65,7 @@ test("all 15 links are agreed, by old and new commands alike, and nobody is call
     expect(verdict).toMatchObject({ measured: 15, waiting: 0 });
     for (const host of [one, two, three]) {
       const { links } = await host.json<{ links: { probedBy: string; reason: string | null }[] }>("cluster", "links");
-      // The first release calls two medians apart that differ by a millisecond, as they do on a busy machine.
+      // Release 0.1 reports rtt-apart if two medians differ by a millisecond, as they do on a busy machine.
       const known = links.filter(
         ({ probedBy, reason }) => probedBy === "both" && (reason === null || (isOld(host) && reason === "rtt-apart")),
       );
@@ -75,7 +75,7 @@ test("all 15 links are agreed, by old and new commands alike, and nobody is call
   expect([...said].filter((state) => !["nothing-measured", "measuring", "good"].includes(state))).toEqual([]);
 }, 180_000);
 
-test("each places work, also on the other's host, and both say where it runs", async () => {
+test("mixed releases: both place workloads, on nodes of either release, and both list where they run", async () => {
   const [one, two, three, four] = lab.hosts as [Host, Host, Host, Host];
   const program = "--image-ref=raw_exec:///bin/sleep?arg=600";
   const placed: string[] = [];
@@ -101,7 +101,7 @@ test("each places work, also on the other's host, and both say where it runs", a
     }, WITHIN);
 }, 180_000);
 
-test("two hosts of this release get new addresses, one of them while its clock is wrong: both releases measure them there", async () => {
+test("mixed releases: both measure two current nodes at their new addresses, also after a wrong clock", async () => {
   const [one, , three, , five] = lab.hosts as [Host, Host, Host, Host, Host];
   const movedAtMs = Date.now();
   three.setClock("-2h");
@@ -117,7 +117,7 @@ test("two hosts of this release get new addresses, one of them while its clock i
   await eventually(() => areMeasured(one, rightAtMs, ...names()), MEASURED);
 }, 500_000);
 
-test("two rebuilt hosts, one of each release, are back for both when an operator typed, once, what a listing says", async () => {
+test("mixed releases: both trust a rebuilt node of each release after one `trust allow` with the keys from the listing", async () => {
   const [one, , , , ...rebuilt] = running() as [Host, Host, Host, Host, Host, Host];
   for (const { sidecar } of rebuilt) {
     await sidecar.stop();
@@ -138,7 +138,7 @@ test("two rebuilt hosts, one of each release, are back for both when an operator
   await eventually(() => areMeasured(one, rebuiltAtMs, ...names()), MEASURED);
 }, 700_000);
 
-/** With the state folder of `original`. */
+/** Starts a host with a copy of the state directory of `original`. */
 async function startImage(image: Host, original: Host): Promise<void> {
   cpSync(original.sidecar.stateFolder, image.sidecar.stateFolder, {
     recursive: true,
@@ -148,7 +148,7 @@ async function startImage(image: Host, original: Host): Promise<void> {
   await image.sidecar.start();
 }
 
-test("a host from a machine image says so, and costs the one whose key it has nothing", async () => {
+test("mixed releases: a clone of an old node reports that it is a copy, and the original is still measured", async () => {
   const [one, two] = running() as [Host, Host];
   const image = lab.hosts[6] as Host;
   await startImage(image, two);
@@ -162,7 +162,7 @@ test("a host from a machine image says so, and costs the one whose key it has no
   await image.agent.stop();
 }, 400_000);
 
-test("if the image has the first release, hosts of this one still measure the innocent one, and none of their links with it is bad", async () => {
+test("mixed releases: if the clone runs release 0.1, current nodes still measure the original and report no bad link to it", async () => {
   const [one, , three, , five] = running() as [Host, Host, Host, Host, Host];
   const image = lab.hosts[7] as Host;
   await startImage(image, five);
@@ -194,7 +194,7 @@ test("if the image has the first release, hosts of this one still measure the in
   expect([...blamed]).toEqual([]);
 }, 500_000);
 
-test("renamed hosts of both releases keep their keys for both", async () => {
+test("mixed releases: both trust a renamed node of each release", async () => {
   const renamed = running().slice(4);
   for (const { agent, consul, number } of renamed) {
     await agent.stop();

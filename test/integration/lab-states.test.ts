@@ -1,6 +1,6 @@
 /**
- * One cluster through all states, with the losses and delays made in its network. Whoever is asked, and in whichever
- * output, each says the same sentence and the same numbers, and they are true.
+ * Takes one cluster through all states, with real loss and delay in its network. Every node and every output must show
+ * the same status line and the same, correct values.
  */
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import { eventually } from "../harness/cluster.js";
@@ -12,9 +12,9 @@ import { testUnless } from "../harness/needs.js";
 const test = testUnless(whyNoLab);
 let lab: Lab;
 let hosts: [Host, Host, Host, Host, Host];
-/** What the page of host-1 said before anything was wrong. */
+/** The set collects the status lines of host-1's web UI before any fault. */
 const early = new Set<string>();
-/** What host-1 listed of the slow host and of the lossy one, once both were repaired. */
+/** host-1 listed these faults of the slow and the lossy node after both were repaired. */
 let repaired: ListedFault[] = [];
 
 beforeAll(async () => {
@@ -26,7 +26,7 @@ afterAll(() => lab?.end(), 60_000);
 
 const WITHIN = { timeoutMs: 120_000, everyMs: 1_000 };
 
-/** At host-1, which is at one end of it all, and at host-2. */
+/** Waits until every output on the given nodes shows this status line. */
 async function allSay(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<void> {
   for (const host of askedAt) {
     await eventually(async () => expect(await pageSays(host)).toBe(suspect), WITHIN);
@@ -38,8 +38,8 @@ async function allSay(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<
 }
 
 /**
- * All outputs of host-1 have the same numbers, and these pass `check`. The time is shorter than that between two routine
- * records, and much shorter than five minutes.
+ * Waits until all outputs of host-1 show the same values, and these pass `check`. The timeout is shorter than the
+ * publish interval, so a change must be published without waiting for it.
  */
 function numbersAre(filter: string, check: (look: Look) => void): Promise<void> {
   return eventually(async () => check(await lookAt(hosts[0], filter)), { timeoutMs: 80_000, everyMs: 3_000 });
@@ -53,7 +53,7 @@ function expectBetween(value: number | null | undefined, min: number, max: numbe
   expect(value).toBeLessThan(max);
 }
 
-/** The bounds leave room for a busy machine, and are far from the delay and the loss that the tests make. */
+/** The bounds allow for a busy machine, and are far below the delay and loss that the tests inject. */
 function expectHealthy(look: Look, host: string): void {
   for (const { latencyMs, lossRatio } of [look.hosts[host] ?? {}, ...linksOf(look, host)] as Partial<Figures>[]) {
     expectBetween(latencyMs, 0, 10);
@@ -72,7 +72,7 @@ async function since(host: Host, what: string): Promise<number> {
   return [...verdict.suspects, ...verdict.missed].find(({ node }) => node === what)?.sinceMs ?? Number.NaN;
 }
 
-test("just started: it measures, and then all is good; nothing was bad", async () => {
+test("status line: goes from measuring to good after the start, and is never bad", async () => {
   await eventually(async () => {
     early.add((await pageSays(hosts[0])).replace(/\d+/g, "N"));
     return early.has("All N links are good.");
@@ -86,7 +86,7 @@ test("just started: it measures, and then all is good; nothing was bad", async (
   expect(await countedIn(hosts[0])).toEqual({ "hosts-down": 0, "hosts-bad": 0, "links-bad": 0 });
 }, 300_000);
 
-test("a link that loses packets one way: it is named with its direction, and neither of its hosts", async () => {
+test("status line: names a link with one-way loss and its direction, and blames neither node", async () => {
   const [one, two, three] = hosts;
   await three.lose(0.15, two);
   await allSay("host-2 → host-3 loses packets.");
@@ -94,7 +94,7 @@ test("a link that loses packets one way: it is named with its direction, and nei
   await three.lose(0);
 }, 300_000);
 
-test("a slow host, then one that loses packets: it is named, since when, and nobody else", async () => {
+test("status line: names only the slow node and then only the lossy node, with start times and matching values", async () => {
   const [, , , lossy, slow] = hosts;
   const slowFrom = Date.now();
   await slow.delay(30, ...hosts.slice(0, 4));
@@ -124,7 +124,7 @@ test("a slow host, then one that loses packets: it is named, since when, and nob
   });
 }, 480_000);
 
-test("both are repaired: the numbers are good as soon as the sentence is", async () => {
+test("listings: show good values as soon as the status line reports the repair", async () => {
   await hosts[3].lose(0);
   await eventually(async () => expect((await pageOf(hosts[0])).verdict.state).toBe("over"), WITHIN);
   await numbersAre("loss>2%", (look) => {
@@ -138,7 +138,7 @@ test("both are repaired: the numbers are good as soon as the sentence is", async
   ]);
 }, 300_000);
 
-test("a host is dead, then two, then Consul has no leader: never green, and the dead are named", async () => {
+test("status line: names one dead node, then two, and then the loss of Consul's leader", async () => {
   const [one, two, three, four, five] = hosts;
   four.sidecar.kill();
   four.agent.kill();
@@ -159,7 +159,7 @@ test("a host is dead, then two, then Consul has no leader: never green, and the 
   await allSay("Two hosts and Consul do not answer.", [one]);
 }, 480_000);
 
-test("all of it started again: good, and what was is over", async () => {
+test("status line: is good again after all nodes have restarted", async () => {
   const [one, two, three, four, five] = hosts;
   await Promise.all([two, three, four, five].map((host) => host.agent.start()));
   await Promise.all([four, five].map((host) => host.sidecar.start()));
@@ -169,14 +169,14 @@ test("all of it started again: good, and what was is over", async () => {
   );
 }, 300_000);
 
-test("a host that is cut off says so, and the others miss it", async () => {
+test("status line: a cut-off node reports that nobody responds, and the others report it as down", async () => {
   const [one, two, , , five] = hosts;
   await five.cut();
   await allSay("host-5 is down.", [one, two]);
   await allSay("Four hosts and Consul do not answer.", [five]);
 }, 300_000);
 
-test("after its force-leave it is not missed, counted or routed to", async () => {
+test("force-leave: the node is not reported as down, counted or routed to", async () => {
   await putToConsul(hosts[0], "agent/force-leave/host-5");
   await numbersAre("loss>2%", (look) => {
     expect(look.verdict).toMatchObject({ bad: false, links: { measured: 6 } });
@@ -186,7 +186,7 @@ test("after its force-leave it is not missed, counted or routed to", async () =>
   });
 }, 300_000);
 
-test("the faults of both hosts are still listed, after their deaths, a restart and the force-leave", async () => {
+test("cluster faults: still lists both ended faults after the nodes' deaths, a restart and the force-leave", async () => {
   const listed = (await endedFaultsOfHosts()).filter(({ kind }) => kind === "loss" || kind === "slow");
   const essence = ({ kind, nodes, sinceMs, untilMs, worst }: ListedFault) => ({ kind, nodes, sinceMs, untilMs, worst });
   expect(listed.map(essence)).toEqual(repaired.map(essence));

@@ -1,4 +1,4 @@
-/** Hosts that Consul or their own clocks confuse for a while: a name in other capitals, and a machine that slept. */
+/** Tests a node name that changes only in case, which confuses Consul, and machines that were suspended. */
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { areMeasured } from "../harness/lab-outputs.js";
@@ -23,7 +23,7 @@ async function shown(name: string) {
 }
 
 test(
-  "a host whose name changes only in its capitals keeps its key",
+  "renamed node: keeps its key if only the case of its name changes",
   async () => {
     three.consul["node_name"] = "DB-Main";
     await three.agent.start();
@@ -31,7 +31,8 @@ test(
     await eventually(async () => expect(await shown("DB-Main")).toMatchObject({ trust: "pinned" }), WITHIN);
     const publicKey = (await shown("DB-Main"))?.publicKey;
     await three.agent.stop();
-    // As docs/how-to/troubleshoot.md says. Otherwise Consul removes the old name each minute, and the new one with it.
+    // docs/how-to/troubleshoot.md prescribes this step. Without it, Consul removes the old name every minute, and the
+    // new one with it.
     const prune = "http://127.0.0.1:8500/v1/agent/force-leave/DB-Main?prune";
     expect(await one.exec("curl", "-sf", "-X", "PUT", prune)).toMatchObject({ code: 0 });
     three.consul["node_name"] = "db-main";
@@ -42,11 +43,11 @@ test(
 );
 
 test(
-  "after all hosts slept for hours, a record from before has expired, and they measure each other again by themselves",
+  "suspend: after five hours an earlier record has expired, and the nodes measure each other again by themselves",
   async () => {
     await eventually(async () => expect(await shown(two.name)).toMatchObject({ verified: true }), WITHIN);
     two.sidecar.kill();
-    // As in a suspended machine, the monotonic clock does not move with it.
+    // Only the wall clock jumps, as on a suspended machine.
     for (const host of lab.hosts) host.setClock("+5h");
     const wokeMs = Date.now() + SLEPT_MS;
     expect(await shown(two.name)).toMatchObject({ trust: "expired", verified: false, latency: null });

@@ -1,6 +1,6 @@
 /**
- * Tests of bandwidth over links with a real limit, in network namespaces. bench/bandwidth.ts has more conditions and
- * more rounds.
+ * Tests the bandwidth test on rate-limited links in network namespaces. bench/bandwidth.ts has more conditions and more
+ * rounds.
  */
 import { testRunFolder } from "../harness/cluster.js";
 import { ipKbit, type Limit, LimitedLink } from "../harness/limited-link.js";
@@ -25,7 +25,7 @@ const CONDITIONS: Limit[] = [
   { mbit: 100, roundTripMs: 100 },
 ];
 
-test("within 5 % of the limit in nine of ten tests, and the others are marked; the node signs the same", async () => {
+test("bandwidth test: nine of ten results are within 5% of the limit or marked as unsteady, and the sender records each", async () => {
   const [wrong, all] = [[] as string[], [] as string[]];
   for (const limit of CONDITIONS) {
     await link.limit(limit);

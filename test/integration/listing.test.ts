@@ -1,6 +1,6 @@
 /**
- * The listing of a real cluster on production timings, every period at its default: three servers with a sidecar, and
- * a client agent without one. As read by an ancestor's client, over HTTP, and by the command line in both its ways.
+ * Tests the listing of a real cluster with default intervals: three servers with a sidecar, and a client agent without
+ * one. It is read by a Hypercore gRPC client, over HTTP, and by the CLI with and without --consul.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ import { startSidecars } from "../harness/some-sidecars.js";
 
 const WITH_SIDECAR = ["node-1", "node-2", "node-3"];
 const ALL = [...WITH_SIDECAR, "node-4"];
-/** Consul takes up to 50 s until it has coordinates; the rest is for a busy machine. */
+/** Consul needs up to 50 s to compute coordinates. The rest allows for a busy machine. */
 const COORDINATES_WITHIN_MS = 120_000;
 let cluster: LocalCluster;
 let folder: RunFolder;
@@ -64,7 +64,7 @@ async function metricsJson(...args: string[]): Promise<NodeJson[]> {
   return (JSON.parse(stdout) as { nodes: NodeJson[] }).nodes;
 }
 
-/** The listing's blocks by node ID, each line trimmed. */
+/** Returns the trimmed lines of each block of the listing, keyed by node ID. */
 function blocks(stdout: string): Map<string, string[]> {
   const [, ...found] = stdout.split(/^Node: /m);
   return new Map(
@@ -79,7 +79,7 @@ function blocks(stdout: string): Map<string, string[]> {
   );
 }
 
-test("an ancestor's client reads every node; the one without a sidecar has no beacon", async () => {
+test("gRPC List: a Hypercore client reads every node, and the node without a sidecar has no beacon", async () => {
   const states = await ancestorList(sidecarOf(cluster.nodes[0]).grpcAddr);
   const consulNodes = await cluster.nodes[0]?.consul.getJson<{ ID: string; Address: string }[]>("/v1/catalog/nodes");
   expect(states.map(({ node }) => node)).toEqual(consulNodes?.map(({ ID, Address }) => ({ id: ID, ip: Address })));
@@ -96,7 +96,7 @@ test("an ancestor's client reads every node; the one without a sidecar has no be
   expect(states[3]).toMatchObject({ beacon: null, workloads: [], state_signature: "" });
 });
 
-test("every sidecar lists the same nodes by the same keys, over HTTP as over gRPC", async () => {
+test("List: every sidecar returns the same nodes and keys, over HTTP and over gRPC", async () => {
   const [first, ...others] = await Promise.all(
     cluster.nodes.slice(0, 3).map(async (node) => {
       const http = (await listed(sidecarOf(node))).map(({ node: { id }, beacon }) => [id, beacon?.["beacon_node_id"]]);
@@ -108,18 +108,22 @@ test("every sidecar lists the same nodes by the same keys, over HTTP as over gRP
       return http;
     }),
   );
-  expect(new Set(first?.map(([, beaconId]) => beaconId)).size).toBe(4); // three keys, and none
+  // There are three keys, and undefined for node-4.
+  expect(new Set(first?.map(([, beaconId]) => beaconId)).size).toBe(4);
   for (const other of others) expect(other).toEqual(first);
 });
 
-/** A node's values come from its own beacon until its links have enough probes, which a slow machine gives them time for. */
+/**
+ * Returns a node's values. They come from its beacon until its links have enough probes, which happens on a slow
+ * machine.
+ */
 function valuesOf({ beacon, network }: NodeView): Pick<Beacon, "latency" | "jitterUs" | "lossRatio"> {
   if (network === undefined) return beacon?.record ?? {};
   const { latencyUs: us, ...others } = network;
   return { ...others, ...(us !== undefined && { latency: { us, source: "measured" } }) };
 }
 
-/** What stands in the listing for a node, by the records that were signed. */
+/** Returns the lines that the listing must have for a node, according to its signed records. */
 function expectedLines(view: NodeView): string[] {
   const record = view.beacon?.record;
   const state = expect.stringMatching(new RegExp(`^State: +${view.name}: \\w`)) as string;
@@ -135,12 +139,12 @@ function expectedLines(view: NodeView): string[] {
     "Price/GB:        $0.0100",
     "Reputation:      unknown (declared 1.0)",
     `Capabilities:    [${record.capabilities.join(" ")}]`,
-    "Workloads:       unknown", // no Nomad to ask, which is not none
+    "Workloads:       unknown", // Without Nomad the workloads are unknown, which differs from an empty list.
     state,
   ];
 }
 
-/** The figures of one moment: nothing new was sealed between two reads of the records. */
+/** Returns the result of `read` with the records that it saw. Retries if a record changed meanwhile. */
 async function atOneMoment<T>(read: () => Promise<T>): Promise<{ views: NodeView[]; read: T }> {
   const views = (): Promise<NodeView[]> => listNodes({ address: sidecarOf(cluster.nodes[0]).grpcAddr });
   const hashes = (all: readonly NodeView[]): (string | undefined)[] =>
@@ -154,7 +158,7 @@ async function atOneMoment<T>(read: () => Promise<T>): Promise<{ views: NodeView
   return eventually(attempt, { timeoutMs: 60_000 });
 }
 
-test("`cluster metrics` prints what each node signed and nothing that it did not: unmeasured is never 0, and no sidecar is `Not available`", async () => {
+test("cluster metrics: prints the signed values, `unmeasured` instead of 0, and `Not available` without a sidecar", async () => {
   const { views, read } = await atOneMoment(() => cli("metrics"));
   expect({ stderr: read.stderr, code: read.code }).toEqual({ stderr: "", code: 0 });
   expect(read.stdout).toMatch(/^IBRL Cluster Metrics:\n={20}\n\nNode: /);
@@ -162,7 +166,7 @@ test("`cluster metrics` prints what each node signed and nothing that it did not
   expect(views.map(({ beacon }) => beacon === undefined)).toEqual([false, false, false, true]);
 });
 
-test("over HTTP what is unmeasured is left out, and a known zero is written", async () => {
+test("GET /list: omits unmeasured values, and includes a known zero", async () => {
   const { views, read } = await atOneMoment(() => listed(sidecarOf(cluster.nodes[0])));
   for (const [i, view] of views.slice(0, 3).entries()) {
     const { latency, jitterUs, lossRatio, queueDepth } = view.beacon?.record ?? {};
@@ -173,7 +177,7 @@ test("over HTTP what is unmeasured is left out, and a known zero is written", as
   }
 });
 
-test("from the sidecar and straight from Consul: the same nodes, keys, verdicts and prices", async () => {
+test("cluster metrics --consul: shows the same nodes, keys, trust states and prices as the sidecar", async () => {
   const told = ({
     node,
     nodeId,
@@ -211,7 +215,7 @@ test("from the sidecar and straight from Consul: the same nodes, keys, verdicts 
   ]);
 });
 
-test.each(["metrics", "list"])("cluster %s --json of the real cluster is as its schema says", async (command) => {
+test.each(["metrics", "list"])("cluster %s --json: matches its schema on a real cluster", async (command) => {
   const schema = JSON.parse(
     readFileSync(join(builtProject(), `schemas/cluster-${command}.schema.json`), "utf8"),
   ) as object;
@@ -223,7 +227,7 @@ test.each(["metrics", "list"])("cluster %s --json of the real cluster is as its 
   }
 });
 
-test("--format table, --sort and --node", async () => {
+test("cluster metrics: applies --format table, --sort and --node, and refuses unknown values", async () => {
   const names = ({ stdout }: Finished): string[] =>
     stdout
       .split("\n")
@@ -238,19 +242,19 @@ test("--format table, --sort and --node", async () => {
       .slice(0, heading.indexOf(column) + column.length)
       .split(/\s{2,}/)
       .at(-1) ?? "";
-  expect([cell("PRICE/GB"), cell("WORKLOADS")]).toEqual(["-", "-"]); // nobody set a price
+  expect([cell("PRICE/GB"), cell("WORKLOADS")]).toEqual(["-", "-"]); // No node has set a price.
   const [wanted] = await metricsJson("--node", "node-2");
   expect(await metricsJson("--node", wanted?.beaconId ?? "")).toMatchObject([{ node: "node-2" }]);
   expect((await cli("metrics", "--node=node-9")).code).toBe(1);
   expect((await cli("metrics", "--sort=colour")).code).toBe(2);
 });
 
-test("--strict is content with a node that has no sidecar yet: nothing failed", async () => {
+test("cluster metrics --strict: exits with 0 although a node has no sidecar", async () => {
   for (const source of [[], ["--consul"]])
     expect(await cli("metrics", "--strict", ...source)).toMatchObject({ code: 0, stderr: "" });
 });
 
-test("latencies fill in, on every line and in both ways of reading, each labelled by where it comes from", async () => {
+test("cluster metrics: shows a latency with its source for every sidecar, in all formats and with --consul", async () => {
   const filled = { ms: expect.any(Number), source: expect.stringMatching(/^(estimated|measured)$/) };
   await eventually(
     async () => {
@@ -282,13 +286,13 @@ test("latencies fill in, on every line and in both ways of reading, each labelle
   );
 }, 240_000);
 
-test("--sort=latency: the smallest first, what is unknown last", async () => {
+test("cluster metrics --sort=latency: lists the lowest latency first and unknown ones last", async () => {
   const sorted = (await metricsJson("--sort=latency")).map(({ latency }) => latency?.ms ?? Infinity);
   expect(sorted).toEqual([...sorted].sort((a, b) => a - b));
   expect(sorted.map(Number.isFinite)).toEqual([true, true, true, false]);
 });
 
-test("the sidecar's own metric has a sample for the source of its latency, and none for the other", async () => {
+test("hypercore_ibrl_latency_seconds: has a sample only for the current source of the latency", async () => {
   const first = sidecarOf(cluster.nodes[0]);
   await eventually(async () => {
     const [view] = await listNodes({ address: first.grpcAddr });

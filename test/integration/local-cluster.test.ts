@@ -1,4 +1,4 @@
-/** The local cluster itself, on real agents: both addressings, faults, and that nothing is left of it. */
+/** Tests the local cluster on real agents: both kinds of addressing, injected faults and cleanup. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -36,7 +36,7 @@ const healthOf = async (from: LocalCluster, name: string): Promise<string | unde
     ({ CheckID }) => CheckID === "serfHealth",
   )?.Status;
 
-/** Rejects where nobody listens. */
+/** Rejects if nothing listens on the port. */
 async function connected(port: number, address: string): Promise<void> {
   const socket = connect(port, address);
   try {
@@ -48,25 +48,28 @@ async function connected(port: number, address: string): Promise<void> {
 
 const ADDRESSINGS = defaultAddressing() === "addresses" ? (["addresses", "ports"] as const) : (["ports"] as const);
 
-it.each(ADDRESSINGS)("three agents by %s form one cluster, of which nothing is left", async (addressing) => {
-  cluster = await startTestCluster({ sidecars: false, addressing });
-  const nodes = await cluster.nodes[2]?.consul.getJson<{ Node: string; Address: string }[]>("/v1/catalog/nodes");
-  const addresses =
-    addressing === "addresses" ? ["127.0.0.1", "127.0.0.2", "127.0.0.3"] : ["127.0.0.1", "127.0.0.1", "127.0.0.1"];
-  expect(nodes?.map(({ Node, Address }) => [Node, Address])).toEqual(
-    addresses.map((address, i) => [`node-${i + 1}`, address]),
-  );
-  expect(cluster.survivors()).toHaveLength(3);
-  expect(cluster.environment()["CONSUL_HTTP_ADDR"]).toContain(cluster.nodes[0]?.consul.httpAddr);
+it.each(ADDRESSINGS)(
+  "local cluster: three agents with separate %s form one cluster, and stopping it leaves nothing",
+  async (addressing) => {
+    cluster = await startTestCluster({ sidecars: false, addressing });
+    const nodes = await cluster.nodes[2]?.consul.getJson<{ Node: string; Address: string }[]>("/v1/catalog/nodes");
+    const addresses =
+      addressing === "addresses" ? ["127.0.0.1", "127.0.0.2", "127.0.0.3"] : ["127.0.0.1", "127.0.0.1", "127.0.0.1"];
+    expect(nodes?.map(({ Node, Address }) => [Node, Address])).toEqual(
+      addresses.map((address, i) => [`node-${i + 1}`, address]),
+    );
+    expect(cluster.survivors()).toHaveLength(3);
+    expect(cluster.environment()["CONSUL_HTTP_ADDR"]).toContain(cluster.nodes[0]?.consul.httpAddr);
 
-  await cluster.stop();
-  expect(cluster.survivors()).toEqual([]);
-  expect(existsSync(cluster.folder)).toBe(false);
-  for (const { consul } of cluster.nodes) await consul.exited;
-});
+    await cluster.stop();
+    expect(cluster.survivors()).toEqual([]);
+    expect(existsSync(cluster.folder)).toBe(false);
+    for (const { consul } of cluster.nodes) await consul.exited;
+  },
+);
 
-it("a taken port moves the whole set, and what has it is not touched", async () => {
-  const firstShift = TEST_FIRST_SHIFT + 5; // a set that no other cluster of tests wants first
+it("local cluster: shifts all ports if one is taken, and leaves its listener alone", async () => {
+  const firstShift = TEST_FIRST_SHIFT + 5; // No other test cluster tries this set of ports first.
   const [node] = nodeEndpoints(1, "ports", firstShift);
   const other = createServer((socket) => socket.end("not Consul")).listen(node?.ports.consulHttp, "127.0.0.1");
   await once(other, "listening");
@@ -77,7 +80,7 @@ it("a taken port moves the whole set, and what has it is not touched", async () 
   other.close();
 });
 
-it("two clusters at once do not see each other", async () => {
+it("local cluster: two clusters at once do not see each other", async () => {
   cluster = await startTestCluster({ nodes: 1, sidecars: false });
   const second = await startTestCluster({ nodes: 1, sidecars: false, nodeName: () => "other" });
   for (const one of [cluster, second]) {
@@ -86,7 +89,7 @@ it("two clusters at once do not see each other", async () => {
   await stopTestCluster(second);
 });
 
-it("an agent that refuses its configuration is told with its own words, and nothing is left", async () => {
+it("local cluster: fails with the agent's own error if it refuses its configuration, and leaves nothing", async () => {
   const starting = startTestCluster({
     nodes: 2,
     sidecars: false,
@@ -96,7 +99,7 @@ it("an agent that refuses its configuration is told with its own words, and noth
   expect(await RunFolder.cleanStale("hypercore-test")).toEqual([]);
 });
 
-it("an abort while it starts ends it", async () => {
+it("local cluster: an abort during the start rejects with AbortError", async () => {
   const abort = new AbortController();
   const starting = startTestCluster({
     sidecars: false,
@@ -107,7 +110,7 @@ it("an abort while it starts ends it", async () => {
   await expect(starting).rejects.toMatchObject({ name: "AbortError" });
 });
 
-it("the leader of three servers is killed: another is elected; it returns with its data", async () => {
+it("local cluster: elects a new leader if the leader is killed, and the old one rejoins with its data", async () => {
   cluster = await startTestCluster({ servers: 3, sidecars: false });
   const leaderSeenBy = (i: number): Promise<string | undefined> | undefined =>
     cluster?.nodes[i]?.consul.getJson<string>("/v1/status/leader");
@@ -124,7 +127,7 @@ it("the leader of three servers is killed: another is elected; it returns with i
   await eventually(async () => expect(await leader?.consul.getJson<string[]>("/v1/status/peers")).toHaveLength(3));
 });
 
-it("an agent is paused, resumed, and restarted without its data", async () => {
+it("local cluster: an agent can be paused, resumed, and restarted without its data", async () => {
   cluster = await startTestCluster({ nodes: 2, sidecars: false });
   const agent = cluster.nodes[1]?.consul;
   agent?.pause();
@@ -142,8 +145,9 @@ it("an agent is paused, resumed, and restarted without its data", async () => {
 
 const DRIVERS = process.geteuid?.() === 0 && process.platform === "linux" ? ["raw_exec", "exec"] : ["raw_exec"];
 
-it("Nomad runs jobs; a node that is killed takes its tasks with it, as the cluster does at its end", async () => {
-  const folderPrefix = "hypercore-kill-test"; // no other test's cluster may be found by the name of a node
+it("killNode: ends the node's Nomad tasks too, and reports the death once", async () => {
+  // The prefix is unique, so that a node name cannot match another test's cluster.
+  const folderPrefix = "hypercore-kill-test";
   cluster = await startTestCluster({ nodes: 2, sidecars: false, nomad: true, folderPrefix });
   const nomad = cluster.nodes[0]?.nomad;
   for (const driver of DRIVERS) {
@@ -169,7 +173,7 @@ it("Nomad runs jobs; a node that is killed takes its tasks with it, as the clust
     const allocations = await nomad?.getJson<{ ClientStatus: string }[]>("/v1/allocations");
     expect(allocations?.map(({ ClientStatus }) => ClientStatus)).toEqual(DRIVERS.flatMap(() => ["running", "running"]));
   });
-  // Two agents, and for each task Nomad's log collector, its executor and the task itself.
+  // A node has two agents and three processes per task: Nomad's log collector, its executor and the task.
   const ofOneNode = 2 + 3 * DRIVERS.length;
   expect(cluster.survivors()).toHaveLength(2 * ofOneNode);
 
@@ -177,15 +181,15 @@ it("Nomad runs jobs; a node that is killed takes its tasks with it, as the clust
   cluster.onDeath(({ node, ended }) => deaths.push([node.name, ...ended.map(({ service }) => service.name).sort()]));
   expect(killNode("node-2", folderPrefix)).toHaveLength(ofOneNode);
   await eventually(() => expect(cluster?.survivors()).toHaveLength(ofOneNode));
-  // /proc knows of an end before Node tells us.
+  // /proc shows the exit before Node.js reports it.
   await eventually(() => expect(cluster?.nodes.map(({ nomad }) => nomad?.running)).toEqual([true, false]));
   await eventually(() => expect(deaths).toEqual([["node-2", "consul node-2", "nomad node-2"]]));
   await stopTestCluster(cluster);
-  await sleep(1_000); // longer than it takes to tell
+  await sleep(1_000); // A death would have been reported within this time.
   expect(deaths).toHaveLength(1);
 });
 
-it("Nomad joins a cluster that runs, also one that has lost a node", async () => {
+it("addNomad: adds Nomad to a running cluster, except on a dead node", async () => {
   cluster = await startTestCluster({ servers: 3, sidecars: false, nomad: "later" });
   expect(cluster.nodes.map(({ nomad }) => nomad)).toEqual([null, null, null]);
   const [, , lost] = cluster.nodes;
@@ -195,7 +199,7 @@ it("Nomad joins a cluster that runs, also one that has lost a node", async () =>
   expect(cluster.nodes.map(({ nomad }) => nomad?.running)).toEqual([true, true, undefined]);
 });
 
-it("a cluster that is stopped while Nomad joins leaves nothing", async () => {
+it("addNomad: is aborted and leaves nothing if the cluster is stopped meanwhile", async () => {
   cluster = await startTestCluster({ nodes: 1, sidecars: false, nomad: "later" });
   const joining = cluster.addNomad(quiet);
   const ended = expect(joining).rejects.toMatchObject({ name: "AbortError" });
@@ -204,13 +208,13 @@ it("a cluster that is stopped while Nomad joins leaves nothing", async () => {
   await ended;
 });
 
-it("a node that no running cluster has is not killed", () => {
+it("killNode: refuses a name that no running cluster has", () => {
   for (const name of ["node-9", "..", ""]) {
     expect(() => killNode(name, "hypercore-kill-test")).toThrow(expect.objectContaining({ code: "bad-option" }));
   }
 });
 
-it("a run that was killed with -9 is cleaned up by the next", async () => {
+it("RunFolder.cleanStale: removes the cluster of a run that was killed with SIGKILL", async () => {
   const module = join(import.meta.dirname, "..", "harness", "cluster.js");
   const script = `
     const { startTestCluster } = await import(${JSON.stringify(module)});
@@ -225,7 +229,7 @@ it("a run that was killed with -9 is cleaned up by the next", async () => {
   const exited = once(owner, "exit");
   owner.kill("SIGKILL");
   await exited;
-  await expect(connected(port, address)).resolves.toBeUndefined(); // it lives on without its owner
+  await expect(connected(port, address)).resolves.toBeUndefined(); // The agent outlives its owner.
 
   expect(await RunFolder.cleanStale("hypercore-test")).toContain(folder);
   await expect(connected(port, address)).rejects.toThrow("ECONNREFUSED");
@@ -234,7 +238,7 @@ it("a run that was killed with -9 is cleaned up by the next", async () => {
 
 const why = await whyNoNamespaces("iptables", "tc");
 (why === null ? it : it.skip)(
-  `in network namespaces a node is cut off and healed${why === null ? "" : ` (${why})`}`,
+  `NamespaceNetwork: cuts a node off, heals it, and applies a rate limit and loss${why === null ? "" : ` (${why})`}`,
   async () => {
     const network = await NamespaceNetwork.create(2, testRunFolder());
     try {

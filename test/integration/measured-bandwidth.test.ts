@@ -1,7 +1,4 @@
-/**
- * Sidecars that measure what each other's hosts can send, with production timings: three hosts behind links with real
- * limits.
- */
+/** Tests bandwidth tests between three sidecars behind rate-limited links, with production timings. */
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { ipKbit } from "../harness/limited-link.js";
@@ -32,7 +29,7 @@ afterAll(async () => {
   await network?.remove();
 }, 60_000);
 
-test("within minutes each host's limit is known, by both others, and everyone shows the same", async () => {
+test("measured bandwidth: both peers measure each node's limit within minutes, and the ends of each link agree", async () => {
   const node = cluster.nodes[0] as LocalNode;
   const address = await network.nodes[0]!.forward(Number(node.sidecar?.grpcAddr.split(":")[1]));
   await eventually(
@@ -40,7 +37,8 @@ test("within minutes each host's limit is known, by both others, and everyone sh
       const { views } = await listCluster({ address });
       for (const [i, { capacity }] of views.entries()) {
         expect(capacity?.testers).toBe(2);
-        // Beside three sidecars and their agents; limited-link.test.ts is exact.
+        // The tolerance is wide because three sidecars and agents share the machine. limited-link.test.ts checks the
+        // accuracy.
         expect(Math.abs((capacity?.kbit ?? 0) / ipKbit({ mbit: LIMITS[i] ?? 0 }) - 1)).toBeLessThan(0.25);
       }
       expect(linksOf(views, Date.now()).map(({ aToBTest, bToATest }) => [aToBTest?.state, bToATest?.state])).toEqual([
@@ -51,7 +49,7 @@ test("within minutes each host's limit is known, by both others, and everyone sh
     },
     { timeoutMs: 600_000, everyMs: 5_000 },
   );
-  // The node knows it of itself, for its tags and its metrics; and the tests are not taken for users' traffic.
+  // The node also knows its own bandwidth, for its tags and metrics. The tests do not count as bandwidth in use.
   const own = (name: string) =>
     metric(sidecarOf(cluster.nodes[2] as LocalNode), `hypercore_ibrl_bandwidth_${name}_bits_per_second`);
   await eventually(async () => expect(await own("measured")).toBeGreaterThan(40_000_000), { timeoutMs: 30_000 });

@@ -1,8 +1,9 @@
 /**
- * What the network does to packets is what the listing says, in network namespaces with real agents: loss by iptables
- * and its direction, a rate limit by tc, a link set down. Each within two periods: the heartbeat, here as long as the
- * headline's window, on the node's own listing and on another node's, counted in the beacons that the node itself
- * sealed meanwhile. A machine that is slow seals fewer.
+ * Tests that the listing shows what the network does, in network namespaces with real agents: loss and its direction
+ * (iptables), a rate limit (tc), and a link that is down.
+ *
+ * Each change must show within two publish intervals, on the node itself and on another node. The probe window is as
+ * long as that interval. Time is counted in the beacons that the node signs, because a slow machine signs fewer.
  */
 import { decodeState } from "../../src/beacon/records/state-codec.js";
 import type { NodeState, SignedLinkHalf } from "../../src/beacon/records/record.js";
@@ -20,13 +21,16 @@ import { RoutedService } from "../harness/routed-service.js";
 
 const PERIOD_MS = 6_000;
 const BEAT_MS = 1_000;
-/** One more for the beacon in making when it began, one for the time between two looks. */
+/** One extra beacon may have been in progress at the start, and one may be signed between two polls. */
 const TWO_PERIODS = (2 * PERIOD_MS) / BEAT_MS + 2;
 const PROBE_MS = 50;
 const LOSS = 0.3;
-/** Four standard deviations of their loss are 11 percentage points. A lost one takes a second, so more take minutes. */
+/**
+ * With this many probes, four standard deviations of the loss are 11 percentage points. More would take minutes,
+ * because a lost probe takes a second.
+ */
 const ENOUGH_PROBES = 300;
-/** A sidecar that stood still says nothing of its network for a minute. */
+/** The timeout is long because a sidecar that stalled publishes no network values for a minute. */
 const WITHIN = { timeoutMs: 150_000, everyMs: 250 };
 let folder: RunFolder;
 let network: NamespaceNetwork;
@@ -42,7 +46,7 @@ beforeAll(async () => {
   network = await NamespaceNetwork.create(3, folder);
   cluster = await startTestCluster({
     placement: (index) => network.nodes[index]!.placement,
-    // As many probes as may be: the more there are, the narrower is what may be lost of them.
+    // Probes are as frequent as allowed, because more probes narrow the bounds on the measured loss.
     sidecarArgs: () => [
       `--measure-interval=${String(BEAT_MS)}ms`,
       `--publish-interval-min=${String(PERIOD_MS)}ms`,
@@ -69,10 +73,10 @@ interface Listed {
 }
 const listedBy = async (reader: LocalNode, node: LocalNode): Promise<Listed> =>
   (await listedNode(sidecarOf(reader), node.name)).beacon as Listed;
-/** As the node itself lists itself: its newest word. */
+/** Returns the node's entry in its own listing, which is the newest. */
 const own = (node: LocalNode): Promise<Listed> => listedBy(node, node);
 
-/** The node's end of the link to a peer, from its signed state. */
+/** Returns the node's link report for a peer, from its node record. */
 async function half(node: LocalNode, peer: LocalNode): Promise<SignedLinkHalf> {
   const { sealed_state: sealed = "" } = await listedNode(sidecarOf(node), node.name);
   const state: NodeState = decodeState(ibrl.v1.Envelope.decode(Buffer.from(sealed, "base64")).payload);
@@ -84,9 +88,8 @@ async function half(node: LocalNode, peer: LocalNode): Promise<SignedLinkHalf> {
 const sealed = async (node: LocalNode) => (await metric(sidecarOf(node), "hypercore_ibrl_sequence")) ?? Number.NaN;
 
 /**
- * Holds in the end of what the node and another one list of it, and before the node has sealed more beacons than two
- * periods have. Those do not count in which it has no values because it stood still. `readers`: the other one, unless
- * nothing can reach it.
+ * Asserts that `seen` passes for each reader's listing of the node before the node has signed two intervals' worth of
+ * beacons. The count restarts while the node has no values because it stalled.
  */
 async function withinTwoPeriods(
   node: LocalNode,
@@ -108,21 +111,22 @@ async function withinTwoPeriods(
 }
 
 /**
- * What may be lost of so many where this share is, but once in 15,000 times: four standard deviations of the binomial.
+ * Returns the range of the observed loss ratio: four standard deviations of the binomial distribution, exceeded once in
+ * 15,000 runs.
  */
 function lossBounds(share: number, probes: number): [least: number, most: number] {
   const wide = 4 * Math.sqrt((share * (1 - share)) / probes);
   return [share - wide, share + wide];
 }
 
-/** Probes of the node since it started whose outcome is known. */
+/** Counts the node's probes with a known outcome since its start. */
 async function probes(node: LocalNode): Promise<{ sent: number; lost: number }> {
   const count = async (name: string) =>
     (await metric(sidecarOf(node), `hypercore_ibrl_probes_${name}_total`)) ?? Number.NaN;
   return { lost: await count("lost"), sent: await count("sent") };
 }
 
-test("on a clean network everything is measured, nothing is lost, and no value is a constant", async () => {
+test("clean network: every node has its own measured latency and jitter, and no loss", async () => {
   await eventually(
     async () => {
       for (const node of nodes) {
@@ -146,7 +150,7 @@ test("on a clean network everything is measured, nothing is lost, and no value i
   );
 }, 120_000);
 
-/** Near the third node. The route leaves that node out once it is bad. */
+/** This policy prefers nodes near node-3, and leaves node-3 out once it is bad. */
 const NEAR_THIRD = {
   version: 2,
   name: "near",
@@ -155,12 +159,12 @@ const NEAR_THIRD = {
   scoring: { link_weight: 1 },
 };
 
-test("loss towards one node: seen by the others as lost on the way there, by itself as lost on the way back, and cluster route turns away from it", async () => {
+test("loss toward one node: peers report it as forward loss, the node as backward loss, and `cluster route` avoids the node", async () => {
   const [first] = nodes;
   const order = (...of: LocalNode[]) => of.map(({ address }) => `${address}:8080`);
   for (const node of [first, nodes[2]]) await web.run(node);
   if (!runsSecured) {
-    // there the reader's token, as it is shipped, may not read the service
+    // On a secured Consul, the shipped reader token may not read the service.
     await web.route(NEAR_THIRD);
     await eventually(() => expect(web.upstreams()).toEqual(order(nodes[2], first)));
     await eventually(async () => expect(await web.ask()).toBe("node-3"));
@@ -174,11 +178,11 @@ test("loss towards one node: seen by the others as lost on the way there, by its
   }
   await third.loseIncoming(LOSS);
   try {
-    // Its own probes leave; 30 % of the answers to them do not arrive. Lost probes are waited for, so a window has few:
-    // how near the loss is to the truth is asked of more of them, below.
+    // The node's probes go out, but 30% of the replies are dropped. Lost probes are waited for, so a window has few
+    // probes. The accuracy is checked below, on more of them.
     await withinTwoPeriods(nodes[2], ({ packet_loss: percent }) => expect(percent).toBeGreaterThan(15));
     const began = await probes(nodes[2]);
-    // The halves of the links tell the two directions apart.
+    // The link reports distinguish the two directions.
     await eventually(async () => {
       const there = await half(first, nodes[2]);
       const back = await half(nodes[2], first);
@@ -198,7 +202,7 @@ test("loss towards one node: seen by the others as lost on the way there, by its
     const lossRatio = (now.lost - began.lost) / (now.sent - began.sent);
     expect(lossRatio).toBeGreaterThan(fewest);
     expect(lossRatio).toBeLessThan(highest);
-    // A lost probe never enters a round trip: half of the peers answer, and their latency is what it was.
+    // A lost probe does not count as a round trip, so the latency is unchanged.
     expect((await own(nodes[2])).latency_ms).toBeLessThan(50);
     if (!runsSecured) {
       await eventually(() => expect(web.upstreams()).toEqual(order(first)), WITHIN);
@@ -210,14 +214,14 @@ test("loss towards one node: seen by the others as lost on the way there, by its
   await withinTwoPeriods(nodes[2], ({ packet_loss: percent }) => expect(percent).toBe(0));
 }, 400_000);
 
-test("the prepared query that is shipped reaches the nearest instance, and the next where that one fails", async () => {
+test("shipped prepared query: resolves to the nearest instance, and to the next one if that fails", async () => {
   const body = readFileSync(join(projectRoot(), "nomad/routing/nearest.query.json"), "utf8");
   expect(await nodes[0].consul.request("/v1/query", { method: "POST", body })).toMatchObject({ ok: true });
   const reached = async (from: LocalNode) =>
     (await from.consul.getJson<{ Nodes: { Node: { Node: string } }[] }>("/v1/query/nearest-web/execute")).Nodes.map(
       ({ Node }) => Node.Node,
     );
-  // As programs ask: the name, by DNS, of the agent beside them.
+  // Resolves the name by DNS at the node's own agent, as a program would.
   const resolved = async (from: LocalNode) => {
     const script = `const resolver = new (require("dns").promises.Resolver)(); resolver.setServers(["${from.address}:${String(from.consul.dnsPort)}"]); resolver.resolve4("nearest-web.query.consul").then((all) => console.log(all.join(" ")))`;
     return (await network.nodes[from.index]!.exec(process.execPath, "-e", script)).trim().split(" ");
@@ -237,14 +241,14 @@ test("the prepared query that is shipped reaches the nearest instance, and the n
   await eventually(async () => expect(await reached(nodes[0])).toEqual(["node-1", "node-3"]));
 }, 120_000);
 
-test("a full uplink: the round trip shows the queue", async () => {
+test("saturated uplink: the latency shows the queueing delay", async () => {
   let before = Number.NaN;
   await eventually(async () => {
     before = (await own(nodes[2])).latency_ms ?? Number.NaN;
     expect(before).toBeLessThan(50);
   }, WITHIN);
   await third.limitOutgoing(400_000);
-  // 1,200-byte datagrams to the neighbour's discard port, half as much again as the limit carries: the 400 ms queue fills.
+  // 1,200-byte datagrams go to the neighbour's discard port at 1.5 times the rate limit, which fills the 400 ms queue.
   const flood = `const s=require("dgram").createSocket("udp4");const b=Buffer.alloc(1200);setInterval(()=>s.send(b,9,"${nodes[0].address}",()=>console.log("sent")),16)`;
   const flooding = await third.start("flood", process.execPath, "-e", flood);
   try {
@@ -257,10 +261,10 @@ test("a full uplink: the round trip shows the queue", async () => {
   await withinTwoPeriods(nodes[2], ({ latency_ms: ms }) => expect(ms).toBeLessThan(50));
 }, 400_000);
 
-test("a link set down: no latency at all, and all is lost; the partitioned node never looks good", async () => {
+test("link down: the node reports 100% loss and no latency, and its peers report no loss of their own", async () => {
   await third.cut();
   try {
-    // Nothing of it reaches the others; they say that it is gone, below.
+    // Only the node's own listing is checked, because its records reach no other node.
     await withinTwoPeriods(
       nodes[2],
       (cutOff) => {
@@ -270,7 +274,7 @@ test("a link set down: no latency at all, and all is lost; the partitioned node 
       },
       [nodes[2]],
     );
-    // The others reach each other, and Consul, in its own time, says that the third is gone: it is no loss of theirs.
+    // The others still reach each other. Once Consul reports node-3 as failed, its loss does not count as theirs.
     await eventually(async () => {
       expect((await own(nodes[0])).latency_ms).toBeGreaterThan(0);
       expect((await own(nodes[0])).packet_loss).toBeLessThan(1);

@@ -1,6 +1,6 @@
 /**
- * What somebody changes or deletes by hand, in Consul and on disk, is as it was within a minute. What a sidecar cannot
- * mend is in its log.
+ * Tests that a sidecar repairs within a minute what somebody changes or deletes in Consul or on disk, and logs what it
+ * cannot repair.
  */
 import { chmodSync, existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { eventually, startTestCluster, stopTestCluster } from "../harness/cluste
 import { instances, sidecarOf } from "../harness/observe.js";
 import { deleteByHand, deregisterByHand, kvText, putByHand, registerByHand } from "../harness/tampering.js";
 
-/** Two looks, on a busy machine. */
+/** The timeout covers two reconciliations on a busy machine. */
 const WITHIN = { timeoutMs: 150_000, everyMs: 1_000 };
 const [PIN, STATE] = [pinKey("dc1", "node-1"), stateKey("node-1")];
 let cluster: LocalCluster;
@@ -26,7 +26,7 @@ const stored = async (): Promise<Map<string, string>> => {
   const entries = response.ok ? ((await response.json()) as { Key: string; Value: string | null }[]) : [];
   return new Map(entries.map(({ Key, Value }) => [Key, Buffer.from(Value ?? "", "base64").toString()]));
 };
-/** Of the record in KV. */
+/** Returns the issue time of the node record in KV. */
 const issuedAt = async (): Promise<string> =>
   (JSON.parse(await kvText(node.consul, STATE)) as { state: { issuedAt: string } }).state.issuedAt;
 const hasService = async (): Promise<void> =>
@@ -41,7 +41,7 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-test("deleted keys, records, files and services are there again, and a backup does not stay", async () => {
+test("reconciliation: restores deleted keys, records, files and services, and overwrites a restored backup", async () => {
   const [backup, identity, pins] = [await stored(), content(IDENTITY_FILE), content(PIN_FILE)];
   expect([identity, pins]).not.toContain("");
   await deleteByHand(node.consul, "ibrl/?recurse");
@@ -63,7 +63,7 @@ test("deleted keys, records, files and services are there again, and a backup do
   }, WITHIN);
 }, 400_000);
 
-test("a key that other users can read is named, with what to do", async () => {
+test("reconciliation: logs the chmod command if other users can read the key file", async () => {
   chmodSync(file(IDENTITY_FILE), 0o644);
   const log = () => readFileSync(sidecarOf(node).logFile, "utf8");
   await eventually(() => expect(log()).toContain(`chmod 600 ${file(IDENTITY_FILE)}`), WITHIN);

@@ -1,6 +1,6 @@
 /**
- * What sidecars write into Nomad's node metadata places jobs that know nothing of this project:
- * nomad/good-node.nomad.hcl, by Nomad's own command. The same cluster shows a lossy host in Consul, Nomad and HAProxy.
+ * Tests that the values in Nomad's node metadata steer an ordinary job, nomad/good-node.nomad.hcl, run by Nomad's own
+ * CLI. The same cluster shows a lossy node in Consul, Nomad and HAProxy.
  */
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -14,7 +14,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { disturb, networkOf } from "../harness/network-check.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 
-const START_MS = 600_000; // the programs may have to be built first
+const START_MS = 600_000; // The programs may have to be built first.
 const TEST_MS = 120_000;
 const WITHIN = { timeoutMs: 100_000, everyMs: 1_000 };
 const PRICES = ["0.001", "0.002", "0.003"];
@@ -40,7 +40,7 @@ interface NomadNode {
   Meta: Record<string, string> | null;
   Drivers: Record<string, { Healthy: boolean }>;
 }
-/** As Nomad's servers, and so its schedulers, have it. */
+/** Returns the node as Nomad's servers and schedulers see it. */
 async function scheduled(index: number): Promise<NomadNode> {
   const found = (await nomad<{ ID: string; Name: string }[]>("/v1/nodes")).find(
     ({ Name }) => Name === node(index).name,
@@ -57,7 +57,7 @@ async function nomadCli(...args: string[]): Promise<void> {
   await promisify(execFile)(cluster.nomadBinary?.path ?? "", args, { env });
 }
 
-/** The example, with limits that a busy machine's probes do not break; only the price decides. */
+/** Runs the example job with limits that a busy machine does not exceed, so that only the price decides. */
 async function runExample(prices: { max: number; cheap: number }): Promise<void> {
   const limits = {
     driver: "raw_exec",
@@ -80,7 +80,7 @@ const running = async () =>
   (await nomad<Allocation[]>("/v1/job/good-node/allocations")).filter(({ ClientStatus }) => ClientStatus === "running");
 
 test(
-  "what a node measured is its metadata in Nomad, unknown values left out, and few writes bring it there",
+  "--nomad-metadata: publishes a node's known values in Nomad, with fewer writes than ticks",
   async () => {
     for (const [index, price] of PRICES.entries()) {
       await eventually(async () => {
@@ -98,7 +98,7 @@ test(
           ].map((name) => `unique.ibrl.${name}`),
         );
         expect(found.Meta?.[PRICE]).toBe(price);
-        expect(found.Drivers["raw_exec"]?.Healthy).toBe(true); // for the example
+        expect(found.Drivers["raw_exec"]?.Healthy).toBe(true); // The example job needs this driver.
         expect(Number(found.Meta?.["unique.ibrl.latency_ms"])).toBeGreaterThan(0);
       }, WITHIN);
       expect(await metric(sidecarOf(node(index)), WRITES)).toBeGreaterThan(0);
@@ -111,7 +111,7 @@ test(
 );
 
 test(
-  "the example's constraint rejects a node, its affinity counts for another",
+  "good-node.nomad.hcl: its constraint rejects the expensive node, and its affinity favours the cheap one",
   async () => {
     await runExample({ max: 0.002, cheap: 0.001 });
     const [{ ID }] = await eventually(async () => {
@@ -135,13 +135,13 @@ test(
   TEST_MS,
 );
 
-/** The nodes that a plan of the example, without any limit, rejects by its constraints. */
+/** Plans the example job without limits, and returns how many nodes each constraint rejects. */
 async function rejectedByExample(): Promise<unknown> {
   const JobHCL = readFileSync(join(projectRoot(), "nomad/good-node.nomad.hcl"), "utf8");
   const post = async <T>(path: string, body: object): Promise<T> =>
     (await node(0).nomad?.request(path, { method: "POST", body: JSON.stringify(body) }))?.json() as Promise<T>;
   const job = await post<object>("/v1/jobs/parse", { JobHCL, Variables: 'driver = "raw_exec"' });
-  // More copies than hosts, so that the plan says why hosts were left out.
+  // The count exceeds the number of nodes, so that the plan reports why nodes were left out.
   const [group] = (job as { TaskGroups: object[] }).TaskGroups;
   const TaskGroups = [{ ...group, Count: 4, Constraints: [{ Operand: "distinct_hosts", RTarget: "true" }] }];
   const plan = await post<{ FailedTGAllocs: { work: { ConstraintFiltered: object } } }>("/v1/job/planned/plan", {
@@ -151,7 +151,7 @@ async function rejectedByExample(): Promise<unknown> {
 }
 
 testUnless(missing("haproxy", "jq", "curl"))(
-  "a lossy host warns in Consul, is bad in Nomad and gets no requests, until it is repaired",
+  "lossy node: has a warning in Consul, is bad in Nomad and gets no requests from HAProxy until it is repaired",
   async () => {
     const [first, second, lossy] = [node(0), node(1), node(2)];
     const shown = (of: LocalNode) => networkOf(first.consul, of.name);
@@ -189,21 +189,21 @@ testUnless(missing("haproxy", "jq", "curl"))(
 );
 
 test(
-  "a sidecar that leaves takes its values away, a job that needs them waits, and runs when they are back; the node's class stays",
+  "--nomad-metadata: a stopped sidecar removes its values without changing the node class, and a job that needs them waits",
   async () => {
     const before = await scheduled(0);
     await sidecarOf(node(0)).stop();
     await eventually(async () => expect(published(await scheduled(0))).toEqual([]), WITHIN);
     expect((await scheduled(0)).ComputedClass).toBe(before.ComputedClass);
-    // Without a limit, the example lets a host without the key pass.
+    // Without a limit, the example job accepts a node that lacks the metadata.
     expect(await rejectedByExample()).toEqual({ distinct_hosts: 3 });
-    // Only node-1 was ever so cheap.
+    // Only node-1 has ever had this price.
     await runExample({ max: 0.001, cheap: 0.001 });
     await eventually(async () => {
       const evaluations = await nomad<{ Status: string; JobModifyIndex: number }[]>("/v1/job/good-node/evaluations");
       expect(evaluations.filter(({ Status }) => Status === "blocked")).not.toEqual([]);
     }, WITHIN);
-    // As the sidecar would, which takes longer: it measures first.
+    // The test writes the values itself, because a restarted sidecar would have to measure first.
     await nomadCli(
       "node",
       "meta",

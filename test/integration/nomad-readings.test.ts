@@ -1,7 +1,4 @@
-/**
- * What the sidecar reads of a real Nomad beside a real Consul: drivers, workloads, what waits, and nothing once it is
- * gone.
- */
+/** Tests what the sidecar reads from a real Nomad next to a real Consul: drivers, workloads and queue depth. */
 import { hostname } from "node:os";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
@@ -14,7 +11,7 @@ import { queueDepthOf, workloadsOf } from "../../src/sidecar/measure/workloads.j
 import { measured } from "../../src/sidecar/measure/reading.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
-const START_MS = 600_000; // the programs may have to be built first
+const START_MS = 600_000; // The programs may have to be built first.
 const SEEN_MS = 60_000;
 const BARE = { kvm: false, containerEngine: false };
 const IDLE_SERF = measured({ serfQueues: { intent: 0, event: 0, query: 0 } });
@@ -61,7 +58,10 @@ async function register(Job: object): Promise<void> {
   expect([response.status, await response.text()]).toEqual([200, expect.stringContaining("EvalID")]);
 }
 
-/** Registers a batch of one raw_exec task that sleeps, on the node; `needs` is a key of Consul's that it waits for. */
+/**
+ * Registers a batch job with one sleeping raw_exec task on the node. The task waits for the Consul key `needs`, if
+ * given.
+ */
 async function run(job: string, node: LocalNode, needs?: string): Promise<void> {
   const waits =
     needs === undefined ? {} : { Templates: [{ EmbeddedTmpl: `{{ key "${needs}" }}`, DestPath: "local/needed" }] };
@@ -76,8 +76,8 @@ async function end(job: string): Promise<void> {
   expect(response.ok).toBe(true);
 }
 
-test("the drivers that Nomad calls healthy are the node's capabilities, and no others", async () => {
-  // Drivers are fingerprinted one after another, some after the node is ready.
+test("capabilitiesOf: lists only drivers that Nomad reports as healthy", async () => {
+  // Nomad fingerprints drivers one by one, some of them after the node is ready.
   const { node } = await waitFor(
     "raw_exec healthy",
     async () => {
@@ -93,19 +93,19 @@ test("the drivers that Nomad calls healthy are the node's capabilities, and no o
   const { names } = capabilitiesOf(node, BARE, []);
   expect(names).toContain("raw_exec");
   for (const name of names) {
-    if (name === "container" || name === "vm") continue; // follow from drivers
+    if (name === "container" || name === "vm") continue; // These two are derived from drivers.
     expect(node.value?.drivers.get(name)).toEqual({ detected: true, healthy: true });
   }
 });
 
-test("the agent of another Consul node is not ours, though it runs on this machine", async () => {
+test("readLocalNomad: refuses the Nomad agent of another Consul node on the same machine", async () => {
   const local = await readLocalNomad(nomadOf(nodeAt(1)), { consulNode: nodeAt(0).name, hostname: hostname() });
   expect(local.node.reason).toBe("nomad-other-node");
   expect(workloadsOf(local.allocations).value).toBeUndefined();
 });
 
 test(
-  "a job is a workload of the node that runs it, and of no other, until it is stopped",
+  "workloadsOf: lists a job only on the node that runs it, until it is stopped",
   async () => {
     const fromMs = Date.now();
     await run("sleeper", nodeAt(1));
@@ -139,7 +139,7 @@ test(
 );
 
 test(
-  "an allocation that waits is queue depth",
+  "queueDepthOf: counts a pending allocation",
   async () => {
     // A node that has just joined may have its own evaluations pending for a moment.
     await waitFor(
@@ -178,7 +178,7 @@ test(
 );
 
 test(
-  "a system job that does not fit on a node is blocked there, and is that node's queue depth alone",
+  "queueDepthOf: counts a blocked system job only on the node where it does not fit",
   async () => {
     const host = nodeAt(1);
     await register({
@@ -208,12 +208,11 @@ test(
 );
 
 test(
-  "what Nomad has collected is held no longer",
+  "readLocalNomad: returns no allocations after Nomad's garbage collection",
   async () => {
     await fetch(`${nodeAt(0).nomad?.httpUrl ?? ""}/v1/system/gc`, { method: "PUT" });
     const nomad = nomadOf(nodeAt(1));
-    // It matters to the tests that follow, too: as root, Nomad keeps mounts in the folder of an allocation that it
-    // holds.
+    // Later tests need this too: as root, Nomad keeps mounts in an allocation's directory until it is collected.
     await waitFor(
       "collected",
       async () => {
@@ -227,7 +226,7 @@ test(
   2 * SEEN_MS,
 );
 
-test("without Nomad workloads are unknown, not none, and the queue is Serf's alone", async () => {
+test("readLocalNomad: without Nomad the workloads are unknown, and the queue depth is only Serf's", async () => {
   const nomad = nomadOf(nodeAt(1));
   nodeAt(1).nomad?.kill();
   await nodeAt(1).nomad?.exited;

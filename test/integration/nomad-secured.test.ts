@@ -1,6 +1,6 @@
 /**
- * A real Nomad with mutual TLS and ACLs: who is let in, what an error names, and what a narrow token must not turn into
- * zero.
+ * Tests the Nomad client against a real Nomad with mutual TLS and ACLs: access, error messages, and the shipped ACL
+ * policies. Values that a token may not read must be unknown, not zero.
  */
 import { execFile } from "node:child_process";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
@@ -23,7 +23,7 @@ import { stopClause } from "../../src/features/placement/job/client-stops.js";
 import { type LocalNomad, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
 
-const START_MS = 600_000; // the program may have to be built first
+const START_MS = 600_000; // The program may have to be built first.
 const SEEN_MS = 60_000;
 const quiet = { note: () => {}, step: () => ({ update: () => {}, done: () => {}, fail: () => {} }) };
 const NARROW = 'agent { policy = "read" }\nnode { policy = "read" }\n';
@@ -80,7 +80,8 @@ beforeAll(async () => {
     client: true,
     serverSerf: [],
     serverRpc: [`${address}:${String(own.nomadRpc)}`],
-    consul: { address: `${address}:${String(own.consulHttp)}` }, // nobody listens there: a Nomad without Consul
+    // Nothing listens there, so this Nomad runs without Consul.
+    consul: { address: `${address}:${String(own.consulHttp)}` },
     datacenter: "dc1",
     binary,
     folder,
@@ -99,7 +100,7 @@ afterAll(async () => {
   ports?.release();
 }, SEEN_MS);
 
-/** Nomad's own command line, with the same variables as our client. */
+/** Runs Nomad's own CLI with the same environment variables as our client. */
 async function nomad(env: Record<string, string>, ...args: string[]): Promise<string> {
   const all = { ...withoutClusterVariables(process.env), ...tls, ...env };
   return (await promisify(execFile)(binary, args, { env: all })).stdout;
@@ -129,12 +130,12 @@ async function failure(env: Record<string, string | undefined>): Promise<NomadEr
   return error as NomadError;
 }
 
-test("without a token the error names the rule that is missing", async () => {
+test("connectNomad: without a token, the error names the missing permission", async () => {
   const { code, fields } = await failure({});
   expect([code, fields.permission]).toEqual(["permission", "agent:read"]);
 });
 
-test("a token that nobody gave is refused, and is not repeated", async () => {
+test("connectNomad: an unknown token is refused, and the error does not contain it", async () => {
   const token = "5ec2e700-0000-4000-8000-000000000000";
   const { code, message } = await failure({ NOMAD_TOKEN: token });
   expect([code, message.includes(token)]).toEqual(["permission", false]);
@@ -144,25 +145,25 @@ test.each([
   ["a certificate for another name", { NOMAD_TLS_SERVER_NAME: "server.elsewhere.nomad" }],
   ["an authority that is not ours", { NOMAD_CACERT: undefined }],
   ["no client certificate", { NOMAD_CLIENT_CERT: undefined, NOMAD_CLIENT_KEY: undefined }],
-])("with %s there is no connection, which is not the absence of Nomad", async (_, env) => {
+])("connectNomad: with %s, Nomad is unreachable but not absent", async (_, env) => {
   const { code, absent } = await failure(env);
   expect([code, absent]).toEqual(["unreachable", false]);
 });
 
-test("a name that does not match passes where verification is turned off", async () => {
+test("connectNomad: NOMAD_SKIP_VERIFY accepts a certificate for another name", async () => {
   const env = {
     NOMAD_TLS_SERVER_NAME: "server.elsewhere.nomad",
     NOMAD_SKIP_VERIFY: "true",
     NOMAD_TOKEN: managementToken,
   };
-  // A client that has just started is not known to its server at once, nor its host's name.
+  // Nomad's server needs a moment to learn of a new client and its host name.
   await waitFor("the node", async () => ((await read(env)).node.value?.name === "node-1" ? true : undefined), {
     timeoutMs: SEEN_MS,
   });
 });
 
 test(
-  "a token without read-job leaves workloads unknown where there are some; with it they are seen",
+  "readLocalNomad: existing workloads are unknown without read-job, and listed with it",
   async () => {
     const narrow = { NOMAD_TOKEN: await tokenFor("narrow", NARROW) };
     const full = { NOMAD_TOKEN: await tokenFor("full", FULL) };
@@ -171,7 +172,7 @@ test(
     const file = join(run.path, "sleeper.hcl");
     await writeFile(file, JOB);
     const management = { NOMAD_TOKEN: managementToken };
-    // The node may still be fingerprinting raw_exec: the evaluation then waits, so the command must not.
+    // The node may still be fingerprinting raw_exec. The evaluation then blocks, so the command must not wait for it.
     await nomad(management, "job", "run", "-detach", file);
     await waitFor(
       "running",
@@ -185,12 +186,12 @@ test(
     const hidden = await read(narrow);
     expect(hidden.node.value?.drivers.get("raw_exec")).toEqual({ detected: true, healthy: true });
     expect(hidden.allocations.reason).toBe("nomad-allocations-hidden");
-    // Evaluations are refused outright, so they need no count to compare with.
+    // Nomad refuses to list evaluations, so no count is needed to detect that they are hidden.
     expect([hidden.evaluations.value, hidden.evaluations.reason]).toEqual([undefined, "nomad-permission"]);
     expect((await read(full)).evaluations.value).toBeDefined();
 
     await nomad(management, "job", "stop", "-purge", "-detach", "sleeper");
-    // Until the client has let go of it, so that no mount of Nomad's stays behind in our folder.
+    // Wait until the client has collected the allocation, so that none of Nomad's mounts stays in our directory.
     await waitFor(
       "nothing hidden",
       async () => {
@@ -204,7 +205,7 @@ test(
 );
 
 test(
-  "the node's metadata takes node:write, which the sidecar's policy does not have and nomad-metadata.hcl adds",
+  "nomad-metadata.hcl: grants the node:write that node metadata needs and the sidecar's ACL policy lacks",
   async () => {
     const shipped = async (name: string) => readFile(join(projectRoot(), "nomad/acl", name), "utf8");
     const [sidecar, metadata] = [await shipped("nomad-sidecar.hcl"), await shipped("nomad-metadata.hcl")];
@@ -218,7 +219,7 @@ test(
       fields: { permission: "node:write" },
     });
     await allowed?.setNodeMeta(id, meta);
-    // Some versions have null for what was taken out.
+    // Some Nomad versions return null for a removed key.
     const dynamic = async () => {
       const { Dynamic } = JSON.parse(
         await nomad({ NOMAD_TOKEN: managementToken }, "node", "meta", "read", "-json", `-node-id=${id}`),
@@ -233,7 +234,7 @@ test(
 );
 
 test(
-  "a placer's token, as shipped, plans, registers, follows and stops in its namespace, and in no other",
+  "nomad-placer.hcl: allows planning, registering, watching and stopping jobs in its namespace, and in no other",
   async () => {
     const management = { NOMAD_TOKEN: managementToken };
     await nomad(management, "namespace", "apply", "apps");
@@ -268,13 +269,13 @@ test(
       fields: { permission: "namespace:submit-job" },
     });
     await expect(elsewhere?.plan(job)).rejects.toMatchObject({ code: "permission" });
-    // Who may store a policy: by the caller's token, whatever the sidecar's own may do.
+    // The caller's token decides who may store a policy, whatever the sidecar's own token allows.
     const { signal } = new AbortController();
     const reader = await tokenFor("full", FULL);
     const maySubmit = (drivers: string[]) =>
       Promise.all([env.NOMAD_TOKEN, reader].map(async (token) => apps?.maySubmit(token, drivers, signal)));
     expect(await maySubmit([])).toEqual([true, false]);
-    // Nomad checks the drivers that a namespace forbids before it checks the right.
+    // Nomad checks a namespace's forbidden drivers before it checks the permission.
     const forbid = async (drivers: string[]) => {
       const file = join(run.path, "apps.hcl");
       await writeFile(file, `name = "apps"\ncapabilities {\n  disabled_task_drivers = ${JSON.stringify(drivers)}\n}\n`);
@@ -287,7 +288,7 @@ test(
 
     expect((await apps?.plan(job))?.problems).toEqual([]);
     const index = await apps?.register(job, 0);
-    // Only from where the job stands.
+    // Registration is a check-and-set on the job's modify index.
     await expect(apps?.register(job, 0)).rejects.toMatchObject({ code: "conflict" });
     expect(await apps?.job("ibrl-secured")).toMatchObject({ modifyIndex: index, stopped: false });
     expect((await apps?.jobs("ibrl-"))?.value).toMatchObject([{ id: "ibrl-secured" }]);
@@ -300,7 +301,7 @@ test(
       },
       { timeoutMs: SEEN_MS },
     );
-    // What failover asks of a node that is gone.
+    // Failover makes these two calls about a dead node.
     expect(await apps?.stopsOnClient(allocation?.nodeId ?? "")).toEqual({
       newestAtMs: allocation?.createdAtMs,
       timesMs: [30_000],
@@ -340,7 +341,7 @@ test(
 );
 
 test(
-  "nomad-eligibility.hcl adds what changes a client's eligibility and stops an allocation",
+  "nomad-eligibility.hcl: grants changing a client's eligibility and stopping an allocation",
   async () => {
     const management = { NOMAD_TOKEN: managementToken };
     const shipped = async (name: string) => readFile(join(projectRoot(), `nomad/acl/nomad-${name}.hcl`), "utf8");
@@ -365,7 +366,7 @@ test(
 
     const before = await calls.client(clientId);
     await expect(placer.setEligible(clientId, false)).rejects.toMatchObject({ fields: { permission: "node:write" } });
-    // The second call leaves no trace.
+    // The second call must add no node event.
     for (const isEligible of [false, false]) await calls.setEligible(clientId, isEligible);
     expect(await calls.clients()).toEqual([{ id: clientId, isReady: true, isEligible: false }]);
     expect(await calls.planExtraCopy(job, "web")).toHaveLength(1);

@@ -1,4 +1,4 @@
-/** Whatever a real Nomad accepts of its users, the host that runs it stays in the cluster. */
+/** Tests that a node keeps publishing, whatever job or metadata a real Nomad accepts from its users. */
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
@@ -38,7 +38,7 @@ function lists(command: "list" | "metrics", expected: object): Promise<void> {
   }, WITHIN);
 }
 
-test("names that would rewrite a terminal, or are too long, are listed and recorded without what does not fit", async () => {
+test("job names: control characters are replaced and long names are cut, in listings and run records", async () => {
   await run("a\u202eb", { Name: "two\nlines" });
   await run("long", { Name: "g".repeat(2_000) });
   await lists("list", {
@@ -53,12 +53,12 @@ test("names that would rewrite a terminal, or are too long, are listed and recor
   }, WITHIN);
 });
 
-test("more promised bandwidth than a record can count leaves none free", async () => {
+test("bandwidth reservations: a total beyond a record's range is capped, and leaves no free bandwidth", async () => {
   await run("greedy", { Count: 5 }, { ibrl_bandwidth_mbit: "1000000" });
   await lists("metrics", { bandwidth: { promisedMbit: 4_294_967.295, freeMbit: 0 } });
 });
 
-test("a zone with the line break of the command that printed it", async () => {
+test("zone metadata: a trailing line break is replaced", async () => {
   await toNomad("/v1/client/metadata", { Meta: { zone: "eu-west-1a\n" } });
   await eventually(
     async () => expect((await pageOf({ sidecar: node.sidecar! })).nodes).toMatchObject([{ zone: "eu-west-1a\ufffd" }]),

@@ -1,8 +1,9 @@
 /**
- * A node with workloads cut off from all others and healed, and one behind a bad path, in network namespaces, on
- * Consul's and Nomad's own timings: the exclusive workload never has two live copies, the other has (fault tests 30 and
- * 6). The copies themselves write when they live; they hold on to life as long as they may, so that Nomad has to kill
- * them after the kill timeout.
+ * Tests failover across a partition and over a lossy path, in network namespaces with the default timings of Consul and
+ * Nomad. An exclusive workload must never have two live allocations, while one with overlap does.
+ *
+ * Each allocation writes timestamps while it lives. It ignores SIGINT and SIGTERM, so Nomad has to kill it after the
+ * kill timeout.
  */
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +17,7 @@ import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 
 const TEST_MS = 300_000;
-/** node-3 is the cheapest, node-2 the next; node-1 has the servers, and places nothing. */
+/** node-3 is the cheapest and node-2 the next. node-1 runs the servers and does not place. */
 const PRICES = ["0.003", "0.002", "0.001"];
 const policy = Buffer.from(
   JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),
@@ -24,7 +25,7 @@ const policy = Buffer.from(
 
 interface Workload {
   id: string;
-  /** Of its first copy. */
+  /** This is the ID of the workload's first allocation. */
   first: string;
   node: string;
 }
@@ -81,7 +82,7 @@ const allocations = ({ id }: Workload) =>
     }[]
   >(`/v1/job/${id}/allocations`);
 const stamps = (): string => join(cluster.folder, "stamps");
-/** When this copy lived, in Unix milliseconds, oldest first. */
+/** Returns the timestamps that an allocation wrote, in Unix milliseconds, oldest first. */
 const livedAtMs = (allocation: string): number[] =>
   readFileSync(join(stamps(), allocation), "utf8").trim().split("\n").map(Number);
 
@@ -104,14 +105,14 @@ async function mover(): Promise<string> {
 }
 
 test(
-  "30: cut off, the old copies of two exclusive workloads end before the new ones start, by their own time stamps; with overlap both live, both are listed, and proofs name theirs; healed, one of each is left",
+  "failover across a partition: exclusive workloads end before their replacements start, others overlap, and one of each remains",
   async () => {
     await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }), {
       timeoutMs: 60_000,
     });
     await eventually(async () => expect(await mover()).toMatch(/^node-[23]$/));
     if ((await mover()) === "node-2") {
-      // The mover's node is the one to be cut off.
+      // The placement leader must be on the node that is cut off.
       await sidecarOf(node(1)).stop();
       await eventually(async () => expect(await mover()).toBe("node-3"));
       await sidecarOf(node(1)).restart();
@@ -123,7 +124,8 @@ test(
     const isListed = async (allocation: string) =>
       JSON.stringify(await listed(sidecarOf(node(1)))).includes(`"allocation_id":"${allocation}"`);
     await eventually(async () => expect(await isListed(overlap.first)).toBe(true), { timeoutMs: 60_000 });
-    // Cut just after: the client counts from its newest allocation, where that is later than its last heartbeat.
+    // The cut follows at once, because the client's stop timer starts at its newest allocation if that is later than
+    // its last heartbeat.
     const exclusive = [await spawn({}), await spawn({})];
     expect([...exclusive, overlap].map((each) => each.node)).toEqual(Array(3).fill("node-3"));
     for (const { first } of exclusive)
@@ -164,7 +166,7 @@ test(
       ]);
       expect(await nomad(`/v1/job/${job.id}`)).toMatchObject({ Meta: { ibrl_generation: "2" } });
     }
-    // Both nodes are those of one machine, so that their time stamps have one clock.
+    // Both nodes run on one machine, so their timestamps are comparable.
     const lived = exclusive.map(({ first }, i) => ({
       oldEndMs: (livedAtMs(first).at(-1) ?? NaN) - cutAtMs,
       newStartMs: (livedAtMs(exclusiveNext[i] ?? "")[0] ?? NaN) - cutAtMs,
@@ -203,17 +205,17 @@ test(
 const whyNoWire = missing("cc", "/usr/include/stdio.h") ?? (existsSync("/dev/net/tun") ? null : "needs /dev/net/tun");
 const testWithWire = testUnless(whyNoWire ?? (await whyNoNamespaces()));
 testWithWire(
-  "6: 30 % of loss and 500 ms of jitter on the path, on and off and then for long: each workload moves once at most, never back, and no exclusive one lives twice",
+  "failover over a path with 30% loss and 500 ms jitter: each workload moves at most once, and no exclusive one runs twice",
   async () => {
     const wire = await network.nodes[2]!.lossyWire({ lossRatio: 0.3, jitterMs: 500 });
-    // By the beats of a node with a good path: its own take as long as each answer of its servers.
+    // Time is counted in the ticks of a node with a good path. The ticks of node-3 wait for its servers' responses.
     const beats = async () => (await metric(sidecarOf(node(0)), "hypercore_ibrl_sequence")) ?? 0;
     const passBeats = async (count: number) => {
       const from = await beats();
       await eventually(async () => expect(await beats()).toBeGreaterThan(from + count), { timeoutMs: 120_000 });
     };
-    await passBeats(10); // what was lost while the wire was put in is published by then, and out of the window
-    // What the cuts before lost, and a busy machine for a moment, must not outweigh the price.
+    await passBeats(10); // By then the loss from inserting the wire is published and has left the probe window.
+    // Loss from the earlier partition or from a busy machine must not outweigh the price.
     const ranges = { price_per_gb: { best: 0, worst: 0.003 }, packet_loss: { best: 0, worst: 50 } };
     const nearer = Buffer.from(
       JSON.stringify({
@@ -224,7 +226,8 @@ testWithWire(
         rebalance: { min_gain: 0.1, hold_s: 25, cooldown_s: 0, dry_run: false },
       }),
     );
-    // Its links still contain what the cuts before lost: just below the limit, the next beat could be above it again.
+    // The links still contain loss from the earlier partition. A value just below the limit could exceed it again at
+    // the next tick.
     for (const each of [policy, nearer, policy, nearer]) {
       await eventually(
         async () => expect(await spawn({ dry_run: true, policy: each })).toMatchObject({ node: "node-3" }),
@@ -232,7 +235,7 @@ testWithWire(
       );
       await passBeats(8);
     }
-    // First the one that weighs loss: of hosts that are nearly equal to it, it takes the emptier one.
+    // The policy that weighs loss goes first, because among nearly equal nodes it picks the emptier one.
     const near = await spawn({ policy: nearer });
     const all = [await spawn({}), near, await spawn({ allow_overlap: true })] as const;
     expect(all.map((each) => each.node)).toEqual(Array(3).fill("node-3"));
@@ -245,7 +248,7 @@ testWithWire(
     const before = await moved();
     const lossPercent = async () => Number((await listedNode(sidecarOf(node(2)), "node-3")).beacon?.["packet_loss"]);
 
-    // An oscillating link, each time so long that the node itself signs what it measured.
+    // The link flaps, and each phase lasts until the node has signed what it measured.
     for (let i = 0; i < 2; i += 1) {
       wire.bad();
       await eventually(async () => expect(await lossPercent()).toBeGreaterThan(10), { timeoutMs: 60_000 });
@@ -280,7 +283,7 @@ testWithWire(
       const copies = (await allocations(exclusive))
         .sort((a, b) => a.CreateIndex - b.CreateIndex)
         .filter(({ ID }) => existsSync(join(stamps(), ID)))
-        .map(({ ID }) => livedAtMs(ID)); // others never started
+        .map(({ ID }) => livedAtMs(ID)); // Allocations without a file never started.
       for (const [index, copy] of copies.slice(1).entries())
         expect(copy[0]).toBeGreaterThan(copies[index]?.at(-1) ?? Infinity);
     }

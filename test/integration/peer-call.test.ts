@@ -1,6 +1,6 @@
 /**
- * Before work is sent to a node its sidecar is asked, where both speak mTLS: one that stands still is passed over while
- * Consul still calls it well.
+ * With mTLS, a placement sidecar calls a node's sidecar before it places a workload there. This tests that a paused
+ * sidecar is skipped while its Consul check still passes.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { instances, sidecarCheck, sidecarOf } from "../harness/observe.js";
 
-/** node-2 is the cheapest, node-3 the next. */
+/** node-2 is the cheapest, and node-3 the next. */
 const PRICES = ["0.003", "0.001", "0.002"];
 let folder: RunFolder;
 let network: NamespaceNetwork;
@@ -92,7 +92,7 @@ async function planned(): Promise<{ node: string; passedOver: { node: string; re
   return JSON.parse(stdout) as Awaited<ReturnType<typeof planned>>;
 }
 
-test("the best node's sidecar stands still: its check passes, it does not answer, and the next best is chosen with the reason", async () => {
+test("cluster spawn: skips the best node if its sidecar does not respond although its check passes, and gives the reason", async () => {
   const { consul } = cluster.nodes[0] as LocalNode;
   await eventually(
     async () => {
@@ -101,7 +101,7 @@ test("the best node's sidecar stands still: its check passes, it does not answer
     },
     { timeoutMs: 90_000 },
   );
-  // Within the 15 s for which its last beat is good.
+  // The spawn must happen within the 15 s TTL of the sidecar's check.
   sidecarOf(cluster.nodes[1]).kill("SIGSTOP");
   const chosen = await planned();
   expect(await sidecarCheck(consul, "node-2")).toBe("passing");

@@ -1,4 +1,4 @@
-/** Pins on a real cluster: one rewritten in KV by hand, and what a sidecar's own disk is worth then. */
+/** Tests on a real cluster that the pinned keys on a sidecar's disk protect it against a pinned key rewritten in KV. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pinKey, serviceMeta } from "../../src/beacon/records/consul-documents.js";
@@ -13,7 +13,7 @@ import { deregisterByHand, kvText, putByHand, registerByHand } from "../harness/
 
 const STRANGER = identity(90);
 const STRANGERS_KEY = Buffer.from(STRANGER.publicKey).toString("hex");
-/** Pins are read again with each heartbeat, some 6 s here. */
+/** Pinned keys are read again once per publish interval, about 6 s here. */
 const SEEN_WITHIN = { timeoutMs: 60_000 };
 let cluster: LocalCluster;
 let reader: LocalNode;
@@ -46,11 +46,11 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-test("each sidecar keeps the pins that it saw on its own disk", async () => {
+test("pinned keys: each sidecar stores those that it has read on its own disk", async () => {
   await eventually(() => expect([onDisk(reader), onDisk(other)]).toEqual([honestKey(), honestKey()]), SEEN_WITHIN);
 });
 
-describe("rewritten in KV to another key", () => {
+describe("pinned key rewritten in KV", () => {
   beforeAll(() =>
     putByHand(
       other.consul,
@@ -59,19 +59,19 @@ describe("rewritten in KV to another key", () => {
     ),
   );
 
-  test("readers that saw the old one show pin-conflict and no beacon, and do not follow", async () => {
+  test("readers that saw the old key keep it, and show pin-conflict and no beacon", async () => {
     for (const node of [reader, other]) {
       await eventually(async () => expect(await trustAt(node)).toBe("pin-conflict"), SEEN_WITHIN);
       expect(await listedNode(sidecarOf(node), victim.name)).not.toHaveProperty("beacon");
       expect(onDisk(node)).toBe(honestKey());
     }
-    // Gauges are set with each beat.
+    // Gauges are updated at each tick.
     await eventually(async () =>
       expect(await metric(sidecarOf(reader), "hypercore_ibrl_nodes", { trust: "pin-conflict" })).toBe(1),
     );
   }, 90_000);
 
-  test("--strict exits 3, from the sidecar and straight from Consul", async () => {
+  test("cluster metrics --strict exits with 3, with and without --consul", async () => {
     for (const source of [[], ["--consul"]]) {
       const { code, stderr } = await strict(...source);
       expect({ code, stderr }).toEqual({
@@ -81,14 +81,14 @@ describe("rewritten in KV to another key", () => {
     }
   });
 
-  test("a sidecar that is restarted holds its own disk's pin against the one in KV", async () => {
+  test("a restarted sidecar trusts the key on its disk over the one in KV", async () => {
     await sidecarOf(reader).restart();
     await eventually(async () => expect(await trustAt(reader)).toBe("pin-conflict"), SEEN_WITHIN);
     expect(onDisk(reader)).toBe(honestKey());
-    expect((await listedNode(sidecarOf(reader), other.name)).trust).toBe("pinned"); // the others are as before
+    expect((await listedNode(sidecarOf(reader), other.name)).trust).toBe("pinned"); // Other nodes are unaffected.
   }, 120_000);
 
-  test("the key that the rewritten pin names speaks from the victim's own agent, and is not believed", async () => {
+  test("a beacon signed with the new key is rejected, even from the victim's own agent", async () => {
     await sidecarOf(victim).stop();
     const sealed = signRecord(
       BEACON,
@@ -114,7 +114,7 @@ describe("rewritten in KV to another key", () => {
   }, 120_000);
 });
 
-test("put back, the node is believed again by the key that it always had", async () => {
+test("pinned key restored in KV: the node is trusted again with its original key", async () => {
   await putByHand(other.consul, KEY, honestPin);
   await sidecarOf(victim).start();
   await sidecarOf(victim).waitReady();
@@ -128,7 +128,7 @@ test("put back, the node is believed again by the key that it always had", async
   expect((await strict()).code).toBe(0);
 }, 120_000);
 
-test("a sidecar whose own pin is another's at its start says so: an operator must act", async () => {
+test("pinned keys: a sidecar logs an error at its start if KV has another key for its node", async () => {
   await putByHand(
     other.consul,
     KEY,

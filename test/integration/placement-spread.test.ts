@@ -1,4 +1,6 @@
-/** 200 placements on five hosts, one of which loses packets: none goes there, the others share them, and nothing fails. */
+/**
+ * Tests 200 placements on five nodes, one of which loses packets. The other four must share them, and none may fail.
+ */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
@@ -6,10 +8,10 @@ import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 
-const START_MS = 600_000; // the programs may have to be built first
+const START_MS = 600_000; // The programs may have to be built first.
 const TEST_MS = 480_000;
 const BAD = "node-3";
-/** So many run at a time: each has processes of its own. */
+/** Only this many workloads run at once, because each has its own processes. */
 const AT_ONCE = 20;
 const WAVES = 10;
 
@@ -37,14 +39,14 @@ const spawn = (request = {}) =>
   );
 
 test(
-  "a host with bad links gets no work while others can run it",
+  "spawn: spreads workloads over the good nodes, and places none on a node with bad links",
   async () => {
     const ranked = async () => {
       const { decision } = await spawn({ dry_run: true });
       const { order } = JSON.parse(Buffer.from(decision ?? []).toString()) as { order: { node: string }[] };
       return order.map(({ node }) => node);
     };
-    // A host that has just started is no candidate either.
+    // A node that has just started is not a candidate either, so all five must be ranked first.
     await eventually(async () => expect(await ranked()).toHaveLength(5), { timeoutMs: 120_000 });
     void disturbNode(join(cluster.folder, BAD), "lossy", TEST_FOLDER_PREFIX, disturbance.signal);
     await eventually(async () => expect(await ranked()).not.toContain(BAD), { timeoutMs: 180_000 });
@@ -54,7 +56,7 @@ test(
       const here = new Map<string, number>();
       for (const { node } of answers) here.set(node ?? "", (here.get(node ?? "") ?? 0) + 1);
       for (const [node, count] of here) placed.set(node, (placed.get(node) ?? 0) + count);
-      // Its share, and two: Nomad's answers may be a second old.
+      // A node may get two more than its share, because Nomad's responses can be a second old.
       expect(Math.max(...here.values())).toBeLessThanOrEqual(AT_ONCE / 4 + 2);
       await Promise.all(answers.map(({ id }) => client.stop(id ?? "", TEST_MS / 2)));
     }

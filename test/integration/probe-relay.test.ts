@@ -28,7 +28,7 @@ interface Measured {
 const key = Buffer.alloc(32, 5);
 const bounds = { startMs: 0, endMs: 1, reflector: "stateful" as const };
 
-/** Probes through a relay until enough were counted; what comes after the relay ended is cut off. */
+/** Probes through a relay until enough probes are counted. Samples after the last counted probe are dropped. */
 async function measure({
   forward,
   backward,
@@ -61,15 +61,15 @@ async function measure({
 const received = (samples: readonly ProbeSample[]): ReceivedProbe[] =>
   samples.filter((sample): sample is ReceivedProbe => sample.outcome === "received");
 
-/** The probes that were answered, with the round trips that the relay made of them. */
+/** Returns the probes that got a reply, with the round-trip times that the relay really caused. */
 function truthOf({ samples, truth }: Measured): ReceivedProbe[] {
   const roundTrips = trueRoundTripsUs(truth);
   return received(samples).map((sample) => ({ ...sample, rttUs: roundTrips.get(sample.sequence) ?? NaN }));
 }
 
 /**
- * The mean of the smoothed jitter over the series. Its last value remembers some 16 probes, so one
- * late wake-up of a busy machine would decide the comparison.
+ * Returns the mean of the smoothed jitter over the series. Its last value reflects only about 16 probes, so one late
+ * wake-up on a busy machine would decide the comparison.
  */
 function meanJitterUs(roundTripsUs: readonly number[]): number {
   let state: JitterState | undefined;
@@ -99,23 +99,23 @@ const paths: Record<string, Path> = {
   },
 };
 
-test.each(Object.entries(paths))("%s is measured as the relay made it", async (name, path) => {
+test.each(Object.entries(paths))("Prober through a relay: measures %s as the relay produced it", async (name, path) => {
   const measured = await measure(path);
   const truth = truthOf(measured);
   const [times, trueTimes] = [timesOf(received(measured.samples)), timesOf(truth)];
   const trueMedianUs = summarizeProbes(truth, bounds).rtt?.p50Us ?? NaN;
 
-  // An error of the prober is also in the tenth of the probes that the machine held up least. A machine only adds time.
+  // A busy machine only adds time, so an error of the prober also shows in the least delayed tenth of the probes.
   const errors = times.map((rttUs, at) => rttUs - trueTimes[at]!).sort((a, b) => a - b);
   const leastErrorUs = errors[Math.floor(errors.length / 10)];
   expect(leastErrorUs).toBeGreaterThanOrEqual(-0.01 * trueMedianUs);
   expect(leastErrorUs).toBeLessThanOrEqual(0.05 * trueMedianUs);
 
-  // The others are off by the machine's wake-ups too, which the relay measured in the same run.
+  // The median also contains the machine's wake-up delays, which the relay measured in the same run.
   const wakeUps = wakeUpsUs(measured.truth);
   const medianErrorUs = Math.abs((measured.summary.rtt?.p50Us ?? NaN) - trueMedianUs);
   expect(medianErrorUs).toBeLessThanOrEqual(0.05 * trueMedianUs + mean(wakeUps));
-  // Of a fixed delay there is no jitter to be 10 % of: what is left is the machine's.
+  // A fixed delay has no jitter of its own, so a relative tolerance cannot apply to it.
   if (name.includes("jitter")) {
     const jitterErrorUs = Math.abs(meanJitterUs(times) - meanJitterUs(trueTimes));
     expect(jitterErrorUs).toBeLessThanOrEqual(0.1 * meanJitterUs(trueTimes) + meanJitterUs(wakeUps));
@@ -123,7 +123,7 @@ test.each(Object.entries(paths))("%s is measured as the relay made it", async (n
   expect(measured.summary).toMatchObject({ lost: 0, lossRatio: 0 });
 });
 
-test("bursts of loss in both directions are counted one by one, and each direction has its own", async () => {
+test("Prober through a relay: counts bursty loss exactly, and separately for each direction", async () => {
   const lossy = { goodToBad: 0.05, badToGood: 0.4, lossInGood: 0.01, lossInBad: 0.7 };
   const measured = await measure({
     forward: { delayMs: 1, loss: lossy },
@@ -134,12 +134,12 @@ test("bursts of loss in both directions are counted one by one, and each directi
   const { summary, truth, samples } = measured;
   const lost = (direction: RelayedPacket["direction"]): number[] =>
     truth.filter((packet) => packet.direction === direction && packet.lost).map(({ sequence }) => sequence);
-  // An answer that a busy machine held for longer than the timeout is rightly lost, on its way back.
+  // A reply that a busy machine delayed beyond the timeout correctly counts as backward loss.
   const late = samples.filter(({ outcome }) => outcome === "late").map(({ sequence }) => sequence);
   const [forward, backward] = [lost("forward"), [...lost("backward"), ...late]];
   expect(summary.lost).toBe(forward.length + backward.length);
 
-  // Tighter than the 95 % interval of the sample: what the relay dropped is what was counted.
+  // The count must equal what the relay dropped, which is stricter than a 95% confidence interval.
   expect(summary.lossRatio).toBeCloseTo((forward.length + backward.length) / summary.sent, 10);
 
   const sent = [...new Set(samples.map(({ sequence }) => sequence))];
@@ -149,7 +149,7 @@ test("bursts of loss in both directions are counted one by one, and each directi
   });
   const direction = summary.direction;
   if (direction === undefined) throw new Error("no direction");
-  // What was lost before the first answer and after the last stays undetermined; the rest is exact.
+  // The direction is undetermined for losses before the first reply and after the last, and exact for the rest.
   const inOrder = samples
     .filter(({ outcome }) => outcome !== "lost")
     .map(({ sequence }) => sequence)
@@ -164,7 +164,7 @@ test("bursts of loss in both directions are counted one by one, and each directi
   });
 });
 
-/** How many of the last probes were lost in a row. */
+/** Returns how many of the last probes were lost in a row. */
 function openRun(sent: readonly number[], lost: readonly number[]): number {
   const latestFirst = [...sent].sort((a, b) => b - a);
   const answered = latestFirst.findIndex((sequence) => !lost.includes(sequence));
@@ -186,7 +186,7 @@ function runsOf(sequences: number[]): { count: number; longest: number; meanLeng
   };
 }
 
-test("answers held beyond the timeout are lost, then late and reordered; copies are duplicates", async () => {
+test("Prober through a relay: counts replies after the timeout as late and reordered, and copies as duplicates", async () => {
   const { summary, truth, samples } = await measure({
     forward: { delayMs: 1 },
     backward: { delayMs: 1, reorder: { chance: 0.1, extraMs: 60 }, duplicate: { chance: 0.2, afterMs: 2 } },
@@ -196,7 +196,7 @@ test("answers held beyond the timeout are lost, then late and reordered; copies 
   const copies = truth.filter(({ direction, leftUs }) => direction === "backward" && leftUs.length > 1).length;
   const held = truth.filter(({ direction, reordered }) => direction === "backward" && reordered).length;
   expect(held).toBeGreaterThan(5);
-  // The last few may still be on their way when the relay ends.
+  // The last few replies may still be in flight when the relay stops.
   expect(summary.late).toBeGreaterThanOrEqual(held - 3);
   expect(summary.duplicates).toBeGreaterThanOrEqual(copies - 3);
   expect(summary.duplicates).toBeLessThanOrEqual(copies);
@@ -206,7 +206,7 @@ test("answers held beyond the timeout are lost, then late and reordered; copies 
   expect(late.some((sequence) => inTime.has(sequence))).toBe(false);
 });
 
-test("copies on the way out are refused by the reflector as replays and seen by nobody else", async () => {
+test("Prober through a relay: the reflector drops duplicated probes as replays, so the sender sees no duplicates", async () => {
   const { summary, truth } = await measure({
     forward: { delayMs: 1, duplicate: { chance: 0.5, afterMs: 1 } },
     backward: { delayMs: 1 },

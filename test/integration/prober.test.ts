@@ -26,7 +26,7 @@ interface Pairing {
   keys?: boolean;
 }
 
-/** Two probers that probe each other. */
+/** Starts two probers that probe each other. */
 async function pair({ address, keys = false }: Pairing): Promise<[ProberBench, ProberBench]> {
   const benches: [ProberBench, ProberBench] = [
     bench({ listen: [{ address, port: 0 }] }),
@@ -47,7 +47,7 @@ async function pair({ address, keys = false }: Pairing): Promise<[ProberBench, P
     const sender: KnownSender = { id: "peer", address, ...(keys ? { key: agreed.keys.incoming } : {}) };
     return { targets: [target], senders: [sender] };
   });
-  // A probe that comes before its sender is known would be lost, so both ends know each other first.
+  // A probe from a sender that is not known yet would be lost, so both ends learn their senders first.
   benches.forEach(({ prober }, index) => prober.setPeers({ targets: [], senders: peers[index]?.senders ?? [] }));
   await Promise.all(benches.map((end) => end.nextReport().then(() => end.nextReport())));
   benches.forEach(({ prober }, index) => prober.setPeers(peers[index] ?? { targets: [], senders: [] }));
@@ -72,7 +72,7 @@ test.each<Pairing>([
   { address: "127.0.0.1", keys: true },
   { address: "::1" },
   { address: "::1", keys: true },
-])("two probers measure each other and their halves agree: %o", async (pairing) => {
+])("Prober: two probers measure each other, and their link reports agree: %o", async (pairing) => {
   const [a, b] = await pair(pairing);
   await Promise.all([a, b].map((end) => end.untilCounted("peer", 100)));
   await Promise.all([a.prober.stop(), b.prober.stop()]);
@@ -106,7 +106,7 @@ test.each<Pairing>([
   }
 });
 
-test("a peer that does not answer is measured as loss, and has no round trip", async () => {
+test("Prober: measures an unresponsive peer as loss, without a round-trip time", async () => {
   const silent = createSocket("udp4").bind(0, "127.0.0.1");
   await once(silent, "listening");
   const a = bench({ timeoutMs: 50 });
@@ -123,10 +123,10 @@ test("a peer that does not answer is measured as loss, and has no round trip", a
   expect(summary?.rtt).toBeUndefined();
 });
 
-test("a flood over the wire from a stranger is dropped while a known peer is answered", async () => {
+test("Prober: drops a flood from an unknown sender, and keeps replying to a known peer", async () => {
   const [a, b] = await pair({ address: "127.0.0.1", keys: true });
   await a.untilCounted("peer", 20);
-  // 127.0.0.2 is loopback too, and no peer.
+  // 127.0.0.2 is also a loopback address, but not a peer's.
   const stranger = createSocket("udp4").bind(0, "127.0.0.2");
   await once(stranger, "listening");
   const port = b.prober.endpoints[0]?.port ?? 0;
@@ -147,7 +147,7 @@ test("a flood over the wire from a stranger is dropped while a known peer is ans
   expect(a.counted("peer").at(-1)?.outcome).not.toBe("lost");
 });
 
-test("changed settings and peers take effect without a restart", async () => {
+test("Prober: applies changed peers without a restart", async () => {
   const [a, b] = await pair({ address: "127.0.0.1" });
   await a.untilCounted("peer", 10);
   b.prober.setPeers({ targets: [], senders: [] });
@@ -159,7 +159,7 @@ test("changed settings and peers take effect without a restart", async () => {
   expect([a.crashes, b.crashes]).toEqual([[], []]);
 });
 
-test("the first answer of a peer, and the one after a loss, do not wait for others", async () => {
+test("Prober: reports a peer's first reply, and the first after a loss, without batching", async () => {
   const [a, b] = await pair({ address: "127.0.0.1" });
   await a.untilCounted("peer", 1);
   expect(a.samples).toMatchObject([{ sequence: 0 }]);
@@ -170,7 +170,7 @@ test("the first answer of a peer, and the one after a loss, do not wait for othe
   expect(a.samples.at(-2)?.outcome).toBe("lost");
 });
 
-test("a peer that is probed no more is forgotten, also if its last samples came later", async () => {
+test("Prober: forgets a peer that is not probed any more, even if samples for it arrive later", async () => {
   const [a] = await pair({ address: "127.0.0.1" });
   await a.untilCounted("peer", 10);
   a.prober.setPeers({ targets: [], senders: [] });
@@ -180,7 +180,7 @@ test("a peer that is probed no more is forgotten, also if its last samples came 
   expect(a.prober.reach.list().size).toBe(0);
 });
 
-test("an address that is taken is named when the prober starts, and nothing is left running", async () => {
+test("Prober: fails to start with EADDRINUSE if the address is taken, and does not restart its worker", async () => {
   const taken = createSocket("udp4").bind(0, "127.0.0.1");
   await once(taken, "listening");
   const a = bench({ listen: [{ address: "127.0.0.1", port: taken.address().port }] });
@@ -189,10 +189,10 @@ test("an address that is taken is named when the prober starts, and nothing is l
   expect(a.crashes).toEqual([]);
 });
 
-test("a worker that dies is started again, each time after a longer wait", async () => {
+test("Prober: restarts a crashed worker with increasing backoff", async () => {
   const a = bench();
   await a.prober.start();
-  a.prober.setPeers({ targets: [], senders: null as never }); // which the worker cannot read
+  a.prober.setPeers({ targets: [], senders: null as never }); // The worker crashes on this value.
   await a.until(() => a.crashes.length === 3);
   const waits = a.crashes.map(({ respawnMs }) => respawnMs);
   expect(waits).toEqual([...waits].sort((one, other) => one - other));

@@ -1,4 +1,7 @@
-/** A real Prometheus finds the sidecars in Consul's catalog, and every query of nomad/monitoring gets an answer. */
+/**
+ * Tests that a real Prometheus scrapes the sidecars from Consul's catalog, and that every query in nomad/monitoring
+ * works.
+ */
 import { execFile, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +22,7 @@ let folder: RunFolder;
 let cluster: LocalCluster;
 let bin: string;
 
-/** Debian's package, unpacked: installed, it would start a server for everybody. */
+/** Downloads and unpacks a Debian package. Installing it would start a system-wide server. */
 async function unpacked(name: string): Promise<string> {
   const at = join(folder.path, name);
   mkdirSync(at);
@@ -50,7 +53,7 @@ beforeAll(async () => {
   bin = await unpacked("prometheus");
   await run(join(bin, "promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
   const { consul, ports } = cluster.nodes[0] as LocalNode;
-  // As docs/how-to/monitor.md has it for Debian's Prometheus, which has no discovery by Consul.
+  // Debian's Prometheus has no Consul discovery, so the targets come from a file, as in docs/how-to/monitor.md.
   const listed = await consul.getJson<{ Node: string; Address: string }[]>("/v1/catalog/service/ibrl-beacon");
   writeFileSync(
     join(folder.path, "ibrl.json"),
@@ -89,7 +92,7 @@ afterAll(async () => {
   await folder?.remove();
 }, 60_000);
 
-test("all sidecars are scraped, each with its links", async () => {
+test("Prometheus: scrapes all sidecars, each with its links", async () => {
   await eventually(
     async () =>
       expect((await query("up == 1")).map(({ metric: { instance } }) => instance).sort()).toEqual([
@@ -116,7 +119,7 @@ test("all sidecars are scraped, each with its links", async () => {
   );
 }, 130_000);
 
-test("each query of the dashboard and the alerts is valid, and the dashboard's have values", async () => {
+test("dashboard and alerts: every query is valid, and the dashboard's queries return values", async () => {
   const { panels } = JSON.parse(readFileSync(join(MONITORING, "dashboard.json"), "utf8")) as {
     panels: { targets: { expr: string }[] }[];
   };
@@ -129,7 +132,7 @@ test("each query of the dashboard and the alerts is valid, and the dashboard's h
     async () => {
       for (const expr of panels.flatMap(({ targets }) => targets.map((target) => target.expr))) {
         const values = (await query(expr)).length;
-        // A healthy cluster has no findings. The cases of the alerts give that panel values.
+        // A healthy cluster has no findings. The alert cases cover that panel.
         if (!expr.includes("hypercore_ibrl_finding")) expect({ expr, values }).not.toEqual({ expr, values: 0 });
       }
     },

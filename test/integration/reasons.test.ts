@@ -1,6 +1,6 @@
 /**
- * What an operator sees of placement on a real Nomad: why a workload is where it is, what failed and why, programs that
- * end, and where it goes if its node dies.
+ * Tests what an operator sees of placement on a real Nomad: the reasons for a placement or a failure, programs that
+ * exit, and failover.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -48,7 +48,7 @@ afterAll(async () => {
 const cli = (...args: string[]) => runCli(args, cluster.environment(0));
 const shell = (source: string) => `--image-ref=raw_exec:///bin/sh?arg=-c&arg=${encodeURIComponent(source)}`;
 const CHEAPEST = () => ["--cpu=0.05", "--mem=32", "--policy", join(folder, "cheapest.json")];
-/** Nodes and Nomad's clients are read once a second at most. */
+/** Waits until a dry run has `count` candidates. Nodes and Nomad clients are read at most once per second. */
 const canRunOn = (count: number) =>
   eventually(
     async () =>
@@ -60,7 +60,7 @@ const canRunOn = (count: number) =>
 const lines = (file: string) => readFileSync(join(folder, file), "utf8").trim().split("\n");
 const idIn = (stdout: string) => /ibrl-[0-9a-f]{20}/.exec(stdout)?.[0] ?? "";
 
-/** It is the second cheapest, so the first one must be closed. */
+/** Spawns on node-2, the second cheapest node, by making node-1 ineligible meanwhile. */
 async function spawnOnNode2(...flags: string[]): Promise<Finished> {
   const { nomad } = cluster.nodes[0] as LocalNode;
   const nodes = (await nomad?.getJson<{ ID: string; Name: string }[]>("/v1/nodes")) ?? [];
@@ -79,7 +79,7 @@ async function spawnOnNode2(...flags: string[]): Promise<Finished> {
 }
 
 test(
-  "spawn says why there, and explain and why-not answer at once; also after a dry run, and of a node that Nomad did not take",
+  "cluster spawn, explain and why-not: give the reasons at once, also for a dry run and for an ineligible node",
   async () => {
     const { stdout, stderr } = await spawnOnNode2();
     expect({ stdout, stderr }).toEqual({
@@ -108,7 +108,7 @@ test(
 );
 
 test(
-  "a program that ends runs once: its output and exit code come back",
+  "cluster run: runs a program once, and returns its output and exit code",
   async () => {
     const ran = await cli("cluster", "run", shell(`echo out; echo err >&2; echo x >> ${folder}/once`), ...CHEAPEST());
     expect(ran).toMatchObject({
@@ -119,7 +119,7 @@ test(
     const failed = await cli("cluster", "run", shell(`echo x >> ${folder}/failed; exit 7`), ...CHEAPEST(), "--json");
     expect(failed.code).toBe(7);
     expect(JSON.parse(failed.stdout)).toMatchObject({ status: "failed", exitCode: 7, node: "node-1" });
-    // As a service it has not started.
+    // `cluster spawn` expects a service, so a program that exits at once counts as a failed start.
     const spawned = await cli("cluster", "spawn", shell(`echo x >> ${folder}/spawned`), ...CHEAPEST());
     expect(spawned).toMatchObject({ code: 1, stderr: expect.stringContaining("cluster run") as string });
     expect(lines("spawned").length).toBeLessThanOrEqual(3);
@@ -129,7 +129,7 @@ test(
 );
 
 test(
-  "a workload that fails is listed with its reason",
+  "cluster list: shows a failed workload with its reason",
   async () => {
     const { stdout } = await cli("cluster", "spawn", shell("sleep 3; exit 3"), ...CHEAPEST());
     const listed = await eventually(
@@ -152,7 +152,7 @@ test(
 );
 
 test(
-  "a workload whose node is killed runs on the best of the others",
+  "failover: a workload whose node is killed moves to the best remaining node",
   async () => {
     const { stdout } = await spawnOnNode2("--allow-overlap");
     expect(stdout).toMatch(/Node: +node-2\n/);

@@ -1,6 +1,6 @@
 /**
- * Reputation on a real cluster: four sidecars that really probe each other score each other, every reader comes to the
- * same bytes, and a node that signs exchanges which never were is found out by its peers.
+ * Tests reputation on four real sidecars. They score each other, every reader computes the same bytes, and peers expose
+ * a node that signs invented probe exchanges.
  */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -37,7 +37,7 @@ let liar: LocalNode;
 beforeAll(async () => {
   builtProject();
   folder = testRunFolder();
-  // Ten probes a second and a heartbeat of 5 s: exchanges of both ends meet within seconds.
+  // With ten probes per second and a publish interval of 5 s, both ends report the same exchanges within seconds.
   cluster = await startTestCluster({
     nodes: 4,
     sidecarArgs: () => [
@@ -59,7 +59,7 @@ const cli = (...args: string[]) => runCli(args, cluster.environment());
 const scoreShown = async (name: string): Promise<number> =>
   Number((await listedNode(sidecarOf(reader), name)).beacon?.["reputation_score"] || NaN);
 
-test("the four come to probe each other, and the ends of every link agree", async () => {
+test("cluster links: all four nodes probe each other, and the ends of every link agree", async () => {
   await eventually(async () => {
     const { links } = JSON.parse((await cli("cluster", "links", "--json")).stdout) as {
       links: { a: { node: string }; b: { node: string }; state: string; probedBy: string }[];
@@ -70,7 +70,7 @@ test("the four come to probe each other, and the ends of every link agree", asyn
   }, WITHIN);
 });
 
-test("who answers its peers and agrees with them has a good score, at every reader", async () => {
+test("reputation: a node that replies to its peers and agrees with them has a good score at every reader", async () => {
   await eventually(async () => {
     for (const node of cluster.nodes) {
       for (const { beacon } of await listed(sidecarOf(node))) {
@@ -98,7 +98,7 @@ test("who answers its peers and agrees with them has a good score, at every read
   }, WITHIN);
 });
 
-test("another machine, with the exported records and no cluster, computes the sidecar's bytes", async () => {
+test("trust recompute: computes the sidecar's exact bytes from exported records, without a cluster", async () => {
   const file = join(folder.path, "records.json");
   expect(await cli("trust", "export", "-o", file)).toMatchObject({ code: 0, stderr: "" });
   const exported = JSON.parse(readFileSync(file, "utf8")) as RecordExport;
@@ -114,7 +114,7 @@ test("another machine, with the exported records and no cluster, computes the si
   expect(JSON.parse((await cli("trust", "recompute", "--json")).stdout)).toMatchObject({ sameAsServed: true });
 });
 
-test("a node that rotates its key keeps its score: every reader knows it by its first key, and so does another machine", async () => {
+test("reputation: a node keeps its score after a key rotation, and is still identified by its first key", async () => {
   const node = cluster.nodes[1] as LocalNode;
   const first = hexOf(loadOrCreateIdentity(sidecarOf(node).stateFolder));
   expect(await runCli(["identity", "rotate", `--state-dir=${sidecarOf(node).stateFolder}`], {})).toMatchObject({
@@ -138,14 +138,15 @@ test("a node that rotates its key keeps its score: every reader knows it by its 
         key: now,
         scorePpm: expect.any(Number) as number,
       });
-      if (args.length === 0) expect(offline.code).toBe(0); // the sidecar's own bytes
+      // Exit code 0 means that the result equals the sidecar's bytes.
+      if (args.length === 0) expect(offline.code).toBe(0);
     }, WITHIN);
   }
   await eventually(async () => expect(await scoreShown(node.name)).toBeGreaterThanOrEqual(0.8), WITHIN);
 });
 
-test("a node that signs times which never were is contradicted by all its peers: its score falls, theirs stay", async () => {
-  // Its key in other hands: the sidecar no longer writes, and what stands in KV is forged by the test.
+test("reputation: a node that signs invented probe times falls to 0, and its peers keep their scores", async () => {
+  // The test takes over the node's key: it kills the sidecar and forges the node record in KV.
   sidecarOf(liar).kill();
   const identity = loadOrCreateIdentity(sidecarOf(liar).stateFolder);
   const key = stateKey(liar.name);
@@ -160,7 +161,7 @@ test("a node that signs times which never were is contradicted by all its peers:
   const links = (record.links ?? []).map((half) => {
     const { outgoing } = half;
     if (outgoing === undefined) return half;
-    // The last octet of each hash.
+    // Flip a bit in the last byte of each hash.
     const chunks = outgoing.chunks.map((octet, i) => ((i + 1) % CHUNK_BYTES === 0 ? octet ^ 1 : octet));
     return {
       ...half,

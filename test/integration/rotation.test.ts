@@ -1,4 +1,4 @@
-/** A live node changes its key on a real cluster: every peer follows, without a moment in which it is not believed. */
+/** Tests key rotation on a real cluster. Every peer must follow without a moment in which it distrusts the node. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pinKey, rotationsPrefix } from "../../src/beacon/records/consul-documents.js";
@@ -61,7 +61,7 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
 
-test("identity show and export tell the public key that peers see, and nothing private", async () => {
+test("identity show and export: print the public key that peers see, and nothing private", async () => {
   const { key } = await keyAt(reader);
   const shown = await identityOf("show");
   expect(shown).toMatchObject({
@@ -83,12 +83,12 @@ test("identity show and export tell the public key that peers see, and nothing p
   });
 }, 60_000);
 
-test("a live node rotates: every peer follows without a gap, in memory and on its disk", async () => {
+test("identity rotate: every peer follows without a gap, in memory and on disk, and rejects the old key", async () => {
   const old = await identityOf("show");
   const oldKey = readIdentity(folder());
   const consul = connectConsul(consulSettingsFrom(cluster.environment()));
   let isOver = false;
-  /** What readers without history say, who come at any moment of it. */
+  /** This loop collects the trust states that new readers see during the rotation. */
   const strangers = (async () => {
     const said = new Set<string>();
     while (!isOver) said.add((await readCluster(consul)).find(({ name }) => name === node.name)?.trust ?? "not listed");
@@ -137,7 +137,7 @@ test("a live node rotates: every peer follows without a gap, in memory and on it
   const { code } = await runCli(["cluster", "metrics", "--strict", "--consul"], cluster.environment());
   expect(code).toBe(0);
 
-  // A thief with the old key: newer than anything, well signed, and refused.
+  // A beacon signed with the old key is rejected, although its signature is valid and its epoch is the highest.
   if (oldKey === null) throw new Error("no key");
   const stolen = signRecord(
     BEACON,
@@ -155,7 +155,7 @@ test("a live node rotates: every peer follows without a gap, in memory and on it
   expect(await keyAt(reader)).toEqual({ trust: "pinned", key: next.publicKey });
 }, 240_000);
 
-test("a reader that was away follows the whole chain when it is back; a rotated node starts again as what it is", async () => {
+test("identity rotate: a reader that was stopped follows the whole chain of keys, including one activated by a restart", async () => {
   await sidecarOf(other).stop();
   const chain = [(await identityOf("show")).publicKey];
   for (let i = 0; i < 2; i += 1) {
@@ -163,7 +163,7 @@ test("a reader that was away follows the whole chain when it is back; a rotated 
     chain.push(publicKey);
     await eventually(async () => expect(await keyAt(reader)).toEqual({ trust: "pinned", key: publicKey }), WITHIN);
   }
-  prepareNextKey(folder()); // taken up at the next start
+  prepareNextKey(folder()); // The sidecar switches to this key at its next start.
   await sidecarOf(node).restart();
   await eventually(async () => expect((await identityOf("show")).publicKey).not.toBe(chain.at(-1)), WITHIN);
   const { publicKey } = await identityOf("show");
@@ -174,7 +174,7 @@ test("a reader that was away follows the whole chain when it is back; a rotated 
   await eventually(() => expect(onDisk(other)?.formerKeys).toEqual([expect.any(String), ...chain]), WITHIN);
 }, 240_000);
 
-test("what is put under the node's rotations by others moves nothing", async () => {
+test("key rotation: forged rotation records in KV do not change the pinned key", async () => {
   const before = await keyAt(reader);
   const forged = rotation(61, 62, 1_000_000, node.name);
   await putByHand(
@@ -200,7 +200,7 @@ test("what is put under the node's rotations by others moves nothing", async () 
   expect(await keyAt(reader)).toEqual(before);
 }, 120_000);
 
-/** Kept, since `eventually` goes on after it. */
+/** The gaps are recorded here because `eventually` swallows the error and retries. */
 const gaps: string[] = [];
 class GapError extends Error {
   constructor(message: string) {

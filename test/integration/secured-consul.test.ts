@@ -1,7 +1,7 @@
 /**
- * IBRL on a Consul as operators run it: ACLs that deny by default, TLS both ways, encrypted gossip, and for each
- * sidecar a token with the policy of nomad/acl/. Fault test 7: each rule missing in turn, the token revoked, expired,
- * replaced.
+ * Tests IBRL on a Consul as operators run it: ACLs that deny by default, mutual TLS, encrypted gossip, and a token per
+ * sidecar with the ACL policy from nomad/acl/. Each rule is removed in turn, and a token is replaced, revoked and left
+ * to expire.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,10 +12,12 @@ import { listed, metric, sidecarOf } from "../harness/observe.js";
 import { makeToken, refusals, replaceTokenFile, revoke, rulesOf, setRules } from "../harness/secured.js";
 
 const WITHIN = { timeoutMs: 60_000 };
-/** Consul answers a blocking read that has begun by the old rules, after 64 s at most. Some reads are a minute apart. */
+/**
+ * A blocking query that has already begun runs under the old rules for up to 64 s, and some reads are a minute apart.
+ */
 const REFUSED_WITHIN = { timeoutMs: 150_000 };
 const NAMES = ["node-1", "node-2", "node-3", "node-4", "node-5"];
-/** Rules are taken from the first three; this one looks on, and the last one's token expires. */
+/** The first three nodes lose rules. The node with this index only observes, and the last node's token expires. */
 const ONLOOKER = 3;
 const EXPIRING = 4;
 let cluster: LocalCluster;
@@ -25,11 +27,11 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nodes: 5,
     secured: SHIPPED_RULES,
-    // Agents hold tokens and policies for 30 s unless told: a missing rule is to be seen sooner.
+    // Agents cache tokens and policies for 30 s by default. The tests must see a removed rule sooner.
     consulConfig: () => ({ acl: { token_ttl: "1s", policy_ttl: "1s" } }),
     sidecarArgs: () => ["--measure-interval=1s", "--publish-interval-min=3s", "--validity-min=300s"],
   });
-  // A minute is Consul's least: by the last test it is over.
+  // One minute is Consul's minimum token lifetime. It has passed when the test of the expired token runs.
   await replaceTokenFile(cluster, nodeAt(EXPIRING), (await makeToken(cluster, nodeAt(EXPIRING), "60s")).SecretID);
 }, 240_000);
 afterAll(() => stopTestCluster(cluster), 60_000);
@@ -47,15 +49,17 @@ const verified = ({ stdout }: Finished): string[] =>
     .filter((node) => node.verified)
     .map(({ node }) => node);
 
-/** Also asks for the listing, which is what reads nodes and states. */
+/**
+ * Returns the nodes that a sidecar trusts. Requesting the listing also makes it read the catalog and the node records.
+ */
 async function believed(by: LocalNode): Promise<string[]> {
   return (await listed(sidecarOf(by)))
     .filter(({ trust, beacon }) => trust === "pinned" && beacon !== undefined)
     .map(({ node }) => node.name);
 }
 
-describe("the listing works whole", () => {
-  test("every sidecar believes every node: catalog, KV and events", async () => {
+describe("secured Consul with the shipped ACL policy", () => {
+  test("every sidecar trusts every node, through the catalog, KV and events", async () => {
     await eventually(async () => {
       for (const node of cluster.nodes) {
         const states = await listed(sidecarOf(node));
@@ -70,7 +74,7 @@ describe("the listing works whole", () => {
     }, WITHIN);
   });
 
-  test("the command line reads it from a sidecar, and from Consul with the reader's token and the certificates", async () => {
+  test("cluster metrics verifies all nodes, through a sidecar and with the reader's token and certificates", async () => {
     for (const source of [[], ["--consul"]]) {
       const result = await cli(cluster.environment(), ...source);
       expect({ code: result.code, stderr: result.stderr, verified: verified(result) }).toEqual({
@@ -85,7 +89,7 @@ describe("the listing works whole", () => {
     ["the token", "CONSUL_HTTP_TOKEN_FILE", "permission", /agent:read/],
     ["the authority", "CONSUL_CACERT", "unreachable", /certificate/],
     ["the client's certificate", "CONSUL_CLIENT_CERT", "usage", /CONSUL_CLIENT_CERT/],
-  ])("without %s it says so", async (_, variable, code, message) => {
+  ])("cluster metrics --consul names the problem without %s", async (_, variable, code, message) => {
     const { [variable]: _taken, ...env } = cluster.environment();
     const { stdout } = await cli(env, "--consul");
     expect(JSON.parse(stdout)).toMatchObject({ error: { code, message: expect.stringMatching(message) } });
@@ -95,18 +99,18 @@ describe("the listing works whole", () => {
 const WRITE_TARGETS = ["check", "service", "kv", "event"] as const;
 
 interface Missing {
-  /** How the rule begins. */
+  /** The rule to remove is the one that begins with this text. */
   rule: string;
   at: number;
-  /** All that the sidecar says it is refused. */
+  /** The sidecar must report exactly these refusals, keyed by dependency. */
   refused: Record<string, string>;
-  /** Planes that go on being written. */
+  /** Writes to these targets must continue. */
   goOn: readonly (typeof WRITE_TARGETS)[number][];
-  /** A pin is written when a sidecar joins. */
+  /** The sidecar is restarted, because it writes its pinned key only when it joins. */
   atJoin?: true;
 }
 
-/** Each rule once; three at a time, each at another node. Rotations have no caller yet. */
+/** Each rule is removed once. A round removes up to three rules, each at another node. */
 const ROUNDS: Missing[][] = [
   [
     { rule: 'agent "node-2"', at: 1, refused: { consul: 'agent:read on "node-2"' }, goOn: WRITE_TARGETS },
@@ -153,15 +157,15 @@ const ROUNDS: Missing[][] = [
     {
       rule: 'key "ibrl/v1/pins/',
       at: 1,
-      refused: {}, // it is there, and only one that differs is written
+      refused: {}, // The pinned key exists already, and is written only if it differs.
       goOn: WRITE_TARGETS,
       atJoin: true,
     },
   ],
 ];
 
-// What work that is carried needs, of which there is none here, test/contract/consul-acl.test.ts has.
-test("the rounds have every rule of the policy once, but for those that carried work and a rotation of the key need", () => {
+// This cluster has no workloads. test/contract/consul-acl.test.ts covers the rule for traffic reports.
+test("sidecar ACL policy: the rounds cover every rule once, except those for traffic reports and key rotation", () => {
   const covered = ROUNDS.flat().map(({ rule, at }) =>
     rulesOf(nodeAt(at).name).findIndex((line) => line.startsWith(rule)),
   );
@@ -178,7 +182,7 @@ const writes = (node: LocalNode) =>
     ),
   );
 
-describe.each(ROUNDS.map((rows) => ({ rows })))("fault test 7: rules missing", ({ rows }) => {
+describe.each(ROUNDS.map((rows) => ({ rows })))("sidecar whose token lacks a rule", ({ rows }) => {
   beforeAll(async () => {
     for (const { rule, at, atJoin } of rows) {
       await setRules(
@@ -191,12 +195,12 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("fault test 7: rules missing", (
   }, 120_000);
 
   test.each(rows)(
-    "$rule: the error names the permission, and the rest goes on",
+    "$rule: the error names the permission, and other writes continue",
     async ({ at, refused, goOn }) => {
       const node = nodeAt(at);
       await eventually(async () => {
         await believed(node);
-        // The prober reads some of the same records, at a time of its own.
+        // The prober reads some of the same records on its own schedule, so its refusal is ignored.
         const { "consul records of peers": _, ...said } = refusals(node);
         expect(said).toEqual(refused);
       }, REFUSED_WITHIN);
@@ -205,20 +209,20 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("fault test 7: rules missing", (
         for (const [plane, count] of await writes(node))
           if (goOn.includes(plane)) expect([plane, count > (before.get(plane) ?? Infinity)]).toEqual([plane, true]);
       }, WITHIN);
-      // What it reads no more it still knows, and its peers still believe it.
+      // The sidecar keeps the records that it cannot read any more, and its peers still trust it.
       expect(await believed(node)).toEqual(NAMES);
       expect(await believed(nodeAt(ONLOOKER))).toEqual(NAMES);
     },
     240_000,
   );
 
-  describe("put back", () => {
+  describe("after the rule is restored", () => {
     beforeAll(async () => {
       for (const { at } of rows) await setRules(cluster, nodeAt(at), rulesOf(nodeAt(at).name));
     });
 
     test.each(rows)(
-      "$rule: it recovers without a restart",
+      "$rule: the sidecar recovers without a restart",
       async ({ at }) => {
         const node = nodeAt(at);
         const { pid } = sidecarOf(node);
@@ -233,9 +237,9 @@ describe.each(ROUNDS.map((rows) => ({ rows })))("fault test 7: rules missing", (
   });
 });
 
-describe("fault test 7: the token", () => {
+describe("sidecar's Consul token", () => {
   const UNKNOWN = expect.stringContaining("does not know the ACL token");
-  /** Every plane and every read is refused, and none of them says more than that the token is gone. */
+  /** Asserts that every write and read is refused, and that each error says only that the token is unknown. */
   async function refusedAltogether(node: LocalNode): Promise<void> {
     await eventually(
       async () => {
@@ -253,7 +257,7 @@ describe("fault test 7: the token", () => {
     );
     expect(sidecarOf(node).running).toBe(true);
     expect(await believed(node)).toEqual(NAMES);
-    // It answers and refuses: no absence, and no reason to take the sidecar out of service.
+    // Consul responds, so it is not unreachable, and the sidecar stays ready.
     expect(await sidecarOf(node).getJson("/readyz")).toMatchObject({
       ready: true,
       consul: "connected",
@@ -280,12 +284,12 @@ describe("fault test 7: the token", () => {
     }, WITHIN);
   }
 
-  test("replaced in its file it is used at once; revoked it is named as unknown; a new one in the file, and all is well", async () => {
+  test("is reloaded from its file, is reported as unknown once revoked, and recovers with a new one", async () => {
     const node = nodeAt(1);
     const made = await makeToken(cluster, node);
     await replaceTokenFile(cluster, node, made.SecretID);
     await recovered(node);
-    await revoke(cluster, made); // missed only if it is the one in use
+    await revoke(cluster, made); // Revoking has an effect only if the sidecar uses the new token.
     await refusedAltogether(node);
     await replaceTokenFile(cluster, node, (await makeToken(cluster, node)).SecretID);
     await recovered(node);
@@ -293,7 +297,7 @@ describe("fault test 7: the token", () => {
     expect(sidecarOf(node).tail(100_000)).not.toContain(made.SecretID);
   }, 240_000);
 
-  test("expired it is the same", async () => {
+  test("is reported as unknown once expired, and recovers with a new one", async () => {
     const node = nodeAt(EXPIRING);
     await refusedAltogether(node);
     await replaceTokenFile(cluster, node, (await makeToken(cluster, node)).SecretID);
@@ -301,7 +305,7 @@ describe("fault test 7: the token", () => {
   }, 240_000);
 });
 
-test("no secret of a sidecar is in its log, its command line, what it serves, or what the commands print", async () => {
+test("secrets: none appears in a sidecar's log, command line, metrics or listing, or in the output of commands", async () => {
   const node = nodeAt(ONLOOKER);
   const { stateFolder, apiTokenFile, pid } = sidecarOf(node);
   const env: Record<string, string> = { ...cluster.environment(ONLOOKER), IBRL_STATE_DIR: stateFolder };
@@ -312,7 +316,7 @@ test("no secret of a sidecar is in its log, its command line, what it serves, or
     join(stateFolder, "probe.key"),
     env["CONSUL_HTTP_TOKEN_FILE"] ?? "",
   ];
-  // Of PEM files the key itself, without what every key begins with.
+  // Only the end of each secret is searched for, because all PEM keys begin alike.
   const secrets = files.map((file) =>
     readFileSync(file, "utf8")
       .trim()

@@ -1,7 +1,4 @@
-/**
- * `--probe-key-file` on real sidecars: who has the secret measures, and is measured; who has another is counted and
- * gets no answer.
- */
+/** Tests `--probe-key-file` on real sidecars, one of which has a different secret. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -43,7 +40,7 @@ afterAll(async () => {
 
 const answering = (node: LocalNode) => metric(sidecarOf(node), "hypercore_ibrl_probe_peers_answering");
 
-test("the two that share the secret measure each other; the third, with another, is answered by nobody, and both sides count it", async () => {
+test("--probe-key-file: nodes with the same secret measure each other, and probes with another are dropped and counted", async () => {
   const [first, second, third] = nodes;
   await eventually(async () => {
     expect(await Promise.all(nodes.map(answering))).toEqual([1, 1, 0]);

@@ -1,7 +1,9 @@
 /**
- * Sidecars that run for long: nodes leave, join and flap, agents restart, and the leaders of Consul and Nomad die. The
- * sidecars' memory, descriptors and timers stay flat, Consul's log grows within the write limit, and no workload is
- * lost. It takes two minutes; HYPERCORE_TEST_SOAK_MINUTES makes it longer.
+ * Tests long-running sidecars while nodes leave, join and flap, agents restart, and the leaders of Consul and Nomad
+ * die. Memory, file descriptors and timers must stay flat, Consul's Raft log must grow within the write limit, and no
+ * workload may be lost.
+ *
+ * The test takes two minutes. HYPERCORE_TEST_SOAK_MINUTES makes it longer.
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,9 +18,11 @@ const WORKLOADS = 5;
 const SAMPLE_MS = 2_000;
 const WRITES_PER_S = 32;
 /**
- * What may grow between the second quarter and the last one, in all steady sidecars together: when a leader dies, its
- * work moves to another one. The smallest heap of a quarter is that after a garbage collection. Of the rest the largest
- * counts: when an agent dies, the sidecar beside it loses some ten connections that it kept open, and makes them again.
+ * These limits bound the growth from the second quarter of the run to the last. They apply to the sum over the
+ * long-running sidecars, because a dead leader's work moves to another one.
+ *
+ * The heap uses a quarter's minimum, which follows a garbage collection. The others use the maximum, because a sidecar
+ * loses about ten open connections when its agent dies, and reopens them.
  */
 const FLAT = {
   nodejs_heap_size_used_bytes: { of: Math.min, most: (before: number) => before * 1.1 + 2e6 },
@@ -29,7 +33,7 @@ const FLAT = {
 let cluster: LocalCluster;
 let client: WorkloadClient;
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
-/** The servers. Their agents die, and their sidecars run from the beginning to the end. */
+/** Returns the server nodes. Their agents get killed, but their sidecars run for the whole test. */
 const steady = () => cluster.nodes.slice(0, 3);
 
 beforeAll(async () => {
@@ -106,7 +110,7 @@ async function allIsWell(): Promise<void> {
   ).toBe(WORKLOADS);
 }
 
-/** Entries of Consul's Raft log, by everybody. */
+/** Returns the last index of Consul's Raft log, which counts the writes of all clients. */
 async function logIndex(): Promise<number> {
   const { Stats } = await Promise.any(
     steady().map(({ consul }) => consul.getJson<{ Stats: { raft: { last_log_index: string } } }>("/v1/agent/self")),
@@ -115,7 +119,7 @@ async function logIndex(): Promise<number> {
 }
 
 test(
-  `${String(lengthMs / MINUTE_MS)} minutes of trouble leave nothing behind in the sidecars, and lose nothing`,
+  `soak: ${String(lengthMs / MINUTE_MS)} minutes of faults leak no resources in the sidecars, and lose no workload`,
   async () => {
     for (let i = 0; i < WORKLOADS; i += 1) {
       const request = {

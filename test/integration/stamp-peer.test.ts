@@ -1,7 +1,7 @@
 /**
- * Interoperation with two other implementations of the packets: Scapy's (test/harness/scapy-peer.py), which is nobody's
- * here and knows the unauthenticated mode, and test/harness/stamp-peer.c, ours, written from the RFC and sharing no
- * code, for both modes. Our sender to their reflector and their sender to our reflector.
+ * Tests STAMP interoperability in both directions, with two other implementations. Scapy (test/harness/scapy-peer.py)
+ * is third-party and has only the unauthenticated mode. test/harness/stamp-peer.c has both modes. It is ours, but was
+ * written from the RFC and shares no code with the prober.
  */
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,13 +15,15 @@ import { ProberBench } from "../harness/prober-bench.js";
 
 jest.setTimeout(60_000);
 
-/** How a peer is run: `mode`, address and port, then the count of a sender, and the key where one is used. */
+/**
+ * A peer program takes these arguments: mode, address, port, the probe count if it sends, and the key if one is used.
+ */
 interface Peer {
   run: (args: readonly string[]) => readonly [command: string, args: readonly string[]];
-  /** Why it cannot be used here. */
+  /** This is the reason why the peer cannot run on this machine, or null. */
   absent: string | null;
   modes: [name: string, address: string, authenticated: boolean][];
-  /** 0: as short as the mode allows. */
+  /** The value 0 selects the shortest packet that the mode allows. */
   packetBytes: number;
 }
 
@@ -43,7 +45,7 @@ const open: Peer["modes"] = [
 ];
 const peers: Record<string, Peer> = {
   Scapy: {
-    // Debian puts Scapy beside its own Python, which may not be the first in the path.
+    // Debian installs Scapy for its own Python, which may not be the first on the PATH.
     run: (args) => ["/usr/bin/python3", [join(process.cwd(), "test/harness/scapy-peer.py"), ...args]],
     absent: missing("/usr/bin/python3", "/usr/lib/python3/dist-packages/scapy"),
     modes: open,
@@ -57,7 +59,7 @@ const peers: Record<string, Peer> = {
   },
 };
 
-describe.each(Object.entries(peers))("%s", (_name, { run, absent, modes, packetBytes }) => {
+describe.each(Object.entries(peers))("STAMP interoperability with %s", (_name, { run, absent, modes, packetBytes }) => {
   const each = testUnless(absent).each(modes);
 
   each("our sender measures its reflector: %s", async (_name, address, authenticated) => {
@@ -78,7 +80,7 @@ describe.each(Object.entries(peers))("%s", (_name, { run, absent, modes, packetB
     expect(Object.values(report?.sender.refused ?? { none: 1 }).every((count) => count === 0)).toBe(true);
   });
 
-  each("its sender is answered by our reflector: %s", async (_name, address, authenticated) => {
+  each("our reflector replies to its sender: %s", async (_name, address, authenticated) => {
     const bench = new ProberBench({ listen: [{ address, port: 0 }] });
     const [endpoint] = await bench.prober.start();
     bench.prober.setPeers({

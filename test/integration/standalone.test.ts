@@ -1,6 +1,6 @@
 /**
- * A sidecar whose Consul agent is not there: alone it serves itself, and joins when the agent comes. And the beacon
- * endpoint, beside it.
+ * Tests a sidecar without a Consul agent: it serves its own state, and joins when the agent starts. Also tests how it
+ * monitors --beacon-endpoint.
  */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -19,7 +19,7 @@ import { listNodes } from "../../src/api/client/client.js";
 import { eventually, quiet, TEST_FIRST_SHIFT, testRunFolder } from "../harness/cluster.js";
 import { instances, listed, metric } from "../harness/observe.js";
 
-const START_MS = 900_000; // Consul may have to be built first
+const START_MS = 900_000; // Consul may have to be built first.
 let folder: RunFolder;
 let ports: PortSet;
 let host: NodeHost;
@@ -38,7 +38,8 @@ afterAll(async () => {
 }, 60_000);
 
 /**
- * A new node at place `index` of the reserved ones; nothing listens at its Consul address but what a test starts there.
+ * Creates a sidecar on the reserved endpoint `index`. Nothing listens at its Consul address unless a test starts an
+ * agent.
  */
 function sidecarAt(index: number, ...args: string[]): SidecarProcess {
   const { address, ports: at } = endpoint(index);
@@ -88,7 +89,7 @@ const said = (sidecar: SidecarProcess, text: string): number =>
   logOf(sidecar).filter(({ msg }) => msg.includes(text)).length;
 const ALONE = "showing this node alone";
 
-describe("without Consul", () => {
+describe("sidecar without Consul", () => {
   let sidecar: SidecarProcess;
 
   beforeAll(async () => {
@@ -97,7 +98,7 @@ describe("without Consul", () => {
     await sidecar.waitReady();
   }, 120_000);
 
-  test("it is ready, and says that it is alone", async () => {
+  test("is ready, and reports that it is standalone", async () => {
     expect(await sidecar.getJson("/readyz")).toMatchObject({
       ready: true,
       consul: "unreachable",
@@ -107,7 +108,7 @@ describe("without Consul", () => {
     expect(await sidecar.getJson("/healthz")).toEqual({ status: "alive" });
   });
 
-  test("it serves its own signed state over HTTP and gRPC; what only Consul can tell is absent, not 0", async () => {
+  test("serves its own signed records over HTTP and gRPC, and omits the values that need Consul", async () => {
     const states = await listed(sidecar);
     expect(states).toMatchObject([
       { node: { name: "alone-0", datacenter: "standalone" }, trust: "first-use", alive: true },
@@ -115,14 +116,14 @@ describe("without Consul", () => {
     expect(states[0]?.beacon).toMatchObject({ price_per_gb: 0.01 });
     for (const unknown of ["latency_ms", "jitter_ms", "packet_loss", "queue_depth"])
       expect(states[0]?.beacon).not.toHaveProperty(unknown);
-    // Our own client verifies what it gets: a view with a beacon is a view that opened.
+    // Our client verifies what it receives, so a view has a beacon only if its signature is valid.
     const views = await listNodes({ address: sidecar.grpcAddr });
     expect(views.map(({ name, beacon, state }) => [name, beacon?.beaconId, state?.beaconId])).toEqual([
       ["alone-0", states[0]?.beacon?.["beacon_node_id"], states[0]?.beacon?.["beacon_node_id"]],
     ]);
   });
 
-  test("its metrics tell the absence, and have no sample for what is unknown", async () => {
+  test("reports Consul as down in its metrics, and has no samples for unknown values", async () => {
     expect(await metric(sidecar, "hypercore_ibrl_consul_up")).toBe(0);
     expect(await metric(sidecar, "hypercore_ibrl_epoch")).toBe(1);
     for (const unknown of [
@@ -134,7 +135,7 @@ describe("without Consul", () => {
     }
   });
 
-  test("its log says so once, however often it asks", async () => {
+  test("logs the outage once, however often it retries", async () => {
     const asked = await metric(sidecar, "hypercore_ibrl_sequence");
     await eventually(
       async () => expect(await metric(sidecar, "hypercore_ibrl_sequence")).toBeGreaterThan((asked ?? 0) + 3),
@@ -145,7 +146,7 @@ describe("without Consul", () => {
     expect(said(sidecar, ALONE)).toBe(1);
   }, 90_000);
 
-  test("it joins by itself when the agent comes, and is then in the catalog under the agent's name", async () => {
+  test("joins by itself when the agent starts, and registers under the agent's name", async () => {
     const before = (await listed(sidecar))[0]?.beacon?.["beacon_node_id"];
     const agent = agentAt(0);
     await agent.start();
@@ -160,7 +161,7 @@ describe("without Consul", () => {
         expect(states).toMatchObject([
           { node: { name: "late-agent", datacenter: "dc1" }, trust: "pinned", alive: true },
         ]);
-        expect(states[0]?.beacon?.["beacon_node_id"]).toBe(before); // the same key, joined
+        expect(states[0]?.beacon?.["beacon_node_id"]).toBe(before); // It has joined with the same key.
         expect(await metric(sidecar, "hypercore_ibrl_consul_up")).toBe(1);
       },
       { timeoutMs: 60_000 },
@@ -169,23 +170,23 @@ describe("without Consul", () => {
     expect(said(sidecar, "joined the Consul agent's cluster")).toBe(1);
     expect(await agent.getJson<object[]>("/v1/kv/ibrl/v1/nodes/late-agent/state")).toHaveLength(1);
     expect(await agent.getJson<object[]>("/v1/kv/ibrl/v1/pins/dc1/late-agent")).toHaveLength(1);
-    // What it sealed alone stays its own: the cluster has one node.
+    // The record that it signed while standalone is not published.
     expect((await fetch(`${agent.httpUrl}/v1/kv/ibrl/v1/nodes/alone-0/state`)).status).toBe(404);
   }, 150_000);
 
-  test("stopped alone or joined, it ends well", async () => {
+  test("exits with 0 when it is stopped after joining", async () => {
     expect(await sidecar.stop(15_000)).toEqual({ code: 0, signal: null });
   }, 30_000);
 });
 
-test("stopped while there is still no Consul, it ends at once and well", async () => {
+test("sidecar without Consul: exits with 0 when it is stopped before it has joined", async () => {
   const sidecar = sidecarAt(1);
   await sidecar.start();
   await sidecar.waitReady();
   expect(await sidecar.stop(15_000)).toEqual({ code: 0, signal: null });
 }, 120_000);
 
-describe("the beacon endpoint", () => {
+describe("--beacon-endpoint", () => {
   const gauges = async (sidecar: SidecarProcess): Promise<unknown[]> => [
     await metric(sidecar, "hypercore_ibrl_beacon_configured"),
     await metric(sidecar, "hypercore_ibrl_beacon_connected"),
@@ -218,7 +219,7 @@ describe("the beacon endpoint", () => {
   }
 
   test(
-    "none: neither configured nor connected, and nothing is tried",
+    "if empty, is reported as neither configured nor connected, and is not tried",
     () =>
       withEndpoint(2, "", async (sidecar) => {
         expect(await gauges(sidecar)).toEqual([0, 0]);
@@ -227,8 +228,8 @@ describe("the beacon endpoint", () => {
     120_000,
   );
 
-  // Both at once: what takes the time is the waiting between two tries.
-  test("connected while it answers, degraded while it does not, connected again when it is back: http and tcp", async () => {
+  // Both schemes run at once, because the waits between retries take most of the time.
+  test("is reported as connected exactly while the endpoint responds, over HTTP and TCP", async () => {
     await Promise.all([
       comesAndGoes(1, "http", () => createHttpServer((_, response) => response.writeHead(404).end())),
       comesAndGoes(3, "tcp", () => createServer((socket) => socket.end())),
@@ -240,7 +241,7 @@ describe("the beacon endpoint", () => {
     const port = await listening(first);
     await close(first);
     await withEndpoint(index, `${scheme}://127.0.0.1:${String(port)}`, async (sidecar) => {
-      // Unreachable: said in the metric, and in the way of nothing.
+      // An unreachable endpoint shows in the metric, and does not affect the listing.
       await eventually(async () => {
         expect(await gauges(sidecar)).toEqual([1, 0]);
         expect(changes(sidecar)).toEqual(["Dependency is down"]);
@@ -255,7 +256,7 @@ describe("the beacon endpoint", () => {
       const third = create();
       await listening(third, port);
       await eventually(async () => expect(await gauges(sidecar)).toEqual([1, 1]), { timeoutMs: 40_000 });
-      // One line for each change, however often it was tried.
+      // The log has one line per change, however many retries there were.
       expect(changes(sidecar)).toEqual([
         "Dependency is down",
         "Dependency is up",
@@ -266,7 +267,7 @@ describe("the beacon endpoint", () => {
     });
   }
 
-  test("an HTTP endpoint that answers 503 is not connected", async () => {
+  test("is not reported as connected if an HTTP endpoint responds with 503", async () => {
     const server = createHttpServer((_, response) => response.writeHead(503).end());
     const port = await listening(server);
     await withEndpoint(2, `http://127.0.0.1:${String(port)}`, async (sidecar) => {

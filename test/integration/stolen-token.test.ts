@@ -1,6 +1,6 @@
 /**
- * What somebody who took one node's token can do with it on a Consul that denies by default, and what not: the table of
- * SECURITY.md. The thief has node-2's token and the certificates, and reaches every agent; the victim is node-3.
+ * Tests what one node's stolen token allows on a Consul that denies by default, as listed in SECURITY.md. The thief has
+ * node-2's token and the certificates, and can reach every agent. The victim is node-3.
  */
 import { readFileSync } from "node:fs";
 import { pinKey, stateKey } from "../../src/beacon/records/consul-documents.js";
@@ -48,8 +48,7 @@ async function asThief([method, path, body]: Call, at = thief): Promise<{ status
 }
 
 /**
- * The victim's entry in the catalog, as it stands: Consul asks for the right to a node only where its own values
- * change.
+ * Returns the victim's current catalog entry. Consul requires node:write only if a registration changes these values.
  */
 async function victimsEntry(): Promise<Record<string, unknown>> {
   const { Node } = await victim.consul.getJson<{ Node: Record<string, unknown> }>(`/v1/catalog/node/${victim.name}`);
@@ -67,17 +66,21 @@ const instanceOf = async (node: LocalNode): Promise<Instance | undefined> =>
 
 const FOREIGN_SERVICE = { ID: "ibrl-beacon", Service: "ibrl-beacon" };
 
-describe("cannot", () => {
+describe("what a stolen node token cannot do", () => {
   test.each<[string, Call, string]>([
-    ["write another node's state", ["PUT", `/v1/kv/${stateKey("node-3")}`, "x"], "key:write"],
-    ["write that of a node whose name begins like its own", ["PUT", `/v1/kv/${stateKey("node-20")}`, "x"], "key:write"],
-    ["delete another node's state", ["DELETE", `/v1/kv/${stateKey("node-3")}`], "key:write"],
-    ["delete all states at once", ["DELETE", "/v1/kv/ibrl/v1/nodes/?recurse=true"], "key:write"],
-    ["write another node's pin", ["PUT", `/v1/kv/${pinKey("dc1", "node-3")}`, "x"], "key:write"],
-    ["pin a node that is not there yet", ["PUT", `/v1/kv/${pinKey("dc1", "node-20")}`, "x"], "key:write"],
-    ["write its own pin in another datacenter's place", ["PUT", `/v1/kv/${pinKey("dc2", "node-2")}`, "x"], "key:write"],
-    ["write what operators sign", ["PUT", "/v1/kv/ibrl/v1/trust/allow", "x"], "key:write"],
-    ["state another node's rotation", ["PUT", "/v1/kv/ibrl/v1/rotations/dc1/node-3/1", "x"], "key:write"],
+    ["write another node's record", ["PUT", `/v1/kv/${stateKey("node-3")}`, "x"], "key:write"],
+    [
+      "write the record of a node whose name begins like its own",
+      ["PUT", `/v1/kv/${stateKey("node-20")}`, "x"],
+      "key:write",
+    ],
+    ["delete another node's record", ["DELETE", `/v1/kv/${stateKey("node-3")}`], "key:write"],
+    ["delete all node records at once", ["DELETE", "/v1/kv/ibrl/v1/nodes/?recurse=true"], "key:write"],
+    ["write another node's pinned key", ["PUT", `/v1/kv/${pinKey("dc1", "node-3")}`, "x"], "key:write"],
+    ["pin a key for a node that has not joined yet", ["PUT", `/v1/kv/${pinKey("dc1", "node-20")}`, "x"], "key:write"],
+    ["write its own pinned key in another datacenter", ["PUT", `/v1/kv/${pinKey("dc2", "node-2")}`, "x"], "key:write"],
+    ["write the allow-list", ["PUT", "/v1/kv/ibrl/v1/trust/allow", "x"], "key:write"],
+    ["write another node's key rotation", ["PUT", "/v1/kv/ibrl/v1/rotations/dc1/node-3/1", "x"], "key:write"],
     ["read any other key", ["GET", "/v1/kv/secrets/database"], "key:read"],
     ["register another service", ["PUT", "/v1/agent/service/register", { ID: "web", Name: "web" }], "service:write"],
     [
@@ -86,18 +89,18 @@ describe("cannot", () => {
       "node:write",
     ],
     ["remove a node", ["PUT", "/v1/catalog/deregister", { Node: "node-3" }], "node:write"],
-    ["drain its agent", ["PUT", "/v1/agent/maintenance?enable=true"], "node:write"],
-    ["end its agent", ["PUT", "/v1/agent/leave"], "agent:write"],
-    ["throw a node out", ["PUT", "/v1/agent/force-leave/node-3"], "operator:write"],
+    ["put its agent into maintenance", ["PUT", "/v1/agent/maintenance?enable=true"], "node:write"],
+    ["make its agent leave", ["PUT", "/v1/agent/leave"], "agent:write"],
+    ["force-leave a node", ["PUT", "/v1/agent/force-leave/node-3"], "operator:write"],
     ["take a lock", ["PUT", "/v1/session/create", {}], "session:write"],
-    ["make itself another token", ["PUT", "/v1/acl/token", { Policies: [{ Name: "global-management" }] }], "acl:write"],
+    ["create a token", ["PUT", "/v1/acl/token", { Policies: [{ Name: "global-management" }] }], "acl:write"],
     ["read policies", ["GET", "/v1/acl/policies"], "acl:read"],
     ["fire another event", ["PUT", "/v1/event/fire/deploy", "x"], "Permission denied"],
   ])("%s", async (_, call, permission) => {
     expect(await asThief(call)).toMatchObject({ status: 403, text: expect.stringContaining(permission) });
   });
 
-  test("move another node to an address of its own, or mark it dead", async () => {
+  test("change another node's address, or mark it as dead", async () => {
     const entry = await victimsEntry();
     const check = { Node: victim.name, CheckID: "serfHealth", Name: "Serf Health Status", Status: "critical" };
     for (const body of [
@@ -111,7 +114,7 @@ describe("cannot", () => {
     }
   });
 
-  test("ask another node's agent who it is", async () => {
+  test("read /v1/agent/self of another node's agent", async () => {
     expect(await asThief(["GET", "/v1/agent/self"], victim)).toMatchObject({
       status: 403,
       text: expect.stringContaining("agent:read"),
@@ -119,11 +122,11 @@ describe("cannot", () => {
   });
 });
 
-describe("can", () => {
+describe("what a stolen node token can do", () => {
   const rejected = (reason: RejectReason, carrier: string): Promise<number | undefined> =>
     metric(sidecarOf(reader), "hypercore_ibrl_records_rejected_total", { reason, carrier });
 
-  /** Nobody believes anything else of the victim than what it signed, and its entry is its own again. */
+  /** Waits until the victim's catalog entry is its own again, and the reader trusts it with its original key. */
   async function unharmed(): Promise<void> {
     await eventually(
       async () => {
@@ -146,10 +149,10 @@ describe("can", () => {
     );
   }
 
-  test("put its own record in the victim's place in the catalog: rejected as wrong-node, and written over by the victim", async () => {
+  test("put its own beacon in the victim's catalog entry, which is rejected as wrong-node and overwritten by the victim", async () => {
     const before = (await rejected("wrong-node", "meta")) ?? NaN;
     await eventually(async () => {
-      // The victim's next registration may come before the reader looks: then once more.
+      // The victim may register again before the reader has read the forgery, so the attempt is repeated.
       const Meta = (await instanceOf(thief))?.Service.Meta;
       expect(
         await asThief([
@@ -165,26 +168,26 @@ describe("can", () => {
     await unharmed();
   }, 240_000);
 
-  test("take the victim's service out of the catalog: it is back with the victim's next registration", async () => {
+  test("remove the victim's service from the catalog, until the victim's next registration", async () => {
     expect(
       await asThief(["PUT", "/v1/catalog/deregister", { Node: victim.name, ServiceID: "ibrl-beacon" }]),
     ).toMatchObject({ status: 200 });
     await unharmed();
   }, 180_000);
 
-  test("do the same at the victim's agent, where it can reach its port: the sidecar registers again", async () => {
+  test("deregister the service at the victim's agent, until the sidecar registers again", async () => {
     expect(await asThief(["PUT", "/v1/agent/service/deregister/ibrl-beacon"], victim)).toMatchObject({ status: 200 });
     await unharmed();
   }, 180_000);
 
-  test("fire any bytes as the event: rejected", async () => {
+  test("fire the ibrl event with arbitrary bytes, which are rejected", async () => {
     const before = (await rejected("malformed-envelope", "event")) ?? NaN;
     expect(await asThief(["PUT", "/v1/event/fire/ibrl", "no record"])).toMatchObject({ status: 200 });
     await eventually(async () => expect(await rejected("malformed-envelope", "event")).toBeGreaterThan(before), WITHIN);
     await unharmed();
   }, 240_000);
 
-  test("write its own state and pin, and read those of all", async () => {
+  test("write its own node record and pinned key, and read those of all nodes", async () => {
     const own = pinKey("dc1", thief.name);
     expect(await asThief(["PUT", `/v1/kv/${own}`, await kvText(reader.consul, own)])).toMatchObject({
       status: 200,
@@ -197,7 +200,7 @@ describe("can", () => {
     expect(JSON.parse(text)).toEqual(expect.arrayContaining([stateKey(victim.name), pinKey("dc1", victim.name)]));
   });
 
-  test("fill its own part of KV with more than is read of a node: its own state is not read any more, everybody else's is", async () => {
+  test("fill its own KV prefix beyond the read limit, which hides only its own node record", async () => {
     const filled = Array.from({ length: 60 }, (_, i) => `ibrl/v1/nodes/${thief.name}/fill-${String(i)}`);
     const rotated = Array.from({ length: 60 }, (_, i) => `ibrl/v1/rotations/dc1/${thief.name}/${String(i)}`);
     for (const key of [...filled, ...rotated])
@@ -233,9 +236,8 @@ describe("can", () => {
     );
   }, 180_000);
 
-  // Last: what a catalog says of a check that its agent holds for right is put right by Consul's full sync, after some
-  // 97 s here.
-  test("call the victim's check critical: its sidecar answers probes and counts as up, and its record is believed as before", async () => {
+  // This test comes last, because only Consul's full anti-entropy sync repairs the check, after about 97 s here.
+  test("set the victim's check to critical, after which the victim is still alive and trusted", async () => {
     const Check = {
       Node: victim.name,
       CheckID: "service:ibrl-beacon",

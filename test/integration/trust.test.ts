@@ -1,6 +1,6 @@
 /**
- * The three modes on one real cluster: node-1 believes the operator's list, node-2 pins, node-3 is open. What operators
- * do is done by the commands; what attackers do, by hand in KV. A pin rewritten to another key: pins.test.ts.
+ * Tests the three trust modes on one real cluster: node-1 uses an allow-list, node-2 pins keys, and node-3 is open.
+ * Operators act through the commands, and attackers write to KV directly. pins.test.ts tests a rewritten pinned key.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,7 +19,7 @@ import {
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { deleteByHand, kvText, putByHand } from "../harness/tampering.js";
 
-/** Pins are read with each heartbeat, some 6 s here; the list when it changes. */
+/** Pinned keys are read once per publish interval, about 6 s here. The allow-list is read when it changes. */
 const WITHIN = { timeoutMs: 60_000 };
 const LIST = allowListKey("dc1");
 let folder: string;
@@ -48,7 +48,7 @@ const allow = (...args: string[]) =>
     keyFile,
     ...args,
   );
-/** Node name to trust, as the node's sidecar serves it. */
+/** Returns the trust states that the node's sidecar lists, keyed by node name. */
 const seenBy = async (node: LocalNode): Promise<Record<string, string>> =>
   Object.fromEntries((await listed(sidecarOf(node))).map(({ node: { name }, trust }) => [name, trust]));
 const showsBeacon = async (reader: LocalNode, name: string): Promise<boolean> =>
@@ -78,7 +78,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true });
 }, 60_000);
 
-test("without a list the allow-list reader believes nobody, and the open one shows all and believes nobody", async () => {
+test("trust modes: allow-list mode trusts no node without a list, and open mode shows all nodes as unverified", async () => {
   await eventually(async () => {
     expect(await seenBy(byList)).toEqual({ "node-1": "unlisted", "node-2": "unlisted", "node-3": "unlisted" });
     expect(await seenBy(open)).toEqual({ "node-1": "unverified", "node-2": "unverified", "node-3": "unverified" });
@@ -86,11 +86,12 @@ test("without a list the allow-list reader believes nobody, and the open one sho
   const asked = await run("cluster", "metrics", `--grpc-addr=${sidecarOf(open).grpcAddr}`);
   expect(asked.stdout.match(/Beacon ID: +[0-9a-f]{16} \(unverified\)\n/g)).toHaveLength(3);
   expect(asked.stderr).toContain("warning: node-1: unverified: open mode");
-  for (const { beacon } of await listed(sidecarOf(open))) expect(beacon).toBeUndefined(); // the ancestor's clients know no label
+  // Hypercore's clients cannot show the label, so they get no beacon.
+  for (const { beacon } of await listed(sidecarOf(open))) expect(beacon).toBeUndefined();
   expect(await metric(sidecarOf(open), "hypercore_ibrl_trust_mode", { mode: "open" })).toBe(1);
 }, 90_000);
 
-test("allowed nodes are believed, and a sidecar that is not on the list is not, until it is allowed by the command", async () => {
+test("trust allow: a node is unlisted until the command adds it to the allow-list, and trusted afterwards", async () => {
   const { changes } = await allow("node-1", "node-2");
   expect(changes.map(({ node, before }) => [node, before])).toEqual([
     ["node-1", null],
@@ -122,7 +123,7 @@ test("allowed nodes are believed, and a sidecar that is not on the list is not, 
   await eventually(async () => expect(await metric(sidecarOf(byList), "hypercore_ibrl_allow_list_serial")).toBe(2));
 }, 120_000);
 
-test("an older list that is put back in KV does not count for who has seen the newer, nor after a restart", async () => {
+test("allow-list: a reader that has seen a newer list rejects an older one in KV, also after a restart", async () => {
   const newest = await kvText(byList.consul, LIST);
   await allow("--remove=node-3");
   await eventually(async () => expect(await seenBy(byList)).toMatchObject({ "node-3": "unlisted" }), WITHIN);
@@ -138,13 +139,13 @@ test("an older list that is put back in KV does not count for who has seen the n
     async () => expect(await seenBy(byList)).toEqual({ "node-1": "pinned", "node-2": "pinned", "node-3": "unlisted" }),
     WITHIN,
   );
-  // The operator is not fooled either: the list that was signed last is what is edited.
+  // The command is not misled either: it edits the list that the operator signed last.
   const { serial, changes } = await allow("node-3");
   expect({ serial, changed: changes.map(({ node }) => node) }).toEqual({ serial: 4, changed: ["node-3"] });
   await eventually(async () => expect(await seenBy(byList)).toMatchObject({ "node-3": "pinned" }), WITHIN);
 }, 150_000);
 
-test("a pin deleted by hand comes back where its node runs, and is a conflict where it does not", async () => {
+test("pinned key deleted in KV: a running node restores it, and a dead node is in pin-conflict", async () => {
   const pin = await kvText(byPins.consul, pinKey("dc1", "node-1"));
   await deleteByHand(byPins.consul, pinKey("dc1", "node-1"));
   await eventually(async () => expect(await kvText(byPins.consul, pinKey("dc1", "node-1"))).toBe(pin), WITHIN);
@@ -170,7 +171,7 @@ test("a pin deleted by hand comes back where its node runs, and is a conflict wh
   });
 }, 120_000);
 
-test("a node that lost its key: unpinned where it was seen, allowed again, and believed by its new key", async () => {
+test("lost key: a node is trusted with its new key after `trust unpin` and `trust allow`", async () => {
   const unpin = ["trust", "unpin", "node-3", "--only-here"];
   expect(await succeeds(...unpin, `--state-dir=${sidecarOf(byPins).stateFolder}`)).toMatchObject({
     kv: null,
@@ -178,7 +179,7 @@ test("a node that lost its key: unpinned where it was seen, allowed again, and b
   });
   await sidecarOf(open).restart({ wipe: true });
   await eventually(async () => expect(await seenBy(byPins)).toMatchObject({ "node-3": "pinned" }), WITHIN);
-  // The record by the listed key stands at node-1 until it ends; who reads now meets the new key alone.
+  // node-1 keeps the record of the listed key until it expires. A new reader sees only the new key.
   await eventually(
     async () =>
       expect(await strictFromConsul()).toMatchObject({

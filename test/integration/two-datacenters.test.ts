@@ -1,7 +1,7 @@
 /**
- * Consul datacenters joined over the WAN: nomad/routing/nearest.query.json goes on to another one where its own has no
- * instance that passes, and IBRL does not: a cluster is one datacenter, whatever its servers are joined to. Here all
- * three clusters have a node of the same name, in network namespaces of one network.
+ * Tests three Consul datacenters that are joined over the WAN, in network namespaces. nomad/routing/nearest.query.json
+ * fails over to another datacenter if its own has no passing instance. IBRL stays within one datacenter, although all
+ * three have a node of the same name.
  */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -33,7 +33,7 @@ async function put(datacenter: Datacenter, path: string, body?: object): Promise
   ).toMatchObject({ ok: true });
 }
 
-/** The service `web`, passing until `say` says otherwise. */
+/** Registers the service `web` with a check that passes until `setCheck` changes it. */
 const serve = (datacenter: Datacenter): Promise<void> =>
   put(datacenter, "/v1/agent/service/register", {
     ID: "web",
@@ -50,7 +50,7 @@ interface Answer {
   Failovers: number;
   Nodes: { Service: { Address: string } }[];
 }
-/** [datacenter that answered, datacenters tried after the own one, addresses] */
+/** Executes the query over HTTP. Returns the responding datacenter, the number of failovers, and the addresses. */
 async function byHttp(from: Datacenter): Promise<[string, number, ...string[]]> {
   const {
     Datacenter: datacenter,
@@ -60,7 +60,7 @@ async function byHttp(from: Datacenter): Promise<[string, number, ...string[]]> 
   return [datacenter, Failovers, ...Nodes.map(({ Service }) => Service.Address)];
 }
 
-/** As a host of the datacenter asks the agent beside it. */
+/** Resolves the query by DNS at the datacenter's own agent. */
 async function byDns(from: Datacenter, type: "A" | "SRV"): Promise<string[]> {
   const stdout = await network.nodes[at(from)]!.exec(
     "dig",
@@ -77,7 +77,7 @@ async function byDns(from: Datacenter, type: "A" | "SRV"): Promise<string[]> {
     .filter((line) => line !== "");
 }
 
-/** HTTP and both kinds of DNS question lead to this datacenter's instance; null: to none. */
+/** Waits until HTTP, A and SRV lookups all return the instance in `to`, or no instance if `to` is null. */
 async function leads(from: Datacenter, to: Datacenter | null, failovers: number): Promise<void> {
   await eventually(async () => {
     if (to !== null) expect(await byHttp(from)).toEqual([to, failovers, address(to)]);
@@ -93,7 +93,8 @@ async function leads(from: Datacenter, to: Datacenter | null, failovers: number)
 }
 
 /**
- * The others, in the order in which dc1 goes on to them: by Consul's coordinates, so on one machine either is first.
+ * Returns the other datacenters in dc1's failover order. Consul's coordinates decide it, so either can be first on one
+ * machine.
  */
 async function tried(): Promise<[Datacenter, Datacenter]> {
   return eventually(async () => {
@@ -138,7 +139,7 @@ beforeAll(async () => {
       ]);
   }, WITHIN);
   const body = readFileSync(join(projectRoot(), "nomad/routing/nearest.query.json"), "utf8");
-  // Consul keeps a query in its datacenter alone.
+  // A prepared query exists only in the datacenter where it was created.
   for (const datacenter of ["dc1", "dc2"] as const)
     expect(await node(datacenter).consul.request("/v1/query", { method: "POST", body })).toMatchObject({ ok: true });
   for (const datacenter of DATACENTERS) await serve(datacenter);
@@ -148,7 +149,7 @@ afterAll(async () => {
   await network?.remove();
 }, 60_000);
 
-test("the prepared query that is shipped stays in its datacenter while an instance there passes, goes on to the others, and comes back", async () => {
+test("shipped prepared query: prefers its own datacenter, fails over to the others in order, and returns", async () => {
   await leads("dc1", "dc1", 0);
   await say("dc1", "fail");
   const [nearest, next] = await tried();
@@ -161,7 +162,7 @@ test("the prepared query that is shipped stays in its datacenter while an instan
   await leads("dc1", "dc1", 0);
 }, 120_000);
 
-test("what IBRL knows stays in its datacenter: each sidecar lists its own node, of a name that all have, and nobody else", async () => {
+test("WAN-joined datacenters: each sidecar lists only its own node, although all nodes have the same name", async () => {
   await eventually(async () => {
     for (const datacenter of DATACENTERS) {
       const states = await listed(sidecarOf(node(datacenter)));
@@ -172,7 +173,7 @@ test("what IBRL knows stays in its datacenter: each sidecar lists its own node, 
   }, WITHIN);
 }, 90_000);
 
-test("a datacenter whose server is dead is passed over", async () => {
+test("shipped prepared query: skips a datacenter whose server is dead", async () => {
   await say("dc1", "fail");
   const [nearest, next] = await tried();
   node(nearest).consul.kill();

@@ -1,7 +1,6 @@
 /**
- * What a workload exchanged, counted by the kernels of both ends, in network namespaces: signed statements of each
- * period, their amounts, what peers confirm, the file that verifies without a network, and the same bytes in the proof
- * of what ran.
+ * Tests traffic accounting in network namespaces, where the kernels of both ends count a workload's bytes: signed
+ * traffic reports, their amounts, confirmation by peers, offline verification, and the same totals in the run record.
  */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -23,19 +22,19 @@ import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 
 const TEST_MS = 120_000;
-/** Debian's containernetworking-plugins. */
+/** Debian's containernetworking-plugins installs the plugins here. */
 const CNI = "/usr/lib/cni";
 const PERIOD_MS = 10_000;
 const MB = 1_000_000;
-/** Millionths of a dollar for 10^9 bytes; node-1 is the cheapest. */
+/** Prices are in millionths of a dollar per 10^9 bytes. node-1 is the cheapest. */
 const PRICES = [10_000, 20_000, 30_000];
 const ZONES = ["a", "a", "b"];
-/** What traffic of node-1 costs, by its other end. The stranger is the internet. */
+/** These are node-1's prices by destination. A client outside the cluster counts as the internet. */
 const PRICES_TO = { "node-2": 1_000, "node-3": 20_000, others: 90_000 };
 const policy = Buffer.from(
   JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),
 );
-/** Answers a GET with as many bytes as it is asked for, and a POST when it has read it. */
+/** This server responds to `GET /N` with N bytes, and to a POST with the size of its body. */
 const SERVER = `require("http").createServer((q, r) => { let n = 0; q.on("data", (d) => { n += d.length; }); q.on("end", () => r.end(q.method === "POST" ? String(n) : Buffer.alloc(Number(q.url.slice(1))))); }).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)`;
 
 let folder: RunFolder;
@@ -48,10 +47,11 @@ const test = testUnless(missing("nft", "curl") ?? (await whyNoNamespaces()));
 
 beforeAll(async () => {
   folder = testRunFolder();
-  network = await NamespaceNetwork.create(4, folder); // the fourth has a client that is no node
+  network = await NamespaceNetwork.create(4, folder); // The fourth namespace holds a client outside the cluster.
   cluster = await startTestCluster({
     nomad: true,
-    nomadConfig: () => ({ client: { network_interface: "eth0", cni_path: CNI } }), // ports are the node's own, not loopback's
+    // Workload ports must be on the node's address, not on loopback.
+    nomadConfig: () => ({ client: { network_interface: "eth0", cni_path: CNI } }),
     consulConfig: (index) => ({ node_meta: { zone: ZONES[index] } }),
     placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
@@ -104,7 +104,7 @@ async function spawnServer(port: number): Promise<{ id: string; allocation: stri
 }
 
 test(
-  "bytes in and out of a workload are counted at both ends, by period, and cost what the node's price says; the statements verify without a network",
+  "cluster usage: both ends count a workload's bytes per period, the node's prices apply, and the reports verify offline",
   async () => {
     await eventually(async () =>
       expect(
@@ -121,7 +121,7 @@ test(
     );
     const { id, allocation, url } = await eventually(() => spawnServer(28_080), { timeoutMs: 60_000 });
     await eventually(() => get(1, url, 1));
-    // Until both peers have read in its signed state where the workload is reached.
+    // Wait until both peers have read the workload's address from the node record, and count its traffic.
     await eventually(
       async () =>
         expect(
@@ -140,13 +140,13 @@ test(
 
     const upload = join(folder.path, "upload");
     writeFileSync(upload, randomBytes(2 * MB));
-    for (let i = 0; i < 5; i++) await get(1, url, 4 * MB); // 20 MB to node-2
-    await get(2, url, 3 * MB); // to node-3
+    for (let i = 0; i < 5; i++) await get(1, url, 4 * MB); // node-2 downloads 20 MB.
+    await get(2, url, 3 * MB); // node-3 downloads 3 MB.
     expect(await network.nodes[2]!.exec("curl", "-sf", "--data-binary", `@${upload}`, url)).toBe(String(2 * MB));
-    await get(3, url, 5 * MB); // to somebody who is no node
+    await get(3, url, 5 * MB); // A client outside the cluster downloads 5 MB.
     const carriedAtMs = Date.now();
 
-    // All periods in which something was exchanged have ended, at every node, and stand in KV.
+    // Wait until every node has ended all periods with traffic, and stored their reports in KV.
     const document = await eventually(
       async () => {
         const all = await usage("--workload", id);
@@ -167,7 +167,7 @@ test(
 
     expect(document).toMatchObject({ code: 0, rejected: [], broken: [] });
     const { total } = document;
-    // Payload, and headers of at most 10 %.
+    // The totals are the payload plus at most 10% for headers.
     expect(total.bytesOut).toBeGreaterThan(28 * MB);
     expect(total.bytesOut).toBeLessThan(28 * MB * 1.1);
     expect(total.bytesIn).toBeGreaterThan(2 * MB);
@@ -181,7 +181,7 @@ test(
       bytesOf("node-3") * PRICES_TO["node-3"] +
       (total.bytesIn + total.bytesOut - bytesOf()) * PRICES_TO.others;
     expect(Number(total.amountUsd)).toBeCloseTo(costs / 1e15, 12);
-    // What its peers counted is nearly all of it, but for the stranger's.
+    // The peers confirm nearly all traffic, except that of the client outside the cluster.
     const of = (peer: string) => document.pairs.filter((pair) => pair.peer === peer);
     const sum = (peer: string, way: "bytesIn" | "bytesOut") =>
       of(peer).reduce((bytes, pair) => bytes + (pair.seen?.[way] ?? 0), 0);
@@ -193,7 +193,7 @@ test(
     expect(total.confirmed.bytesOut).toBeGreaterThan(23 * MB);
     expect(total.confirmed.bytesOut).toBeLessThan(total.bytesOut - 5 * MB);
 
-    // The schema, the CSV, and another reader, who asks no sidecar.
+    // The JSON matches its schema, and the CSV and the table show the same traffic.
     const validate = new Ajv2020({ strict: true, allowUnionTypes: true, formats: { "date-time": true } }).compile(
       JSON.parse(readFileSync(join(projectRoot(), "schemas/cluster-usage.schema.json"), "utf8")) as object,
     );
@@ -208,18 +208,19 @@ test(
       "--by",
       "node,workload",
       "--workload",
-      "server-28080", // its name
+      "server-28080", // The workload can be selected by name.
     ]);
     const [headings = "", line = ""] = csv.stdout.split("\r\n");
     const cell = (name: string) => line.split(",")[headings.split(",").indexOf(name)];
-    expect([cell("node"), cell("workload"), cell("price_usd_per_gb")]).toEqual(["node-1", id, ""]); // it has several
+    // The price is empty because several prices apply.
+    expect([cell("node"), cell("workload"), cell("price_usd_per_gb")]).toEqual(["node-1", id, ""]);
     expect(Number(cell("bytes_out"))).toBeGreaterThan(28 * MB);
     const text = await runCli(["cluster", "usage", "--by", "node", "--grpc-addr", grpc]);
     expect(text.stdout).toMatch(
       /NODE +IN +OUT +PRICE\/GB +AMOUNT +CONFIRMED +PEERS\nnode-1 +2\.\d\d MB +\d\d\.\d MB +- +\$0\.000\d+/,
     );
 
-    // The node's own folder has the same, though not what the peers say.
+    // The node's state directory has the same totals, but not the peers' confirmations.
     const kept = JSON.parse(
       (await runCli(["cluster", "usage", "--state-dir", sidecarOf(node(0)).stateFolder, "--workload", id, "--json"]))
         .stdout,
@@ -229,7 +230,7 @@ test(
       confirmed: { bytesOut: 0 },
     });
 
-    // The file, where there is no network at all.
+    // The exported file verifies without any network.
     const file = join(folder.path, "usage.json");
     expect((await runCli(["cluster", "usage", "--grpc-addr", grpc, "--workload", id, "--json", "-o", file])).code).toBe(
       0,
@@ -260,7 +261,7 @@ test(
     expect((JSON.parse(alone.stdout) as UsageDocument).total).toMatchObject({
       bytesOut: (JSON.parse(readFileSync(file, "utf8")) as UsageDocument).total.bytesOut,
     });
-    // Without node-1's key, and with a byte of its statement changed, nothing of it counts.
+    // A report does not count without node-1's key, or with one byte changed.
     const others = listed.nodes
       .filter((each) => each.node !== "node-1")
       .flatMap(({ publicKey }) => ["--trust", publicKey]);
@@ -279,7 +280,7 @@ test(
     expect(tampered.code).toBe(3);
     expect((JSON.parse(tampered.stdout) as UsageDocument).rejected).toHaveLength(1);
 
-    // The proof of what ran says the same bytes.
+    // The run record has the same byte counts.
     await (client as WorkloadClient).stop(id, 60_000);
     const state = { IBRL_STATE_DIR: sidecarOf(node(0)).stateFolder };
     const proof = join(folder.path, "proof.json");
@@ -304,7 +305,7 @@ test(
     );
     const after = await usage("--workload", allocation, "--by", "allocation");
     expect(proved?.traffic).toMatchObject({ bytesOut: after.total.bytesOut, bytesIn: after.total.bytesIn });
-    // The kernel counts on while Nomad does not answer.
+    // The kernel keeps counting while Nomad does not respond.
     expect(proved?.traffic?.meteredMs).toBeLessThanOrEqual((proved?.watchedMs ?? NaN) + (proved?.gapMs ?? NaN));
   },
   2 * TEST_MS,
@@ -314,7 +315,7 @@ const testWithBridge = testUnless(
   notRoot ?? missing("/usr/lib/cni/bridge", "/usr/bin/python3") ?? (await whyNoNamespaces()),
 );
 testWithBridge(
-  "an allocation with a network of its own is counted by its address: what it asks for itself too; its peers by its host port",
+  "cluster usage: counts a bridged allocation by its address, including its own requests, and peers count its host port",
   async () => {
     const serve = `import http.server as h, urllib.request as u
 class H(h.BaseHTTPRequestHandler):
@@ -344,7 +345,7 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
         },
       ],
     };
-    // What it fetches from outside of the cluster.
+    // The allocation fetches this file from outside the cluster.
     writeFileSync(join(folder.path, "fetched"), Buffer.alloc(4 * MB));
     await network.nodes[3]!.start("outside", "python3", "-m", "http.server", "--directory", folder.path);
     const { httpAddr } = node(0).nomad!;
@@ -382,7 +383,7 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     expect(document.total.bytesOut).toBeLessThan(6 * MB * 1.1);
     expect(document.total.bytesIn).toBeGreaterThan(4 * MB);
     expect(document.total.bytesIn).toBeLessThan(4 * MB * 1.1 + 500_000);
-    expect(document.total.confirmed.bytesIn).toBeLessThan(MB); // nobody else saw what it fetched
+    expect(document.total.confirmed.bytesIn).toBeLessThan(MB); // No peer saw that download.
     await network.nodes[0]!.exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(document.pairs[0]?.allocation), {
       timeoutMs: 60_000,
@@ -392,7 +393,7 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
 );
 
 test(
-  "a Nomad agent that is killed is a gap in the proof, with its reason, over which the kernel counts on; the chain goes on with its return",
+  "run record: a killed Nomad agent leaves a gap with its reason, traffic is still counted, and the chain continues",
   async () => {
     const { allocation, id, url } = await eventually(() => spawnServer(28_082), { timeoutMs: 60_000 });
     const proof = join(folder.path, "gap.json");
@@ -420,8 +421,8 @@ test(
     };
     await eventually(async () => expect((await proved()).traffic?.bytesOut).toBeDefined(), { timeoutMs: 60_000 });
     node(0).nomad!.kill("SIGKILL");
-    await sleep(5_000); // five periods
-    await get(1, url, 9 * MB); // the workload lives on
+    await sleep(5_000); // That is five sampling intervals.
+    await get(1, url, 9 * MB); // The workload keeps running.
     await node(0).nomad!.restart();
     await eventually(
       async () =>
@@ -442,7 +443,7 @@ test(
 );
 
 test(
-  "a killed sidecar leaves no table in the kernel; started again it goes on with the period's statement, and its chain of them is unbroken",
+  "traffic meter: a killed sidecar leaves no nftables table, and continues its chain of reports after a restart",
   async () => {
     const { id, url } = await eventually(() => spawnServer(28_081), { timeoutMs: 60_000 });
     await eventually(() => get(1, url, MB));
@@ -450,7 +451,7 @@ test(
     await eventually(async () => expect(await statement()).toBeGreaterThan(MB), { timeoutMs: 60_000 });
     sidecarOf(node(0)).kill("SIGKILL");
     await eventually(async () => expect(await tables(0)).not.toContain("ibrl_"));
-    await get(1, url, 7 * MB); // nobody counts
+    await get(1, url, 7 * MB); // These bytes are not counted.
     await sidecarOf(node(0)).restart();
     await eventually(
       async () => expect(await network.nodes[0]!.exec("nft", "list", "ruleset")).toContain("10.77.0.1 . 28081 counter"),

@@ -1,4 +1,4 @@
-/** The first sentence on real agents: the page and each command say the same, and it is true. */
+/** Tests the status line on real agents. The web UI and every command must show the same, correct sentence. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { sentenceOf } from "../../src/cli/views/nodes/verdict.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -24,7 +24,7 @@ async function onPage({ sidecar }: LocalNode): Promise<LiveState> {
   return JSON.parse(text.replace(/^data: /, "")) as LiveState;
 }
 
-/** What each output of the first node begins with. */
+/** Returns the status line of the first node's web UI and of each command. */
 async function said(): Promise<string[]> {
   const [node] = cluster.nodes as [LocalNode];
   const { verdict, atMs } = await onPage(node);
@@ -43,7 +43,7 @@ const strict = async () =>
   (await runCli(["cluster", "top", "--strict", "--grpc-addr", cluster.nodes[0]?.sidecar?.grpcAddr ?? ""])).code;
 
 test(
-  "a new cluster is calm from its first look on, until all is known",
+  "status line: is never bad while a new cluster starts, and ends as good",
   async () => {
     const looks = new Set<string>();
     await eventually(async () => {
@@ -59,7 +59,7 @@ test(
 );
 
 test(
-  "a Consul agent that stood still does not make its sidecar count as down: all others have its answers",
+  "status line: blames a paused Consul agent and not its sidecar, which still replies to probes",
   async () => {
     const [asked, , , fourth] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
     const looks = new Set<string>();
@@ -81,7 +81,7 @@ test(
 );
 
 test(
-  "a dead host, until an operator says that it is known",
+  "status line: names a dead node, except while an operator has marked it as known",
   async () => {
     const [{ consul }, , , , last] = cluster.nodes as LocalNode[] as [LocalNode, ...LocalNode[]];
     kill(last as LocalNode);
@@ -97,7 +97,7 @@ test(
 );
 
 test(
-  "two of three servers dead: they and Consul come first",
+  "status line: reports the dead nodes and Consul if two of three servers die",
   async () => {
     for (const node of cluster.nodes.slice(1, 3)) kill(node);
     await allSay("Three hosts and Consul do not answer.");

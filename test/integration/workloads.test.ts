@@ -1,4 +1,4 @@
-/** Spawn, Stop, List and Logs on a real Nomad: by command line, gRPC and HTTP; in the order of the policy, and once. */
+/** Tests Spawn, Stop, List and Logs on a real Nomad, through the CLI, gRPC and HTTP. */
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -43,14 +43,14 @@ import { notRoot, testUnless } from "../harness/needs.js";
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { putByHand } from "../harness/tampering.js";
 
-const START_MS = 600_000; // the programs may have to be built first
+const START_MS = 600_000; // The programs may have to be built first.
 const TEST_MS = 120_000;
 /** node-1 is the cheapest. */
 const PRICES = ["0.001", "0.002", "0.003"];
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
 const policy = Buffer.from(JSON.stringify(CHEAPEST));
 
-/** Read at each start of it. */
+/** node-3's Nomad agent reads this configuration at each start, so a test can change it. */
 const node3sNomad: Record<string, unknown> = {};
 
 let cluster: LocalCluster;
@@ -62,12 +62,12 @@ beforeAll(async () => {
   writeFileSync(join(folder, "cheapest.json"), policy);
   cluster = await startTestCluster({
     nomad: true,
-    // The machine may have it.
+    // The machine may have Docker, and a test expects that driver to be missing.
     nomadConfig: (index) =>
       Object.assign(index === 2 ? node3sNomad : {}, {
         client: { options: { "driver.denylist": "mock_driver,docker" } },
       }),
-    // node-3 serves its callers, and changes nothing.
+    // node-3 has placement disabled, so it serves only reads.
     sidecarArgs: (index) => [
       "--measure-interval=500ms",
       "--publish-interval-min=2s",
@@ -79,7 +79,7 @@ beforeAll(async () => {
   clients = cluster.nodes.map(
     (node, index) => new WorkloadClient(environment(index)["IBRL_GRPC_ADDR"] ?? "", { apiToken: apiToken(node) }),
   );
-  // Nomad fingerprints drivers one after another, and a beacon says so at its next beat.
+  // Nomad fingerprints drivers one by one, and a beacon shows them at its next tick.
   await eventually(
     async () => {
       const { nodes } = JSON.parse((await cli("cluster", "metrics", "--json")).stdout) as {
@@ -129,7 +129,7 @@ async function proofVerify(address: string, workload_id: string, proof_hash: str
   return ProofVerification.decode(wrappedMessage?.value ?? new Uint8Array());
 }
 
-/** What runs programs of this host in the test: `node -e SCRIPT`. */
+/** Returns an image reference that runs `node -e SOURCE` with this machine's Node.js. */
 const script = (source: string, driver = "raw_exec"): string =>
   `${driver}://${encodeURI(process.execPath)}?arg=-e&arg=${encodeURIComponent(source)}`;
 const shell = (source: string, driver = "raw_exec"): string =>
@@ -153,7 +153,7 @@ async function post(index: number, path: string, body: object) {
 }
 
 test(
-  "spawned by the command line: on the policy's best node, behind a URL that answers, in the listing; until it is stopped",
+  "cluster spawn: runs a workload on the policy's best node, reachable at its URL and listed, until it is stopped",
   async () => {
     const web = script(
       'require("http").createServer((_, answer) => answer.end("hello " + process.env.GREETED)).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)',
@@ -188,7 +188,7 @@ test(
     });
     expect(await eventually(async () => (await fetch(answer.url)).text())).toBe("hello you");
 
-    // Pinned, and named by a decision that anybody can verify.
+    // The job is constrained to the node, and names a decision that anybody can verify.
     const decisionId = answer.decision.decision.id;
     expect(await nomad(`/v1/job/${answer.id}`)).toMatchObject({
       Constraints: [{ LTarget: "${node.unique.id}", RTarget: await nomadIdOf("node-1"), Operand: "=" }],
@@ -214,7 +214,7 @@ test(
       };
       expect(listed.response.states.find((state) => state.node.name === "node-1")?.workloads).toMatchObject([workload]);
     });
-    // Its node may have signed that it is on its way a moment before.
+    // The node record may still show the workload as pending.
     await eventually(async () => expect((await cli("cluster", "list")).stdout).toContain(`${answer.id}/work  running`));
     const explained = (await cli("cluster", "explain", answer.id, "--verbose")).stdout;
     expect(explained).toContain(`Decision ${decisionId}\n`);
@@ -242,12 +242,13 @@ test(
 );
 
 test(
-  "a dry run has the decision and Nomad's plan, and starts nothing",
+  "Spawn with dry_run: returns the decision and Nomad's plan, and starts nothing",
   async () => {
     const decisions = () => node(0).consul.getJson<string[]>(`/v1/kv/${decisionKey("")}?keys`);
     const before = await registered();
     const answer = await spawn({ dry_run: true, request_id: "dry" });
-    expect(await decisions()).toContain(decisionKey(answer.decision_id ?? "")); // to be explained
+    // The decision is stored, so that it can be explained.
+    expect(await decisions()).toContain(decisionKey(answer.decision_id ?? ""));
     expect(answer).toMatchObject({ status: "planned", node: "node-1", url: "", allocation_id: "" });
     expect(JSON.parse(Buffer.from(answer.plan ?? []).toString())).toMatchObject({
       FailedTGAllocs: null,
@@ -257,7 +258,7 @@ test(
       decision: { chosen: "node-1" },
       order: [{}, {}, {}],
     });
-    // A module decides too. This one asks for a reputation, which nobody has in a cluster of three.
+    // A WebAssembly policy works too. This one requires a reputation, which no node has in a cluster of three.
     const module = readFileSync(join(projectRoot(), "nomad/policies/wasm/high-trust.wasm"));
     await expect(spawn({ dry_run: true, policy: module })).rejects.toMatchObject({
       code: "no-match",
@@ -269,7 +270,7 @@ test(
 );
 
 test(
-  "one request, sent six times at once to two sidecars and once more: one job, one allocation; under its ID nothing else",
+  "Spawn: repeated and concurrent requests with one ID create one allocation, and another request with that ID is a conflict",
   async () => {
     const answers = await Promise.all([0, 1, 0, 1, 0, 1].map((at) => spawn({ request_id: "six" }, at)));
     answers.push(await spawn({ request_id: "six" }, 1));
@@ -291,13 +292,13 @@ test(
 );
 
 test(
-  "what cannot run on the best node runs on the next: its memory is taken there, or the driver fails there",
+  "Spawn: uses the next node if the best one lacks memory or its driver fails",
   async () => {
     const [{ ID = "" } = {}] = (await nomad<{ ID: string; Name: string }[]>("/v1/nodes")).filter(
       ({ Name }) => Name === "node-1",
     );
     const { NodeResources } = await nomad<{ NodeResources: { Memory: { MemoryMB: number } } }>(`/v1/node/${ID}`);
-    const memory = Math.ceil(0.6 * NodeResources.Memory.MemoryMB); // asked for, not used
+    const memory = Math.ceil(0.6 * NodeResources.Memory.MemoryMB); // The memory is only reserved, not used.
     const first = await spawn({ memory });
     const second = await spawn({ memory });
     expect([first.node, second.node]).toEqual(["node-1", "node-2"]);
@@ -305,7 +306,7 @@ test(
       { node: "node-1", reason: expect.stringContaining("memory exhausted") as string },
     ]);
 
-    // A program that node-2 alone has.
+    // The program exists only for node-2.
     const programs = join(folder, "node-2");
     mkdirSync(programs);
     writeFileSync(join(programs, "run"), "#!/bin/sh\nexec sleep 600\n");
@@ -319,7 +320,8 @@ test(
     expect(await nomad(`/v1/job/${third.id ?? ""}`)).toMatchObject({ Meta: { ibrl_generation: "2" } });
     expect((await allocations(third.id ?? "")).filter(({ DesiredStatus }) => DesiredStatus === "run")).toHaveLength(1);
     for (const { id } of [first, second, third]) await client(0).stop(id ?? "", 60_000);
-    // The placer signs what it saw of the others: that it ran there. Of itself, where it failed, it says nothing.
+    // The placement sidecar signs the outcomes that it saw on other nodes. It records nothing about its own node's
+    // failure.
     await eventually(
       async () => {
         const states = await Promise.all(["node-1", "node-2"].map((name) => listedNode(sidecarOf(node(0)), name)));
@@ -341,7 +343,7 @@ test(
       { timeoutMs: 30_000 },
     );
 
-    // Nobody has it: nothing is left of the job.
+    // If no node has the program, no live job is left.
     await expect(spawn({ image_ref: "raw_exec:///nowhere/run", request_id: "nobody" })).rejects.toMatchObject({
       code: "nobody-runs-it",
       message: expect.stringMatching(/^no node can run it: all 3 nodes: .*Driver Failure/) as string,
@@ -354,7 +356,7 @@ test(
   TEST_MS,
 );
 
-/** Of node-1, whether Nomad places on it. */
+/** Sets the scheduling eligibility of node-1 in Nomad. */
 async function eligibility(value: "eligible" | "ineligible"): Promise<void> {
   const answer = await fetch(`${node(0).nomad?.httpUrl ?? ""}/v1/node/${await nomadIdOf("node-1")}/eligibility`, {
     method: "POST",
@@ -364,7 +366,7 @@ async function eligibility(value: "eligible" | "ineligible"): Promise<void> {
 }
 
 test(
-  "a Nomad client that says that it is beside another node gets none of that node's work",
+  "Spawn: a Nomad client that claims another node's Consul name gets none of that node's workloads",
   async () => {
     const beside = async (name: string) => {
       await node(2).nomad?.stop();
@@ -387,7 +389,7 @@ test(
     await beside("node-1");
     try {
       expect(await placedOn()).toEqual(["node-1", "node-1"]);
-      await eligibility("ineligible"); // now it is the only one that says so
+      await eligibility("ineligible"); // This leaves the impostor as the only eligible client with that name.
       expect(await placedOn()).toEqual(["node-2", "node-2"]);
     } finally {
       await eligibility("eligible");
@@ -406,14 +408,14 @@ test(
 );
 
 test(
-  "whom Nomad does not place on, or Consul does not call healthy, is not asked; with nobody left the answer says why",
+  "Spawn: skips nodes that are ineligible in Nomad or unhealthy in Consul, and says why if no node is left",
   async () => {
     const maintenance = (on: boolean) =>
       node(1).consul.request(`/v1/agent/maintenance?enable=${String(on)}`, { method: "PUT" });
     await eligibility("ineligible");
     await maintenance(true);
     try {
-      // The listing may be a moment old; the last look is not.
+      // The listing may be stale, but the final check before placing is current.
       expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" });
       await expect(spawn({ image_ref: "nginx:1.27" })).rejects.toMatchObject({
         code: "no-match",
@@ -433,7 +435,7 @@ test(
 );
 
 test(
-  "of a node with 23 workloads, in three batches beside its state, the others read each of them once, from their sidecars and from Consul, until they are stopped",
+  "cluster list: shows each of 23 workloads stored in three batches once, with and without --consul, and rejects an edited batch",
   async () => {
     const job = (count: number) => ({
       ID: "many",
@@ -502,8 +504,8 @@ test(
       eventually(async () => expect(await running()).toHaveLength(count), { timeoutMs: 60_000 });
 
     /**
-     * One moment of what the node has in KV: its state put together with its batches, and the batches that it does not
-     * name.
+     * Reads one snapshot of node-2's KV prefix. Returns its record joined with its batches, and the batches that it
+     * does not name.
      */
     const stored = async () => {
       const entries = await node(0).consul.getJson<{ Key: string; Value: string | null }[]>(
@@ -525,7 +527,7 @@ test(
       );
       return { whole, named, documents, orphans: [...documents.keys()].filter((key) => !named.includes(key)) };
     };
-    /** Each moment of a while in which the proofs of all of them, and with them all batches, change at least once. */
+    /** Asserts that every snapshot is complete, until the run records and with them the batches have changed twice. */
     const isAlwaysWhole = async (sizes: number[]) => {
       const sets = new Set<string>();
       await eventually(
@@ -558,7 +560,7 @@ test(
       workload_batches: [expect.any(String), expect.any(String), expect.any(String)],
     });
 
-    // A batch that somebody edits, while its node cannot write: none of its workloads is believed, and who reads says
+    // If somebody edits a batch while its node cannot rewrite it, readers reject all of the node's workloads and say
     // why.
     const incomplete = async () =>
       (await metric(sidecarOf(node(2)), "hypercore_ibrl_records_rejected_total", {
@@ -568,7 +570,7 @@ test(
     const before = await incomplete();
     sidecarOf(node(1)).pause();
     try {
-      await sleep(500); // a write that was under way is there
+      await sleep(500); // Let a write in flight finish.
       const [[key = "", value = ""] = []] = (await stored()).documents;
       await putByHand(node(0).consul, key, value.replace(/"bytes": ".{12}/, '"bytes": "AAAAAAAAAAAA'));
       await eventually(async () => {
@@ -587,7 +589,7 @@ test(
     }
     await isEverywhere(running);
 
-    await register(22); // one is stopped
+    await register(22); // This stops one allocation.
     await runs(22);
     await isEverywhere(running);
     await isAlwaysWhole([10, 10, 2]);
@@ -602,7 +604,7 @@ test(
 );
 
 test(
-  "logs: by stream, by allocation, and followed until the workload ends",
+  "Logs: selects by stream and by allocation, and follows until the workload ends",
   async () => {
     const flag = join(folder, "end");
     const talk = shell(`echo out; echo err >&2; while [ ! -e ${flag} ]; do sleep 0.1; done; echo bye; exec sleep 600`);
@@ -633,7 +635,7 @@ test(
     writeFileSync(flag, "");
     await eventually(() => expect(said("stdout")).toBe("out\nbye\n"));
     await client(0).stop(id ?? "", 60_000);
-    await following; // it ends by itself, and so do these
+    await following; // The stream ends by itself, and so do the two commands.
     expect(await followed).toEqual({ code: 0, stdout: "out\nbye\n", stderr: "err\n" });
     expect(await errorsAlone).toEqual({ code: 0, stdout: "", stderr: "err\n" });
     expect(chunks.every((chunk) => chunk.allocation_id === allocation && chunk.task === "main")).toBe(true);
@@ -642,7 +644,7 @@ test(
 );
 
 test(
-  "logs of a workload with two tasks, by an operator's template, are each task's own",
+  "cluster logs --task: shows each task's own logs for a template with two tasks",
   async () => {
     const packaged = loadTemplates(join(projectRoot(), "nomad/templates")).get("raw_exec") as {
       TaskGroups: [JsonObject & { Tasks: [JsonObject] }];
@@ -699,14 +701,14 @@ test(
       1,
       "",
       expect.stringContaining("has no task third; it has main, second"),
-    ]); // it is broken into lines
+    ]); // The error is wrapped over several lines.
     await client(0).stop(job.ID, 60_000);
   },
   TEST_MS,
 );
 
 test(
-  "31: a reader of logs that stops reading keeps nothing of them in the sidecar, however much is written",
+  "Logs: a follower that stops reading does not grow the sidecar's memory, however much is written",
   async () => {
     const written = join(folder, "written");
     const chunk = 2 * 1024 * 1024;
@@ -732,7 +734,7 @@ test(
       { timeoutMs: 60_000, everyMs: 50 },
     );
     expect(most - before).toBeLessThan(64e6);
-    expect((await chunks.next()).done).toBe(false); // it goes on where the reader does
+    expect((await chunks.next()).done).toBe(false); // The stream continues when the reader does.
     leaving.abort();
     await chunks.return?.(undefined).catch(() => {});
     await client(0).stop(id ?? "", 60_000);
@@ -741,7 +743,7 @@ test(
 );
 
 test(
-  "a workload that was never here is NOT_FOUND at once, and so is a foreign job",
+  "Stop and Logs: return NOT_FOUND at once for an unknown workload and for a foreign job",
   async () => {
     const job = {
       ID: "foreign",
@@ -764,7 +766,7 @@ test(
 );
 
 test(
-  "a driver that --job-drivers does not name is refused, and the ones that it names are told",
+  "Spawn: refuses a driver that is not in --job-drivers, and lists the allowed ones",
   async () => {
     const message = expect.stringMatching(
       /image_ref.*qemu is not allowed here; --job-drivers allows docker, exec, raw_exec, java$/,
@@ -775,7 +777,7 @@ test(
 );
 
 test(
-  "over HTTP as the ancestor has it; a sidecar that does not place says who does",
+  "HTTP API: serves Hypercore's /spawn, /logs and /stop, and a sidecar without placement names one that has it",
   async () => {
     const spawned = await post(0, "/spawn", {
       cores: 1,
@@ -810,7 +812,7 @@ test(
 );
 
 test(
-  "26: what is out of range is refused by its field and range over gRPC, HTTP and the command line alike, and nothing is registered",
+  "Spawn: refuses an invalid value with its field and range over gRPC, HTTP and the CLI, and registers nothing",
   async () => {
     const before = await registered();
     const bad: [request: object, flags: string[], problem: RegExp][] = [
@@ -853,7 +855,8 @@ test(
       expect(await post(0, "/spawn", whole)).toMatchObject({ status: 400, body: { error: message } });
       const image = flags[0]?.startsWith("--image-ref") === true ? [] : [`--image-ref=${SLEEP}`];
       const { code, stderr } = await cli("cluster", "spawn", ...image, ...flags);
-      expect([code, stderr.replaceAll(/\s+›?\s*/g, " ")]).toEqual([2, message]); // it is broken into lines
+      // The error is wrapped over several lines.
+      expect([code, stderr.replaceAll(/\s+›?\s*/g, " ")]).toEqual([2, message]);
     }
     expect(await registered()).toEqual(before);
   },
@@ -861,7 +864,7 @@ test(
 );
 
 testUnless(notRoot)(
-  "exec runs in its own file system, as nobody",
+  "exec driver: runs a workload in its own file system, as the user nobody",
   async () => {
     const { id = "", status } = await spawn({
       image_ref: shell("cat /proc/self/status /etc/hostname; sleep 600", "exec"),
@@ -880,7 +883,7 @@ testUnless(notRoot)(
 );
 
 test.each(["docker", "podman", "java", "qemu"] as const)(
-  "the job for the %s driver is valid to Nomad, and its plan lacks the driver alone",
+  "job template for %s: is valid for Nomad, and its plan fails at most for the missing driver",
   async (driver) => {
     const reference = readReference(
       driver === "docker"
@@ -917,7 +920,7 @@ test.each(["docker", "podman", "java", "qemu"] as const)(
     });
     expect(await validated.json()).toMatchObject({ DriverConfigValidated: true, ValidationErrors: null, Error: "" });
     const plan = await connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node(0).nomad?.httpUrl })).plan(job);
-    // Where this machine has the driver, the plan holds.
+    // The plan has no problems if this machine has the driver.
     expect([[], ["missing drivers"]]).toContainEqual(plan.problems);
   },
   TEST_MS,
@@ -925,20 +928,20 @@ test.each(["docker", "podman", "java", "qemu"] as const)(
 
 test.each<[string, () => Promise<void> | void, () => Promise<void> | void]>([
   ["does not answer", () => node(0).nomad?.pause(), () => node(0).nomad?.resume()],
-  // Its own agent is then gone from one sidecar, and the other's has lost its only server, and so its leader.
+  // One sidecar then has no agent, and the other's agent has lost its only server.
   [
     "is down",
     async () => void (await node(0).nomad?.stop()),
     async () => (await node(0).nomad?.start(), node(0).nomad?.waitReady()),
   ],
 ])(
-  "28: while Nomad %s a spawn is UNAVAILABLE before its deadline, at every sidecar, and so are stop and logs; repeated afterwards it is one job",
+  "Spawn, Stop and Logs: are UNAVAILABLE before their deadline while Nomad %s, and a later retry creates one job",
   async (how, fail, mend) => {
     const request_id = how.replaceAll(" ", "-");
     const standing = await spawn({});
     await fail();
     try {
-      // A deadline that had passed would be the client's own error, and not the sidecar's word.
+      // The error must come from the sidecar. An expired deadline would be the client's own error.
       const unavailable = { name: "PlacementError", code: "unavailable" };
       await Promise.all(
         [0, 1].flatMap((at) => [
@@ -960,7 +963,7 @@ test.each<[string, () => Promise<void> | void, () => Promise<void> | void]>([
 );
 
 test(
-  "28: Nomad that stops answering in the middle of a spawn makes it UNAVAILABLE, and the same request afterwards finds its job",
+  "Spawn: is UNAVAILABLE if Nomad stops responding midway, and a retry finds the same job",
   async () => {
     const lost = spawn({ request_id: "middle" }, 1, 4_000).catch((error: unknown) => error);
     await eventually(async () => expect((await jobs()).some(({ Status }) => Status !== "dead")).toBe(true), {
@@ -969,13 +972,13 @@ test(
     node(0).nomad?.pause();
     const outcome = await lost;
     node(0).nomad?.resume();
-    // It was answered in that moment, or it was not.
+    // The spawn may have completed just before the pause.
     if (outcome instanceof Error) expect(outcome).toMatchObject({ name: "PlacementError", code: "unavailable" });
     const { id = "" } = await eventually(() => spawn({ request_id: "middle" }, 0), { timeoutMs: 60_000 });
     expect(await allocations(id ?? "")).toHaveLength(1);
     expect((await jobs()).filter(({ Status }) => Status !== "dead")).toMatchObject([{ ID: id }]);
     await client(0).stop(id ?? "", 60_000);
-    // Nomad may think that the client which stood still is gone, until its next heartbeat.
+    // Nomad may consider the paused client down until its next heartbeat.
     await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-1" }), {
       timeoutMs: 60_000,
       everyMs: 1_000,
@@ -985,7 +988,7 @@ test(
 );
 
 test(
-  "29: a sidecar killed between registering and answering leaves a job that the same request finds, elsewhere and at the restarted one",
+  "Spawn: if the sidecar is killed after it registered the job, a retry at any sidecar finds that job",
   async () => {
     const lost = spawn({ request_id: "killed" }, 1).catch((error: unknown) => error);
     await eventually(async () => expect((await jobs()).some(({ Status }) => Status !== "dead")).toBe(true), {
@@ -1002,7 +1005,7 @@ test(
     });
     expect(await allocations(id ?? "")).toHaveLength(1);
     expect((await jobs()).filter(({ Status }) => Status !== "dead")).toMatchObject([{ ID: id }]);
-    // Once in the listing, by the decision that placed it, and the restarted one stops it.
+    // The workload is listed once, and the restarted sidecar can stop it.
     await eventually(async () => {
       const states = await Promise.all(
         ["node-1", "node-2", "node-3"].map((name) => listedNode(sidecarOf(node(1)), name)),
@@ -1020,7 +1023,7 @@ test(
 );
 
 test(
-  "a sidecar attests to its node, its state and a workload in it, to whom asks; to no other node's",
+  "trust attest: a sidecar attests to its identity, its state and its own workloads, but not to another node's",
   async () => {
     const { id, node: at, allocation_id: allocation } = await spawn({ request_id: "attested" });
     const validate = new Ajv2020({ strict: true, formats: { "date-time": true } }).compile(
@@ -1063,7 +1066,7 @@ test(
   TEST_MS,
 );
 
-/** With `proof verify` as somebody has it who was given the file and the node's key. */
+/** This is the output of `proof verify --json`. */
 interface Proved {
   verified: boolean;
   broken: { step: string; chain: number; entry: number } | null;
@@ -1086,7 +1089,7 @@ interface Proved {
 }
 
 test(
-  "what ran on a node is proved by it, across a kill of its sidecar; a changed file names what was changed",
+  "run record: verifies across a kill of the sidecar, and `proof verify` names the entry of a changed file",
   async () => {
     const sidecar = node(0).sidecar;
     const state = { IBRL_STATE_DIR: sidecar?.stateFolder ?? "" };
@@ -1126,7 +1129,7 @@ test(
     });
     await eventually(async () => expect((await listed(id ?? ""))?.segments).toBeGreaterThan(1), { timeoutMs: 60_000 });
 
-    // What another node holds of it, signed in the state, must be in whatever file is exported later.
+    // The segment that the signed node record names must be in every file that is exported later.
     const newest = async () => {
       const { sealed_state: sealed = "" } = await listedNode(sidecarOf(node(2)), "node-1");
       const opened = verifyRecord(STATE, Buffer.from(sealed, "base64"), {
@@ -1143,7 +1146,7 @@ test(
     };
     const claimed = await eventually(newest, { timeoutMs: 60_000 });
     expect(claimed).toMatchObject({ driver: "raw_exec", totals: { restarts: 0 } });
-    // PROOF_VERIFY says the same of it, and its registry is what a client computes that reads Consul itself.
+    // PROOF_VERIFY confirms that segment, and its registry hash equals the one computed from Consul directly.
     await eventually(
       async () => {
         const { verification_result, beacon_registry_hash } = await proofVerify(
@@ -1169,7 +1172,7 @@ test(
     });
 
     sidecar?.kill("SIGKILL");
-    await sleep(3_000); // more than two periods
+    await sleep(3_000); // That is more than two sampling intervals.
     await sidecar?.restart();
     await fetch(`${node(0).nomad?.httpUrl ?? ""}/v1/job/${id ?? ""}`, { method: "DELETE" });
     await eventually(async () => expect(await listed(id ?? "")).toMatchObject({ ended: "complete" }), {
@@ -1187,11 +1190,12 @@ test(
       async () => {
         expect((await runCli(["proof", "export", id ?? "", "-o", path], state)).code).toBe(0);
         const said = await verify();
-        expect(said.chains[0]?.root?.entry).toBe(said.chains[0]?.segments); // the end of it stands under the root,
+        expect(said.chains[0]?.root?.entry).toBe(said.chains[0]?.segments); // The root covers the last segment.
         const stored = JSON.parse(await node(1).consul.getText("/v1/kv/ibrl/v1/nodes/node-1/proofs?raw")) as {
           sealed: string;
         };
-        expect((JSON.parse(readFileSync(path, "utf8")) as ProofFile).chains[0]?.root?.sealed).toBe(stored.sealed); // which everybody can read
+        // The root is the one in KV.
+        expect((JSON.parse(readFileSync(path, "utf8")) as ProofFile).chains[0]?.root?.sealed).toBe(stored.sealed);
         return said;
       },
       { timeoutMs: 60_000 },
@@ -1209,7 +1213,7 @@ test(
         },
       ],
     });
-    // With what it names: the node's own word of itself, and why the job was placed here, by the placer's key.
+    // The file includes the node's beacons, and the placement decision that the placement sidecar signed.
     expect(proved.chains[0]).toMatchObject({
       beacons: { count: expect.any(Number) as number, latest: { priceMicroUsdPerGb: 1_000 } },
       decision: {
@@ -1220,7 +1224,7 @@ test(
         policies: [{ role: "spawn", name: "cheapest", sha256: createHash("sha256").update(policy).digest("hex") }],
       },
     });
-    // The same words where there is no network at all, not even loopback.
+    // Verification also works without any network, not even loopback.
     const alone = await promisify(execFile)(
       "unshare",
       [
@@ -1253,7 +1257,7 @@ test(
     const named = segments.find(({ hash }) => hash === claimed.hash);
     expect(Buffer.from(named?.signature ?? []).toString("hex")).toBe(claimed.signature);
     expect(new Set(records.map(({ epoch }) => epoch)).size).toBe(2);
-    // A shell and its sleep, by Nomad's own measuring.
+    // Nomad measured the resources of a shell and its sleep.
     const spans = records.flatMap((record) => record.spans);
     expect(
       spans.some(

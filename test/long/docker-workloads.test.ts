@@ -1,7 +1,6 @@
 /**
- * Workloads under Nomad's docker driver: an image on the policy's best node, its ports, logs and end; an image that the
- * best node cannot get, and one that nobody can. Two nodes in network namespaces, each with a Docker engine of its own;
- * no registry answers.
+ * Tests workloads under Nomad's docker driver, on two nodes in network namespaces. Each node has its own Docker engine,
+ * and no registry is reachable.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -15,15 +14,15 @@ import { DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
 import { NamespaceNetwork } from "../harness/netns.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";
 
-const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest
+const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest.
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
-/** A closed port of the node itself. For a name without a registry, Docker would ask its public one. */
+/** The registry is a closed local port. For a name without a registry, Docker would contact its public one. */
 const REGISTRY = "127.0.0.1:1";
 const EVERYWHERE = `${REGISTRY}/web:1`;
 const ON_NODE_2 = `${REGISTRY}/second:1`;
 const NOWHERE = `${REGISTRY}/nowhere:1`;
 const MB = 1_000_000;
-/** A greeting, or as many bytes as the path says. */
+/** This server responds with a greeting, or with as many bytes as the path says. */
 const SERVER = `
   const server = require("http").createServer((asked, answer) => {
     console.log("asked " + asked.url);
@@ -46,7 +45,7 @@ let cluster: LocalCluster;
 
 const why = await whyNoDocker();
 const withDocker = why === null ? describe : describe.skip;
-withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, () => {
+withDocker(`docker driver${why === null ? "" : ` (not run here: ${why})`}`, () => {
   beforeAll(async () => {
     folder = testRunFolder();
     network = await NamespaceNetwork.create(2, folder);
@@ -63,7 +62,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
       nomad: true,
       placement: (index) => ({ ...network.nodes[index]!.placement, prefix: engines[index]!.prefix }),
       nomadConfig: (index) => ({
-        // Where ports of the host are.
+        // Nomad binds host ports on this interface.
         client: { network_interface: "eth0" },
         plugin: [
           { docker: [{ config: [{ endpoint: engines[index]!.endpoint }] }] },
@@ -123,7 +122,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     return JSON.parse(stdout) as Answer;
   }
-  /** As another host asks. */
+  /** Requests the URL from a node's namespace. */
   const ask = (from: number, url: string) =>
     network.nodes[from]!.exec("curl", "--silent", "--show-error", "--fail", "--max-time", "5", url);
   const containers = async (index: number) =>
@@ -131,7 +130,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
       .split("\n")
       .filter((line) => line !== "");
 
-  test("the engine is found by its socket too, as where there is no Nomad", async () => {
+  test("readHost finds the Docker engine by its socket, without Nomad", async () => {
     expect(await readHost({ kvm: "/nowhere", engineSockets: [new URL(engines[0]!.endpoint).pathname] })).toEqual({
       kvm: false,
       containerEngine: true,
@@ -139,7 +138,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
   });
 
   test(
-    "an image runs on the best node; its port answers at the URL, to another host too; logs; gone when it is stopped",
+    "cluster spawn runs an image on the best node, with a reachable port, logs and counted traffic, until it is stopped",
     async () => {
       const answer = await spawned(
         `${EVERYWHERE}?arg=and&arg=two+words`,
@@ -164,7 +163,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
         WITHIN,
       );
       expect((await cli("cluster", "list")).stdout).toContain(`${answer.id}/work  running`);
-      // Docker forwards the port to an address of its own; the bytes are counted where the host has them.
+      // Docker forwards the port to the container's address. The bytes are counted at the host's port.
       await network.nodes[1]!.exec(
         "curl",
         "--silent",
@@ -194,7 +193,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
   );
 
   test(
-    "an image that the best node cannot get runs on the next, with Nomad's words about it",
+    "cluster spawn uses the next node if the best one cannot pull the image, and gives Nomad's reason",
     async () => {
       const answer = await spawned(ON_NODE_2, "--ports", "auto:80");
       expect(answer).toMatchObject({
@@ -208,7 +207,7 @@ withDocker(`the docker driver${why === null ? "" : ` (not run here: ${why})`}`, 
   );
 
   test(
-    "an image that nobody has: both refuse, and nothing is left of the job",
+    "cluster spawn fails and leaves no live job if no node can pull the image",
     async () => {
       const { code, stderr } = await spawn(NOWHERE);
       expect(code).toBe(1);

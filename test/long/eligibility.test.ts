@@ -1,7 +1,7 @@
 /**
- * --nomad-eligibility on four hosts with real Consul and Nomad, with its real two and five minutes. The tests are the
- * steps of one story of about 20 minutes. With HYPERCORE_TEST_SECURED=1, Consul and Nomad have ACLs, and the sidecars
- * have the shipped policies.
+ * Tests --nomad-eligibility on four nodes with real Consul and Nomad, and with its real delays of two and five minutes.
+ * The tests are consecutive steps of one scenario of about 20 minutes. With HYPERCORE_TEST_SECURED=1, Consul and Nomad
+ * have ACLs, and the sidecars have the shipped ACL policies.
  */
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -60,7 +60,7 @@ const scratch = testRunFolder();
 const configFile = join(scratch.path, "sidecar.json");
 const faults = new Map<string, () => Promise<void>>();
 const watching = new AbortController();
-/** What was seen during the whole story. */
+/** `watch` collects these extremes over the whole scenario. */
 const seen = { minInstances: Infinity, maxIneligible: 0, samples: 0 };
 let watched: Promise<void> | undefined;
 let cluster: LocalCluster;
@@ -86,7 +86,7 @@ async function ineligible(): Promise<string[]> {
   return nodes.filter((node) => node.SchedulingEligibility !== "eligible").map((node) => node.Name);
 }
 
-/** The hosts of a service's passing instances. */
+/** Returns the nodes of a service's passing instances. */
 async function hostsOf(service: string): Promise<string[]> {
   const instances = await first().consul.getJson<{ Node: { Node: string } }[]>(`/v1/health/service/${service}?passing`);
   return instances.map(({ Node }) => Node.Node);
@@ -175,7 +175,7 @@ afterAll(async () => {
 describe("--nomad-eligibility on", () => {
   const step = (title: string, run: () => Promise<void>) => test(title, run, 12 * MINUTE_MS);
 
-  step("a host that loses packets becomes ineligible, no sooner than after two minutes", async () => {
+  step("makes a node that loses packets ineligible, after at least two minutes", async () => {
     const sinceMs = Date.now();
     losePackets(victim);
     await within(6, async () => expect(await ineligible()).toEqual([victim.name]));
@@ -184,7 +184,7 @@ describe("--nomad-eligibility on", () => {
     expect(logLines(/made a bad host ineligible/)).toEqual([expect.stringContaining(victim.name)]);
   });
 
-  step("the job with the meta leaves the host, the unchanged one stays, and a new one avoids it", async () => {
+  step("moves only the job with ibrl_leave_bad_hosts off the node, and a new job avoids it", async () => {
     await within(3, async () => {
       const hosts = await hostsOf("moving");
       expect([hosts.length, hosts.includes(victim.name)]).toEqual([3, false]);
@@ -203,10 +203,10 @@ describe("--nomad-eligibility on", () => {
     await nomad("job", "stop", "-detach", "later");
   });
 
-  step("after the leader is killed, the next one releases the repaired host, after five minutes", async () => {
+  step("releases the repaired node after five minutes, although the leader was killed", async () => {
     const killed = await leader();
     killed.sidecar?.kill();
-    // A host whose sidecar stays away is released for that reason.
+    // The victim's sidecar is restarted at once, because a node without a sidecar would be released for that reason.
     if (killed === victim) await sleep(2_000).then(() => cluster.startNode(killed));
     await sleep(25_000);
     await within(1, async () => expect((await leader()).sidecar?.running).toBe(true));
@@ -219,14 +219,14 @@ describe("--nomad-eligibility on", () => {
     await within(1, async () => expect((await actions()).at(-1)).toMatch(/eligible: It has been good for five/));
   });
 
-  step("if all hosts lose packets, none becomes ineligible", async () => {
+  step("makes no node ineligible if all nodes lose packets", async () => {
     const before = await actions();
     cluster.nodes.forEach(losePackets);
     await sleep(3.5 * MINUTE_MS);
     expect([await ineligible(), await actions()]).toEqual([[], before]);
   });
 
-  step("a leader that stops releases the host, and the next one makes it ineligible again at once", async () => {
+  step("releases the node when the leader stops, and the next leader makes it ineligible again", async () => {
     await Promise.all(cluster.nodes.filter((node) => node !== victim).map(repair));
     await within(7, async () => expect((await actions()).at(-1)).toMatch(`${victim.name} ineligible`));
     const stopped = await leader();
@@ -236,13 +236,13 @@ describe("--nomad-eligibility on", () => {
     await within(4, async () => expect(await ineligible()).toEqual([victim.name]));
   });
 
-  step("the host is released when its sidecar is killed", async () => {
+  step("releases the node when the node's sidecar is killed", async () => {
     victim.sidecar?.kill();
     await within(3, async () => expect((await actions()).at(-1)).toMatch("eligible: Its sidecar does not publish."));
     expect([await ineligible(), (await ledger()).notes]).toEqual([[], []]);
   });
 
-  step("all the while each service had two instances, and at most one host was ineligible", async () => {
+  step("kept two instances of each service and at most one ineligible node throughout", async () => {
     watching.abort();
     await watched;
     expect(seen.samples).toBeGreaterThan(100);

@@ -1,7 +1,7 @@
 /**
- * The image of nomad/Dockerfile, built as it stands, and nomad/sidecar-docker.nomad.hcl, run as it stands on two Nomad
- * clients with a Docker engine each and Consul with ACLs. No registry is asked: what its FROM names is made here of
- * Debian's packages and Node.js.
+ * Builds the unchanged nomad/Dockerfile, and runs the unchanged nomad/sidecar-docker.nomad.hcl on two Nomad clients.
+ * Each has its own Docker engine, and Consul has ACLs. No image registry is contacted: the base image is built here
+ * from Debian's packages and Node.js.
  */
 import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -23,7 +23,7 @@ const IMAGE = "hypercore-ibrl:0.3.0";
 const JOB = "hypercore-ibrl";
 const NODES = ["node-1", "node-2"];
 const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
-/** Of the image's user, `node`. */
+/** This is the ID of the image's user, `node`. */
 const USER = 1000;
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 120_000, everyMs: 500 };
@@ -36,7 +36,7 @@ let nodeVersion = "";
 
 const why = (await whyNoDocker()) ?? (await whyNoDebianTree());
 const here = why === null ? describe : describe.skip;
-here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
+here(`Docker image${why === null ? "" : ` (not run here: ${why})`}`, () => {
   beforeAll(async () => {
     folder = testRunFolder();
     const archive = await buildImage();
@@ -48,10 +48,10 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
       nodes: NODES.length,
       nomad: true,
       sidecars: false,
-      // The task's socket stands below it, and a socket's path has at most 107 bytes.
+      // The prefix is short because the task's socket is below it, and a socket path has at most 107 bytes.
       folderPrefix: "ibrl",
       placement: (index) => ({ ...network.nodes[index]!.placement, prefix: engines[index]!.prefix }),
-      // The job asks the agent at 127.0.0.1, as where there is one on every host.
+      // The job expects a Consul agent at 127.0.0.1 on every host.
       consulConfig: (index) => ({
         addresses: { http: `${network.nodes[index]!.address} 127.0.0.1` },
         acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
@@ -75,7 +75,10 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     await network?.remove();
   }, 120_000);
 
-  /** Answers with the archive of the image. npm's registry is reached as this machine reaches it. */
+  /**
+   * Builds the image and returns the path of its archive. The build reaches npm's registry through this machine's
+   * proxies.
+   */
   async function buildImage(): Promise<string> {
     const root = join(folder.path, "base");
     await makeDebianTree(root);
@@ -153,7 +156,7 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
       ({ ClientStatus, JobVersion }) => ClientStatus === "running" && JobVersion === version,
     );
   }
-  /** Each sidecar's own listing, over the loopback of its host. */
+  /** Returns the trust state of every node as each sidecar lists it. */
   async function trust(): Promise<string[]> {
     const views = await Promise.all(
       network.nodes.map(async (namespace) => {
@@ -172,7 +175,7 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     }, WITHIN);
   }
 
-  test("it is Node.js 22 and the package, for a user without rights; the sidecar in it, by `docker run`, is in the catalog, and leaves when stopped", async () => {
+  test("runs the sidecar on Node.js 22 as an unprivileged user, which registers and deregisters with `docker run` and `stop`", async () => {
     const [engine] = engines as [DockerEngine];
     expect(nodeVersion).toMatch(/^v22\./);
     const { version } = JSON.parse(readFileSync(join(project, "package.json"), "utf8")) as { version: string };
@@ -214,10 +217,11 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     expect((await engine.docker("inspect", "--format", "{{.State.ExitCode}}", "by-hand")).trim()).toBe("0");
     expect(await instances()).toEqual([]);
     await engine.docker("rm", "--volumes", "by-hand");
-    expect(await consul("/v1/kv/ibrl/?recurse", "DELETE")).toBe(true); // the job's sidecar has another key
+    // The pinned key is deleted, because the job's sidecar has another key.
+    expect(await consul("/v1/kv/ibrl/?recurse", "DELETE")).toBe(true);
   }, 180_000);
 
-  test("the job: a sidecar on each host, health checked by Nomad, which it asks over the task's socket; state and token from the host's volumes", async () => {
+  test("as a Nomad job, runs a healthy sidecar on each node, which reads Nomad over the task's socket and uses the host volumes", async () => {
     await deploy();
     await runsEverywhere(0);
     await eventually(async () => {
@@ -230,14 +234,14 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
           "ready success",
         ]);
       }
-      // Drivers are Nomad's word alone.
+      // A sidecar learns the drivers only from Nomad, so this shows that it can read Nomad.
       for (const { capabilities } of Object.values(await beacons()))
         expect(capabilities).toEqual(expect.arrayContaining(["container", "docker"]));
     }, WITHIN);
     NODES.forEach((_, index) => expect(readdirSync(volume("state", index))).toContain("identity.pem"));
   }, 240_000);
 
-  test("another image replaces it, one host after the other; each keeps its key and counts on", async () => {
+  test("is replaced one node at a time, and each sidecar keeps its key and raises its epoch", async () => {
     const before = await beacons();
     for (const engine of engines) await engine.docker("tag", IMAGE, "hypercore-ibrl:next");
     await deploy("-var=image=hypercore-ibrl:next");
@@ -260,7 +264,7 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     }
   }, 240_000);
 
-  test("stopped and purged it has left Consul, and no container is left", async () => {
+  test("leaves no service in Consul and no container when the job is purged", async () => {
     await nomad("job", "stop", "-purge", "-detach", JOB);
     await eventually(async () => {
       expect(await instances()).toEqual([]);
@@ -268,8 +272,8 @@ here(`the image${why === null ? "" : ` (not run here: ${why})`}`, () => {
     }, WITHIN);
   }, 180_000);
 
-  test("after a trial on each host the job waits, says what to type, and continues with the trial's key", async () => {
-    chmodSync(folder.path, 0o711); // `identity adopt` writes to a volume as its user
+  test("after a manual run on each host, waits and prints the adopt command, then continues with the adopted key", async () => {
+    chmodSync(folder.path, 0o711); // `identity adopt` writes to a volume as the volume's owner.
     await consul("/v1/kv/ibrl/?recurse", "DELETE");
     const trials = network.nodes.map(({ prefix: [program = "", ...prefix] }, index) => {
       for (const name of readdirSync(volume("state", index)))

@@ -1,4 +1,7 @@
-/** The check "Network" on four hosts with the default timings, a Consul with ACLs and TLS, and the shipped policy. */
+/**
+ * Tests the Consul check "Network" on four nodes with default timings, a Consul with ACLs and TLS, and the shipped ACL
+ * policy.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseSignedDocument, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { signRecord, STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
@@ -22,7 +25,7 @@ afterAll(() => stopTestCluster(cluster), 60_000);
 
 const node = (number: number): LocalNode => cluster.nodes[number - 1] as LocalNode;
 const shown = (number: number) => networkOf(node(1).consul, node(number).name);
-/** Each node whose check did not pass at one of the looks, with that status. */
+/** The set collects each node whose check did not pass at some poll, with that status. */
 const coloured = new Set<string>();
 beforeEach(() => coloured.clear());
 
@@ -35,14 +38,14 @@ async function look() {
 async function lookFor(seconds: number): Promise<void> {
   for (let i = 0; i < seconds; i += 1, await sleep(1_000)) await look();
 }
-/** A busy machine can make a host degraded, because its sidecar stalls. */
+/** Waits until all checks pass. The state may be degraded, because a sidecar can stall on a busy machine. */
 function allGood(): Promise<void> {
   const good = { status: "passing", state: expect.stringMatching(/good|degraded/) as string };
   return eventually(async () => expect(await look()).toMatchObject([good, good, good, good]), WITHIN);
 }
 
 test(
-  "a lossy host turns yellow and green again, and no other does",
+  "Network check: warns only on a lossy node, and passes again after the repair",
   async () => {
     const repair = disturb(cluster, node(3), "lossy");
     await eventually(async () => expect((await look())[2]).toMatchObject({ status: "warning", state: "bad" }), WITHIN);
@@ -55,7 +58,7 @@ test(
 );
 
 test(
-  "if all hosts lose packets, none turns yellow",
+  "Network check: warns on no node if all nodes lose packets",
   async () => {
     const repairs = cluster.nodes.map((each) => disturb(cluster, each, "lossy"));
     await eventually(async () => {
@@ -73,7 +76,7 @@ test(
 );
 
 test(
-  "a host that signs a loss on all its links turns no host yellow",
+  "Network check: warns on no node if one node signs false loss on all its links",
   async () => {
     const liar = node(4);
     const identity = readIdentity(sidecarOf(liar).stateFolder) as Identity;
@@ -87,7 +90,7 @@ test(
     const faults = [{ what: "loss", sinceMs: record.issuedAtMs - 1_000, lossRatio: 0.5 } as const];
     const links = (record.links ?? []).map((half) => ({ ...half, faults }));
     const lies = open(signRecord(STATE, { ...record, sequence: record.sequence + 1_000, links }, identity));
-    // Each host shows the link when it has read the lie.
+    // Each node's output shows the link once it has read the false record.
     await eventually(async () => {
       await putByHand(liar.consul, stateKey(liar.name), stateDocument(lies));
       await putByHand(liar.consul, faultsKey(lies.record) ?? "", "");
@@ -100,7 +103,7 @@ test(
 );
 
 test(
-  "the check does not turn critical after its sidecar is killed, nor when the agent restarts then",
+  "Network check: does not turn critical if its sidecar is killed, or if the agent restarts afterwards",
   async () => {
     const victim = node(2);
     sidecarOf(victim).kill("SIGKILL");

@@ -1,6 +1,6 @@
 /**
- * nomad/monitoring/otel-collector.yaml in a real OpenTelemetry Collector, which finds the sidecars in Consul's catalog.
- * Go builds it, once.
+ * Tests nomad/monitoring/otel-collector.yaml in a real OpenTelemetry Collector, which finds the sidecars in Consul's
+ * catalog. The collector is built with Go, and cached.
  */
 import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -19,7 +19,7 @@ import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "..
 const PROGRAM = join(homedir(), ".cache/hypercore-ibrl/bin/otel");
 let folder: RunFolder;
 let cluster: LocalCluster;
-/** What the collector has sent. */
+/** The array collects the bodies of the collector's requests. */
 const sent: string[] = [];
 const server = createServer((request, response) => {
   const parts: Buffer[] = [];
@@ -63,7 +63,7 @@ afterAll(async () => {
   server.close();
 }, 60_000);
 
-test("the links of all sidecars arrive", async () => {
+test("otel-collector.yaml: exports the link metrics of all sidecars", async () => {
   await eventually(
     () => {
       const all = sent.join("");

@@ -1,6 +1,7 @@
 /**
- * The files of `npm run package`. The .deb is installed, updated, removed and purged on Debian 11, which has systemd 247
- * and no Node.js, beside a Consul with ACLs. A normal user runs the tarball there. For arm64, only the content is checked.
+ * Tests the files of `npm run package`. The .deb is installed, updated, removed and purged on Debian 11, which has
+ * systemd 247 and no Node.js, next to a Consul with ACLs. A normal user runs the tarball there. For arm64, only the
+ * content is checked.
  */
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -20,7 +21,7 @@ const run = promisify(execFile);
 const NAME = "hypercore-ibrl";
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
-/** e_machine of an ELF file. */
+/** These are the values of e_machine in an ELF header. */
 const MACHINE = { x64: 62, arm64: 183 };
 const packages = join(builtProject(), "packages");
 let folder: RunFolder;
@@ -37,7 +38,7 @@ const named = (ending: string): string => {
 
 const why = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
 const here = why === null ? describe : describe.skip;
-here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
+here(`npm run package${why === null ? "" : ` (not run here: ${why})`}`, () => {
   beforeAll(async () => {
     const env = { ...process.env, DEBFULLNAME: "A Packager", DEBEMAIL: "packager@example.org" };
     await run(process.execPath, ["scripts/package.mjs"], { cwd: builtProject(), env });
@@ -71,10 +72,10 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
     const [instance = await Promise.reject(new Error("it is not in the catalog"))] = await instances();
     return beaconIn(instance);
   }
-  /** Of a file that the host has in /var/tmp. */
+  /** Runs dpkg on the test host. */
   const dpkg = (...args: string[]) => host.exec("dpkg", ...args);
   const show = async (property: string) => (await host.exec("systemctl", "show", "-P", property, NAME)).trim();
-  /** Only root can read the file. A purge deletes it. */
+  /** Writes the Consul token to a file that only root can read. A purge deletes it. */
   function giveToken(): void {
     mkdirSync(join(root, "etc/hypercore-ibrl"), { recursive: true });
     writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), TOKEN, { mode: 0o400 });
@@ -84,7 +85,7 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
       existsSync(join(root, path)),
     );
 
-  test("the checksums are right; for arm64 there is the same, with a Node.js of that machine", async () => {
+  test("the checksums match, and all packages have the same files, with a Node.js for their architecture", async () => {
     await run("sha256sum", ["--check", "--strict", "SHA256SUMS"], { cwd: packages });
     const listed: string[][] = [];
     for (const [architecture, machine] of Object.entries(MACHINE)) {
@@ -110,7 +111,7 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
     expect(listed[0]).toEqual(listed[1]);
   }, 120_000);
 
-  test("`dpkg -i` is all: its sidecar runs as a user of its own, and is in the catalog", async () => {
+  test("`dpkg -i` alone starts a sidecar that runs as its own user and registers in the catalog", async () => {
     mkdirSync(join(root, "var/tmp"), { recursive: true });
     copyFileSync(named("_amd64.deb"), join(root, "var/tmp/first.deb"));
     giveToken();
@@ -127,7 +128,7 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
       expect(copyright).toContain(part);
   });
 
-  test("an update keeps the key and the settings, and so do a removal and a new installation; purged, nothing is left", async () => {
+  test("the .deb keeps key and settings across an update and a reinstallation, and a purge leaves nothing", async () => {
     const { key } = await beacon();
     writeFileSync(join(root, "etc/hypercore-ibrl/environment"), "IBRL_BEACON_PRICE=0.0123\n");
     const next = join(folder.path, "next");
@@ -166,7 +167,7 @@ here(`files for hosts${why === null ? "" : ` (not run here: ${why})`}`, () => {
     expect([left, await host.exec("sh", "-c", `getent passwd ${NAME} || true`)]).toEqual(["", ""]);
   }, 300_000);
 
-  test("the tarball runs where it was unpacked, by a normal user; a .deb installed after that goes on with its key", async () => {
+  test("the tarball runs as a normal user where it was unpacked, and a .deb installed later adopts its key", async () => {
     copyFileSync(named("-linux-x64.tar.gz"), join(root, "var/tmp/any.tar.gz"));
     await host.exec("useradd", "--create-home", "someone");
     await host.exec("su", "someone", "-c", "cd && tar -xzf /var/tmp/any.tar.gz");

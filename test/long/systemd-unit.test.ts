@@ -1,6 +1,6 @@
 /**
- * nomad/hypercore-ibrl.service under systemd as the first process: set up as its head says, with a token that only
- * root reads, on a Consul with ACLs; its limits and rights, a crash, a boot, and its end.
+ * Tests nomad/hypercore-ibrl.service under a real systemd, set up as its header says, with a Consul that has ACLs:
+ * limits and privileges, a crash, a reboot and a stop.
  */
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -20,7 +20,7 @@ const run = promisify(execFile);
 const UNIT = "hypercore-ibrl";
 const USER = "hypercore-ibrl";
 const TOKEN = randomUUID();
-/** Stands for /dev/kvm: a device that everybody may open, and that systemd does not let through by itself. */
+/** This device stands in for /dev/kvm. Everybody may open it, but systemd blocks it unless the unit allows it. */
 const DEVICE = "/dev/fuse";
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 const project = builtProject();
@@ -32,7 +32,7 @@ let host: SystemdHost;
 
 const why = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
 const here = why === null ? describe : describe.skip;
-here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, () => {
+here(`hypercore-ibrl.service${why === null ? "" : ` (not run here: ${why})`}`, () => {
   beforeAll(async () => {
     folder = testRunFolder();
     root = join(folder.path, "root");
@@ -56,7 +56,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
       nodes: 1,
       sidecars: false,
       placement: () => network.nodes[0]!.placement,
-      // The unit asks the agent at 127.0.0.1.
+      // The unit expects the Consul agent at 127.0.0.1.
       consulConfig: () => ({
         addresses: { http: `${network.nodes[0]!.address} 127.0.0.1` },
         acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
@@ -72,7 +72,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
 
   const unitFile = () => join(root, `etc/systemd/system/${UNIT}.service`);
   const shipped = () => readFileSync(join(project, "nomad/hypercore-ibrl.service"), "utf8");
-  /** As `systemctl edit` writes it. */
+  /** Writes a drop-in file, as `systemctl edit` does. */
   function edit(lines: readonly string[]): void {
     mkdirSync(join(root, `etc/systemd/system/${UNIT}.service.d`), { recursive: true });
     writeFileSync(
@@ -90,13 +90,13 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     });
     return (await answer.json()) as Instance[];
   }
-  /** Its beacon in the catalog, passing and verified. */
+  /** Returns the sidecar's verified beacon from the catalog, and asserts that no check is critical. */
   async function beacon() {
     const [instance = await Promise.reject(new Error("it is not in the catalog"))] = await instances();
     expect(instance.Checks.map(({ Status }) => Status)).not.toContain("critical");
     return beaconIn(instance);
   }
-  /** Again there, as itself. */
+  /** Waits until the sidecar is back with the same key and a higher epoch. */
   const goesOn = async ({ key, epoch }: { key: string; epoch: number }) => {
     await eventually(async () => {
       const now = await beacon();
@@ -107,7 +107,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
   const metered = async () =>
     /^hypercore_ibrl_traffic_metered (\d)$/m.exec(await host.exec("curl", "-sf", "http://127.0.0.1:8001/metrics"))?.[1];
 
-  test("set up as its head says it starts, by a token that only root reads, and is in the catalog", async () => {
+  test("starts and registers when set up as its header says, with a token that only root can read", async () => {
     writeFileSync(unitFile(), shipped());
     mkdirSync(join(root, "etc/hypercore-ibrl"), { mode: 0o700 });
     writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), TOKEN, { mode: 0o400 });
@@ -129,7 +129,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     expect(await metered()).toBeUndefined();
   }, 120_000);
 
-  test("it has no right, the folder that it needs, and what memory it may have", async () => {
+  test("runs without capabilities, with a private state directory and a memory limit", async () => {
     const pid = await show("MainPID");
     const status = Object.fromEntries(
       (await host.exec("cat", `/proc/${pid}/status`)).split("\n").map((line) => line.split(":\t") as [string, string]),
@@ -154,7 +154,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     expect((await host.exec("sh", "-c", `cat ${limits.join(" ")} 2>/dev/null || true`)).trim()).toBe(
       String(512 * 1024 * 1024),
     );
-    // In its own view of the files: nothing but its folder can be written, and no home can be read.
+    // In the service's mount namespace, only its state directory is writable, and home directories are hidden.
     const inside = (script: string) => host.exec("nsenter", "-t", pid, "-m", "sh", "-c", script);
     expect((await inside("touch /usr/x /etc/x /var/x 2>&1 | grep -c 'Read-only file system'")).trim()).toBe("3");
     expect(
@@ -162,7 +162,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     ).toBe("/home:\n\n/root:");
   }, 60_000);
 
-  test("killed it is started again, and so it is by a boot; it keeps its key and counts on", async () => {
+  test("restarts after a kill and after a reboot, with the same key and a higher epoch", async () => {
     let before = await beacon();
     await host.exec("systemctl", "kill", "--signal=KILL", UNIT);
     before = await goesOn(before);
@@ -173,7 +173,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     expect([await show("ActiveState"), await show("NRestarts")]).toEqual(["active", "0"]);
   }, 180_000);
 
-  test("with the lines that it names it counts, and has that one right; a script says its price", async () => {
+  test("counts traffic with only CAP_NET_ADMIN if the documented lines are added, and runs a price script", async () => {
     const named = [
       ...shipped().matchAll(
         /^# {3}((?:Environment=IBRL_TRAFFIC_METER|CapabilityBoundingSet|AmbientCapabilities)=.+)$/gm,
@@ -196,7 +196,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     expect(/^CapEff:\t(\w+)$/m.exec(status)?.[1]).toBe((1 << 12).toString(16).padStart(16, "0"));
   }, 120_000);
 
-  test("beside the key of a user's trial it makes no new one, and goes on with that when the line that it logs was typed", async () => {
+  test("creates no key if a user's manual run has one, and continues with that key after the logged command is run", async () => {
     const before = await beacon();
     await host.exec("systemctl", "stop", UNIT);
     const trial = "/home/someone/.local/state/hypercore-ibrl";
@@ -211,7 +211,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     await goesOn(before);
   }, 120_000);
 
-  test("a credential consul-token that a drop-in adds comes before the token file", async () => {
+  test("prefers a consul-token credential from a drop-in to the token file", async () => {
     const before = await beacon();
     writeFileSync(join(root, "etc/hypercore-ibrl/consul-token"), randomUUID());
     edit([`SetCredential=consul-token:${TOKEN}`]);
@@ -220,7 +220,7 @@ here(`the unit under systemd${why === null ? "" : ` (not run here: ${why})`}`, (
     await goesOn(before);
   }, 120_000);
 
-  test("stopped it has left Consul, in good order and in the time that it has", async () => {
+  test("deregisters and exits with 0 within its stop timeout", async () => {
     await host.exec("systemctl", "disable", "--now", UNIT);
     expect(await instances()).toEqual([]);
     expect([await show("ActiveState"), await show("Result"), await show("ExecMainStatus")]).toEqual([

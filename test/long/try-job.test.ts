@@ -1,4 +1,7 @@
-/** "Try the job on one machine" of docs/how-to/install-as-nomad-job.md, typed as it is written, with the tarball of `npm run package`. */
+/**
+ * Runs the commands of "Try the job on one machine" in docs/how-to/install-as-nomad-job.md verbatim, with the tarball
+ * of `npm run package`.
+ */
 import { type ChildProcess, execFile } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

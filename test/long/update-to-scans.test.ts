@@ -1,4 +1,4 @@
-/** A cluster of release 0.2, whose sidecars do not scan, is updated host by host, and one host is rolled back. */
+/** Tests a rolling update from release 0.2, whose sidecars do not scan, and the rollback of one node. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -12,7 +12,7 @@ import { builtRelease, RELEASE_0_2, whyNoRelease } from "../harness/released.js"
 
 const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_2));
 const WITHIN = { timeoutMs: 240_000, everyMs: 2_000 };
-/** A link's first scan comes at once, and a loss that it caused would be signed within this time. */
+/** A link's first scan runs at once, and any loss that it caused would be signed within this time. */
 const SCAN_MS = 30_000;
 let folder: RunFolder;
 let released: string;
@@ -23,7 +23,7 @@ beforeAll(async () => {
 }, 300_000);
 afterAll(() => folder?.remove());
 
-/** Returns a function that counts the flows on which probes have reached the host since. */
+/** Returns a function that counts the flows on which probes have reached the host since this call. */
 async function watchFlows({ space }: Host): Promise<() => Promise<number>> {
   const rules = [
     "add table ip seen",
@@ -39,18 +39,19 @@ test.each([
   ["Consul's server first", [1, 2, 3, 4]],
   ["Consul's server last", [4, 3, 2, 1]],
 ])(
-  "old and new sidecars agree during an update, with %s",
+  "rolling update from 0.2: old and new sidecars agree on the findings, with %s",
   async (_, order) => {
     const lab = await Lab.start(4, { before: (host) => void (host.project = released) });
     const hosts = order.map((number) => lab.hosts[number - 1]) as [Host, Host, Host, Host];
     const [first, second, third, last] = hosts;
     const falseFindings = new Set<string>();
-    /** Looks at each page until all are good, and at least for this time. */
+    /** Polls every node's web UI until all are good, and for at least `minMs`. */
     const settle = async (leastMs = 0): Promise<void> => {
       const untilMs = Date.now() + leastMs;
       await eventually(async () => {
         const verdicts = await Promise.all(hosts.map(async (host) => (await pageOf(host)).verdict));
-        // A sidecar that restarts is missed for a moment, which is true. Release 0.2 has no degraded links.
+        // Only links are collected, because a restarting sidecar is correctly reported as missing. Release 0.2 has no
+        // degraded links.
         for (const [at, { bad, degraded = [] }] of verdicts.entries())
           for (const { from, to, what } of [...bad, ...degraded])
             falseFindings.add(`${hosts[at]?.name}: ${from.name} → ${to.name} ${what}`);
@@ -71,7 +72,7 @@ test.each([
       const [flowsToNew, flowsToOld] = [await watchFlows(first), await watchFlows(last)];
       await install(builtProject(), first, second);
       await settle(SCAN_MS);
-      // Each of the three peers has one steady flow, and two of them got another one at their restart.
+      // Each of the three peers has one flow of regular probes, and two of them got another one at their restart.
       expect(await flowsToOld()).toBeLessThanOrEqual(5);
       expect(await flowsToNew()).toBeGreaterThan(32);
       const mixed = await verdictOf(first);
@@ -88,7 +89,8 @@ test.each([
       expect((await pageOf(first)).verdict.tested).toMatchObject({ unscanned: 3 });
       expect([...falseFindings]).toEqual([]);
 
-      // The first link is between the two releases, and the old sidecar knows the second one from new records only.
+      // The first link is between the two releases. The old sidecar knows the second one only from the new release's
+      // records.
       await drop([[first], [last]], roundTripLoss(15));
       await drop([[second], [third]], roundTripLoss(15));
       await sleep(10_000);
